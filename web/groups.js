@@ -10,6 +10,7 @@ const PARKED_MAX = 50, CONSUMERS_MAX = 200;  // so many are shown
 const LATE_MAX = 5;                          // so many warnings are spelled out
 const GROUPS_STEP = 500;                     // so many at first, and with each click
 const DELAYED_MAX = 50;                      // so many are shown
+const TIME_MS_MIN = 1e12;                    // an id from here on is a time
 const EVER_MS = 1e15;                        // only an event without a consumer counts as idle for so long
 
 // An address names a group as INFO does: key and name with their escapes, and a space between them.
@@ -120,9 +121,10 @@ class Detail {
     this.delayed = make("div");
     this.consumers = make("div");
     this.settings = make("div");
+    this.changes = changes(key, this.name, look);
     main.append(make("p", make("a", {href: "#groups"}, "All groups")), make("h1", visible(this.name)),
       make("p.dim", "consumes ", make("code", visible(key))), this.facts, this.settings, this.parkedHead, this.refusal,
-      this.parked, this.delayed, this.consumers);
+      this.parked, this.delayed, this.consumers, this.changes);
   }
 
   async read() {
@@ -137,10 +139,11 @@ class Detail {
     return () => {
       show(this.facts, group && facts(group),
         group && level(group) === "soon" && make("p.wrong", {role: "status"}, `This group ${trouble(group)}.`));
-      this.drawParked(new Map(items), group?.parked ?? items.length);
+      this.drawParked(new Map(items), group?.parked ?? items.length, group?.order);
       show(this.delayed, waiting.length > 0 && delayedEvents(waiting, group.delayed));
       show(this.consumers, make("h2", "Consumers"), workers(consumers.map(pairs).filter(c => c.name !== PARKED)));
       show(this.settings, group && settings(group));
+      this.changes.hidden = false;
     };
   }
 
@@ -158,12 +161,14 @@ class Detail {
     show(this.facts, isGone ? make("p.empty", "There is no such group.") : problem(error));
     for (const place of [this.parkedHead, this.parked, this.delayed, this.consumers, this.settings])
       place.replaceChildren();
+    this.changes.hidden = true;
   }
 
-  drawParked(items, total) {
+  drawParked(items, total, order) {
     const again = () => this.act("XGROUP", "DELCONSUMER", this.key, this.name, PARKED);
     const shown = items.size < total ? ` These are the first ${items.size} of ${count(total)}.` : "";
-    const effect = isOrdered(this.key) ? "They block later events of their streams." : "They block no other event.";
+    const blocked = order === "stream" ? "streams" : "partition keys";
+    const effect = isOrdered(this.key) ? `They block later events of their ${blocked}.` : "They block no other event.";
     show(this.parkedHead, items.size > 0 && [
       make("h2", "Parked events"),
       make("p.act", make("span.dim", "The group has given up on them. " + effect + shown),
@@ -201,6 +206,48 @@ class Detail {
     this.look();
   }
 }
+
+// Rewinds or deletes the group, after a question. It isn't drawn again, so what is typed stays.
+function changes(key, name, look) {
+  const starts = {first: "the first event", time: "a time", end: "new events only"};
+  const to = make("select", Object.entries(starts).map(([value, text]) => make("option", {value}, text)));
+  const time = make("input", {type: "datetime-local", step: 1, required: true, disabled: true});
+  const timeField = make("label", {hidden: true}, "Local time", time), outcome = make("div");
+  to.onchange = () => (timeField.hidden = time.disabled = to.value !== "time");
+
+  async function send(done, ...words) {
+    try {
+      await command("%W~" + key, "XGROUP", words[0], key, name, ...words.slice(1));
+      done();
+    } catch (error) {
+      show(outcome, problem(error));
+    }
+  }
+
+  function rewind(event) {
+    event.preventDefault();
+    const where = to.value === "time" ? time.value.replace("T", " ") : starts[to.value];
+    const id = {first: "0", end: "$"}[to.value] ?? idBefore(new Date(time.value).getTime());
+    const effect = isOrdered(key) ? " It forgets its pending and parked events." : "";
+    const done = () => {
+      show(outcome, make("p.dim", {role: "status"}, `The group continues at ${where}.`));
+      look();
+    };
+    if (confirm(`Let the group ${visible(name)} continue at ${where}?${effect}`)) send(done, "SETID", id);
+  }
+
+  const remove = () =>
+    confirm(`Delete the group ${visible(name)}, with its checkpoint and its parked events? The events stay.`) &&
+    send(() => (location.hash = "#groups"), "DESTROY");
+  return make("div.changes", {hidden: true}, make("h2", "Rewind or delete"),
+    make("form.narrow", {onsubmit: rewind}, make("label", "Continue at", to), timeField,
+      make("button.quiet", {type: "submit"}, "Rewind"),
+      make("button.quiet", {type: "button", onclick: remove}, "Delete group")),
+    outcome);
+}
+
+// A group starts after an id, and the time itself is meant to be included. A small number would count events.
+const idBefore = ms => (ms > TIME_MS_MIN ? `${ms - 1}-999999` : "0");
 
 const isOrdered = key => /^\$(?!deletions-)/.test(key);
 

@@ -1,9 +1,10 @@
-// The newest events, and then those that come. The node sends only those of the streams and names that are asked for;
-// the page looks for the text in them. They are in the global order, if the node has one and the user may read it.
+// The newest events, and then those that come. The node sends only those of the streams, types and tags that are
+// asked for; the page looks for the text in them. They are in the global order, if the node has one and the user may
+// read it.
 
 import {brief, eventRow, words} from "./events.js";
 import {ask, follow, glob, pairs, run, sierradb} from "./node.js";
-import {clockSeconds, count, decoded, make, show, some, visible} from "./parts.js";
+import {clockSeconds, count, decoded, make, show, some, typedTags, visible} from "./parts.js";
 import {progress, ScanOfAll, Search} from "./search.js";
 
 export const title = "Live";
@@ -13,29 +14,36 @@ const ROWS = 500, ROWS_AT_ONCE = 60, DRAW_MS = 200;  // nobody reads more in tha
 // From the floor on, a position is a time (common/position.h).
 const POSITION_FLOOR = 2n ** 57n, POSITIONS_PER_MS = 1000000n;
 
-// --- what is asked for: #live/cart-*?events=Paid,Shipped&text=tea ---
+// --- what is asked for: #live/cart-*?events=Paid,Shipped&tags=shop:oslo&text=tea ---
 
 function asked() {
   const [, stream, rest] = location.hash.match(/^#live\/?([^?]*)\??(.*)$/) ?? ["", "", ""];
-  const query = new URLSearchParams(rest);
-  return {stream: decoded(stream), events: query.get("events") ?? "", text: query.get("text") ?? ""};
+  const {events = "", tags = "", text = ""} = Object.fromEntries(new URLSearchParams(rest));
+  return {stream: decoded(stream), events, tags, text};
 }
 
-function address({stream, events, text}) {
-  const query = new URLSearchParams(Object.entries({events, text}).filter(([, value]) => value));
+function address({stream, events, tags, text}) {
+  const query = new URLSearchParams(Object.entries({events, tags, text}).filter(([, value]) => value));
   const where = stream || String(query) ? "/" + encodeURIComponent(stream) : "";
   return "#live" + where + (String(query) && "?" + query);
 }
 
-const isName = stream => stream !== "" && !stream.includes("*");
+// A subscription to one stream takes no tags, so with them its name is a pattern.
+const isOneStream = ({stream, tags}) => stream !== "" && !stream.includes("*") && tags === "";
 const namesOf = events => events.split(",").map(name => name.trim()).filter(Boolean);
 // The node compares whole names.
 const sent = events => (events.includes("*") ? [] : namesOf(events));
 
+function filterOf({events, tags}) {
+  const names = sent(events);
+  return [...(names.length ? ["EVENT", names.length, ...names] : []), ...(tags ? ["TAGS", typedTags(tags)] : [])];
+}
+
 export function shell() {
-  const {stream, events} = asked();
+  const {stream, events, tags} = asked();
   const which = /[*?[]/.test(stream) ? glob(stream) : stream;
-  return sierradb("tail", which || "--all", ...sent(events).flatMap(name => ["--event", name]), "-n", EARLIER);
+  const only = [...sent(events).flatMap(name => ["--event", name]), ...(tags ? ["--tag", typedTags(tags)] : [])];
+  return sierradb("tail", which || "--all", ...only, "-n", EARLIER);
 }
 
 // Has the text the wanted one in it? With a *, which stands for anything, the whole text must fit.
@@ -66,8 +74,8 @@ async function endOfAll() {
 // What has come, and how many events the node has passed over.
 class Following {
   // begun(): it is known from where on events come, or that none will.
-  constructor({stream, events}, begun) {
-    Object.assign(this, {stream, events, since: clockSeconds(Date.now()).slice(0, 5)});
+  constructor({stream, events, tags}, begun) {
+    Object.assign(this, {stream, events, tags, since: clockSeconds(Date.now()).slice(0, 5)});
     Object.assign(this, {fresh: [], seen: 0, first: 0, next: null, connected: null, why: ""});
     // Of each source {from, next}, since the connection was made, and how many events came of these; others before.
     Object.assign(this, {places: new Map(), received: 0, others: 0});
@@ -82,9 +90,9 @@ class Following {
 
   // One stream, and $all, go on after the last event seen, so none is missed and none comes twice.
   async command() {
-    const names = sent(this.events), only = names.length ? ["EVENT", names.length, ...names] : [];
+    const only = filterOf(this);
     Object.assign(this, {others: this.passed(), places: new Map(), received: 0});
-    if (!isName(this.stream)) {
+    if (!isOneStream(this)) {
       const filter = [...(this.stream ? ["MATCH", glob(this.stream)] : []), ...only];
       this.position ??= await endOfAll();
       return this.isOrdered() ? ["ESUB", "$all", "FROM", this.position, ...filter] :
@@ -104,7 +112,7 @@ class Following {
   }
 
   isNew(e) {
-    return !isName(this.stream) || e.stream_version >= this.first;
+    return !isOneStream(this) || e.stream_version >= this.first;
   }
 
   take(events) {
@@ -112,7 +120,7 @@ class Following {
     this.received += events.length;
     for (const e of events) {
       if (this.isOrdered()) this.position = BigInt(e.position) + 1n;
-      else if (isName(this.stream)) this.reach({stream: e.stream_version + 1});
+      else if (isOneStream(this)) this.reach({stream: e.stream_version + 1});
       else this.reach({[e.partition_id]: e.partition_sequence + 1}, e.partition_sequence);
     }
     this.fresh.push(...events);
@@ -124,7 +132,7 @@ class Following {
       const place = this.places.get(source) ?? {from: from ?? next, next};
       this.places.set(source, {from: place.from, next: Math.max(place.next, next)});
     }
-    if (isName(this.stream)) this.next = this.places.get("stream").next;
+    if (isOneStream(this)) this.next = this.places.get("stream").next;
   }
 
   skip(next) {
@@ -150,11 +158,10 @@ class Following {
 // The search begins after the subscription, so no event lies between them; one may come by both.
 class Earlier {
   // passes(e): the page's own tests. add(e): shows one.
-  constructor({stream, events, text}, isOrdered, passes, add) {
+  constructor({stream, events, tags, text}, isOrdered, passes, add) {
     // The node looks for a word of the text: an entry's fields are stored without blanks and quotes between them.
-    const word = text.split(/[*\s"\\]/).sort((a, b) => b.length - a.length)[0], names = sent(events);
-    const filter =
-      [stream ? ["MATCH", glob(stream)] : [], names.length ? ["EVENT", names.length, ...names] : []].flat();
+    const word = text.split(/[*\s"\\]/).sort((a, b) => b.length - a.length)[0];
+    const filter = [...(stream ? ["MATCH", glob(stream)] : []), ...filterOf({events, tags})];
     const wanted = /^[ -~]{1,255}$/.test(word) ? ["TEXT", word] : [];
     // Only EFIND looks for a text.
     this.isOrdered = isOrdered && wanted.length === 0;
@@ -195,6 +202,7 @@ export function open(main) {
   const inputs = {
     stream: field("Stream", "* matches anything"),
     events: field("Event types", "exact types, separated by commas; * matches anything"),
+    tags: field("Tags", "separated by commas; an event must have all of them"),
     text: field("Text", "* matches anything")
   };
   const pause = make("button", {type: "button"}, "Pause");
@@ -213,7 +221,7 @@ export function open(main) {
 
   // One stream's subscription brings its earlier events itself.
   const recall = () => {
-    if (isName(following.stream)) return;
+    if (isOneStream(following)) return;
     earlier?.search.close();
     rows.replaceChildren();
     earlier = new Earlier(
@@ -234,8 +242,11 @@ export function open(main) {
     rows.replaceChildren();
     shown = recent = pausedAt = 0;
     following = new Following(wanted, recall);
-    const {stream, events, since} = following;
-    const which = [stream && ` of ${stream}`, events && `, of type ${namesOf(events).join(" or ")}`];
+    const {stream, events, tags, since} = following;
+    const which = [
+      stream && ` of ${stream}`, events && `, of type ${namesOf(events).join(" or ")}`,
+      tags && `, tagged ${namesOf(tags).join(" and ")}`
+    ];
     nothing.replaceChildren(make("span.pulse", {"aria-hidden": "true"}),
       make("p", visible("Waiting for events" + which.filter(Boolean).join(""))), make("small", `since ${since}`));
     draw();
@@ -250,10 +261,11 @@ export function open(main) {
     return others.trim();
   };
   const draw = () => {
-    const {fresh, connected, why, stream} = following;
+    const {fresh, connected, why} = following;
     recent = recent * 0.8 + fresh.length;
     if (!paused && fresh.length) {
-      const wanted = fresh.filter(e => tests.every(test => test(e))).slice(isName(stream) ? -ROWS : -ROWS_AT_ONCE);
+      const most = isOneStream(following) ? ROWS : ROWS_AT_ONCE;
+      const wanted = fresh.filter(e => tests.every(test => test(e))).slice(-most);
       shown += wanted.filter(e => following.isNew(e)).length;
       rows.prepend(...wanted.filter(e => earlier?.admits(e) ?? true).reverse().map(e => eventRow(e, true)));
       while (rows.childElementCount > ROWS) rows.lastChild.remove();
@@ -277,7 +289,7 @@ export function open(main) {
     });
   };
 
-  inputs.stream.onchange = inputs.events.onchange = () => {
+  inputs.stream.onchange = inputs.events.onchange = inputs.tags.onchange = () => {
     location.hash = address(typed());
     written = location.hash;
   };

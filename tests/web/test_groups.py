@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -122,6 +123,50 @@ def test_parked_events_are_tried_again_or_skipped(start: Callable[..., Node], op
         page.wait_for_selector("text=There is no such group.")
 
 
+@pytest.mark.parametrize("key", ["$ce-order", "order-1"])
+def test_a_group_is_rewound_and_deleted(start: Callable[..., Node], open_page: Callable[..., Any], key: str) -> None:
+    def rewind(to: str, moment: str | None = None, answer: str = "accept") -> None:
+        page.select_option(".changes select", to)
+        if moment:
+            page.fill(".changes input", moment)
+        page.once("dialog", lambda dialog: getattr(dialog, answer)())
+        page.click("button:text-is('Rewind')")
+
+    def delivered(where: str) -> list[bytes]:
+        page.wait_for_selector(f"text=The group continues at {where}.")
+        events = group.read("c")
+        for id, _ in events:
+            client.ok("XACK", key, "billing", id)
+        return [fields["event_name"] for _, fields in events]
+
+    with start() as node, node.client() as client:
+        second = client.ok("EAPPEND", "order-1", "Placed")["timestamp"] // 1000 + 1
+        wait_for("the next second", lambda: time.time() > second)
+        client.ok("EAPPEND", "order-1", "Paid")
+        client.ok("XGROUP", "CREATE", key, "billing", "$")
+        group = Group(client, key, "billing")
+        page = open_page(node.url, timezone_id="UTC")
+        go(page, "groups")
+        page.click("a >> text=billing")
+        rewind("first", answer="dismiss")
+        assert group.read("c") == []
+        rewind("first")
+        assert delivered("the first event") == [b"Placed", b"Paid"]
+        moment = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(second)).removesuffix(":00")
+        rewind("time", moment)
+        assert delivered(moment.replace("T", " ")) == [b"Paid"]
+        rewind("time", "1970-01-01T00:00:05")
+        assert delivered("1970-01-01 00:00:05") == [b"Placed", b"Paid"]
+        client.ok("EAPPEND", "order-1", "Shipped")
+        rewind("end")
+        assert delivered("new events only") == []
+
+        page.once("dialog", lambda dialog: dialog.accept())
+        page.click("text=Delete group")
+        page.wait_for_selector("text=There are no groups yet")
+        assert client.ok("XLEN", "order-1") == 3
+
+
 def test_names_stay_text(start: Callable[..., Node], open_page: Callable[..., Any]) -> None:
     name, consumer = "<img src=x onerror=alert(1)> a/b,c=%41\n#é" + "w" * 200, "<b>\u202eann</b>"
     with start() as node, node.client() as client:
@@ -163,6 +208,9 @@ def test_a_user_who_may_only_look(start: Callable[..., Node], open_page: Callabl
         page.click("text=billing")
         page.click(f"[aria-label='Retry: {first}']")
         page.wait_for_selector("text=It requires +xnack and %W~$ce-order")
+        page.once("dialog", lambda dialog: dialog.accept())
+        page.click("text=Delete group")
+        page.wait_for_selector("text=It requires +xgroup and %W~$ce-order")
         assert "OrderPaid" not in page.inner_text("main"), "the event itself takes the right to its partition"
         go(page, "groups/mails%20senders")
         page.wait_for_selector("text=%R~mails")

@@ -63,6 +63,26 @@ def test_the_node_chooses(shop: Console, open_page: Callable[..., object]) -> No
     page.go_back()
 
 
+@pytest.mark.parametrize("stream", ["", "lesson-1"])
+def test_by_tags(start: Callable[..., Console], open_page: Callable[..., object], stream: str) -> None:
+    def enrol(when: str) -> None:
+        for lesson, tags in (1, "course:1,student:7"), (1, "course:1"), (2, "course:1,student:7"), (1, "student:8"):
+            client.ok("EAPPEND", f"lesson-{lesson}", "Enrolled", "PAYLOAD", f"{when} {lesson} {tags}", "TAGS", tags)
+
+    with start({"bucket.count": 2}) as node, node.client() as client:
+        enrol("before")
+        page = open_page(node.url)
+        go(page, f"live/{stream}")
+        page.fill("[placeholder=Tags]", "student:7, course:1")
+        page.keyboard.press("Enter")
+        lessons = [1] if stream else [2, 1]
+        wanted = [f"{when} {lesson} course:1,student:7" for when in ("after", "before") for lesson in lessons]
+        wait_for("the stored ones", lambda: rows(page) == wanted[len(lessons):])
+        assert "--tag student:7,course:1 " in page.inner_text("#shell code")
+        enrol("after")
+        wait_for("the new ones too", lambda: rows(page) == wanted)
+
+
 def test_the_fields_follow_the_history(shop: Console, open_page: Callable[..., object]) -> None:
     page = open_page(shop.url)
     go(page, "live")
