@@ -5,6 +5,7 @@
 #include "common/assert.h"
 #include "common/priority.h"
 #include "common/sandbox.h"
+#include "netd/commands/status.h"
 #include "netd/loop.h"
 #include "netd/peers/join.h"
 
@@ -41,6 +42,12 @@ static void on_report(void *ctx, struct msg_report_reply *ret_report)
 {
     struct netd *netd = ctx;
     cluster_get_report(netd->services.cluster, ret_report);
+}
+
+static void on_inquiry_reply(void *ctx, const struct msg_inquiry_reply *reply)
+{
+    struct netd *netd = ctx;
+    status_on_reply(&netd->services, reply);
 }
 
 static void on_stop(void *ctx, uint64_t deadline_ms)
@@ -94,6 +101,7 @@ int main(int argc, char **argv)
         .on_format_raised = netd_on_format_raised,
         .on_growth = netd_on_growth,
         .on_archive = netd_on_archive,
+        .on_inquiry_reply = on_inquiry_reply,
         .on_report = on_report,
         .on_stop = on_stop,
         .on_stats = on_stats,

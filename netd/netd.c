@@ -7,6 +7,7 @@
 #include "netd/clients/client.h"
 #include "netd/commands/block.h"
 #include "netd/commands/sentinel.h"
+#include "netd/commands/status.h"
 
 #define TELL_TIME_EVERY_MS 1000u
 
@@ -548,6 +549,8 @@ uint64_t netd_end_turn(struct netd *netd)
     if (format != 0)
         msg_pack_format_needed(supervisor_outbox(netd),
                                &(struct msg_format_needed){.format = format});
+    for (struct msg_inquiry_req inquiry; status_take_question(&netd->services, &inquiry);)
+        msg_pack_inquiry_req(supervisor_outbox(netd), &inquiry);
     return next_wait_ms(netd);
 }
 

@@ -22,6 +22,12 @@ struct blocked {
     uint64_t due_ms; /* the first one's end, or earlier; 0: none has an end */
 };
 
+/* Requests that wait for one answer of the supervisor (netd/commands/status.h). */
+struct inquiry {
+    LIST_HEAD(, request) waiting;
+    bool is_sent;
+};
+
 struct services {
     struct netd_env *env;
     const struct config *config;
@@ -41,8 +47,9 @@ struct services {
     struct command_stats stats;
     uint32_t told_of_doubts; /* netd/commands/doubts.h */
     struct blocked blocked;
-    uint64_t wide_bytes; /* see lookups_have_room */
-    struct contact contact; /* as of the last tick */
+    struct inquiry inquiries[2];     /* by of_cluster */
+    uint64_t wide_bytes;             /* see lookups_have_room */
+    struct contact contact;          /* as of the last tick */
     bool told_of_time, told_of_trim; /* the log has said why an XADD with ~ trims nothing */
     uint8_t random[4096];
     size_t random_left;

@@ -305,6 +305,8 @@ static void on_message(void *ctx, struct link *link, const struct msg *msg)
     else if (callbacks->on_archive != NULL &&
              (msg->tag == TAG_node_note || msg->tag == TAG_position_req))
         callbacks->on_archive(callbacks->ctx, msg);
+    else if (msg->tag == TAG_inquiry_reply && callbacks->on_inquiry_reply != NULL)
+        callbacks->on_inquiry_reply(callbacks->ctx, &msg->u.inquiry_reply);
     else if (msg->tag == TAG_bucket_ended && callbacks->on_bucket_ended != NULL)
         callbacks->on_bucket_ended(callbacks->ctx, msg->u.bucket_ended.bucket,
                                    msg->u.bucket_ended.boot);

@@ -25,6 +25,7 @@ struct child_callbacks {
     void (*on_growth)(void *ctx, const struct msg *msg);
     /* node_note, position_req */
     void (*on_archive)(void *ctx, const struct msg *msg);
+    void (*on_inquiry_reply)(void *ctx, const struct msg_inquiry_reply *reply);
     void (*on_bucket_ended)(void *ctx, uint64_t bucket, uint64_t boot);
     void (*on_format_raised)(void *ctx, uint64_t format);
     /* bucketd; may be NULL */

@@ -28,6 +28,7 @@
 #include "supervisor/operator/operate.h"
 #include "supervisor/operator/options.h"
 #include "supervisor/operator/run.h"
+#include "supervisor/operator/status_run.h"
 #include "supervisor/operator/tail.h"
 #include "supervisor/operator/top.h"
 #include "supervisor/operator/verify.h"

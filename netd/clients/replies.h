@@ -3,6 +3,8 @@
  * any other into a buffer of its own. Requests are pooled: no allocation in steady state. Pure. */
 #pragma once
 
+#include <sys/queue.h>
+
 #include "common/histogram.h"
 #include "common/limits.h"
 #include "netd/resp/events.h"
@@ -104,6 +106,7 @@ struct request {
         struct subscription *subscription; /* ESUB, EPSUB */
         struct ordered_read *ordered;      /* in the order of all events */
         struct holds_task *holds_task;     /* ETRANSACTIONS */
+        LIST_ENTRY(request) in_inquiry;    /* ESTATUS */
         uint64_t info_sections;            /* INFO */
         uint64_t virtual_keys;             /* EXISTS: those that always do */
         uint8_t xinfo_subcommand;

@@ -62,16 +62,24 @@ int deletions_run(const struct options *options)
 /* The node knows how many buckets there are: its command line may have said so. */
 static bool ask_replicas(struct table *table)
 {
-    struct control_client *control;
+    struct connection *connection = &table->search->connection;
+    struct control_client *control = NULL;
     struct msg answer;
-    if (control_client_open(&table->search->connection.config, &control) != ERR_OK)
+    struct span refusal;
+    const bool is_remote = options_get(connection->options, "connect") != NULL;
+    if (!is_remote && control_client_open(&connection->config, &control) != ERR_OK)
         return false;
-    const bool ok = control_client_ask(control, &(struct msg){.tag = TAG_cluster_req}, &answer);
+    const bool ok = is_remote ? connection_inquire(connection, true, &answer, &refusal)
+                              : control_client_try(control, &(struct msg){.tag = TAG_cluster_req},
+                                                   &answer, &refusal);
     if (ok) {
         buf_append_span(&table->nodes, answer.u.cluster_reply.nodes);
         buf_append_span(&table->replicas, answer.u.cluster_reply.replicas);
+    } else {
+        fprintf(stderr, "sierradb: %.*s\n", (int)refusal.len, (const char *)refusal.ptr);
     }
-    control_client_close(control);
+    if (!is_remote)
+        control_client_close(control);
     struct span replicas = buf_span(&table->replicas);
     struct rec_report_replica replica;
     table->bucket_count = 1;

@@ -142,6 +142,7 @@ void birth_answer_reload(struct node *node, const struct msg_reload_req *request
 
 /* --- requests.c: what operators ask for --- */
 bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struct buf *answer);
+void requests_on_inquiry(struct node *node, const struct msg_inquiry_req *inquiry);
 void requests_on_report(struct node *node, const struct msg_report_reply *report);
 void requests_on_change(struct node *node, const struct msg_change_reply *change);
 void requests_on_position(struct node *node, const struct msg_position_reply *position);

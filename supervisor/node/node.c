@@ -395,6 +395,8 @@ static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
         on_stats(child, &msg->u.stats_reply);
     else if (msg->tag == TAG_report_reply)
         requests_on_report(child->node, &msg->u.report_reply);
+    else if (msg->tag == TAG_inquiry_req && child->number == 0)
+        requests_on_inquiry(child->node, &msg->u.inquiry_req);
     else if (msg->tag == TAG_change_reply && child->number == 0)
         requests_on_change(child->node, &msg->u.change_reply);
     else if (msg->tag == TAG_position_reply && child->number == 0)

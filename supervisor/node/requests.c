@@ -1,9 +1,12 @@
-/* Answers the operator's requests that come over the control socket. */
+/* Answers the operator's requests that come over the control socket, or through netd. */
 #include "common/config_keys.h"
 #include "supervisor/node/internal.h"
 
 #define REPORT_MS_MAX 5000u
+/* In place of a token of the control socket: netd has asked for the cluster's status. */
+#define TOKEN_OF_NETD UINT64_MAX
 
+static void answer_netd(struct node *node, bool of_cluster, struct span answer);
 static void restart(struct node *node, const struct msg_restart_req *request, struct buf *answer);
 static void repair(struct node *node, const struct msg_repair_req *request, struct buf *answer);
 static bool ask_report(struct node *node, uint64_t token, struct buf *answer);
@@ -52,6 +55,24 @@ bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struc
         control_refuse(answer, "expected a request");
     }
     return true;
+}
+
+void requests_on_inquiry(struct node *node, const struct msg_inquiry_req *inquiry)
+{
+    const struct msg request = {.tag = inquiry->of_cluster ? TAG_cluster_req : TAG_status_req};
+    struct buf answer = {0};
+    if (requests_answer(node, &request, TOKEN_OF_NETD, &answer))
+        answer_netd(node, inquiry->of_cluster, buf_span(&answer));
+    buf_release(&answer);
+}
+
+static void answer_netd(struct node *node, bool of_cluster, struct span answer)
+{
+    struct node_child *netd = &node->children[0];
+    if (netd->link != NULL && netd->link_up)
+        msg_pack_inquiry_reply(
+            link_outbox(netd->link),
+            &(struct msg_inquiry_reply){.of_cluster = of_cluster, .answer = answer});
 }
 
 static void restart(struct node *node, const struct msg_restart_req *request, struct buf *answer)
@@ -113,6 +134,14 @@ static uint64_t await_netd(struct node *node, uint64_t token, struct buf *answer
     return awaited->req_id;
 }
 
+static void deliver(struct node *node, uint64_t token, const struct buf *answer)
+{
+    if (token == TOKEN_OF_NETD)
+        answer_netd(node, true, buf_span(answer));
+    else
+        control_answer(node->control, token, buf_span(answer));
+}
+
 /* Releases the answer. */
 static void answer_awaited(struct node *node, uint64_t req_id, struct buf *answer)
 {
@@ -121,7 +150,7 @@ static void answer_awaited(struct node *node, uint64_t req_id, struct buf *answe
         if (token == 0 || node->reports[i].req_id != req_id)
             continue;
         node->reports[i].token = 0;
-        control_answer(node->control, token, buf_span(answer));
+        deliver(node, token, answer);
     }
     buf_release(answer);
 }
@@ -259,7 +288,7 @@ void requests_expire(struct node *node, uint64_t now_ms)
             continue;
         struct buf answer = {0};
         control_refuse(&answer, "netd doesn't answer");
-        control_answer(node->control, awaited->token, buf_span(&answer));
+        deliver(node, awaited->token, &answer);
         buf_release(&answer);
         awaited->token = 0;
     }

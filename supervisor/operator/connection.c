@@ -11,7 +11,8 @@
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/remote.h"
 
-#define LOGIN_MS_MAX 10000u
+#define LOGIN_MS_MAX   10000u
+#define INQUIRY_MS_MAX 10000u
 /* netd may be starting just now; or start again, perhaps with the whole node. */
 #define OPEN_MS_MAX  3000u
 #define RENEW_MS_MAX 30000u
@@ -47,6 +48,44 @@ bool connection_renew(struct connection *connection)
 {
     resp_client_close(&connection->client);
     return connect_within(connection, RENEW_MS_MAX);
+}
+
+bool connection_inquire(struct connection *connection, bool of_cluster, struct msg *ret_answer,
+                        struct span *ret_refusal)
+{
+    struct resp_item item;
+    resp_client_limit(&connection->client, INQUIRY_MS_MAX);
+    const bool is_answered =
+        connection_ask(&connection->client, "ESTATUS", of_cluster ? "CLUSTER" : "NODE", &item);
+    resp_client_limit(&connection->client, 0);
+    static const char unknown[] = "unknown command";
+    if (!is_answered)
+        *ret_refusal = span_str("the node didn't answer: see its log");
+    else if (item.type == '-' && memmem(item.text.ptr, item.text.len, unknown, strlen(unknown)))
+        *ret_refusal = span_str("this node is of an older version: run the command on its machine");
+    else if (item.type == '-')
+        *ret_refusal = item.text;
+    else if (msg_unpack(&item.text, ret_answer) != ERR_OK)
+        *ret_refusal = span_str("the node's answer can't be read: use the program of its version");
+    else if (ret_answer->tag == (of_cluster ? TAG_cluster_reply : TAG_status_reply))
+        return true;
+    else
+        *ret_refusal = ret_answer->tag == TAG_refusal ? ret_answer->u.refusal.text
+                                                      : span_str("the node's answer is no status");
+    return false;
+}
+
+bool connection_ask(struct resp_client *client, const char *command, const char *argument,
+                    struct resp_item *ret_reply)
+{
+    struct buf words = {0};
+    struct span reply;
+    resp_command(&words, (struct span[]){span_str(command), span_str(argument)}, 2);
+    const bool is_answered = resp_client_send(client, buf_span(&words)) &&
+                             resp_client_read(client, &reply) == ERR_OK &&
+                             resp_item_next(&reply, ret_reply) == ERR_OK;
+    buf_release(&words);
+    return is_answered;
 }
 
 void connection_close(struct connection *connection)

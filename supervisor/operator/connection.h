@@ -3,6 +3,7 @@
  * client like any other. */
 #pragma once
 
+#include "proto/messages.h"
 #include "proto/resp_client.h"
 #include "supervisor/operator/options.h"
 
@@ -23,6 +24,13 @@ bool connection_open(const struct options *options, struct connection *ret_conne
 /* The connection has ended: makes a new one as soon as the node takes it. False: it didn't for too
  * long; a message went to stderr. */
 bool connection_renew(struct connection *connection);
+/* Asks the node's supervisor for its status_reply or cluster_reply, whose views are valid until the
+ * next reply. False: *ret_refusal says why there is none. */
+bool connection_inquire(struct connection *connection, bool of_cluster, struct msg *ret_answer,
+                        struct span *ret_refusal);
+/* Sends a command of two words, and takes the first item of its reply. False: there is none. */
+bool connection_ask(struct resp_client *client, const char *command, const char *argument,
+                    struct resp_item *ret_reply);
 void connection_close(struct connection *connection);
 /* For a question that may stay unanswered: one silent attempt at this machine's node, on which
  * each read fails after ms_max. The caller closes *ret_client. */

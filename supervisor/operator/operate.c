@@ -1,110 +1,19 @@
-/* status, cluster status, restart, stop. */
+/* metrics, restart, stop. */
 #include "supervisor/operator/operate.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "supervisor/operator/answer_json.h"
-#include "supervisor/files/aside.h"
-#include "supervisor/operator/connection.h"
 #include "supervisor/operator/control_client.h"
-#include "supervisor/operator/cluster_status.h"
 #include "supervisor/operator/metrics_json.h"
-#include "supervisor/operator/parked_notes.h"
-#include "supervisor/operator/status.h"
-#include "supervisor/operator/terminal.h"
 
 #define RESTART_MS_MAX 60000
 #define POLL_MS        20
-/* A note isn't worth a longer wait. */
-#define GROUPS_MS_MAX 1000
 
-static int show(const struct options *options, enum msg_tag question,
-                void (*print)(const json_t *, unsigned columns, struct buf *));
-static void add_processes(struct control_client *client, const struct config *config,
-                          json_t *cluster);
-static void add_all_parked(const struct config *config, struct span address, json_t *cluster);
 static bool parse_target(const struct options *options, struct msg_restart_req *ret_target);
 static bool wait_restarted(struct control_client *client, const struct msg_restart_req *restarted,
                            uint64_t old_boot, bool json);
-
-int operate_status(const struct options *options)
-{
-    return show(options, TAG_status_req, status_print);
-}
-
-int operate_cluster(const struct options *options)
-{
-    return show(options, TAG_cluster_req, cluster_status_print);
-}
-
-static int show(const struct options *options, enum msg_tag question,
-                void (*print)(const json_t *, unsigned columns, struct buf *))
-{
-    struct config config;
-    struct control_client *client;
-    struct msg answer;
-    if (!operate_open(options, &config, &client))
-        return EXIT_FAILURE;
-    bool answered = control_client_ask(client, &(struct msg){.tag = question}, &answer);
-    if (answered) {
-        json_t *status = answer.tag == TAG_status_reply ? status_json(&answer.u.status_reply)
-                                                        : cluster_json(&answer.u.cluster_reply);
-        struct buf table = {0};
-        aside_add(status);
-        if (answer.tag == TAG_status_reply)
-            parked_notes_set_own(status, &answer.u.status_reply);
-        if (question == TAG_cluster_req && options_get(options, "json") == NULL)
-            add_processes(client, &config, status);
-        if (options_get(options, "json") != NULL)
-            json_dumpf(status, stdout, JSON_INDENT(2));
-        else
-            print(status, terminal_columns(STDOUT_FILENO), &table);
-        buf_printf(&table, options_get(options, "json") != NULL ? "\n" : "");
-        fwrite(table.ptr, 1, table.len, stdout);
-        buf_release(&table);
-        json_decref(status);
-    }
-    control_client_close(client);
-    config_release(&config);
-    return answered ? EXIT_SUCCESS : EXIT_FAILURE;
-}
-
-/* For notes on the buckets that this node leads: the nodes don't tell each other of groups. */
-static void add_processes(struct control_client *client, const struct config *config,
-                          json_t *cluster)
-{
-    struct msg answer;
-    struct span refusal;
-    if (!control_client_try(client, &(struct msg){.tag = TAG_status_req}, &answer, &refusal))
-        return;
-    json_t *own = status_json(&answer.u.status_reply);
-    json_object_set(cluster, "processes", json_object_get(own, "processes"));
-    json_decref(own);
-    parked_notes_set_own(cluster, &answer.u.status_reply);
-    const char *state = json_string_value(json_object_get(cluster, "state"));
-    if (answer.u.status_reply.node_count > 1 && strcmp(state, "unavailable") != 0)
-        add_all_parked(config, answer.u.status_reply.client_address, cluster);
-}
-
-/* INFO asks every bucket's leader, so it also finds the groups that other nodes lead. */
-static void add_all_parked(const struct config *config, struct span address, json_t *cluster)
-{
-    struct resp_client client;
-    struct buf command = {0};
-    struct span reply;
-    struct resp_item section;
-    if (!connection_peek(config, address, GROUPS_MS_MAX, &client))
-        return;
-    resp_command(&command, (struct span[]){span_str("INFO"), span_str("groups")}, 2);
-    if (resp_client_send(&client, buf_span(&command)) &&
-        resp_client_read(&client, &reply) == ERR_OK && resp_item_next(&reply, &section) == ERR_OK &&
-        section.type != '-')
-        parked_notes_set_all(cluster, section.text);
-    buf_release(&command);
-    resp_client_close(&client);
-}
 
 int operate_metrics(const struct options *options)
 {

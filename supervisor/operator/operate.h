@@ -4,9 +4,6 @@
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/options.h"
 
-int operate_status(const struct options *options);
-/* words: cluster status. */
-int operate_cluster(const struct options *options);
 /* Prints the figures for monitoring. */
 int operate_metrics(const struct options *options);
 /* words: restart bucket N, or restart netd. Waits until the process is ready again. */

@@ -100,7 +100,7 @@ def test_addresses(folder, start):
         assert "expected HOST:PORT" in done.stderr, (address, done.stderr)
     done = sierradb(folder, "run", "--tls", "PING")
     assert (done.returncode, done.stderr) == (2, "sierradb: --tls needs --connect HOST:PORT\n")
-    done = sierradb(folder, "status", "--connect", "localhost")
+    done = sierradb(folder, "stop", "--connect", "localhost")
     assert "--connect means nothing here" in done.stderr
 
 

@@ -181,6 +181,7 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
         "EQUERY": ["K", "{S}", "K MATCH S", "K MATCH *", "K MATCH order-* TAGS a", "K BEFORE + EVENT 1 HiddenEvent"],
         "EUNLESS": ["K", "{S} TAGS a", "K MATCH S"],
         "ETRANSACTIONS": [""],
+        "ESTATUS": ["NODE", "CLUSTER"],
         "XDEL": ["S 0-1", "{K}S 0-1", "order-1 0-1"],
         "DEL": ["S", "order-1 S", "{K}S", "order-1"],
         "UNLINK": ["S"],

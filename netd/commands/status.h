@@ -1,0 +1,9 @@
+/* ESTATUS waits for the supervisor. Requests for the same report share one question, so clients
+ * can't crowd the operator out, however many ask. */
+#pragma once
+
+#include "netd/services.h"
+
+/* False: there is no further question to send. */
+bool status_take_question(struct services *services, struct msg_inquiry_req *ret_question);
+void status_on_reply(struct services *services, const struct msg_inquiry_reply *reply);
