@@ -8,6 +8,7 @@
   - one node by compose: healthy; down and up; SIGKILL of the whole container under load; a clean stop; a netd that
     hangs is seen by the health check; no process left behind
   - both compose files after `down -v`: one command restores them, from the archive or from a backup
+  - the compose cluster with TLS, users and Sentinel mode
 """
 
 import argparse
@@ -33,6 +34,7 @@ import image_archive  # noqa: E402
 import image_files  # noqa: E402
 import image_health  # noqa: E402
 import image_scenarios  # noqa: E402
+import image_secure  # noqa: E402
 from image_cluster import IMAGE, compose_tool, inspect, run  # noqa: E402
 
 ROOT = image_files.ROOT
@@ -72,7 +74,9 @@ def main():
         if os.geteuid() == 0:
             result.case("kubernetes-volume", kubernetes_volume, result)
             result.case("lost-volumes", image_archive.check, result, PROJECT, options.port)
+            result.case("secure", image_secure.check, result, PROJECT, options.port)
         else:
+            result.skip("secure", "it needs root")
             result.skip("lost-volumes", "it needs root")
             result.skip("kubernetes-volume", "it needs root")
         result.case("configurations", configurations, result)
