@@ -17,7 +17,7 @@ def encode(text: str) -> bytes:
 
 def decode(name: bytes) -> str:
     """The reverse of `encode`."""
-    return name.decode(errors="surrogateescape")
+    return name.decode("utf-8", "surrogateescape")
 
 
 def hashed_part(stream: str) -> str:

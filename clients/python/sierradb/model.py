@@ -98,7 +98,8 @@ class Event:
     @property
     def type(self) -> str:
         """`$erased` for an erased event, and `$scheduled` for a schedule."""
-        return decode(self._row[2])
+        # Not `decode`, whose call takes a twentieth of a replay.
+        return self._row[2].decode("utf-8", "surrogateescape")  # type: ignore[no-any-return]
 
     @property
     def payload(self) -> bytes:
