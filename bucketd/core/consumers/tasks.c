@@ -56,9 +56,10 @@ void groups_answer_count(struct consumers *consumers, uint32_t link,
         &consumers->ledger->timers, key.partition, &key.partition_key, key.name);
     struct buf found = {0};
     if (own != NULL && key.kind == KEY_STREAM)
-        rec_pack_stream_retention(&found, &(struct rec_stream_retention){own->stored.max_len,
-                                                                         own->stored.max_age_s,
-                                                                         own->stored.acked != 0});
+        rec_pack_stream_retention(&found,
+                                  &(struct rec_stream_retention){.max_len = own->stored.max_len,
+                                                                 .max_age_s = own->stored.max_age_s,
+                                                                 .acked = own->stored.acked != 0});
     reply.found = buf_span(&found);
     struct buf *out = env_reply_to(consumers->events->env, link);
     if (out != NULL)
