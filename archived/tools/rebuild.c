@@ -62,10 +62,11 @@ void rebuild_log(struct rebuilding *rebuilding, struct storage *storage, const s
         (void)snprintf(rebuilding->problem.text, sizeof rebuilding->problem.text, "%.1000s: %s",
                        rebuilding->dir, err_text(rebuilding->err));
     rewrite_release(&work.rewrite);
-    if (work.disk != NULL) {
+    /* After another error, an unfinished segment is in there, and the caller removes all. */
+    if (work.disk != NULL && sealed == ERR_OK && (err == ERR_OK || err == ERR_CORRUPT))
         (void)work.disk->ops->unlink(work.disk, REWRITE_DIR);
+    if (work.disk != NULL)
         disk_posix_close(work.disk);
-    }
     free(work.start.state.next_seq);
     ends_release(&work.ends);
     object_reader_release(&work.reader);

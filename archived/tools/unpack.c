@@ -65,7 +65,8 @@ static void refuse_fork(void)
 {
     fprintf(stderr,
             "Two stores have written to this generation. Choose one end of each such bucket "
-            "with --end CHAIN,CHAIN,...\n");
+            "with --end CHAIN,CHAIN,..., beside those that you have given. Further buckets may "
+            "turn up once their objects are read.\n");
 }
 
 static bool refuse_damage(const char *problem, uint32_t bucket)

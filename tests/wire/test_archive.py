@@ -302,11 +302,17 @@ def test_two_stores_on_one_prefix_keep_both_histories(start: Start, tmp_path: Pa
     assert "more than one history" in nodes[0].cli("verify", str(url), check=False).stdout
     code, said = refused(nodes[0], tmp_path, url)
     assert code == 1 and "--end CHAIN" in said
-    ends = [line.split() for line in said.splitlines() if line.startswith("  ")]
     first_ends = histories[1][len(shared)].position
+    chains: dict[bool, list[str]] = {False: [], True: []}  # by whether it is the later history
+    # Where the two stores' objects end at different entries, only reading them shows the fork.
+    while "--end CHAIN" in said:
+        assert "disk.error" not in said and len(chains[True]) < 4, said
+        for end in (line.split() for line in said.splitlines() if line.startswith("  ")):
+            chains[int(end[6]) >= first_ends].append(end[0].rstrip(":"))
+        said = nodes[0].cli("restore", str(url), "--end", ",".join(chains[True]), "-d", str(tmp_path / "tried"),
+                            check=False).stderr
     for history, is_later in zip(histories, (False, True), strict=True):
-        chains = [end[0].rstrip(":") for end in ends if (int(end[6]) >= first_ends) == is_later]
-        assert events_of(start, url, "--end", ",".join(chains)) == history
+        assert events_of(start, url, "--end", ",".join(chains[is_later])) == history
 
 
 @pytest.mark.slow
