@@ -141,7 +141,7 @@ def appender(library: Library, cluster: LoopbackCluster, folder: Path) -> Iterat
             stack.enter_context(balancer(cluster, folder))
             language = "python"
             lines = (f"import redis\ndb = redis.Redis('{BALANCER}', {cluster.ports.client}, password='secret', "
-                     "socket_timeout=2, retry=None)")
+                     "socket_timeout=2, retry=None, retry_on_error=[redis.ReadOnlyError])")
         program = folder / f"append.{language}"
         template = (HERE / "appenders" / f"{library.appender or language}.in").read_text(encoding="utf-8")
         program.write_text(re.sub(r"(#|//) CONNECT", lambda _: lines, template))
