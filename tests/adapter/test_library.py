@@ -363,7 +363,9 @@ def test_erased_content_is_gone_when_the_wait_ends(connect, own_store, request, 
         assert db.erase_tag("ann") == sorted(streams[:2])
         db.erase("order-3")
         assert db.wait_until_gone(*streams, timeout=DEADLINE_S)
-        assert all(marks.on_disk(folder) == {9} for folder in [tmp_path, *(node.dir for node in store.nodes)])
+        folders = [tmp_path, *(node.dir for node in store.nodes)]
+        assert [folder for folder in folders if marks.on_disk(folder) - {9}] == []
+        wait_for("the other bucket is archived", lambda: all(marks.on_disk(folder) == {9} for folder in folders))
         assert [event.is_erased for event in db.read("person-1")] == [True]
 
 

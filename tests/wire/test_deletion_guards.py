@@ -141,7 +141,9 @@ def test_three_streams_that_look_like_an_option_can_be_asked_for_in_another_orde
 
 @pytest.mark.slow
 def test_deletions_are_listed_around_a_corrupt_record(start):
-    node = start({**SMALL, "deletion.streams": "person-*", "deletion.within_ms": 200, "segment.compression": False})
+    """A sorted run would have an intact copy of it."""
+    node = start({**SMALL, "deletion.streams": "person-*", "deletion.within_ms": 200, "segment.compression": False,
+                  "runs.content": "none"})
     people = [f"person-{i}" for i in range(8)]
     with node.client() as db:
         for person in people:

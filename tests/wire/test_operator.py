@@ -499,8 +499,8 @@ def test_zsh_completes(node, client, name, tmp_path):
     firsts = [command.split()[0] for command in commands]
     client.ok("EAPPEND", name + "-completed", "E")
     streams, redis = f"-d {node.dir} tail {name}-c", f"-d {node.dir} run ESCA"
-    offered = offered_by_zsh(["", "--", *(f"{first} --" for first in firsts), "cluster ", "config ", "groups ", streams,
-                              redis], tmp_path)
+    with_seconds = sorted({command.split()[0] + " " for command in commands if " " in command})
+    offered = offered_by_zsh(["", "--", *(f"{first} --" for first in firsts), *with_seconds, streams, redis], tmp_path)
     assert set(firsts) <= set(offered[""])
     assert {f"--{name}" for name, own in options.items() if not own} <= set(offered["--"])
     for command, first in zip(commands, firsts):
