@@ -500,7 +500,8 @@ static void watch_locals(struct cluster *cluster)
         const bool is_due = local->linked && ((have_heartbeats && router_has_replicas(router, i)) ||
                                               router_awaits_local(router, i));
         local->silent_ticks = is_due ? local->silent_ticks + 1 : 0;
-        enum stall stall = local->linked && local->known ? local->last.stall : STALL_NONE;
+        enum stall stall =
+            local->linked && local->known ? (enum stall)local->last.stall : STALL_NONE;
         if (stall < STALL_DISK && local->silent_ticks >= SILENT_TICKS)
             stall = STALL_SILENT;
         cluster->gossip_now |= stall != local->stall;

@@ -152,7 +152,7 @@ static void repeat(struct giving *giving, const struct part *part)
         if (is_deleted(giving, place))
             drop(giving, place);
         else if (answer_with(giving, place,
-                             (struct rec_group_idle){0, event->holding.deliveries - 1}))
+                             (struct rec_group_idle){.deliveries = event->holding.deliveries - 1}))
             BUF_PUSH(struct group_place, &decision->touched, place);
     }
 }

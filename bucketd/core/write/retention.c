@@ -16,8 +16,10 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
     const bool had_one = timer_table_retention(events_timers(events), partition,
                                                &ask->partition_key, ask->stream) != NULL;
     if (ask->kind == DELETION_CONFIGURE) {
-        change.retention = (struct rec_stream_retention){ask->number, ask->max_age_s,
-                                                         (ask->flags & DELETION_ACKED) != 0};
+        change.retention =
+            (struct rec_stream_retention){.max_len = ask->number,
+                                          .max_age_s = ask->max_age_s,
+                                          .acked = (ask->flags & DELETION_ACKED) != 0};
         if (!firing_has_room(writer, link, req->req_id,
                              !had_one && retention_is_set(&change.retention)))
             return false;

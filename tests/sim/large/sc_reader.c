@@ -23,7 +23,7 @@ void live_reader_begin(struct sc_node *node)
     reader->node = node;
     order_init(&reader->order, node->router, &node->config, netd_now_ms(node));
     reader_init(&reader->reader, &reader->order,
-                &(struct reader_config){.range = {netd_wall_ns(node), POSITION_MAX},
+                &(struct reader_config){.range = {.from = netd_wall_ns(node), .to = POSITION_MAX},
                                         .wake = take_events,
                                         .ctx = reader});
     reader_follow(&reader->reader);

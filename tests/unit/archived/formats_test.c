@@ -100,8 +100,8 @@ START_TEST(credentials_are_read_as_people_save_them)
         "[default]\naws_access_key_id = id\naws_secret_access_key = s/+=\n",
         "\xef\xbb\xbf[default]\r\naws_access_key_id=id \r\n# old\r\naws_secret_access_key=s/+=",
         "export AWS_ACCESS_KEY_ID=\"id\"\nexport AWS_SECRET_ACCESS_KEY='s/+='\n",
-        "[a]\naws_access_key_id=no\n[default]\naws_access_key_id=id\naws_secret_access_key=s/+=\n"
-        "[b]\naws_secret_access_key=no\naws_session_token=no\n"};
+        ("[a]\naws_access_key_id=no\n[default]\naws_access_key_id=id\naws_secret_access_key=s/+=\n"
+         "[b]\naws_secret_access_key=no\naws_session_token=no\n")};
     struct credentials read;
     for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
         ck_assert(credentials_parse(span_str(files[i]), span_str("default"), &read));

@@ -28,7 +28,7 @@ static struct change draw(struct prng *prng, struct change before)
         .place = {(uint32_t)prng_below(prng, PARTITIONS),
                   prng_next(prng) >> prng_range(prng, 1, 63)},
         .holding = {(uint32_t)prng_below(prng, 4), (uint32_t)prng_below(prng, 2) * 0x81020304u,
-                    prng_chance(prng, 100000) ? UINT64_MAX : prng_below(prng, 3)},
+                    prng_chance(prng, 100000) ? UINT64_MAX : prng_below(prng, 3), 0},
         .tag = (uint32_t)prng_below(prng, 3) * 0x7fffffffu,
         .key = span_str(texts[prng_below(prng, 5)]),
         .name = span_str(texts[prng_below(prng, 5)])};

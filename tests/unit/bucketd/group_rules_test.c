@@ -242,7 +242,7 @@ static void fill(struct world *world, const struct group *group, uint64_t count)
                                                .group = group->number,
                                                .place = {1, EVENTS + group->pending + i},
                                                .tag = (uint32_t)(TAGS + 1 + i),
-                                               .holding = {HOLDER_PARKED, 1, 1}});
+                                               .holding = {HOLDER_PARKED, 1, 1, 0}});
     ck_assert(groups_apply(&world->groups, buf_span(&changes.bytes), world->now_ns));
     buf_release(&changes.bytes);
 }

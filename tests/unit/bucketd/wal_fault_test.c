@@ -82,6 +82,7 @@ START_TEST(a_crash_at_any_operation_loses_nothing_acknowledged)
         }
     }
     ck_assert_uint_gt(points, 500 / test_stride());
+    ck_assert_uint_gt(lost_some, 0);
 }
 END_TEST
 
