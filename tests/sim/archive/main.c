@@ -9,7 +9,7 @@
 #define TICK_MS     1000
 #define FAULTS_MS   1500000
 #define HOUR_MS     3600000
-#define PLANT_SEEDS 600U
+#define PLANT_SEEDS 2000U
 
 static void disturb(struct world *world)
 {
@@ -18,9 +18,10 @@ static void disturb(struct world *world)
     for (uint64_t i = draw(world, 100) == 0 ? 60 : draw(world, 3) / 2; i > 0; i--)
         log_append(world, &world->histories[0]);
     if (world->has_deletions && draw(world, 60) == 0)
-        log_compact(world, &world->shippers[draw(world, REPLICAS)]);
-    if (draw(world, 100) == 0) { /* a failover or a restart */
-        const bool all_compact = world->has_deletions && draw(world, 2) == 0;
+        log_compact(world, world->has_laggards ? leader : &world->shippers[draw(world, REPLICAS)]);
+    if (draw(world, world->has_laggards ? 400 : 100) == 0) { /* a failover or a restart */
+        const bool all_compact =
+            world->has_deletions && !world->has_laggards && draw(world, 2) == 0;
         for (unsigned i = 0; i < REPLICAS && all_compact; i++)
             log_compact(world, &world->shippers[i]);
         leader->deposed_ms = world->now_ms + 1 + (int64_t)draw(world, 25000);
@@ -83,6 +84,7 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
     world->has_fork = draw(world, 5) == 0;
     world->has_losses = !world->has_fork && draw(world, 6) == 0;
     world->has_deletions = draw(world, 4) > 0;
+    world->has_laggards = world->has_deletions && draw(world, 4) == 0;
     world->undo_ms = draw(world, 2) == 0 ? UNDO_MS : 0;
     world->keeps_ms = draw(world, 3) == 0 ? 200000 : 0;
     while (world->histories[0].position < 2)

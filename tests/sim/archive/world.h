@@ -84,6 +84,7 @@ struct world {
     int64_t now_ms;
 
     bool has_faults, has_fork, has_deletions, has_losses;
+    bool has_laggards; /* only leaders compact, and lead long enough to confirm it */
     uint64_t keeps_ms;
     int64_t undo_ms;
     struct history histories[2];
