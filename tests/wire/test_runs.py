@@ -3,7 +3,9 @@
 import json
 import os
 import re
+import shutil
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -11,6 +13,7 @@ from support.loopback import LoopbackCluster, Ports
 from support.marks import Marks, on_disk, wait_gone
 from support.node import StartError, wait_for
 from support.resp import Error
+from support.timing import DEADLINE_S
 
 MIB = 1 << 20
 RUNS_FORMAT = 13
@@ -175,20 +178,27 @@ def test_each_replica_of_a_new_cluster_has_runs_and_erases_from_them(tmp_path, n
 
 @pytest.mark.slow
 @pytest.mark.skipif(os.getuid() != 0, reason="needs root, to mount a small disk")
-def test_runs_never_cost_an_append_its_disk_space(start):
+@pytest.mark.parametrize("buckets", [1, 4])
+def test_runs_never_cost_an_append_its_disk_space(start, buckets):
+    """Other buckets look at the disk once a second. A reserve covers that time, but not one as small as here."""
+
     def fill_disk(content):
         """How many events fit, and the most that runs took."""
-        node = start({"segment.size_bytes": MIB, "runs.content": content}, wait=None)
+        node = start({"bucket.count": buckets, "segment.size_bytes": MIB, "runs.content": content}, wait=None)
         os.mkdir(node.dir)
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=160m", "sierradb-test", node.dir], check=True)
         try:
             count = run_bytes = 0
+            may_wait, until = buckets > 1 and content != "none", time.monotonic() + DEADLINE_S
             with node.start().client() as client:
                 while True:
                     replies = client.pipeline([("XADD", f"s-{n}", "*", "p", os.urandom(2000)) for n in range(1000)])
                     count += sum(not isinstance(reply, Error) for reply in replies)
                     if any(isinstance(reply, Error) for reply in replies):
-                        break
+                        is_full = not list(Path(node.dir).rglob("*.run")) and shutil.disk_usage(node.dir).free < MIB
+                        if not may_wait or is_full:
+                            break
+                        assert time.monotonic() < until, "appends fail although the disk has space, or runs"
                     if content != "none" and count <= 20_000:
                         wait_for("the merges have ended", lambda: not node.is_merging())
                         run_bytes = node.total("run_bytes")
