@@ -3,6 +3,7 @@
 import datetime
 import json
 from collections.abc import Callable
+from time import time_ns
 
 import pytest
 from support.command_line import export, json_lines, sierradb
@@ -75,6 +76,8 @@ def test_rewind_to_a_position_or_an_id_of_the_global_order(node: Node, client: C
 
 def test_tail_shows_what_is_due(node: Node, client: Client) -> None:
     client.ok("XADD", "deadline", "*", "event_name", "Over\x1bdue", "payload", "tea-17", "due", DUE)
+    stored = time_ns()  # named streams are merged by their timestamps
+    wait_for("a later millisecond", lambda: time_ns() // 10**6 > stored // 10**6)
     client.ok("XADD", "undated", "*", "event_name", "Made")
     command = "tail", "deadline", "--no-follow", "--from", "start"
     text = sierradb(node, *command).stdout.split(" ", 1)[1]
