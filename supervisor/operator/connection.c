@@ -53,10 +53,12 @@ bool connection_renew(struct connection *connection)
 bool connection_inquire(struct connection *connection, bool of_cluster, struct msg *ret_answer,
                         struct span *ret_refusal)
 {
+    const struct span words[] = {span_str("ESTATUS"), span_str(of_cluster ? "CLUSTER" : "NODE")};
+    struct span reply;
     struct resp_item item;
     resp_client_limit(&connection->client, INQUIRY_MS_MAX);
-    const bool is_answered =
-        connection_ask(&connection->client, "ESTATUS", of_cluster ? "CLUSTER" : "NODE", &item);
+    const bool is_answered = client_ask(&connection->client, words, 2, &reply) &&
+                             resp_item_next(&reply, &item) == ERR_OK;
     resp_client_limit(&connection->client, 0);
     static const char unknown[] = "unknown command";
     if (!is_answered)
@@ -73,19 +75,6 @@ bool connection_inquire(struct connection *connection, bool of_cluster, struct m
         *ret_refusal = ret_answer->tag == TAG_refusal ? ret_answer->u.refusal.text
                                                       : span_str("the node's answer is no status");
     return false;
-}
-
-bool connection_ask(struct resp_client *client, const char *command, const char *argument,
-                    struct resp_item *ret_reply)
-{
-    struct buf words = {0};
-    struct span reply;
-    resp_command(&words, (struct span[]){span_str(command), span_str(argument)}, 2);
-    const bool is_answered = resp_client_send(client, buf_span(&words)) &&
-                             resp_client_read(client, &reply) == ERR_OK &&
-                             resp_item_next(&reply, ret_reply) == ERR_OK;
-    buf_release(&words);
-    return is_answered;
 }
 
 void connection_close(struct connection *connection)

@@ -28,9 +28,6 @@ bool connection_renew(struct connection *connection);
  * next reply. False: *ret_refusal says why there is none. */
 bool connection_inquire(struct connection *connection, bool of_cluster, struct msg *ret_answer,
                         struct span *ret_refusal);
-/* Sends a command of two words, and takes the first item of its reply. False: there is none. */
-bool connection_ask(struct resp_client *client, const char *command, const char *argument,
-                    struct resp_item *ret_reply);
 void connection_close(struct connection *connection);
 /* For a question that may stay unanswered: one silent attempt at this machine's node, on which
  * each read fails after ms_max. The caller closes *ret_client. */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "proto/client/commands.h"
 #include "supervisor/files/aside.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/cluster_status.h"
@@ -121,8 +122,10 @@ static void add_processes(struct target *target, json_t *cluster)
 /* INFO asks every bucket's leader, so it also finds the groups that other nodes lead. */
 static void add_all_parked(struct resp_client *client, json_t *cluster)
 {
+    struct span reply;
     struct resp_item section;
-    if (connection_ask(client, "INFO", "groups", &section) && section.type != '-')
+    if (client_ask(client, (struct span[]){span_str("INFO"), span_str("groups")}, 2, &reply) &&
+        resp_item_next(&reply, &section) == ERR_OK && section.type != '-')
         parked_notes_set_all(cluster, section.text);
 }
 

@@ -11,6 +11,7 @@ import redis
 from doc_tables import snippets
 from image_archive import Project
 from image_cluster import COUNT, IMAGE, inspect, run
+from support.certificate import Certificate
 from support.node import wait_for
 from support.report import Result
 
@@ -19,11 +20,7 @@ PASSWORD = "password-of-the-shop"
 
 def make_keys(folder: Path) -> None:
     """A certificate for localhost, and one user."""
-    folder.mkdir()
-    run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj",
-        "/CN=sierradb", "-addext", "subjectAltName=DNS:localhost", "-addext",
-        "keyUsage=critical,digitalSignature,keyCertSign", "-keyout", str(folder / "server.key"), "-out",
-        str(folder / "server.crt"))
+    Certificate(folder)
     digest = hashlib.sha256(PASSWORD.encode()).hexdigest()
     (folder / "users").write_text(f"user shop on #{digest} ~order-* +@all -@admin -@dangerous +estatus\n", "ascii")
     for file in folder.iterdir():

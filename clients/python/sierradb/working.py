@@ -10,6 +10,7 @@ from typing import Any
 from .deciding import Decision, append, as_list
 from .effects import Call, Operation, Repeat, Sleep
 from .errors import ConflictError, Error, RefusedError, UnavailableError, UnknownOutcomeError
+from .keys import decode
 from .model import Event, Group
 from .nodes import as_map
 from .reading import BLOCK_MS, logger
@@ -25,7 +26,7 @@ def event_of(key: str, entry: bytes, flat: list[bytes]) -> Event:
     content = [fields.get(name, b"") for name in (b"payload", b"metadata", b"tags", b"event_id")]
     version = fields.get(b"stream_version", entry.partition(b"-")[0])
     row = [version, 0, fields.get(b"event_name", b"$entry"), *content, fields.get(b"timestamp", 0)]
-    return Event(row, fields[b"stream_id"].decode(errors="surrogateescape") if key.startswith("$") else key)
+    return Event(row, decode(fields[b"stream_id"]) if key.startswith("$") else key)
 
 
 class Worker:
