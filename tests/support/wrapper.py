@@ -4,19 +4,29 @@ import os
 import shutil
 
 
-def wrapped_build(build, directory, script, netd_script=None):
+def wrapped_build(build, directory, script, netd_script=None, others_script=None):
     """What bucketd is replaced by, and netd, which is a link unless told otherwise; $REAL is the real one. The
-    supervisor is copied, since it looks for the others beside itself."""
-    for part in ("supervisor", "netd", "bucketd"):
-        os.makedirs(os.path.join(directory, part))
-    shutil.copy(os.path.join(build, "supervisor", "sierradb"), os.path.join(directory, "supervisor", "sierradb"))
-    os.symlink(os.path.join(build, "archived"), os.path.join(directory, "archived"))
-    for name, content in (("bucketd", script), ("netd", netd_script)):
+    supervisor is copied, since it looks for the others beside itself. others_script: for it and its two helpers."""
+    copy = os.path.join(directory, "supervisor" if others_script is None else "real", "sierradb")
+    os.makedirs(os.path.dirname(copy))
+    shutil.copy(os.path.join(build, "supervisor", "sierradb"), copy)
+    scripts = {"bucketd": script, "netd": netd_script}
+    if others_script is None:
+        os.symlink(os.path.join(build, "archived"), os.path.join(directory, "archived"))
+    else:
+        scripts |= {"archived": others_script, "webd": others_script}
+        place(os.path.join(directory, "supervisor", "sierradb"), copy, others_script)
+    for name, content in scripts.items():
         path, real = (os.path.join(at, name, f"sierradb-{name}") for at in (directory, build))
-        if content is None:
-            os.symlink(real, path)
-            continue
-        with open(path, "w", encoding="utf-8") as file:
-            file.write(f"#!/bin/sh\nREAL={real}\n{content}")
-        os.chmod(path, 0o755)
+        place(path, real, content)
     return directory
+
+
+def place(path, real, script):
+    os.makedirs(os.path.dirname(path))
+    if script is None:
+        os.symlink(real, path)
+        return
+    with open(path, "w", encoding="utf-8") as file:
+        file.write(f"#!/bin/sh\nREAL={real}\n{script}")
+    os.chmod(path, 0o755)
