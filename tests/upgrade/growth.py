@@ -40,7 +40,7 @@ def steps(trial: Trial, build: str) -> None:
     trial.finish()
     trial.expect(set(trial.refusals()) <= RETRIED, f"clients were told {trial.refusals()}")
     trial.say(f"errors that clients saw while it grew: {trial.refusals(None, begin) or 'none'}")
-    trial.goal(not trial.refusals(None, begin), "clients see no error while it grows")
+    trial.expect(not trial.refusals(None, begin), "clients see no error while it grows")
     fourth.build = FIRST.build()
     done = fourth.cli("verify", fourth.dir, check=False)
     trial.expect(done.returncode != 0 and "format" in done.stderr, f"the old version refuses it: {done.stderr}")

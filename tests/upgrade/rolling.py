@@ -45,7 +45,7 @@ def plain_links(trial: Trial) -> int:
 def tell_pause(trial: Trial, what: str, span: tuple[int, int]) -> None:
     pause = max(trial.gap(bucket, *span) for bucket in range(BUCKETS))
     trial.say(f"{what}: the longest pause that clients saw was {pause:.2f} s (at most {PAUSE_S_MAX})")
-    trial.goal(pause <= PAUSE_S_MAX, f"{what}: no pause above {PAUSE_S_MAX} s")
+    trial.result.goal(f"{what}: the longest pause", pause, PAUSE_S_MAX)
 
 
 def run(release: Release, seed: int, build: str, port: int, result: Result) -> None:
