@@ -82,8 +82,8 @@ class Lanes:
             self.changed.notify_all()
 
     def retry(self, step: Step) -> None:
-        """What only met a deadline runs once more, alone. If it passes then, it is reported as flaky."""
-        late = {test.name: test.why for test in step.tests if test.outcome == "failed"}
+        """What only met a deadline runs once more, alone. If it passes then, it counts as a rerun."""
+        late = {test.name: test for test in step.tests if test.outcome == "failed"}
         again = replace(step, name=step.name + "-again", tests=[], problem="", is_late=False)
         is_whole = bool(step.problem) or step.selection is None
         if not is_whole:
@@ -92,10 +92,13 @@ class Lanes:
         step.seconds, step.cpu_s = step.seconds + again.seconds, step.cpu_s + again.cpu_s
         if again.failed:
             return
-        passed = {test.name for test in again.tests if test.outcome == "passed"}
-        step.tests = [Test("flaky", test.name, late[test.name]) if test.name in late.keys() & passed else test
-                      for test in (again.tests if is_whole else step.tests)]
-        step.problem, step.was_late = "", True
+        if is_whole:
+            step.reruns = list(late.values()) or [Test("failed", step.name, step.problem)]
+            step.tests, step.problem = again.tests, ""
+        else:
+            passed = {test.name: test for test in again.tests if test.outcome == "passed"}
+            step.reruns = [test for test in late.values() if test.name in passed]
+            step.tests = [passed.get(test.name, test) for test in step.tests]
         step.state = "failed" if step.failed else "passed"
 
     def run_step(self, step: Step) -> None:

@@ -64,21 +64,31 @@ def only_timed_out(step: Step) -> bool:
     return bool(step.is_late if step.problem else failed) and all(TIMED_OUT.search(test.why) for test in failed)
 
 
+def fail_reruns(step: Step) -> None:
+    """Its first result counts: a hang that doesn't repeat is still a hang."""
+    names = {test.name for test in step.reruns}
+    step.tests = [test for test in step.tests if test.name not in names] + step.reruns
+
+
 def counts(step: Step) -> str:
     if step.kind is Kind.CHECK:
         return "failed" if step.failed else "passed"
-    numbers = [f"{count} {outcome}" for outcome in ("failed", "skipped", "flaky") if (count := step.count(outcome))]
+    numbers = [f"{count} {outcome}" for outcome in ("failed", "skipped") if (count := step.count(outcome))]
     return ", ".join([f"{step.passed} {step.kind.value} passed", *numbers])
 
 
 def summarise(steps: list[Step], seconds: float, is_short: bool) -> bool:
-    """Prints the table, and writes the name of each test into a file. True: nothing has failed."""
+    """Prints the table, and writes the name of each test into a file. True: nothing has failed. Only the short run
+    forgives a rerun."""
+    if not is_short:
+        for step in steps:
+            fail_reruns(step)
     with open(os.path.join(LOGS, "tests.txt"), "w", encoding="utf-8") as file:
         file.writelines(f"{test.outcome}\t{step.name}\t{test.name}\n" for step in steps for test in step.tests)
     print(f"\n{'step':24} {'seconds':>7} {'CPU':>6}  result")
     for step in steps:
         print(f"{step.name:24} {step.seconds:7.0f} {step.cpu_s:6.0f}  {counts(step)}"
-              + (f": {step.problem}" if step.problem else "") + (" (run again after a timeout)" * step.was_late))
+              + (f": {step.problem}" if step.problem else "") + (" (rerun after a timeout)" * bool(step.reruns)))
     cpu_s = sum(step.cpu_s for step in steps)
     print(f"{'all':24} {seconds:7.0f} {cpu_s:6.0f}\n")
     if is_short and cpu_s > SHORT_CPU_S_MAX:
@@ -87,10 +97,15 @@ def summarise(steps: list[Step], seconds: float, is_short: bool) -> bool:
         for test in step.tests:
             if test.outcome != "passed":
                 print(f"{test.outcome}: {step.name}: {test.name}: {test.why}")
+        for test in step.reruns:
+            print(f"rerun: {step.name}: {test.name}: {test.why}")
     kinds = [f"{sum(step.passed for step in steps if step.kind is kind)} {kind.value}"
              for kind in Kind if kind is not Kind.CHECK]
     print(f"{', '.join(kinds)} in {seconds / 60:.1f} minutes; names and logs are in {os.path.basename(LOGS)}")
     passed, failed = sum(step.passed for step in steps), sum(step.failed for step in steps)
     skipped = sum(step.count("skipped") for step in steps)
-    print(f"{passed} passed, {failed} failed" + (f", {skipped} skipped" if skipped else ""), flush=True)
+    closing = f"{passed} passed, {failed} failed" + (f", {skipped} skipped" if skipped else "")
+    print(closing, flush=True)  # programs look for exactly this line
+    if reruns := sum(len(step.reruns) for step in steps):
+        print(f"{closing}, {reruns} rerun after a timeout", flush=True)
     return failed == 0

@@ -33,7 +33,7 @@ class Load(enum.Enum):
 
 
 class Test(NamedTuple):
-    outcome: str  # passed, failed, skipped or flaky
+    outcome: str  # passed, failed or skipped
     name: str
     why: str = ""
 
@@ -58,7 +58,7 @@ class Step:
     tests: list[Test] = field(default_factory=list)
     problem: str = ""  # what went wrong beside its tests
     is_late: bool = False  # that problem is a deadline
-    was_late: bool = False  # it has passed only when it ran again
+    reruns: list[Test] = field(default_factory=list)  # failures by a deadline that a second run didn't repeat
     seconds: float = 0.0
     cpu_s: float = 0.0
 
@@ -75,12 +75,12 @@ class Step:
         """`crash` names crash-kills and crash-backup."""
         return self.name == name or self.name.startswith(name + "-")
 
-    def count(self, *outcomes: str) -> int:
-        return sum(test.outcome in outcomes for test in self.tests)
+    def count(self, outcome: str) -> int:
+        return sum(test.outcome == outcome for test in self.tests)
 
     @property
     def passed(self) -> int:
-        return self.count("passed", "flaky")
+        return self.count("passed")
 
     @property
     def failed(self) -> int:

@@ -1,8 +1,11 @@
-"""tests/run itself: what runs at the same time, and what runs again."""
+"""tests/run itself: what runs at the same time, what runs again, and what fails a run."""
 
 import shlex
+import signal
+import sys
 
 import pytest
+from runner import main, results
 from runner import step as steps
 from runner.lanes import Lanes
 from runner.step import Kind, Load, Step
@@ -10,7 +13,22 @@ from runner.step import Kind, Load, Step
 
 @pytest.fixture(autouse=True)
 def logs(tmp_path, monkeypatch):
-    monkeypatch.setattr(steps, "LOGS", str(tmp_path))
+    for module in steps, results, main:
+        monkeypatch.setattr(module, "LOGS", str(tmp_path))
+
+
+@pytest.fixture
+def run(monkeypatch, capsys):
+    """run(options, step...): the exit code and the lines of a tests/run that has only these steps."""
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+
+    def with_steps(options, *every):
+        for mode in "short", "full", "goals":
+            monkeypatch.setattr(main.steps, mode, lambda: list(every))
+        monkeypatch.setattr(sys, "argv", ["tests/run", *options])
+        return main.main(), capsys.readouterr().out.splitlines()
+
+    return with_steps
 
 
 def twice(tmp_path, first, second):
@@ -30,7 +48,29 @@ def test_what_met_a_deadline_runs_again(tmp_path, kind, first, minutes):
     late = Step("late", kind, twice(tmp_path, first, "echo PASSED a"), minutes=minutes)
     behind = Step("behind", Kind.CASES, "echo PASSED b", needs=("late",))
     Lanes([late, behind], 2).run()
-    assert (late.failed, late.was_late, behind.passed) == (0, True, 1)
+    assert (late.failed, len(late.reruns), behind.passed) == (0, 1, 1)
+
+
+@pytest.mark.parametrize("options, code, closing", [
+    ([], 0, "3 passed, 0 failed"), (["--full"], 1, "1 passed, 2 failed"), (["--goals"], 1, "1 passed, 2 failed")])
+@pytest.mark.parametrize("selection", [None, []], ids=["whole step", "single tests"])
+def test_reruns_are_counted_and_fail_all_but_the_short_run(tmp_path, run, options, code, closing, selection):
+    first = "echo 'FAILED a - TimeoutError'; echo 'FAILED b - partition unavailable'; echo PASSED c; exit 1"
+    second = "echo PASSED a; echo PASSED b" + ("; echo PASSED c" if selection is None else "")
+    exit_code, lines = run(options, Step("late", Kind.CASES, twice(tmp_path, first, second), selection=selection))
+    assert (exit_code, lines[-2:]) == (code, [closing, f"{closing}, 2 rerun after a timeout"])
+    assert "rerun: late: b: partition unavailable" in lines
+
+
+@pytest.mark.parametrize("kind", [Kind.CHECK, Kind.CASES])
+def test_a_step_that_hung_outside_its_tests_fails_the_full_run(tmp_path, run, kind):
+    code, lines = run(["--full"], Step("late", kind, twice(tmp_path, "echo timed out; exit 1", "echo PASSED a")))
+    assert code == 1 and lines[-1].endswith(" passed, 1 failed, 1 rerun after a timeout")
+
+
+def test_without_reruns_the_plain_line_is_the_last(run):
+    code, lines = run(["--full"], Step("good", Kind.CASES, "echo PASSED a"))
+    assert (code, lines[-1]) == (0, "1 passed, 0 failed")
 
 
 @pytest.mark.parametrize("first, second", [
