@@ -15,11 +15,12 @@ from collections.abc import Iterator
 from typing import Any, Self
 
 from answers import Answer, ask, corrected, difference, everything
-from make_directories import SEGMENTS_MIN, placement
+from make_directories import SEGMENTS_MIN, VAULT, WRITER, archive_config, placement
 from network import Loopback
 from nodes import Cluster, ClusterNode
 from released import Release
 from scenarios_grow import Joiner, command, give_port, join, wait_placed
+from support.archive import wait_archived
 from support.groups import PARKED, Group
 from support.marks import on_disk, send, wait_gone
 from support.node import Node
@@ -41,7 +42,7 @@ def archives(release: Release) -> Iterator[tuple[str, str]]:
 def about(archive: str) -> dict[str, Any]:
     """config, nodes: how to start it. joined: nodes that came later. format: of its data. unacknowledged: ids by the
     key of each group. marks_kept: those of support/marks.py that aren't erased. placed: the replicas' nodes and
-    their zones. schedules: how many wait."""
+    their zones. schedules: how many wait. archive: its key, if the data comes from one."""
     with tarfile.open(archive) as file:
         return {"format": 1, "joined": [], "unacknowledged": {}} | json.load(file.extractfile("about.ndjson"))
 
@@ -67,6 +68,11 @@ def live_on(archive: str, release: Release, build: str, port: int, result: Resul
             if is_alone:
                 directory.grow(answers)
             directory.delete(answers)
+
+
+def ship_on(archive: str, build: str, port: int, result: Result) -> None:
+    with Directory(archive, [build], port, result) as directory:
+        directory.ship_on()
 
 
 def live_on_mixed(archive: str, release: Release, build: str, port: int, result: Result) -> None:
@@ -234,12 +240,36 @@ class Directory:
         self.stop("back at the old version")
 
     def restore(self) -> None:
-        """Where it is a backup."""
-        for backup in glob.glob(os.path.join(self.base, "backups", "2*")):
-            node = self.cluster.nodes[0]
-            for words in ["verify", backup], ["restore", backup, "-d", node.dir]:
+        """Where it is a backup or an archive. The restored node doesn't ship."""
+        node = self.cluster.nodes[0]
+        sources, config = glob.glob(os.path.join(self.base, "backups", "2*")), node.config
+        if "archive" in self.about:
+            sources = [os.path.join(self.base, VAULT)]
+            node.config = config | archive_config(self.base, self.about["archive"]["key"])
+        for source in sources:
+            for words in ["verify", source], ["restore", source, "-d", node.dir]:
                 done = node.cli(*words, check=False)
                 self.result.expect(done.returncode == 0, f"sierradb {words[0]}: {done.stdout}{done.stderr}")
+        node.config = config
+
+    def ship_on(self) -> None:
+        """The node that wrote the archive is upgraded, and adds to it. A restore has the objects of both versions."""
+        node = self.cluster.nodes[0]
+        os.rename(os.path.join(self.base, WRITER), node.dir)
+        config, node.config = node.config, node.config | archive_config(self.base, self.about["archive"]["key"])
+        generations = os.listdir(os.path.join(self.base, VAULT))
+        self.start()
+        self.go_on()
+        wait_archived(node)
+        with node.client() as client:
+            answers = list(everything(client))
+        self.stop("after it has shipped")
+        self.result.expect(os.listdir(os.path.join(self.base, VAULT)) == generations, "it keeps its generation")
+        node.config = config
+        shutil.rmtree(node.dir)
+        self.restore()
+        self.start()
+        self.compare(node, answers, "the node that wrote the archive")
 
     def verify(self, when: str) -> None:
         for node in self.cluster.nodes:

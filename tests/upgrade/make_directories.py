@@ -11,12 +11,13 @@ from collections.abc import Iterable, Mapping
 from typing import Self
 
 from answers import Answer, ask, everything, plain
-from entries import Command, entries, filling, is_repeatable
+from entries import Command, entries, filling, is_repeatable, noise
 from network import Loopback
 from nodes import Cluster, ClusterNode
 from scenarios_grow import join, wait_placed
 from scenarios_zones import wait_zones, zone_of
 from support import ids, resp
+from support.archive import QUICK, wait_archived
 from support.groups import Group
 from support.marks import Marks, on_disk, wait_gone
 from support.node import wait_for
@@ -24,6 +25,8 @@ from support.node import wait_for
 # A summary stands for the first 32 segments, once there are more.
 SEGMENTS_MIN = 33
 SMALL = {"segment.size_bytes": 128 << 10}
+# The folders of an archive, and of the node that wrote it.
+VAULT, WRITER = "vault", "writer"
 
 
 class Maker:
@@ -375,6 +378,47 @@ def timed(build: str, port: int, folder: str) -> None:
         maker.pack("timed", answers, schedules=2)
 
 
+def vaults(build: str, port: int, folder: str) -> None:
+    """A plain and an encrypted archive, each with the node that wrote it: entries of all kinds, a transaction over two
+    keys, tags, a group and a schedule, in objects of sealed segments and of the newest one."""
+    config = {"bucket.count": 2, "segment.size_bytes": 1 << 20, "segment.compression": False,
+              "groups.lease_ms": 3_600_000}
+    for name, key in ("archive-plain", None), ("archive-encrypted", noise("key", 32).hex()):
+        maker = Maker(build, port, folder, config=config)
+        node = maker.cluster.nodes[0]
+        node.config |= archive_config(maker.base, key)
+        with maker, node.client() as client:
+            maker.store(entries())
+            for number in range(24):
+                appends = [["EAPPEND", f"cart-{number % 8 + step}", "Added", "TAGS", "item:tea", "PAYLOAD", "." * 50_000]
+                           for step in range(2)]
+                maker.store([[["MULTI"], *appends, ["EXEC"]]])
+                if number % 4 == 0:
+                    wait_archived(node)
+            client.ok("XADD", "deadline", "*", "event_name", "Due", "delay", 3650 * 86_400_000)
+            group, acknowledged = Group(client, "$ce-cart").create(), []
+            work(group, acknowledged)
+            rest = sorted(set(Group(client, group.key, "whole").create().drain()) - set(acknowledged))
+            client.ok("XGROUP", "DESTROY", group.key, "whole")
+            words = ["XRANGE", "$tag-item:tea", "-", "+"]
+            answers = [*maker.answers(), (words, ask(client, words))]
+            node.stop()
+            node.dir = shutil.move(node.dir, os.path.join(maker.base, WRITER))
+            maker.pack(name, answers, [VAULT, WRITER], archive={"key": key}, unacknowledged={group.key: rest},
+                       schedules=1)
+
+
+def archive_config(base: str, key: str | None) -> dict[str, object]:
+    """For a node that ships to the archive in this folder, or restores from it."""
+    config = {"archive.url": os.path.join(base, VAULT), "archive.interval_ms": QUICK["archive.interval_ms"]}
+    if key is None:
+        return config
+    path = os.path.join(base, "archive.key")
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as file:
+        file.write(key)
+    return config | {"archive.key_file": path}
+
+
 def placement(node: ClusterNode) -> list[list[list[object]]]:
     """Of each bucket, the nodes that should hold it, with their zones. The first one should lead."""
     report = wait_for("a report", node.report)
@@ -384,5 +428,5 @@ def placement(node: ClusterNode) -> list[list[list[object]]]:
 
 def make(build: str, port: int, folder: str) -> None:
     for kind in (single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned, transactions, tagged,
-                 merged, timed):
+                 merged, timed, vaults):
         kind(build, port, folder)

@@ -15,6 +15,7 @@ import interface
 import make_directories
 import mixed
 import positions
+import programs
 import rolling
 import runs
 import tags
@@ -26,9 +27,11 @@ from support.node import build_dir, first_port
 from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-PARTS = ["interface", "directories", "access", "rolling", "formats", "positions", "growth", "zones", "transactions",
-         "tags", "runs", "workers", "archive", "mixed"]
-QUICK_PARTS = PARTS[:2]
+PARTS = ["interface", "directories", "programs", "access", "rolling", "formats", "positions", "growth", "zones",
+         "transactions", "tags", "runs", "workers", "archive", "mixed"]
+QUICK_PARTS = PARTS[:3]
+# The quick run opens these, and one directory of each other format.
+QUICK_DIRECTORIES = ["0.4.0/merged", "0.4.0/timed", "0.4.0/archive-plain", "0.4.0/archive-encrypted"]
 BEFORE_ORDER = BEFORE_ZONES = BEFORE_TRANSACTIONS = BEFORE_TAGS = BY_VERSION["0.2.0"]
 BEFORE_RUNS = BEFORE_WORKERS = BY_VERSION["0.3.0"]
 # Its name, the release that it must build, and what it does.
@@ -43,17 +46,24 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
         case "interface":
             yield case(part, None, interface.check)
         case "directories" if options.quick:
-            archives = (archive for release in reversed(RELEASES) for archive in directories.archives(release))
-            for name, path in {directories.about(path)["format"]: (name, path) for name, path in archives}.values():
-                yield case(name, None, directories.open_and_append, path)
+            paths = dict(archive for release in reversed(RELEASES) for archive in directories.archives(release))
+            by_format = {directories.about(paths[name])["format"]: name for name in [*paths, *QUICK_DIRECTORIES]}
+            for name in sorted({*by_format.values(), *QUICK_DIRECTORIES}):
+                yield case(name, None, directories.open_and_append, paths[name])
         case "directories":
             for release in RELEASES:
                 for name, path in directories.archives(release):
                     yield case(name, release, directories.live_on, path, release)
                     if directories.about(path)["nodes"] > 1:
                         yield case(name + "-mixed", release, directories.live_on_mixed, path, release)
+                    if "archive" in directories.about(path):
+                        yield case(name + "-shipping", None, directories.ship_on, path)
             for name, path in (archive for each in UNRELEASED for archive in directories.archives(each)):
                 yield case(name, None, directories.open_and_append, path)
+        case "programs":
+            for release in filter(programs.has_program, RELEASES):
+                yield case(f"{release.version}/program", None, programs.with_todays_client, release)
+                yield case(f"{release.version}/client", None, programs.with_its_client, release)
         case "access":
             yield from (case(f"{each.version}/access", each, access.check, each) for each in RELEASES)
         case "rolling":
@@ -109,6 +119,7 @@ def main() -> None:
         os.makedirs(folder, exist_ok=True)
         interface.write(options.source, options.build, options.port, folder)
         make_directories.make(options.build, options.port, folder)
+        programs.record(options.source, options.build, options.port, folder)
         return
     if not options.quick:
         print(f"seed {options.seed}", flush=True)

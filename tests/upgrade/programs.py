@@ -1,0 +1,66 @@
+"""A release's folder has a program that uses its Python client (program.py), that client (client.zip), and what the
+program printed then (program.txt). It prints the same against today's server, with either client."""
+
+import difflib
+import os
+import subprocess
+import sys
+import tempfile
+import zipfile
+from pathlib import Path
+
+from released import ROOT, Release
+from support.node import Node
+from support.report import Result
+from support.timing import RUN_DEADLINE_S
+
+HERE = Path(__file__).resolve().parent
+CLIENT = Path("clients", "python")
+CONFIG = {"bucket.count": 2, "deletion.streams": "*", "deletion.within_ms": 1000}
+
+
+def has_program(release: Release) -> bool:
+    """The first releases had no client."""
+    return (HERE / release.version / "program.py").exists()
+
+
+def output(folder: Path, client: Path, build: str, port: int) -> str:
+    """Of the folder's program, against a new node. client: where Python finds the package."""
+    with (
+        tempfile.TemporaryDirectory(prefix="sierradb-program-") as base,
+        Node(os.path.join(base, "data"), port, CONFIG, build) as node,
+    ):
+        done = subprocess.run(
+            [sys.executable, folder / "program.py", f"redis://127.0.0.1:{port}"],
+            env={"PYTHONPATH": str(client), "PYTHONDONTWRITEBYTECODE": "1"},
+            capture_output=True,
+            text=True,
+            timeout=RUN_DEADLINE_S,
+            check=False,
+        )
+        assert done.returncode == 0, f"the program has failed:\n{done.stdout}{done.stderr}"
+        node.stop()
+        return done.stdout
+
+
+def compare(release: Release, client: Path, build: str, port: int, result: Result) -> None:
+    folder = HERE / release.version
+    old, new = (folder / "program.txt").read_text(encoding="utf-8"), output(folder, client, build, port)
+    changes = difflib.unified_diff(old.splitlines(), new.splitlines(), release.version, "today", lineterm="")
+    result.expect(old == new, "\n    ".join(["the program prints something else:", *changes]))
+
+
+def with_todays_client(release: Release, build: str, port: int, result: Result) -> None:
+    compare(release, ROOT / CLIENT, build, port, result)
+
+
+def with_its_client(release: Release, build: str, port: int, result: Result) -> None:
+    compare(release, HERE / release.version / "client.zip", build, port, result)
+
+
+def record(source: str, build: str, port: int, folder: str) -> None:
+    client = Path(folder, "client.zip")
+    with zipfile.ZipFile(client, "w") as archive:
+        for path in sorted((source / CLIENT / "sierradb").glob("*.py")):
+            archive.writestr(zipfile.ZipInfo(f"sierradb/{path.name}"), path.read_bytes(), zipfile.ZIP_DEFLATED)
+    Path(folder, "program.txt").write_text(output(Path(folder), client, build, port), encoding="utf-8")
