@@ -17,14 +17,19 @@ repository() {
         awk -v label="$1" '$1 == label && !found { print $2; found = 1 }'
 }
 
-# debian SUITE FOLDER LOG: the smallest system, whose apt is set up as this machine's. A proxy isn't written down; it
-# is in the environment from then on.
-debian() {
-    local suite=$1 folder=$2 log=$3 mirror security proxy='' include=()
-    mirror=$(repository Debian)
-    security=$(repository Debian-Security)
+# A proxy isn't written down in a new system; it is in the environment from then on.
+use_proxy_of_apt() {
+    local proxy=''
     eval "$(apt-config shell proxy Acquire::http::Proxy)"
     [[ -z $proxy ]] || export http_proxy=$proxy
+}
+
+# debian SUITE FOLDER LOG: the smallest system, whose apt is set up as this machine's.
+debian() {
+    local suite=$1 folder=$2 log=$3 mirror security include=()
+    mirror=$(repository Debian)
+    security=$(repository Debian-Security)
+    use_proxy_of_apt
     [[ $mirror$security != *https:* ]] || include=(--include=ca-certificates)
     run "debootstrap $suite" "$log" \
         debootstrap --variant=minbase "${include[@]}" "$suite" "$folder" ${mirror:+"$mirror"}

@@ -115,6 +115,9 @@ def full() -> list[Step]:
         on(RELEASE, "sim-full-segments", CHECK, "tests/sim/scale --nodes 3 --buckets 4 --seconds 5 --rate 5000"
            " --payload 1024 --kills 0 --tick-ms 300 --election-ms 3000", load=BACKGROUND),
         fuzz_replay(),
+        # The short run, which takes all CPUs and has its own deadlines.
+        Step("platforms-ci", SCENARIOS, "tests/platforms/run ci12", needs=("install",), load=Load.ALONE,
+             ports=sum(step.ports for step in short()), minutes=120),
     ]
 
 
