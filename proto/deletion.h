@@ -54,6 +54,7 @@ enum deletion_flags {
     /* Of DELETION_EVENTS: */
     DELETION_DEQUEUES = 2,     /* the stream then begins behind its leading erased events */
     DELETION_ACKNOWLEDGES = 4, /* only events that are pending in `group`: it acknowledges them */
+    DELETION_LEADING = 8,      /* all versions below `number`; the reply has one outcome */
 };
 
 /* What has become of a version that was to be erased. */
