@@ -390,8 +390,8 @@ def vaults(build: str, port: int, folder: str) -> None:
         with maker, node.client() as client:
             maker.store(entries())
             for number in range(24):
-                appends = [["EAPPEND", f"cart-{number % 8 + step}", "Added", "TAGS", "item:tea", "PAYLOAD", "." * 50_000]
-                           for step in range(2)]
+                options = ["Added", "TAGS", "item:tea", "PAYLOAD", "." * 50_000]
+                appends = [["EAPPEND", f"cart-{number % 8 + step}", *options] for step in range(2)]
                 maker.store([[["MULTI"], *appends, ["EXEC"]]])
                 if number % 4 == 0:
                     wait_archived(node)
