@@ -1,7 +1,6 @@
 /* An S3 server as the storage, by libcurl: path-style requests, without redirects or a proxy. It
  * needs nothing conditional or multipart, in which servers differ. */
 #include <curl/curl.h>
-#include <openssl/evp.h>
 #include <stdlib.h>
 
 #include "archived/storage/reply.h"
@@ -15,7 +14,6 @@
 #define SILENCE_S      30L
 #define XML_BYTES_MAX  (8U << 20)
 #define XML_KEEP_BYTES (64U << 10)
-#define MD5_BYTES      16U
 
 #define SET(s3, option, value) ASSERT(curl_easy_setopt((s3)->curl, option, value) == CURLE_OK)
 
@@ -264,15 +262,13 @@ static enum err run(struct s3 *s3, struct exchange *exchange)
                         is_distrusted ? "; see archive.ca_file" : "");
 }
 
-/* Not all servers check the SHA-256 of a body, but all check its MD5. */
+/* Only those that describe the connection are unsigned. An empty one removes libcurl's own. */
 static struct curl_slist *make_headers(struct s3 *s3, const struct exchange *exchange,
                                        const char *path)
 {
     struct access *access = s3->storage.access;
     struct curl_slist *headers = NULL;
     struct buf lines = {0};
-    uint8_t md5[MD5_BYTES];
-    uint8_t base64[2 * MD5_BYTES];
     pthread_mutex_lock(&access->lock);
     struct credentials credentials = access->credentials;
     pthread_mutex_unlock(&access->lock);
@@ -285,12 +281,7 @@ static struct curl_slist *make_headers(struct s3 *s3, const struct exchange *exc
                                           .time = time(NULL)},
                  &credentials, &lines);
     explicit_bzero(&credentials, sizeof credentials);
-    if (strcmp(exchange->method, "PUT") == 0 &&
-        EVP_Digest(exchange->body.ptr, exchange->body.len, md5, NULL, EVP_md5(), NULL) == 1) {
-        EVP_EncodeBlock(base64, md5, sizeof md5);
-        buf_printf(&lines, "Content-MD5: %s%c", (char *)base64, '\0');
-    }
-    buf_printf(&lines, "Content-Type: application/octet-stream%cExpect:%c", '\0', '\0');
+    buf_printf(&lines, "Accept:%cExpect:%c", '\0', '\0');
     for (size_t at = 0; at < lines.len; at += strlen((char *)lines.ptr + at) + 1) {
         headers = curl_slist_append(headers, (char *)lines.ptr + at);
         ASSERT(headers != NULL);

@@ -9,6 +9,7 @@
 
 #define ALGORITHM "AWS4-HMAC-SHA256"
 #define DAY_LEN   8
+#define MD5_BYTES 16U
 
 struct hex {
     char text[(2 * SHA256_DIGEST_LENGTH) + 1];
@@ -27,6 +28,15 @@ static struct hex hash_of(struct span text)
     uint8_t digest[SHA256_DIGEST_LENGTH];
     ASSERT(EVP_Digest(text.ptr, text.len, digest, NULL, EVP_sha256(), NULL) == 1);
     return hex_of(digest);
+}
+
+/* Not all servers check the SHA-256 of a body, but all check its MD5. Empty where OpenSSL has no
+ * MD5, as under FIPS. */
+static struct span md5_of(struct span body, uint8_t base64[static 2 * MD5_BYTES])
+{
+    uint8_t md5[MD5_BYTES];
+    const bool has_md5 = EVP_Digest(body.ptr, body.len, md5, NULL, EVP_md5(), NULL) == 1;
+    return span_of(base64, has_md5 ? (size_t)EVP_EncodeBlock(base64, md5, sizeof md5) : 0);
 }
 
 /* Each text is signed with the signature of the one before. */
@@ -56,24 +66,37 @@ void sign_encode(struct buf *out, struct span text)
 void sign_request(const struct signed_request *request, const struct credentials *credentials,
                   struct buf *headers)
 {
-    static const char *const names[] = {"host", "x-amz-content-sha256", "x-amz-date",
-                                        "x-amz-security-token"};
     char time[sizeof "20261230T043239Z"] = "";
     struct tm utc = {0};
     (void)gmtime_r(&request->time, &utc);
     (void)strftime(time, sizeof time, "%Y%m%dT%H%M%SZ", &utc);
     const struct hex body = hash_of(request->body);
-    const struct span values[] = {request->host, span_str(body.text), span_str(time),
-                                  span_str(credentials->token)};
+    const bool is_put = strcmp(request->method, "PUT") == 0;
+    uint8_t base64[2 * MD5_BYTES];
+    /* Sorted by name. One without a value isn't sent. */
+    const struct {
+        const char *name;
+        struct span value;
+    } all[] = {
+        {"content-md5", is_put ? md5_of(request->body, base64) : span_str("")},
+        {"content-type", span_str(is_put ? "application/octet-stream" : "")},
+        {"host", request->host},
+        {"x-amz-content-sha256", span_str(body.text)},
+        {"x-amz-date", span_str(time)},
+        {"x-amz-security-token", span_str(credentials->token)},
+    };
     struct buf text = {0};
     struct buf list = {0};
     struct buf scope = {0};
     buf_printf(&text, "%s\n%s\n%s\n", request->method, request->path, request->query);
-    for (size_t i = 0; i < sizeof names / sizeof *names && values[i].len > 0; i++) {
-        const int len = (int)values[i].len;
-        buf_printf(&text, "%s:%.*s\n", names[i], len, (const char *)values[i].ptr);
-        buf_printf(headers, "%s: %.*s%c", names[i], len, (const char *)values[i].ptr, '\0');
-        buf_printf(&list, "%s%s", i > 0 ? ";" : "", names[i]);
+    for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
+        const int len = (int)all[i].value.len;
+        const char *value = (const char *)all[i].value.ptr;
+        if (len == 0)
+            continue;
+        buf_printf(&text, "%s:%.*s\n", all[i].name, len, value);
+        buf_printf(headers, "%s: %.*s%c", all[i].name, len, value, '\0');
+        buf_printf(&list, "%s%s", list.len > 0 ? ";" : "", all[i].name);
     }
     buf_printf(&text, "\n%.*s\n%s", (int)list.len, (char *)list.ptr, body.text);
     const struct hex canonical = hash_of(buf_span(&text));

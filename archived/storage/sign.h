@@ -19,6 +19,7 @@ struct signed_request {
 
 /* Appends a value of a query, encoded. */
 void sign_encode(struct buf *out, struct span text);
-/* Appends the headers that it signs, and Authorization. Each ends with a NUL. */
+/* Appends all headers that describe the request, and Authorization. Each ends with a NUL. AWS and
+ * Ceph refuse a request that has a further such header, which the signature doesn't cover. */
 void sign_request(const struct signed_request *request, const struct credentials *credentials,
                   struct buf *headers);

@@ -25,6 +25,7 @@ from .timing import DEADLINE_S
 
 ACCESS_KEY, SECRET_KEY = "tests", "secret-of-the-tests"
 PROGRAMS = {"minio": "minio", "seaweedfs": "weed"}
+UNSIGNED = {"authorization", "content-length", "user-agent"}
 WEED_PORTS = "master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc"
 
 
@@ -35,18 +36,24 @@ def program_of(kind: str) -> str | None:
 
 def signed(method: str, host: str, target: str, body: bytes) -> dict[str, str]:
     """The headers of a request whose target is encoded already."""
-    path, _, query = target.partition("?")
     now = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
-    headers = {"host": host, "x-amz-content-sha256": hashlib.sha256(body).hexdigest(), "x-amz-date": now}
+    md5 = b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
+    headers = {"content-md5": md5, "host": host, "x-amz-content-sha256": hashlib.sha256(body).hexdigest()}
+    headers["x-amz-date"] = now
+    return headers | {"authorization": authorization(method, target, headers)}
+
+
+def authorization(method: str, target: str, headers: dict[str, str]) -> str:
+    """It covers all these headers, which are sorted."""
+    path, _, query = target.partition("?")
+    now = headers["x-amz-date"]
     names, scope = ";".join(headers), f"{now[:8]}/us-east-1/s3/aws4_request"
     lines = [method, path, "&".join(sorted(query.split("&"))), *(f"{name}:{value}" for name, value in headers.items())]
     request = "\n".join([*lines, "", names, headers["x-amz-content-sha256"]])
     key = f"AWS4{SECRET_KEY}".encode()
     for part in *scope.split("/"), f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}":
         key = hmac.digest(key, part.encode(), "sha256")
-    credential = f"Credential={ACCESS_KEY}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
-    md5 = b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
-    return headers | {"authorization": f"AWS4-HMAC-SHA256 {credential}", "content-md5": md5}
+    return f"AWS4-HMAC-SHA256 Credential={ACCESS_KEY}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
 
 
 class Reply(NamedTuple):
@@ -161,12 +168,25 @@ class Request(NamedTuple):
         """As it is billed."""
         return "LIST" if "?" in self.target else self.method
 
+    @property
+    def described_by(self) -> dict[str, str]:
+        """The headers that its signature must cover, sorted."""
+        headers = {name.lower(): value for name, value in self.headers.items()}
+        return {name: headers[name] for name in sorted(headers.keys() - UNSIGNED)}
+
+    @property
+    def unsigned(self) -> set[str]:
+        """AWS and Ceph refuse it for these, although MinIO doesn't."""
+        names = re.search("SignedHeaders=([^,]*)", self.headers.get("Authorization", ""))
+        return self.described_by.keys() - set(names[1].split(";") if names else [])
+
 
 Behaviour = Callable[[Request], Reply | None]
 
 
 class Proxy:
-    """`behaviour` answers each request; None breaks the connection. certificate: its file and that of its key."""
+    """`behaviour` answers each fully signed request; None breaks the connection. certificate: its file and that of its
+    key."""
 
     def __init__(self, server: Server, certificate: tuple[str, str] | None = None) -> None:
         self.server, self.behaviour = server, self.forward
@@ -236,7 +256,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
         request = Request(self.command, self.path, self.rfile.read(length), dict(self.headers))
         proxy.requests[request.kind] += 1
         proxy.sent_bytes += length
-        reply = proxy.behaviour(request) if len(request.body) == length else None
+        if len(request.body) < length:
+            reply = None
+        else:
+            reply = refusal(http.client.FORBIDDEN, "AccessDenied") if request.unsigned else proxy.behaviour(request)
         if reply is None:
             self.close_connection = True
             return
