@@ -19,6 +19,7 @@ struct deletion {
 };
 
 static enum handled dequeue(struct request *request, struct args *args, uint64_t flags);
+static enum handled erase_below(struct request *request, struct args *args);
 static enum handled erase(struct request *request, struct deletion *deletion, struct args *ids);
 static struct args take_keys(struct args *args, uint32_t count);
 static enum handled start(struct request *request, const struct deletion *deletion);
@@ -41,6 +42,8 @@ enum handled cmd_xdel(struct request *request, struct args *args)
 
 enum handled cmd_xdelex(struct request *request, struct args *args)
 {
+    if (args->left == 4 && text_is(args->at[1].value, "IDS") && text_is(args->at[2].value, "BELOW"))
+        return erase_below(request, args);
     return dequeue(request, args, 0);
 }
 
@@ -106,6 +109,20 @@ static enum handled dequeue(struct request *request, struct args *args, uint64_t
         return HANDLED_FAILED;
     deletion.ask.flags = flags | DELETION_DEQUEUES | (acked ? DELETION_ACKED : 0);
     return erase(request, &deletion, &ids);
+}
+
+/* A time, which would erase the whole stream, is refused as that of a MINID is. */
+static enum handled erase_below(struct request *request, struct args *args)
+{
+    struct deletion deletion = {.keys = take_keys(args, 1),
+                                .event_name = DELETION_NAME_ERASED,
+                                .right = "XDEL",
+                                .ask = {.kind = DELETION_EVENTS, .flags = DELETION_LEADING}};
+    args->at += 2;
+    args->left -= 2;
+    if (!args_bounded(args, "BELOW", 1, DELETION_TIME_SURE - 1, &deletion.ask.number))
+        return HANDLED_FAILED;
+    return start(request, &deletion);
 }
 
 /* The request keeps the versions in the order of their ids. */
@@ -256,9 +273,14 @@ static void on_answer(struct call *call, const struct msg *reply)
     request->writing = false;
     struct span asks = call->msg.u.append_req.deletes;
     struct rec_deletion_ask ask;
-    if (has_client && reply->tag == TAG_append_reply &&
-        rec_next_deletion_ask(&asks, &ask) == ERR_OK && (ask.flags & DELETION_DEQUEUES) != 0)
+    const bool is_answered = has_client && reply->tag == TAG_append_reply &&
+                             rec_next_deletion_ask(&asks, &ask) == ERR_OK;
+    if (is_answered && (ask.flags & DELETION_DEQUEUES) != 0)
         write_outcomes(request, &ask, reply->u.append_reply.outcomes);
+    else if (is_answered && (ask.flags & DELETION_LEADING) != 0 &&
+             reply->u.append_reply.outcomes.len == 0)
+        request_error(request, "ERR",
+                      span_str("nothing was erased: upgrade all nodes before using IDS BELOW"));
     else if (has_client)
         write_reply(request);
     lookups_done(request);

@@ -13,7 +13,8 @@ static void tell_of_time(struct events *events, struct span stream, uint64_t num
 
 static bool asks_for_time(const struct rec_deletion_ask *ask, uint64_t next)
 {
-    return ask->kind == DELETION_BELOW && ask->number >= DELETION_TIME_MIN && ask->number > next;
+    return (ask->kind == DELETION_BELOW || (ask->flags & DELETION_LEADING) != 0) &&
+           ask->number >= DELETION_TIME_MIN && ask->number > next;
 }
 
 bool trims_apply(struct events *events, uint32_t link, const struct msg_append_req *req, uint32_t i,

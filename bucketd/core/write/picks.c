@@ -15,6 +15,7 @@ struct picking {
     struct needs needs;
 };
 
+static void pick_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion);
 static const struct group *find_group(const struct picking *picking);
 static enum err pick(struct picking *picking, uint64_t version, enum deletion_outcome *ret_outcome);
 static enum err is_erased(const struct picking *picking, uint64_t version, bool *ret_is_erased);
@@ -25,6 +26,10 @@ enum err picks_choose(struct writer *writer, uint32_t partition, const struct re
 {
     struct events *events = writer->events;
     struct append_scratch *scratch = &events->append;
+    if ((ask->flags & DELETION_LEADING) != 0) {
+        pick_below(scratch, ask->number, deletion);
+        return ERR_OK;
+    }
     struct picking picking = {
         events,
         ask,
@@ -54,6 +59,16 @@ enum err picks_choose(struct writer *writer, uint32_t partition, const struct re
         return ERR_AGAIN;
     return (ask->flags & DELETION_DEQUEUES) != 0 && deletion->count > 0 ? pass_erased(&picking)
                                                                         : ERR_OK;
+}
+
+/* The outcome tells netd that this leader knows such a request. */
+static void pick_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion)
+{
+    deletion->erased_below = min_u64(below, deletion->next);
+    deletion->first = max_u64(deletion->first, deletion->erased_below);
+    deletion->count = deletion->first - deletion->first_before;
+    scratch->outcomes.len = 0;
+    *buf_extend(&scratch->outcomes, 1) = OUTCOME_ERASED;
 }
 
 static const struct group *find_group(const struct picking *picking)
