@@ -15,7 +15,7 @@ static bool begin_segment(struct durable_log *log, const struct inode *file, uin
                           const struct bucket_config *config);
 static bool read_batch(struct durable_log *log, const struct inode *file, uint32_t base);
 static void apply_record(struct durable_log *log, const struct wal_record *record);
-static void push(struct durable_log *log, const struct entry_head *head);
+static void push(struct durable_log *log, const struct wal_record *record);
 
 void durable_log_release(struct durable_log *log)
 {
@@ -60,6 +60,14 @@ bool durable_log_begin_of(struct sim_disk *disk, const struct bucket_config *con
         *ret_idx = log.base_idx;
     durable_log_release(&log);
     return there;
+}
+
+const struct durable_point *durable_log_find(const struct durable_log *log, uint64_t idx,
+                                             uint64_t chain)
+{
+    if (idx < log->base_idx || !durable_log_holds(log, idx, chain))
+        return NULL;
+    return &log->points[idx - log->base_idx];
 }
 
 struct durable_point durable_log_last(const struct durable_log *log)
@@ -164,7 +172,8 @@ static bool begin_segment(struct durable_log *log, const struct inode *file, uin
         log->points = malloc(log->cap * sizeof *log->points);
         ASSERT(log->points != NULL);
     }
-    log->points[0] = (struct durable_point){checkpoint.last_term, checkpoint.last_chain};
+    log->points[0] =
+        (struct durable_point){checkpoint.last_term, checkpoint.last_chain, checkpoint.high};
     return true;
 }
 
@@ -200,12 +209,13 @@ static void apply_record(struct durable_log *log, const struct wal_record *recor
         if (record->from_idx > log->base_idx && record->from_idx <= log->last_idx)
             log->last_idx = record->from_idx - 1;
     } else {
-        push(log, &record->entry);
+        push(log, record);
     }
 }
 
-static void push(struct durable_log *log, const struct entry_head *head)
+static void push(struct durable_log *log, const struct wal_record *record)
 {
+    const struct entry_head *head = &record->entry;
     if (head->idx != log->last_idx + 1)
         return; /* behind damage */
     uint64_t at = ++log->last_idx - log->base_idx;
@@ -214,5 +224,6 @@ static void push(struct durable_log *log, const struct entry_head *head)
         log->points = realloc(log->points, log->cap * sizeof *log->points);
         ASSERT(log->points != NULL);
     }
-    log->points[at] = (struct durable_point){head->term, head->chain};
+    log->points[at] = (struct durable_point){head->term, head->chain,
+                                             max_u64(log->points[at - 1].high, record->position)};
 }

@@ -8,6 +8,7 @@
 
 struct durable_point {
     uint64_t term, chain;
+    uint64_t high; /* the highest position or bound up to here */
 };
 
 struct durable_log {
@@ -29,6 +30,9 @@ bool durable_log_read(struct durable_log *log, struct sim_disk *disk,
 /* The idx that a segment begins behind; false: its front doesn't tell. */
 bool durable_log_begin_of(struct sim_disk *disk, const struct bucket_config *config,
                           uint64_t segment, uint64_t *ret_idx);
+/* NULL: the newest segment doesn't have this entry. */
+const struct durable_point *durable_log_find(const struct durable_log *log, uint64_t idx,
+                                             uint64_t chain);
 /* The last one. */
 struct durable_point durable_log_last(const struct durable_log *log);
 /* Whether the entry is durable, as far as it can be told: one in an older segment is taken for

@@ -468,6 +468,21 @@ static void check_quorum(struct oracle *oracle, uint64_t idx)
                     entry->term, entry->node, holders);
 }
 
+uint64_t oracle_committed_high(struct oracle *oracle, uint64_t idx)
+{
+    if (idx == 0 || idx >= oracle->log_len || oracle->log[idx].term == 0)
+        return UINT64_MAX;
+    const struct bucket_config *config = &oracle->cluster->swarm.config;
+    for (uint32_t i = 0; i < config->replica_count; i++) {
+        const struct durable_log *durable = durable_of(oracle, config->replicas[i]);
+        const struct durable_point *point =
+            durable != NULL ? durable_log_find(durable, idx, oracle->log[idx].chain) : NULL;
+        if (point != NULL)
+            return point->high;
+    }
+    return UINT64_MAX;
+}
+
 /* --- messages --- */
 
 void oracle_log_message(struct oracle *oracle, uint32_t from, uint32_t to, const struct msg *msg)

@@ -5,7 +5,6 @@
 #include "tests/sim/cluster/cl_oracle.h"
 
 #include "bucketd/core/bucket_internal.h"
-#include "bucketd/core/log/internal.h"
 
 struct ordered_event {
     uint64_t position;
@@ -274,14 +273,9 @@ void oracle_check_promise(struct oracle *oracle, const struct oracle_op *op)
     if (op->to > wal_high(bucket->wal) && state->term == op->term)
         inside_fail(oracle, "promise", "node %u promises %lu; its log has no such bound", op->node,
                     op->to);
-    bool early = (state->term == op->term && state->commit_idx < op->last_idx) ||
-                 (voters > 1 && !state->settled);
-    for (uint64_t idx = state->commit_idx + 1; idx <= state->last_idx; idx++) {
-        const struct tail_entry *entry = wal_tail_entry(bucket->wal, idx);
-        early |= entry != NULL && entry->kind == ENTRY_BOUND &&
-                 op->to > bucket->wal->undo.commit_stamps.high;
-    }
-    if (early)
+    if ((state->term == op->term && state->commit_idx < op->last_idx) ||
+        (voters > 1 && !state->settled) ||
+        op->to > oracle_committed_high(oracle, state->commit_idx))
         inside_fail(oracle, "promise", "node %u promises %lu, and has committed only idx %lu",
                     op->node, op->to, state->commit_idx);
 }
