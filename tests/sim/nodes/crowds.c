@@ -1,7 +1,6 @@
 /* Clients that come in crowds, and count what they complete (lasting.c). */
 #include <stdio.h>
 
-#include "common/partition_map.h"
 #include "tests/sim/nodes/roles.h"
 
 #define FILLER_BYTES 10000U
@@ -146,9 +145,7 @@ void crowd_disperse(struct world *world)
 
 bool crowd_is_far(const struct world *world, uint32_t node, uint32_t stream)
 {
-    const struct uuid key = uuid_partition_key(span_str(world->oracle.streams[stream].name));
-    const uint32_t bucket = bucket_of(uuid_hash(&key) % PARTITIONS, world->bucket_count);
-    return !world->machines[node].replicas[bucket].is_placed;
+    return !world->machines[node].replicas[roles_bucket_of(world, stream)].is_placed;
 }
 
 static void fill_orders(struct actor *actor)

@@ -3,6 +3,15 @@
 
 #include <stdio.h>
 
+#include "tests/sim/sched.h"
+
+/* The default of replication.stale_after_ms. */
+#define STALE_AFTER_NS (10 * SECOND)
+/* A fault may strike a bucket that is still electing a leader. */
+#define ELECTION_NS SECOND
+/* After a fault: for the last slow sync, the links and an election. */
+#define RECOVERY_NS (5 * SECOND)
+
 void oracle_init(struct oracle *oracle, struct trace *trace)
 {
     *oracle = (struct oracle){.trace = trace};
@@ -98,4 +107,22 @@ uint64_t oracle_check_bank(struct oracle *oracle)
         }
     }
     return events / 2;
+}
+
+void oracle_on_outage(struct oracle *oracle, uint32_t bucket, uint32_t node, uint64_t now_ns)
+{
+    struct outage *outage = &oracle->outages[bucket][node];
+    if (now_ns >= outage->ends_ns)
+        outage->begun_ns = now_ns;
+    outage->ends_ns = now_ns + RECOVERY_NS;
+}
+
+bool oracle_allows_stale(const struct oracle *oracle, uint32_t bucket, uint64_t now_ns)
+{
+    for (uint32_t node = 0; node < ORACLE_NODES_MAX; node++) {
+        const struct outage *outage = &oracle->outages[bucket][node];
+        if (now_ns < outage->ends_ns && now_ns + ELECTION_NS >= outage->begun_ns + STALE_AFTER_NS)
+            return true;
+    }
+    return false;
 }

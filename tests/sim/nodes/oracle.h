@@ -5,7 +5,8 @@
 #include "common/buf.h"
 #include "tests/sim/trace.h"
 
-#define ORACLE_NODES_MAX 5U
+#define ORACLE_NODES_MAX   5U
+#define ORACLE_BUCKETS_MAX 4U
 /* Orders come first, then accounts, then the streams of probes, then two hot ones. */
 #define ORACLE_ORDERS   6U
 #define ORACLE_ACCOUNTS 6U
@@ -29,10 +30,16 @@ struct known_stream {
     uint64_t acknowledged[ORACLE_NODES_MAX]; /* its length, by the replies of each node */
 };
 
+/* Faults have kept a replica from a quorum, with no break that was long enough to recover. */
+struct outage {
+    uint64_t begun_ns, ends_ns;
+};
+
 struct oracle {
     struct trace *trace;
     struct buf sent; /* struct sent, by token - 1 */
     struct known_stream streams[ORACLE_STREAMS];
+    struct outage outages[ORACLE_BUCKETS_MAX][ORACLE_NODES_MAX]; /* the last of each replica */
 };
 
 void oracle_init(struct oracle *oracle, struct trace *trace);
@@ -49,6 +56,10 @@ uint64_t oracle_length(const struct oracle *oracle, uint32_t stream);
 bool oracle_see(struct oracle *oracle, uint32_t stream, uint64_t version, uint64_t token);
 void oracle_acknowledge(struct oracle *oracle, uint64_t token, uint64_t version, uint32_t node);
 void oracle_refuse(struct oracle *oracle, uint64_t token);
+/* Faults keep this replica from a quorum now. */
+void oracle_on_outage(struct oracle *oracle, uint32_t bucket, uint32_t node, uint64_t now_ns);
+/* An outage has lasted so long that the manual allows stale reads of the bucket. */
+bool oracle_allows_stale(const struct oracle *oracle, uint32_t bucket, uint64_t now_ns);
 /* All events were seen: transfers are whole, and each has built on the balance before it. Returns
  * their number. */
 uint64_t oracle_check_bank(struct oracle *oracle);

@@ -11,6 +11,8 @@
 #define OPEN_FILES      1024U
 #define SHELF_ALIGNMENT 4096U
 
+_Static_assert(BUCKETS_MAX <= ORACLE_BUCKETS_MAX, "the oracle knows each bucket");
+
 struct links {
     struct process *process;
     struct links_callbacks callbacks;
@@ -30,6 +32,32 @@ static struct world *world_of(const struct replica *replica)
 static bool is_running(const struct replica *replica)
 {
     return replica->process.bucket != NULL && !replica->process.dead;
+}
+
+static bool is_healthy(const struct replica *replica)
+{
+    const struct node_faults *disk = &replica->process.faults;
+    return is_running(replica) && replica->machine->process != NULL &&
+           disk->hangs_until_ns <= world_of(replica)->sched.now_ns &&
+           disk->sync_ns_max <= HEALTHY_DISK.sync_ns_max;
+}
+
+/* By the faults alone: most replicas are healthy, and it has links to all of those. */
+static bool may_reach_quorum(const struct replica *replica)
+{
+    const struct world *world = world_of(replica);
+    const uint32_t own = replica->machine->index;
+    uint32_t placed = 0, healthy = 0;
+    for (uint32_t node = 0; node < world->node_count; node++) {
+        const struct replica *other = &world->machines[node].replicas[replica->bucket];
+        placed += other->is_placed;
+        if (!other->is_placed || !is_healthy(other))
+            continue;
+        if (node != own && (world->paths[own][node].is_cut || world->paths[node][own].is_cut))
+            return false;
+        healthy++;
+    }
+    return replica->machine->process != NULL && 2 * healthy > placed;
 }
 
 /* --- what the relay calls --- */
@@ -86,9 +114,10 @@ static void on_turn(void *ctx)
     struct buf news = {0};
     bucket_get_replica_state(replica->process.bucket, &state);
     replica->had_log |= state.commit_idx >= LOG_BEGUN_IDX;
-    struct world *world = replica->machine->world;
-    if (state.stale)
-        world->stale_until_ns = world->sched.now_ns + SECOND;
+    struct world *world = world_of(replica);
+    if (!may_reach_quorum(replica))
+        oracle_on_outage(&world->oracle, replica->bucket, replica->machine->index,
+                         world->sched.now_ns);
     if (replica->link != 0)
         report_replica(&replica->report, replica->process.bucket, node_now(&replica->process),
                        &news);

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/partition_map.h"
+
 /* While a majority of the nodes is healthy, a client waits no longer for any bucket or for `$all`.
  */
 #define PROGRESS_NS       (5 * SECOND)
@@ -38,6 +40,12 @@ void roles_wander(struct actor *actor)
     actor->node = (uint32_t)prng_below(&actor->prng, actor->world->node_count);
 }
 
+uint32_t roles_bucket_of(const struct world *world, uint32_t stream)
+{
+    const struct uuid key = uuid_partition_key(span_str(world->oracle.streams[stream].name));
+    return bucket_of(uuid_hash(&key) % PARTITIONS, world->bucket_count);
+}
+
 /* The length that a read which is sent now must see (docs/guides/connecting.md). */
 static uint64_t due_length(const struct actor *actor, uint32_t stream)
 {
@@ -65,7 +73,10 @@ static void take_entries(struct actor *actor, uint32_t stream, uint64_t *next)
 static void expect_fresh(struct actor *actor, uint32_t stream, uint64_t length, uint64_t due)
 {
     const struct world *world = actor->world;
-    if (length < due && (world->is_linearizable || now_of(actor) >= world->stale_until_ns))
+    if (length < due && !world->is_linearizable && world->node_count > 1 &&
+        oracle_allows_stale(&world->oracle, roles_bucket_of(world, stream), now_of(actor)))
+        due = actor->seen[stream]; /* not even then does a connection read an older state */
+    if (length < due)
         trace_fail(&actor->world->trace, "c%u sees %lu events of stream %u, and must see %lu",
                    actor->number, length, stream, due);
 }

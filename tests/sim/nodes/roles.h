@@ -32,6 +32,7 @@ static inline uint32_t probe_stream(uint64_t number)
 void roles_think(struct actor *actor, uint64_t ns_max);
 /* Now and then it moves to another node. */
 void roles_wander(struct actor *actor);
+uint32_t roles_bucket_of(const struct world *world, uint32_t stream);
 /* A text that doesn't compress, to be freed. */
 char *roles_padding(struct actor *actor, size_t len);
 /* id: "*", or the expected version. */
