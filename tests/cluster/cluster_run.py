@@ -18,6 +18,7 @@ from scenarios import SCENARIOS  # noqa: E402
 from support.node import build_dir, first_port  # noqa: E402
 from support.report import Result  # noqa: E402
 from support.shard import shard  # noqa: E402
+from support.timing import GOAL_FACTOR  # noqa: E402
 from trial import Trial  # noqa: E402
 
 
@@ -25,7 +26,7 @@ def main():
     parser = argparse.ArgumentParser(prog="tests/cluster/run", description="scenarios on real clusters")
     parser.add_argument("names", nargs="*", metavar="SCENARIO", help="only these (see --list)")
     parser.add_argument("--quick", action="store_true", help="fewer rounds, and by default only the quick scenarios")
-    parser.add_argument("--long", action="store_true", help="more rounds of each")
+    parser.add_argument("--long", action="store_true", help="more rounds of each, and a missed goal fails")
     parser.add_argument("--soak", type=float, metavar="MINUTES", help="a random mixture of faults for so long")
     parser.add_argument("--shard", type=shard, default=(1, 1), metavar="I/N", help="the I-th of N equal parts")
     parser.add_argument("--list", action="store_true")
@@ -41,6 +42,8 @@ def main():
     unknown = [name for name in options.names if name not in SCENARIOS]
     if unknown:
         parser.error(f"no scenario {' '.join(unknown)}; see --list")
+    if options.long:
+        os.environ.setdefault(GOAL_FACTOR, "1")
     seed = random.SystemRandom().randrange(2**31) if options.seed is None else options.seed
     print(f"seed {seed}", flush=True)
     runner = Runner(options, seed)

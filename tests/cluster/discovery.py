@@ -74,8 +74,7 @@ def settled_after(trial, what, limit_s, step):
     begin = time.monotonic()
     trial.cluster.wait_settled()
     took = time.monotonic() - begin
-    trial.say(f"mdns: {what}: all is well after {took:.2f} s (goal < {limit_s:.0f})")
-    trial.goal(took < limit_s, f"{what}: all is well in {limit_s} s")
+    trial.goal(f"mdns: {what}: all is well", took, limit_s)
     trial.wait_progress(f"after: {what}")
     expect_found(trial, what)
 

@@ -7,7 +7,6 @@ import tempfile
 import time
 
 import redis
-
 import scenarios_client
 import scenarios_process
 from checker import SECOND
@@ -39,7 +38,7 @@ def one(result, project, first_port, seed, name, scenario):
         try:
             trial.begin()
             trial.say(f"three nodes healthy {trial.cluster.healthy_s:.1f} s after `up`")
-            trial.goal(trial.cluster.healthy_s < HEALTHY_SECONDS_MAX, f"{name}: healthy in time")
+            trial.goal(f"{name}: healthy", trial.cluster.healthy_s, HEALTHY_SECONDS_MAX)
             scenario(trial)
         except Exception:
             print(trial.cluster.logs_tail(), flush=True)
@@ -64,7 +63,7 @@ def gaps(trial, label, faults, seconds=10.0, goal=None):
     found = [max(trial.gap(bucket, start, start + seconds * SECOND) for bucket in range(BUCKETS)) for start in faults]
     trial.say(f"{label}: longest write gap of a bucket: p50 {percentile(found, 0.5):.2f} s, max {max(found):.2f} s")
     if goal:
-        trial.goal(max(found) < goal, f"{label}: writes flow again in {goal} s")
+        trial.goal(f"{label}: writes flow again", max(found), goal)
 
 
 def use(trial):
@@ -158,7 +157,7 @@ def disconnected(trial):
         trial.expect(done.returncode == 0, f"a node without a quorum is {word}: {done.stdout}")
     trial.fault("connected")
     run("docker", "network", "connect", "--alias", node.service, cluster.bridge, node.id)
-    trial.goal(level(trial, "disconnected") < LEVEL_SECONDS_MAX, "level in time behind a cut")
+    trial.goal("level behind a cut", level(trial, "disconnected"), LEVEL_SECONDS_MAX)
     trial.healed()
     trial.finish()
     outage(trial, "disconnected", [(start, buckets)], others=False)

@@ -1,12 +1,13 @@
 """What scenarios are made of: the list of them, goals, and what several of them do."""
 
 import os
+from collections import Counter
 
 import clock
 import disk
 import network
 from checker import SECOND
-from nodes import BUCKETS
+from nodes import BUCKETS, Cluster, leaders_of, wait_for
 from trial import percentile
 
 GAP_LEADER_S = 2.0   # writes to a bucket whose leader was killed flow again
@@ -59,9 +60,9 @@ def outage(trial, label, faults, others=True):
         trial.say(f"{label}: the other buckets: gap p50 {percentile(rest, 0.5):.2f} s, max {max(rest):.2f} s; probes "
                   f"p50 {percentile(pauses, 0.5) * 1000:.0f} ms, p99 {slow * 1000:.0f} ms (goal < "
                   f"{PAUSE_OTHERS_S * 1000:.0f})")
-    trial.goal(max(hit, default=0) < GAP_LEADER_S, f"{label}: writes flow again in {GAP_LEADER_S} s")
+    trial.goal(f"{label}: writes flow again", max(hit, default=0), GAP_LEADER_S)
     if others and rest:
-        trial.goal(slow < PAUSE_OTHERS_S, f"{label}: p99 of the other buckets below {PAUSE_OTHERS_S} s")
+        trial.goal(f"{label}: p99 of the other buckets", slow, PAUSE_OTHERS_S)
 
 
 def show_votes(trial, other):
@@ -71,6 +72,23 @@ def show_votes(trial, other):
     trial.wait_progress("with the rebuilt node's votes")
     other.start()
     trial.cluster.wait_settled()
+
+
+def elections(cluster: Cluster) -> int:
+    """Those that no leader has asked for."""
+    logs = "".join(node.log_text() for node in cluster.nodes)
+    return max(0, logs.count("event=election.stand") - logs.count("event=leader.transfer"))
+
+
+def wait_leaders(cluster: Cluster) -> Counter[int]:
+    """Each bucket is led by its first choice. Returns how many each node leads."""
+
+    def leaders() -> Counter[int] | None:
+        report = wait_for("a report of node 0", cluster.nodes[0].report)
+        is_done = all(bucket["leader"] == bucket["replicas"][0]["node"] for bucket in report["buckets"])
+        return Counter(leaders_of(report).values()) if is_done else None
+
+    return wait_for("the leaders are those of the placement", leaders, every=0.1)
 
 
 def led_by(cluster, index):

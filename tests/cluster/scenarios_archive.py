@@ -59,8 +59,7 @@ def lose_all_disks(trial: Trial, loss_s_max: int) -> tuple[str, int]:
     copy = shutil.copytree(url_of(trial), f"{url_of(trial)}-{lost_ms}")
     cut = expect_intact(trial, copy)
     loss_s = (lost_ms - cut // PER_MS) / 1000
-    trial.say(f"all disks lost: the archive lacks the last {loss_s:.1f} s")
-    trial.goal(loss_s <= loss_s_max, f"at most {loss_s_max} s are missing")
+    trial.goal("all disks lost: what the archive lacks", loss_s, loss_s_max)
     trial.cluster.start()
     return copy, cut
 
@@ -143,8 +142,7 @@ def archive_failovers(trial: Trial) -> None:
             node.start()
             cluster.wait_settled()
         history = bank.finish()
-    trial.say(f"{len(lags_s)} failovers: the cut was at most {max(lags_s):.1f} s old")
-    trial.goal(max(lags_s) <= FAILOVER_LOSS_S_MAX, f"the lag is at most {FAILOVER_LOSS_S_MAX} s")
+    trial.goal(f"the age of the cut in {len(lags_s)} failovers", max(lags_s), FAILOVER_LOSS_S_MAX)
     judge(trial, history, [])
 
 

@@ -4,11 +4,10 @@ import os
 import time
 
 import hiredis
-
 from checker import SECOND
 from history import now
-from nodes import BUCKETS, process_stat, wait_for
-from scenario import busiest, scenario
+from nodes import BUCKETS, process_stat
+from scenario import elections, scenario
 from trial import Direct, percentile
 from workload import ACTIVE, KEYS
 
@@ -55,7 +54,7 @@ def catch_up(trial):
     trial.wait_progress("with a node away")
     before = now()
     trial.run_for(5.0)
-    terms = wait_for("terms", lambda: terms_of(cluster, busiest(cluster)))
+    earlier = elections(cluster)
     cpu = cpu_seconds(cluster)
     start = trial.fault(f"node {index} starts empty")
     node.start()
@@ -65,7 +64,7 @@ def catch_up(trial):
     stored = sum(os.path.getsize(path) for paths in node.segments().values() for path in paths)
     used = {name: seconds - cpu.get(name, 0.0) for name, seconds in cpu_seconds(cluster).items()}
     cluster.wait_settled()
-    later = terms_of(cluster, index)
+    later = elections(cluster)
     trial.healed()
     trial.finish()
     rate = (mib << 20) / MB / took
@@ -74,15 +73,9 @@ def catch_up(trial):
               + ", ".join(f"{name} {seconds:.1f} s" for name, seconds in sorted(used.items()) if seconds > 0.2))
     p99 = [percentile(trial.latencies(range(BUCKETS), since, until), 0.99) * 1000
            for since, until in ((before, start), (start, end))]
-    trial.say(f"catch-up: p99 of the probes {p99[0]:.0f} ms before, {p99[1]:.0f} ms meanwhile; terms {terms} before, "
-              f"{later} after")
-    trial.goal(rate >= CATCHUP_GOAL, f"catch-up at {CATCHUP_GOAL:.0f} MB/s")
-    trial.goal(terms == later, "no election while a node is fed")
-
-
-def terms_of(cluster, ask):
-    report = cluster.report(ask)
-    return report and [bucket["term"] for bucket in report["buckets"]]
+    trial.say(f"catch-up: p99 of the probes {p99[0]:.0f} ms before, {p99[1]:.0f} ms meanwhile")
+    trial.goal(f"catch-up at {CATCHUP_GOAL:.0f} MB/s", took, (mib << 20) / MB / CATCHUP_GOAL)
+    trial.expect(later == earlier, f"no election but handovers while a node is fed: {later - earlier}")
 
 
 def cpu_seconds(cluster):

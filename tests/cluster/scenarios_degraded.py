@@ -7,9 +7,9 @@ import time
 import hiredis
 from checker import SECOND
 from history import now
-from nodes import BUCKETS, wait_for
-from scenario import busiest, led_by, scenario
-from scenarios_network import bytes_sent, terms_of
+from nodes import BUCKETS, Cluster, wait_for
+from scenario import busiest, led_by, scenario, wait_leaders
+from scenarios_network import terms_of
 from trial import Direct, Trial
 from workload import KEYS
 
@@ -31,6 +31,7 @@ def acked_in(trial: Trial, seconds: float) -> int:
 
 def lose_disk_speed(trial: Trial, label: str, sync_ms: int) -> None:
     cluster = trial.cluster
+    wait_leaders(cluster)  # or they would be balanced meanwhile
     index = busiest(cluster)
     other = (index + 1) % cluster.count
     before, first_terms = acked_in(trial, MEASURED_S), terms_of(cluster)
@@ -41,7 +42,7 @@ def lose_disk_speed(trial: Trial, label: str, sync_ms: int) -> None:
     terms, after = terms_of(cluster), acked_in(trial, MEASURED_S)
     named = [line for line in status_lines(trial, other) if f"node {index}" in line and "disk" in line]
     trial.expect(named, f"node {other} names the disk: {status_lines(trial, other)}")
-    trial.goal(terms_of(cluster) == terms, f"leadership stays: {first_terms}, {terms}, {terms_of(cluster)}")
+    trial.expect(terms_of(cluster) == terms, f"leadership stays: {first_terms}, {terms}, {terms_of(cluster)}")
     end = trial.fault("fast again")
     cluster.nodes[index].disk.slow(0)
     cluster.wait_settled()
@@ -49,8 +50,9 @@ def lose_disk_speed(trial: Trial, label: str, sync_ms: int) -> None:
     trial.finish()
     gap = max(trial.gap(bucket, start, end) for bucket in range(BUCKETS))
     trial.say(f"{label}: longest write gap {gap:.2f} s, then {after / before:.2f} of the rate; status: {named}")
-    trial.goal(gap < RECOVERY_S, f"{label}: appends to all buckets go on within {RECOVERY_S} s")
-    trial.goal(after >= RATE_SHARE_MIN * before, f"{label}: at {RATE_SHARE_MIN} of their rate")
+    trial.goal(f"{label}: appends to all buckets go on", gap, RECOVERY_S)
+    trial.goal(f"{label}: 1,000 appends at {RATE_SHARE_MIN} of their rate", 1000 * MEASURED_S / max(after, 1),
+               1000 * MEASURED_S / before / RATE_SHARE_MIN)
 
 
 @scenario(power=True)
@@ -97,7 +99,7 @@ def cut_links(trial: Trial, links: list[tuple[int, int]]) -> None:
     trial.healed()
     trial.finish()
     trial.say(f"{cluster.count} nodes: all served everything {', '.join(f'{s:.1f}' for s in took)} s after a cut")
-    trial.goal(max(took) < RECOVERY_S, f"within {RECOVERY_S} s")
+    trial.goal("all serve everything after a cut", max(took), RECOVERY_S)
 
 
 @scenario(network="namespaces")
@@ -114,6 +116,16 @@ def cut_link_of_five(trial: Trial) -> None:
     cut_links(trial, [(most, others[0]), (others[3], most), (others[1], others[2]), (others[0], others[3])])
 
 
+def bytes_by_link(cluster: Cluster) -> dict[tuple[int, int], int]:
+    return {(node.index, to): peer["bytes_out"] for node in cluster.nodes
+            for to, peer in enumerate(node.report()["nodes"]) if not peer["self"]}
+
+
+def copies_since(cluster: Cluster, before: dict[tuple[int, int], int], size: int) -> list[tuple[int, int]]:
+    """(sender, receiver) of each copy. Rounding for each link leaves out the other clients' appends."""
+    return [link for link, sent in bytes_by_link(cluster).items() for _ in range(round((sent - before[link]) / size))]
+
+
 @scenario(network="namespaces", nodes=4, writers=1, readers=0, subscribers=0, probers=BUCKETS)
 def large_event(trial: Trial) -> None:
     """An event of 8 MiB crosses links of 10 Mbit/s: it is appended and read on a node that has no replica"""
@@ -121,8 +133,9 @@ def large_event(trial: Trial) -> None:
     holders = {replica["node"] for replica in cluster.report()["buckets"][bucket]["replicas"]}
     [far] = [node for node in cluster.nodes if node.index not in holders]
     payload = os.urandom((8 << 20) - 1000)
+    wait_leaders(cluster)  # or they would be balanced meanwhile
     cluster.network.narrow_between(10)
-    terms, sent = terms_of(cluster), bytes_sent(cluster)
+    terms, sent = terms_of(cluster), bytes_by_link(cluster)
     with Direct(far) as direct:
         begin = time.monotonic()
         reply = direct.cmd("EAPPEND", "large", trial.mine(bucket, "large", payload), "EXPECTED_VERSION", "empty",
@@ -133,10 +146,18 @@ def large_event(trial: Trial) -> None:
         read = time.monotonic()
     trial.expect(isinstance(event, dict) and event[b"payload"] == payload, f"it is read: {str(event)[:200]}")
     cluster.wait_settled()
-    copies = (bytes_sent(cluster) - sent) / len(payload)
-    trial.say(f"large event: appended in {stored - begin:.1f} s, read in {read - stored:.1f} s; {copies:.2f} copies")
-    trial.goal(copies < 4.5, "once to the leader, to each follower, and to the reader")
-    trial.goal(terms_of(cluster) == terms, "no election")
+    trial.say(f"large event: appended in {stored - begin:.1f} s, read in {read - stored:.1f} s")
+    copies = copies_since(cluster, sent, len(payload))
+    replies = sum(to == far.index for _, to in copies)
+    trial.expect(len(copies) - replies == 3, f"once to the leader and to each follower: {copies}")
+    # The leader still feeds a follower. If its reply can't begin beside that, the read goes to another replica too.
+    trial.expect(replies in (1, 2), f"to the reader at most twice: {copies}")
+    sent = bytes_by_link(cluster)
+    with Direct(far) as direct:
+        direct.cmd("EGET", reply[b"event_id"])
+    copies = copies_since(cluster, sent, len(payload))
+    trial.expect(len(copies) == 1, f"once to the reader, when the links are free: {copies}")
+    trial.expect(terms_of(cluster) == terms, "no election")
     cluster.network.heal()
     trial.healed()
     trial.finish()

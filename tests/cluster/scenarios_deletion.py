@@ -53,7 +53,7 @@ class Erasing:
         wait_for(f"{label}: all erasures are gone", self.is_gone, every=0.2)
         seconds = time.monotonic() - begin
         self.trial.say(f"{label}: {len(self.marks.erased)} of {self.marks.count} marks gone after {seconds:.1f} s")
-        self.trial.goal(seconds <= WITHIN_S, f"{label}: within {WITHIN_S} s")
+        self.trial.goal(f"{label}: all erasures are gone", seconds, WITHIN_S)
         for node in self.nodes:
             self.expect_others(node, label)
 

@@ -238,7 +238,7 @@ def groups_leader_killed(trial: Trial) -> None:
     trial.finish()
     trial.say(f"{len(gaps)} leaders killed: {forgotten} answered acknowledgements forgotten; events again after p50 "
               f"{percentile(gaps, 0.5):.2f} s, p99 {percentile(gaps, 0.99):.2f} s, max {max(gaps):.2f} s")
-    trial.goal(max(gaps) < GAP_GOAL_S, f"consumers get events again within {GAP_GOAL_S} s")
+    trial.goal("consumers get events again", max(gaps), GAP_GOAL_S)
 
 
 @scenario(config={"groups.lease_ms": 3600000, "segment.size_bytes": 131072}, **LIGHT)

@@ -14,7 +14,7 @@ from typing import Any
 
 from history import load, now
 from nodes import BUCKETS, Cluster, ClusterNode, replicas_of, unsettled, wait_for
-from scenario import scenario
+from scenario import elections, scenario
 from scenarios_catchup import fill
 from support.node import process_children
 from support.timing import DEADLINE_S
@@ -118,12 +118,6 @@ def wait_placed(cluster: Cluster, *holders: int) -> float:
     return time.monotonic() - begin
 
 
-def elections(cluster: Cluster) -> int:
-    """Those that no leader has asked for."""
-    logs = "".join(node.log_text() for node in cluster.nodes)
-    return max(0, logs.count("event=election.stand") - logs.count("event=leader.transfer"))
-
-
 @contextlib.contextmanager
 def killing(trial: Trial) -> Iterator[None]:
     """SIGKILL to a random process of a random node, each second."""
@@ -202,10 +196,9 @@ class Life:
             join(self.cluster, 1)
             join(self.cluster, 2)
             took = wait_placed(self.cluster, 0, 1, 2)
-        trial.say(f"two nodes joined one with {FILL_MIB[trial.level]} MiB: three voters everywhere after {took:.1f} s")
-        trial.goal(took < GOAL_S, f"three voters within {GOAL_S} s")
+        trial.goal(f"two nodes joined one with {FILL_MIB[trial.level]} MiB: three voters everywhere", took, GOAL_S)
         if self.calm:
-            trial.goal(elections(self.cluster) == before, "no election but hand-overs")
+            trial.expect(elections(self.cluster) == before, "no election but hand-overs")
 
     def become_five(self) -> None:
         words = [self.first.binary, "cluster", "remove", "2", "-d", self.first.dir]
@@ -246,10 +239,9 @@ class Life:
         gone.start()
         wait_for("the removed node's copies are gone", lambda: not on_disk(gone), every=0.05)
         took = time.monotonic() - begin
-        trial.say(f"a removed node came back: it held nothing after {took:.1f} s")
-        trial.goal(took < RETURN_S, f"it holds nothing within {RETURN_S} s")
+        trial.goal("a removed node came back, and holds nothing", took, RETURN_S)
         if self.calm:
-            trial.goal(elections(self.cluster) == before, "it causes no election")
+            trial.expect(elections(self.cluster) == before, "it causes no election")
             trial.expect(all(scan(gone, range(ACTIVE)).values()), "it passes commands on")
         self.says(command(gone, "keep", 1), "node 1 stays")
         wait_placed(self.cluster, 0, 1, 2, 3, 4)
@@ -266,8 +258,7 @@ class Life:
         trial.fault("node 3 lost for good")
         nodes[3].kill()
         took = wait_placed(self.cluster, 0, 1, 2, 4)
-        trial.say(f"a node of five is silent ({SILENT_MS[trial.level]} ms): three living copies after {took:.1f} s")
-        trial.goal(took < GOAL_S, f"three living copies within {GOAL_S} s")
+        trial.goal(f"a node of five is silent ({SILENT_MS[trial.level]} ms): three living copies", took, GOAL_S)
         trial.wait_progress("on four nodes")
 
     def is_away(self, index: int) -> bool:
@@ -285,13 +276,12 @@ class Life:
         quiet = trial.refusals(None, self.spans["add"][0], self.spans["add"][1])
         trial.expect(not quiet, f"no client saw an error during cluster add: {quiet}")
         grown = trial.refusals(None, self.spans["copy"][0], self.spans["copy"][1])
-        trial.goal(not grown, f"no client saw an error while two nodes joined: {grown}")
+        trial.expect(not grown, f"no client saw an error while two nodes joined: {grown}")
         pause = max(trial.latencies(range(BUCKETS), *self.spans["add"]))
-        trial.say(f"cluster add: the longest append took {pause:.2f} s (goal {PAUSE_S_MAX})")
-        trial.goal(pause <= PAUSE_S_MAX, f"no append waits longer than {PAUSE_S_MAX} s")
+        trial.goal("cluster add: the longest append", pause, PAUSE_S_MAX)
         before, during = (percentile(trial.latencies(range(BUCKETS), *self.spans[n]), 0.99) for n in ("before", "copy"))
         trial.say(f"p99 of appends: {before * 1000:.1f} ms before, {during * 1000:.1f} ms while copies were made")
-        trial.goal(during <= max(2 * before, P99_FLOOR_S), "p99 is at most twice what it was, or 20 ms")
+        trial.goal("p99 is at most twice what it was, or 20 ms", during, max(2 * before, P99_FLOOR_S))
 
 
 def prepare(trial: Trial) -> None:

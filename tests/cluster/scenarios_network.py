@@ -4,7 +4,6 @@ import os
 import time
 
 import hiredis
-
 from checker import SECOND
 from history import now
 from network import CLIENT
@@ -30,8 +29,7 @@ def isolated(trial):
     network.heal()
     begin = time.monotonic()
     cluster.wait_settled()
-    trial.say(f"isolated: all replicas level {time.monotonic() - begin:.2f} s after the end of the cut (goal < 3 s)")
-    trial.goal(time.monotonic() - begin < 3.0, "logs are equal 3 s after the cut has ended")
+    trial.goal("isolated: all replicas are level after the end of the cut", time.monotonic() - begin, 3.0)
     trial.healed()
     trial.finish()
     told = trial.refusals(index, start + 3 * SECOND, start + 10 * SECOND)
@@ -65,7 +63,7 @@ def minority(trial, node, start):
         times.append(time.monotonic() - begin)
     trial.say(f"no quorum: -READONLY first {first:.2f} s after the cut, then in {percentile(times, 0.5) * 1000:.1f} ms "
               f"(p50), {max(times) * 1000:.0f} ms (max)")
-    trial.goal(max(times) < NO_QUORUM_S, f"-READONLY at once, within {NO_QUORUM_S} s")
+    trial.goal("-READONLY at once", max(times), NO_QUORUM_S)
 
 
 def stale_reads(trial, node):
@@ -236,13 +234,14 @@ def large_transaction(trial):
     trial.say(f"large transaction: answered after {(end - start) / SECOND:.2f} s (its bytes need {least:.2f} s to "
               f"the leader and a follower), {copies:.2f} copies sent; probes of the other buckets meanwhile p99 "
               f"{percentile(waits, 0.99) * 1000:.0f} ms, max {max(waits) * 1000:.0f} ms (goal < 500)")
-    # Where many others compute at the same time, processes stand still for longer than an election waits.
-    judge = trial.expect if os.getloadavg()[0] < 3 * os.cpu_count() else trial.goal
-    judge(stored, f"it is acknowledged: {str(reply)[:200]}")
-    judge(not moved, f"no election: {moved}")
-    judge(copies < cluster.count - 1 + 0.5, f"each replica gets it once: {copies:.2f} copies")
-    judge((end - start) / SECOND < 3 * least, "it takes about the time that its bytes need")
-    trial.goal(max(waits) < 0.5, "appends in other buckets take less than 0.5 s")
+    trial.expect(stored, f"it is acknowledged: {str(reply)[:200]}")
+    trial.expect(not moved, f"no election: {moved}")
+    trial.expect(copies < cluster.count - 1 + 0.5, f"each replica gets it once: {copies:.2f} copies")
+    took = (end - start) / SECOND
+    trial.goal("about the time that its bytes need", took, 3 * least)
+    if os.getloadavg()[0] < 3 * os.cpu_count():  # the links set this time, unless the machine is overloaded
+        trial.expect(took < 3 * least, "it takes about the time that its bytes need")
+    trial.goal("appends in other buckets", max(waits), 0.5)
 
 
 def terms_of(cluster):

@@ -59,7 +59,7 @@ def order_clocks(trial: Trial) -> None:
     behind = sum(cause > effect for cause, effect in itertools.pairwise(positions))
     trial.say(f"positions are at most {off_s * 1000:.1f} ms off; {behind} of {count} causes are behind their effects")
     trial.expect(off_s < 1, "positions are within 1 s of the true time")
-    trial.goal(behind < count / 100, "under 1 % of the causes are behind their effects")
+    trial.expect(behind < count / 100, "under 1 % of the causes are behind their effects")
     for node in nodes:
         text = node.cli("cluster", "status", "-d", node.dir).stdout
         notes = re.findall(r"^note: the clock of node (\d) is \S+ (ahead|behind)", text, re.MULTILINE)

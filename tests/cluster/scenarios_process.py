@@ -46,7 +46,7 @@ def node_killed(trial):
         trial.cluster.wait_settled()
     trial.say(f"a killed node that returns: first fresh read through it after {max(fresh):.2f} s at most, its own "
               f"replicas ready after {max(ready):.2f} s (goal < {READY_S} s)")
-    trial.goal(max(ready) < READY_S, f"a returning node is ready in {READY_S} s")
+    trial.goal("a returning node is ready", max(ready), READY_S)
     trial.healed()
     trial.finish()
     outage(trial, "node killed", faults)
@@ -206,7 +206,7 @@ def rolling_restart(trial):
               f"errors told to clients: {told or 'none'}; connections that ended with something unanswered: "
               f"{trial.refusals().get('no answer', 0)}")
     trial.expect(not told, f"no client error in a rolling restart: {told}")
-    trial.goal(max(gaps) < 1.5, "gaps of a rolling restart below 1.5 s")
+    trial.goal("the longest gap of a rolling restart", max(gaps), 1.5)
 
 
 @scenario(config={"cluster.balance_leaders": True, "replication.election_timeout_ms": 300})

@@ -96,8 +96,7 @@ def run_bank(trial: Trial) -> None:
         bank.time_holds()
         history = bank.finish()
     trial.say(bank.summary())
-    trial.say(f"{len(bank.holds_s)} times, holds ended at most {max(bank.holds_s):.2f} s after all buckets had leaders")
-    trial.goal(max(bank.holds_s) <= HOLD_S_MAX, f"no hold is left {HOLD_S_MAX:g} s after all buckets have leaders")
+    trial.goal(f"holds end after all buckets have leaders, {len(bank.holds_s)} times", max(bank.holds_s), HOLD_S_MAX)
     trial.healed()
     trial.finish()
     history.restored = list(restore_all(trial, bank.backups, history))
@@ -181,7 +180,7 @@ def lose_quorum(trial: Trial, here: ClusterNode, prefix: str) -> bool:
         client.ok("ECONSISTENCY", "LINEARIZABLE")
         lengths = [client.ok("XLEN", stream) for stream in (source, target)]
         trial.say(f"settled {took_s:.2f} s after the return, as {'committed' if lengths[0] > 1 else 'aborted'}")
-        trial.goal(took_s <= RETURN_S_MAX, f"all is settled within {RETURN_S_MAX:g} s of the return")
+        trial.goal("all is settled after the return", took_s, RETURN_S_MAX)
         trial.expect(lengths in ([1, 1], [2, 2]), f"all or nothing: {lengths}")
         trial.expect(isinstance(client.pipeline(transfer(source, target))[-1], list), "the keys are free again")
     wait_for("the alert's metric falls", lambda: oldest_hold_s(here) == 0, every=0.2)

@@ -4,8 +4,8 @@ import os
 import time
 from collections import Counter
 
-from nodes import PARTITIONS, Cluster, ClusterNode, leaders_of, replicas_of, wait_for
-from scenario import scenario
+from nodes import PARTITIONS, Cluster, ClusterNode, replicas_of, wait_for
+from scenario import scenario, wait_leaders
 from scenarios_grow import RETRIED, Joiner, Report, command, wait_placed
 from support import ids
 from support.timing import DEADLINE_S
@@ -58,21 +58,8 @@ def wait_spread(trial: Trial) -> Report:
     return report
 
 
-def wait_leaders(cluster: Cluster) -> Counter[int]:
-    """Each bucket is led by its first choice. Returns how many each node leads."""
-
-    def leaders() -> Counter[int] | None:
-        report = report_of(cluster.nodes[0])
-        is_done = all(bucket["leader"] == bucket["replicas"][0]["node"] for bucket in report["buckets"])
-        return Counter(leaders_of(report).values()) if is_done else None
-
-    return wait_for("the leaders are those of the placement", leaders, every=0.1)
-
-
 def timed(trial: Trial, what: str, begin: float, seconds_max: float) -> None:
-    took = time.monotonic() - begin
-    trial.say(f"{what} after {took:.1f} s (goal {seconds_max:g})")
-    trial.goal(took < seconds_max, f"{what} within {seconds_max:g} s")
+    trial.goal(what, time.monotonic() - begin, seconds_max)
 
 
 def restart(trial: Trial, node: ClusterNode, keys: dict[str, str]) -> None:

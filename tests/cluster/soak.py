@@ -39,7 +39,7 @@ def part(seed, number, seconds):
 
 def mixture(trial, number):
     Mixture(trial, random.Random(trial.seed + number), everything=True).run(60.0)
-    trial.say(f"mixture: {trial.operations} operations under faults (goal of both: >= 50000)")
+    trial.goal(f"25,000 of the {trial.operations} operations under faults", 60.0 * 25_000 / trial.operations, 60.0)
 
 
 @scenario(network="namespaces", quick=True, power=True, clocks=True, pause_ms=10.0, subscribers=24, mixed=True,

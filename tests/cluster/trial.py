@@ -10,11 +10,10 @@ import sys
 import time
 
 import hiredis
-
 from checker import Checker
 from history import crc, event_name, load, now
 from nodes import BUCKETS, Cluster, wait_for
-from support.timing import DEADLINE_S, goals_are_enforced
+from support.timing import DEADLINE_S, goal_factor
 from workload import ACTIVE, HOT, KEYS, NOTHING
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -216,17 +215,9 @@ class Trial:
         """few, but many with --long, and quick (where it is given) with --quick."""
         return {"long": many, "normal": few, "quick": few if quick is None else quick}[self.level]
 
-    @property
-    def enforces_goals(self):
-        return self.level == "long" or goals_are_enforced()
-
-    def goal(self, good, what):
-        """Something about times: a shared machine may miss it, so only --long and tests/bench/goals insist on it."""
-        if self.enforces_goals:
-            return self.expect(good, what)
-        if not good:
-            self.say(f"missed here: {what}")
-        return good
+    def goal(self, what, seconds, seconds_max):
+        """For times only: see support/timing.py."""
+        self.result.goal(what, seconds, seconds_max)
 
     def expect(self, good, what):
         return self.result.expect(good, what)
@@ -271,7 +262,7 @@ class Trial:
 
     def healed(self, bound_s=10.0):
         """From here on no fault is at work. bound_s is the goal for an append in every partition."""
-        bound_s = bound_s if self.enforces_goals else DEADLINE_S
+        bound_s = min(bound_s * goal_factor(), DEADLINE_S)
         self.lines.append({"op": "mark", "what": "healed", "t": now(), "bound_s": bound_s})
 
     # --- the end ---

@@ -12,6 +12,8 @@ import threading
 import time
 from dataclasses import replace
 
+from support.timing import GOAL_FACTOR
+
 from . import results
 from .step import ASAN, ROOT, Load, Step, Test
 
@@ -157,6 +159,8 @@ def environment(step: Step, cpus: int) -> dict[str, str]:
     env["SIERRADB_TEST_LOGS"] = step.folder
     env["SIERRADB_TEST_PORT"] = str(step.port)
     env["COLUMNS"] = "240"  # pytest cuts the reason of a failure at the end of the line
+    if step.goal_factor:
+        env[GOAL_FACTOR] = str(step.goal_factor)
     if step.is_named("lint") or step.is_named("model"):
         env["GLIBC_TUNABLES"] = "glibc.malloc.hugetlb=1"  # huge pages: they take a tenth less
     if step.build:

@@ -15,6 +15,8 @@ from .step import LOGS, Step
 
 # Steps run side by side, each with ports of its own. Several runs on one machine need another first port each.
 PORT_FIRST = int(os.environ.get("SIERRADB_TEST_PORT", "18000"))
+# Beside other steps a test may miss a goal, but not by this factor.
+HANG_FACTOR = 5
 
 
 def parser() -> argparse.ArgumentParser:
@@ -60,13 +62,14 @@ def main() -> int:
     port = PORT_FIRST
     for step in every:
         step.port, port = port, port + step.ports
+        step.goal_factor = step.goal_factor or (1 if options.goals else HANG_FACTOR if options.full else None)
     chosen = choose(every, options)
     if options.list:
         for step in chosen:
             print(f"{step.name:24} {step.command.format(port=step.port)} {shlex.join(step.selection or [])}".rstrip())
         return 0
     if options.goals:
-        os.environ["SIERRADB_TEST_GOALS"], options.lanes = "enforce", 1
+        options.lanes = 1
     os.makedirs(LOGS, exist_ok=True)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     begin = time.monotonic()

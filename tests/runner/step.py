@@ -41,7 +41,8 @@ class Test(NamedTuple):
 @dataclass
 class Step:
     """command: `{port}` is the first of its ports. selection: arguments that name its tests; others may replace them.
-    needs: steps that must have passed. minutes: then it counts as hung."""
+    needs: steps that must have passed. minutes: then it counts as hung. goal_factor: see support/timing.py; by default
+    that of the run's mode."""
 
     name: str
     kind: Kind
@@ -52,6 +53,7 @@ class Step:
     selection: list[str] | None = None
     ports: int = 100
     minutes: int = 60
+    goal_factor: int | None = None
 
     port: int = 0
     state: str = "waiting"  # then running, and passed or failed

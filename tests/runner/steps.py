@@ -69,6 +69,7 @@ def full() -> list[Step]:
         on(ASAN, "example-asan", CASES, "tests/example --fraction 0.02"),
         adapter("adapter-node", RELEASE),
         adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'"),
+        large_clusters(f"{seed} --port {{port}}"),
         on(RELEASE, "crash-netds", SCENARIOS, "tests/crash/netds restart"),
         on(RELEASE, "cluster-2", SCENARIOS, f"{cluster} 2/2", selection=[], load=WAITING, minutes=120),
         on(RELEASE, "web", CASES, f"tests/web/run {PYTEST}", load=WAITING, needs=("install-web",), selection=[]),
@@ -76,11 +77,11 @@ def full() -> list[Step]:
         on(RELEASE, "crash-erasing", SCENARIOS, f"tests/crash/erasing --kills 200 {seed}", load=WAITING),
         on(RELEASE, "crash-order", SCENARIOS, f"tests/crash/order --faults 200 {seed} --port {{port}}", load=WAITING),
         on(RELEASE, "cluster-order", SCENARIOS, f"tests/cluster/run --long {seed} --port {{port}} order-faults",
-           load=WAITING),
+           load=WAITING, goal_factor=1),
         on(RELEASE, "cluster-bank", SCENARIOS, f"tests/cluster/run --long {seed} --port {{port}} bank-faults",
-           load=WAITING, minutes=60),
+           load=WAITING, goal_factor=1),
         on(RELEASE, "crash-bank", SCENARIOS, f"tests/cluster/run --long {seed} --port {{port}} bank-single",
-           load=WAITING, minutes=60),
+           load=WAITING, goal_factor=1),
         on(RELEASE, "crash-syscalls", SCENARIOS, "tests/crash/syscalls", load=WAITING),
         on(RELEASE, "crash-supervisor", SCENARIOS, f"tests/crash/supervisor {seed}", load=WAITING),
         on(RELEASE, "crash-disk-full", SCENARIOS, f"tests/crash/disk_full {seed}", load=WAITING),
@@ -130,6 +131,9 @@ def goals() -> list[Step]:
         on(RELEASE, "crash-disk-full", SCENARIOS, "tests/crash/disk_full"),
         on(RELEASE, "upgrade", SCENARIOS, "tests/upgrade/run rolling growth"),
         on(RELEASE, "cluster", SCENARIOS, "tests/cluster/run --port {port}", selection=[], minutes=120),
+        large_clusters("--port {port}"),
+        on(RELEASE, "clients", CASES, "tests/clients/run --failover"),
+        on(RELEASE, "unit-zones", CASES, "env CK_TAP_LOG_FILE_NAME=- build/tests/unit/zones"),
         Step("image", SCENARIOS, "tests/cluster/image --port {port}"),
     ]
 
@@ -152,6 +156,12 @@ def wire(name: str, build: str, options: str = "", prefix: str = "", workers: in
     """Each worker has ports of its own (first_port in support/node.py)."""
     command = f"{prefix}tests/wire/run {PYTEST} -n {workers} --dist loadfile {options}".rstrip()
     return on(build, name, CASES, command, selection=[], ports=100 * max(workers, 1), load=Load.WORKERS, **more)
+
+
+def large_clusters(options: str) -> Step:
+    """The scenarios whose goals are for 1 GiB of events, which they store only with --long."""
+    return on(RELEASE, "cluster-large", SCENARIOS, f"tests/cluster/run --long {options}",
+              selection=["catch-up", "grow"])
 
 
 def adapter(name: str, build: str, options: str = "") -> Step:

@@ -1,8 +1,10 @@
 """Time in tests. A slow or busy machine must not fail a test, so there are only two uses of the clock:
 
 * a deadline detects a hang, and is the same everywhere;
-* a goal bounds how long something may take. It is always printed, and only tests/bench/goals enforces it."""
+* a goal bounds how long something may take. It is always printed. tests/run --full takes five times as long for a
+  hang, and tests/bench/goals enforces the goal itself. A count, as of errors or elections, is no goal: assert it."""
 
+import math
 import os
 import time
 from collections.abc import Callable
@@ -10,6 +12,7 @@ from typing import NamedTuple
 
 DEADLINE_S = 120.0  # for one thing to happen
 RUN_DEADLINE_S = 10 * DEADLINE_S  # for a whole test, or a program that does many things
+GOAL_FACTOR = "SIERRADB_TEST_GOAL_FACTOR"
 
 
 class Goal(NamedTuple):
@@ -23,15 +26,17 @@ class Goal(NamedTuple):
 
     @property
     def fails(self) -> bool:
-        return not self.is_met and goals_are_enforced()
+        """So does a time that is nan, because nothing was measured."""
+        return math.isfinite(factor := goal_factor()) and not self.seconds <= self.seconds_max * factor
 
     def __str__(self) -> str:
         verdict = "met" if self.is_met else "missed"
-        return f"goal {verdict}: {self.what}: {self.seconds:.2f} s, at most {self.seconds_max:g} s"
+        return f"goal {verdict}: {self.what}: {self.seconds:.3f} s, at most {self.seconds_max:.3g} s"
 
 
-def goals_are_enforced() -> bool:
-    return os.environ.get("SIERRADB_TEST_GOALS") == "enforce"
+def goal_factor() -> float:
+    """A time of more than this many times its goal fails the test."""
+    return float(os.environ.get(GOAL_FACTOR, math.inf))
 
 
 def seconds_for(act: Callable[[], object]) -> float:

@@ -9,6 +9,7 @@ from runner import main, results
 from runner import step as steps
 from runner.lanes import Lanes
 from runner.step import Kind, Load, Step
+from support.timing import GOAL_FACTOR
 
 
 @pytest.fixture(autouse=True)
@@ -20,6 +21,7 @@ def logs(tmp_path, monkeypatch):
 @pytest.fixture
 def run(monkeypatch, capsys):
     """run(options, step...): the exit code and the lines of a tests/run that has only these steps."""
+    monkeypatch.delenv(GOAL_FACTOR, raising=False)
     monkeypatch.setattr(signal, "signal", lambda *_: None)
 
     def with_steps(options, *every):
@@ -71,6 +73,20 @@ def test_a_step_that_hung_outside_its_tests_fails_the_full_run(tmp_path, run, ki
 def test_without_reruns_the_plain_line_is_the_last(run):
     code, lines = run(["--full"], Step("good", Kind.CASES, "echo PASSED a"))
     assert (code, lines[-1]) == (0, "1 passed, 0 failed")
+
+
+@pytest.mark.parametrize("options, own_factor, failing", [
+    ([], None, []), (["--full"], None, ["5.1"]), (["--full"], 1, ["4.9", "5.1"]), (["--goals"], None, ["4.9", "5.1"])])
+def test_which_times_fail_a_goal_of_one_second(run, options, own_factor, failing):
+    script = """
+from tests.support.report import Result
+result = Result()
+for seconds in 0.9, 4.9, 5.1:
+    result.case(seconds, result.goal, "a failover", seconds, 1)
+result.finish()"""
+    step = Step("timed", Kind.CASES, shlex.join([sys.executable, "-c", script]), goal_factor=own_factor)
+    code, _ = run(options, step)
+    assert (code, [test.name for test in step.tests if test.outcome == "failed"]) == (bool(failing), failing)
 
 
 @pytest.mark.parametrize("first, second", [

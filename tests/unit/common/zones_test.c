@@ -1,6 +1,7 @@
 /* Placement with zones: its exact results, what it costs, and when zones don't count. */
 #include <ctype.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -145,8 +146,8 @@ START_TEST(a_large_cluster_is_placed_quickly)
     printf("goal %s: placing 256 buckets on 100 nodes: %.1f ms, at most %g ms\n",
            took_ms <= GOAL_MS ? "met" : "missed", took_ms, GOAL_MS);
     (void)fflush(stdout);
-    const char *goals = getenv("SIERRADB_TEST_GOALS");
-    ck_assert(took_ms <= GOAL_MS || goals == NULL || strcmp(goals, "enforce") != 0);
+    const char *factor = getenv("SIERRADB_TEST_GOAL_FACTOR");
+    ck_assert(factor == NULL || took_ms <= GOAL_MS * strtod(factor, NULL));
     nodes_free(nodes);
 }
 END_TEST
