@@ -18,7 +18,7 @@ supervisor_files_lib = static_library('supervisor_files',
 # Asks a running node, and writes its answers as JSON.
 operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'operator/answer_json.c',
   'operator/archive_json.c',
-  'operator/control_client.c', 'operator/explain.c',
+  'node/original.c', 'operator/control_client.c', 'operator/explain.c',
   include_directories: root, dependencies: [jansson, crypto], link_with: [link_lib, proto_lib, common_lib])
 # Reads and writes logs beside a bucket's own process.
 log_files_lib = static_library('log_files', '../bucketd/disk_direct.c', '../bucketd/disk_posix.c',
