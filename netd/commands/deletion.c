@@ -148,7 +148,8 @@ static enum handled erase(struct request *request, struct deletion *deletion, st
 
 static struct args take_keys(struct args *args, uint32_t count)
 {
-    const struct args keys = {.at = args->at, .left = count, .error = args->error};
+    struct args keys = *args;
+    keys.left = count;
     args->at += count;
     args->left -= count;
     return keys;
