@@ -1,11 +1,30 @@
-/* Which of the events that XDEL, XDELEX and XACKDEL name are erased, and what each id is told. */
+/* Which of the events that XDEL, XDELEX and XACKDEL name are erased, and what each id is told.
+ *
+ * A schedule and its copy are one event that is stored twice, and producers and workers each know
+ * only one of its ids. So either takes the other with it. XDELEX and XACKDEL also take the replaced
+ * and cancelled schedules directly before an event, which no group delivers. Replies count only
+ * what was named. */
 #include "bucketd/core/write/write.h"
+
+#include <xxhash.h>
 
 #include "bucketd/core/events/needs.h"
 #include "bucketd/core/log/event.h"
 
 /* Erased events that one deletion moves its stream's start over. The next one goes on. */
 #define PASSED_MAX 100000U
+/* Room in the log's entry for each version in a list that grows by older schedules. The others go
+ * when the stream's start comes to them. */
+#define LISTED_BYTES 64U
+
+enum state { STATE_EVENT, STATE_SCHEDULE, STATE_ERASED };
+
+/* What is kept of an event while the next one is read. */
+struct sight {
+    enum state state;
+    uint64_t time_ms; /* its timestamp; of a schedule, when it is due */
+    uint64_t content; /* a hash; of a schedule, that of its copy */
+};
 
 struct picking {
     struct events *events;
@@ -13,13 +32,39 @@ struct picking {
     struct deletion *deletion;
     struct decision *decision; /* its group is the one that acknowledges; NULL: none does */
     struct needs needs;
+    uint32_t reads;
 };
 
 static void pick_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion);
 static const struct group *find_group(const struct picking *picking);
 static enum err pick(struct picking *picking, uint64_t version, enum deletion_outcome *ret_outcome);
-static enum err is_erased(const struct picking *picking, uint64_t version, bool *ret_is_erased);
-static enum err pass_erased(const struct picking *picking);
+static enum err find_copy(struct picking *picking, uint64_t version, const struct sight *own,
+                          bool *ret_has_copy);
+static enum err list_schedules(struct picking *picking, uint64_t version, const struct sight *own);
+static enum err look(struct picking *picking, uint64_t version, struct sight *ret_sight);
+static enum err look_beside(struct picking *picking, uint64_t version, struct sight *ret_sight);
+static enum err pass_erased(struct picking *picking);
+
+static bool is_copy(const struct sight *schedule, const struct sight *next)
+{
+    return schedule->state == STATE_SCHEDULE && next->state != STATE_SCHEDULE &&
+           next->time_ms >= schedule->time_ms &&
+           (next->state == STATE_ERASED || next->content == schedule->content);
+}
+
+/* The first version that may still be listed. */
+static uint64_t listed_end(const struct picking *picking)
+{
+    const struct span versions = buf_span(&picking->events->append.versions);
+    const size_t count = deletion_version_count(versions);
+    return count > 0 ? deletion_version(versions, count - 1) + 1 : 0;
+}
+
+static void list(const struct picking *picking, uint64_t version)
+{
+    if (version >= listed_end(picking))
+        store_u64(buf_extend(&picking->events->append.versions, sizeof version), version);
+}
 
 enum err picks_choose(struct writer *writer, uint32_t partition, const struct rec_deletion_ask *ask,
                       struct deletion *deletion)
@@ -35,7 +80,8 @@ enum err picks_choose(struct writer *writer, uint32_t partition, const struct re
         ask,
         deletion,
         &writer->consumers->decision,
-        {.partition = partition, .key = &ask->partition_key, .stream = ask->stream}};
+        {.partition = partition, .key = &ask->partition_key, .stream = ask->stream},
+        0};
     if ((ask->flags & (DELETION_ACKED | DELETION_ACKNOWLEDGES)) != 0 &&
         needs_begin(events, &picking.needs) != ERR_OK)
         return ERR_READ;
@@ -106,44 +152,123 @@ static enum err pick(struct picking *picking, uint64_t version, enum deletion_ou
         *ret_outcome = OUTCOME_NEEDED;
     if (err != ERR_OK || stays || version >= deletion->next)
         return err;
-    if (version >= deletion->first) {
-        err = is_erased(picking, version, &stays);
-        if (err != ERR_OK || stays)
-            return err;
+    const bool is_trimmed = version < deletion->first;
+    struct sight own;
+    bool has_copy = false;
+    err = (is_trimmed ? look_beside : look)(picking, version, &own);
+    if (err == ERR_OK)
+        err = find_copy(picking, version, &own, &has_copy);
+    if (err == ERR_OK && has_copy && (picking->ask->flags & DELETION_ACKED) != 0)
+        err = needs_event(events, &picking->needs, version + 1, deletion->next, group, &stays);
+    if (stays)
+        *ret_outcome = OUTCOME_NEEDED;
+    if (err != ERR_OK || stays)
+        return err;
+    err = list_schedules(picking, version, &own);
+    if (err != ERR_OK || (!is_trimmed && own.state == STATE_ERASED))
+        return err;
+    if (!is_trimmed)
         *ret_outcome = OUTCOME_ERASED;
-    }
-    store_u64(buf_extend(&events->append.versions, sizeof version), version);
+    list(picking, version);
+    if (has_copy)
+        list(picking, version + 1);
     return ERR_OK;
 }
 
-static enum err is_erased(const struct picking *picking, uint64_t version, bool *ret_is_erased)
+/* Compaction may empty a trimmed schedule at any time, so no event that clients see goes with one.
+ */
+static enum err find_copy(struct picking *picking, uint64_t version, const struct sight *own,
+                          bool *ret_has_copy)
 {
-    const struct needs *of = &picking->needs;
-    struct event_view event;
-    const enum err err =
-        query_read(picking->events, of->partition, of->key, of->stream, version, &event);
+    const struct deletion *deletion = picking->deletion;
+    struct sight next;
+    if (own->state != STATE_SCHEDULE || version + 1 == deletion->next ||
+        version + 1 == deletion->first)
+        return ERR_OK;
+    const enum err err = look_beside(picking, version + 1, &next);
     if (err == ERR_OK)
-        *ret_is_erased =
-            (event.more & MORE_EMPTIED) != 0 ||
-            deletions_will_take(picking->events->deletions, of->partition, of->stream, version);
+        *ret_has_copy = next.state == STATE_EVENT && is_copy(own, &next);
     return err;
 }
 
-/* The stream begins behind its leading erased events. One number then stands for all of them. */
-static enum err pass_erased(const struct picking *picking)
+/* Those before an event that goes with this deletion, or has gone. */
+static enum err list_schedules(struct picking *picking, uint64_t version, const struct sight *own)
+{
+    const bool dequeues = (picking->ask->flags & DELETION_DEQUEUES) != 0;
+    if (dequeues && version == picking->deletion->first && own->state != STATE_ERASED)
+        return ERR_OK; /* pass_erased takes all below it */
+    const uint64_t listed = deletion_version_count(buf_span(&picking->events->append.versions));
+    const uint64_t listed_max =
+        min_u64(wal_entry_max(picking->events->wal) / LISTED_BYTES, DELETION_VERSIONS_MAX);
+    const uint64_t most = dequeues && listed < listed_max ? listed_max - listed : 1;
+    uint64_t low = version;
+    for (; low > listed_end(picking) && version - low < most; low--) {
+        struct sight before;
+        const enum err err = look_beside(picking, low - 1, &before);
+        if (err != ERR_OK)
+            return err;
+        if (dequeues ? before.state != STATE_SCHEDULE : !is_copy(&before, own))
+            break;
+    }
+    for (; low < version; low++)
+        list(picking, low);
+    return ERR_OK;
+}
+
+static enum err look(struct picking *picking, uint64_t version, struct sight *ret_sight)
+{
+    struct events *events = picking->events;
+    const struct needs *of = &picking->needs;
+    struct event_view event;
+    const enum err err = query_read(events, of->partition, of->key, of->stream, version, &event);
+    if (err != ERR_OK)
+        return err;
+    pager_found(events->scans.pager, ++picking->reads);
+    *ret_sight = (struct sight){.state = STATE_ERASED, .time_ms = event.timestamp_ms};
+    if ((event.more & MORE_EMPTIED) != 0 ||
+        (version >= picking->deletion->first_before &&
+         deletions_will_take(events->deletions, of->partition, of->stream, version)))
+        return ERR_OK;
+    struct schedule schedule = {.due_ms = event.timestamp_ms, .name = event.name};
+    ret_sight->state =
+        extensions_schedule(event.extensions, &schedule) ? STATE_SCHEDULE : STATE_EVENT;
+    ret_sight->time_ms = schedule.due_ms;
+    const struct span parts[] = {schedule.name, event.metadata, event.payload, event.tags};
+    for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
+        ret_sight->content = XXH3_64bits_withSeed(parts[i].ptr, parts[i].len, ret_sight->content);
+    return ERR_OK;
+}
+
+/* An event that is trimmed or wasn't named doesn't hold up an erasure by being corrupt. */
+static enum err look_beside(struct picking *picking, uint64_t version, struct sight *ret_sight)
+{
+    const enum err err = look(picking, version, ret_sight);
+    if (err != ERR_CORRUPT && err != ERR_NOTFOUND)
+        return err;
+    *ret_sight = (struct sight){.state = STATE_EVENT};
+    return ERR_OK;
+}
+
+/* The stream begins behind its leading erased events, and the schedules among them. One number then
+ * stands for all of them. */
+static enum err pass_erased(struct picking *picking)
 {
     struct deletion *deletion = picking->deletion;
     const uint64_t end = min_u64(deletion->next, deletion->first + PASSED_MAX);
-    for (; deletion->first < end; deletion->first++) {
-        bool is_gone = deletion_takes(deletion, deletion->first);
-        const enum err err = is_gone ? ERR_OK : is_erased(picking, deletion->first, &is_gone);
+    uint64_t at = deletion->first;
+    for (; at < end; at++) {
+        struct sight sight = {.state = STATE_ERASED};
+        const enum err err = deletion_takes(deletion, at) ? ERR_OK : look(picking, at, &sight);
         if (err != ERR_OK)
             return err;
-        if (!is_gone)
+        if (sight.state == STATE_EVENT)
             break;
-        pager_found(picking->events->scans.pager,
-                    (uint32_t)(deletion->first - deletion->first_before));
+        if (sight.state == STATE_ERASED)
+            deletion->first = at + 1;
     }
+    /* Nothing but ended schedules, as far as one deletion looks: none would get past them. */
+    if (at == end && end < deletion->next && deletion->first == deletion->first_before)
+        deletion->first = end;
     if (deletion->first > deletion->first_before)
         deletion->erased_below = deletion->first;
     struct span *versions = &deletion->versions;
