@@ -42,6 +42,19 @@ enum err needs_begin(struct events *events, struct needs *needs)
     return ERR_OK;
 }
 
+bool needs_has_own_group(struct events *events, struct needs needs)
+{
+    return needs_begin(events, &needs) == ERR_OK && needs.version != UINT64_MAX;
+}
+
+bool needs_schedule(struct events *events, uint32_t partition, struct span stream)
+{
+    struct timer_table *table = events_timers(events);
+    if (timer_table_backlog(table) > 0)
+        timer_table_catch_up(table, UINT64_MAX);
+    return timer_table_schedule(table, partition, stream) != NULL;
+}
+
 enum err needs_limit(struct events *events, const struct needs *needs, uint64_t first,
                      uint64_t stored, uint64_t *end)
 {
@@ -103,7 +116,9 @@ enum err needs_event(struct events *events, const struct needs *needs, uint64_t 
         if (err != ERR_OK)
             return err;
     }
-    bool is_needed = version >= needs->version || event.sequence >= needs->sequence;
+    bool is_needed =
+        version >= needs->version || event.sequence >= needs->sequence ||
+        (version + 1 == stored && needs_schedule(events, needs->partition, needs->stream));
     for (const struct chain *chain = NULL;
          !is_needed && (chain = next_chain(needs, chain)) != NULL;) {
         const uint64_t number = group_is_ordered(chain->group) ? event.sequence : version;

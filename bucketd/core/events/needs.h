@@ -1,6 +1,7 @@
 /* Which events of a stream its consumer groups still need, for ACKED: those that a group hasn't
  * reached, and those that are pending in one. Groups on virtual keys count if the stream's name may
- * pass their filter. Only a leader asks. */
+ * pass their filter. A schedule that waits is needed, too, although groups skip it: it is a job
+ * that none has seen. Only a leader asks. */
 #pragma once
 
 #include "bucketd/core/groups/chains.h"
@@ -21,8 +22,13 @@ struct needs {
 /* ERR_READ: the groups are lost. */
 enum err needs_begin(struct events *events, struct needs *needs) MUST_CHECK;
 
+/* The stream has a group of its own, which makes it a queue. Needs no needs_begin. */
+bool needs_has_own_group(struct events *events, struct needs needs);
+/* The stream's last event in the log is a schedule that waits. */
+bool needs_schedule(struct events *events, uint32_t partition, struct span stream);
+
 /* In these two, `stored` is the stream's next version in the log. Errors as of query_read. */
-/* Lowers *end to the first version from `first` on that is needed. */
+/* Lowers *end to the first version from `first` on that a group needs. */
 enum err needs_limit(struct events *events, const struct needs *needs, uint64_t first,
                      uint64_t stored, uint64_t *end) MUST_CHECK;
 /* What is pending in `acknowledging` doesn't count; that may be NULL. */

@@ -13,8 +13,9 @@ struct stream_ends {
 struct tx_stream {
     struct span stream; /* ptr NULL: empty slot */
     struct stream_ends ends;
-    uint64_t stored;   /* its next version in the log */
-    struct uuid owner; /* where it ever had an event */
+    uint64_t stored;    /* its next version in the log */
+    struct uuid owner;  /* where it ever had an event */
+    bool gets_schedule; /* the transaction's last event for it so far is one */
 };
 
 /* Scratch memory of one append, kept from one to the next. */
@@ -36,6 +37,7 @@ struct append_scratch {
     uint64_t key;          /* of a prepare: the one that is being checked */
     /* What its conditions may still take: those that netd hasn't read for, and the others. */
     struct match_budget budget, budget_after_read;
-    bool only_acknowledges; /* of a deletion: it has no event, only the acks of that one */
+    bool told_of_cancelling; /* the log has warned of a queue that lost a schedule */
+    bool only_acknowledges;  /* of a deletion: it has no event, only the acks of that one */
     struct buf deletes, versions, description, keys, extensions, outcomes;
 };

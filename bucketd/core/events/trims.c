@@ -17,6 +17,14 @@ static bool asks_for_time(const struct rec_deletion_ask *ask, uint64_t next)
            ask->number >= DELETION_TIME_MIN && ask->number > next;
 }
 
+/* An append ends the schedule before it, and may bring one of its own. */
+static bool ends_in_schedule(struct events *events, uint32_t partition,
+                             const struct tx_stream *stream)
+{
+    return stream->ends.next > stream->stored ? stream->gets_schedule
+                                              : needs_schedule(events, partition, stream->stream);
+}
+
 bool trims_apply(struct events *events, uint32_t link, const struct msg_append_req *req, uint32_t i,
                  struct span *asks, struct tx_stream *stream)
 {
@@ -91,6 +99,8 @@ enum err trims_find_first(struct events *events, uint32_t partition, const struc
         err = needs_begin(events, &needs);
         if (err == ERR_OK)
             err = needs_limit(events, &needs, ends->first, stream->stored, &first);
+        if (err == ERR_OK && first == ends->next && ends_in_schedule(events, partition, stream))
+            first--;
     }
     if (err == ERR_OK)
         ends->first = max_u64(ends->first, first);

@@ -5,8 +5,13 @@
 #include <stdio.h>
 #include <xxhash.h>
 
+#include "bucketd/core/events/needs.h"
+#include "common/json_quote.h"
+
 static bool give(struct events *events, uint32_t link, const struct msg_append_req *req,
                  bool checks);
+static void tell_of_cancelling(struct events *events, const struct msg_append_req *req,
+                               const struct tx_stream *stream);
 static void fail_read(struct events *events, uint32_t link, const struct msg_append_req *req,
                       enum err err);
 static enum err look_up_stream(struct events *events, uint64_t partition, struct tx_stream *stream);
@@ -86,6 +91,7 @@ static bool give(struct events *events, uint32_t link, const struct msg_append_r
     bool may_trim =
         !scratch->deletes_or_trims && (req->deletes.len > 0 || events->rules_apply ||
                                        events_timers(events)->retentions.by_stream.count > 0);
+    const bool has_schedules = events_timers(events)->schedules.by_stream.count > 0;
     struct span asks = req->deletes;
     for (uint32_t i = 0; i < req->count; i++) {
         const struct rec_new_event *event = &scratch->records[i];
@@ -105,6 +111,9 @@ static bool give(struct events *events, uint32_t link, const struct msg_append_r
             fail_version(events, link, req, i, stream);
             return false;
         }
+        if ((stream->gets_schedule || has_schedules) && checks)
+            tell_of_cancelling(events, req, stream);
+        stream->gets_schedule = extensions_have_schedule(event->extensions);
         scratch->events[i].version = stream->ends.next++;
         if ((may_trim || stream->ends.first > 0) &&
             !trims_apply(events, link, req, i, &asks, stream))
@@ -112,6 +121,34 @@ static bool give(struct events *events, uint32_t link, const struct msg_append_r
         scratch->deletes_or_trims |= event->extensions.len > 0;
     }
     return true;
+}
+
+/* Any append cancels its stream's schedule. In a queue that loses a job, so the log warns once. */
+static void tell_of_cancelling(struct events *events, const struct msg_append_req *req,
+                               const struct tx_stream *stream)
+{
+    const struct timer_table *table = events_timers(events);
+    const struct needs needs = {.partition = (uint32_t)req->partition,
+                                .key = &req->partition_key,
+                                .stream = stream->stream};
+    if (events->append.told_of_cancelling)
+        return;
+    const bool cancels =
+        stream->ends.next > stream->stored
+            ? stream->gets_schedule
+            : timer_table_backlog(table) == 0 &&
+                  timer_table_schedule(table, needs.partition, needs.stream) != NULL;
+    if (!cancels || !needs_has_own_group(events, needs))
+        return;
+    struct buf name = {0};
+    json_text_quote_any(stream->stream, &name);
+    log_warn(events->env->log, "schedule.cancelled",
+             "stream=%.*s reason=\"an append cancels the delayed job that waits in this queue\" "
+             "help=\"give each delayed job a stream of its own, and read them with a group on "
+             "$ce-CATEGORY\"",
+             (int)name.len, (const char *)name.ptr);
+    buf_release(&name);
+    events->append.told_of_cancelling = true;
 }
 
 enum err versions_ends(struct events *events, uint32_t partition, const struct uuid *key,

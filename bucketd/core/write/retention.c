@@ -4,9 +4,6 @@
 
 #include "bucketd/core/events/needs.h"
 
-static bool has_groups(struct events *events, uint32_t partition,
-                       const struct rec_deletion_ask *ask);
-
 bool retention_check(struct writer *writer, uint32_t link, const struct msg_append_req *req,
                      const struct rec_deletion_ask *ask, const struct deletion *deletion)
 {
@@ -23,8 +20,11 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
         if (!firing_has_room(writer, link, req->req_id,
                              !had_one && retention_is_set(&change.retention)))
             return false;
+        /* XGROUP CREATE with MKSTREAM makes a stream without events. */
         if (!had_one && deletion->first_before == deletion->next &&
-            !has_groups(events, partition, ask)) {
+            !needs_has_own_group(events, (struct needs){.partition = partition,
+                                                        .key = &ask->partition_key,
+                                                        .stream = ask->stream})) {
             checks_refuse(events, link,
                           &(struct msg_fail_reply){.req_id = req->req_id,
                                                    .error = ERR_NOTFOUND,
@@ -38,13 +38,4 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
     if (had_one || retention_is_set(&change.retention))
         extensions_add_retention(&events->append.extensions, &change);
     return true;
-}
-
-/* XGROUP CREATE with MKSTREAM makes a stream without events. */
-static bool has_groups(struct events *events, uint32_t partition,
-                       const struct rec_deletion_ask *ask)
-{
-    struct needs needs = {
-        .partition = partition, .key = &ask->partition_key, .stream = ask->stream};
-    return needs_begin(events, &needs) == ERR_OK && needs.version != UINT64_MAX;
 }
