@@ -23,7 +23,7 @@ static enum handled erase_below(struct request *request, struct args *args);
 static enum handled erase(struct request *request, struct deletion *deletion, struct args *ids);
 static struct args take_keys(struct args *args, uint32_t count);
 static enum handled start(struct request *request, const struct deletion *deletion);
-static enum handled check_keys(struct request *request, struct args keys);
+static enum handled check_keys(struct request *request, const struct deletion *deletion);
 static void print_payload(const struct request *request, struct buf *out);
 static void prepare(struct lookup *lookup, const struct deletion *deletion, const struct key *key,
                     struct span payload);
@@ -158,7 +158,7 @@ static struct args take_keys(struct args *args, uint32_t count)
 /* All appends enter their queues at once, so that no later one of this client passes them. */
 static enum handled start(struct request *request, const struct deletion *deletion)
 {
-    enum handled handled = check_keys(request, deletion->keys);
+    enum handled handled = check_keys(request, deletion);
     if (handled != HANDLED_LATER)
         return handled;
     if (deletion->right != NULL && !rights_may_run(request, deletion->right))
@@ -190,9 +190,14 @@ static enum handled start(struct request *request, const struct deletion *deleti
     return HANDLED_LATER;
 }
 
-/* If one key is refused, nothing is deleted in any. */
-static enum handled check_keys(struct request *request, struct args keys)
+/* If one key is refused, nothing is deleted in any. PERSIST deletes nothing, and must be able to
+ * end the trims of a stream that has left deletion.streams. */
+static enum handled check_keys(struct request *request, const struct deletion *deletion)
 {
+    const struct rec_deletion_ask *ask = &deletion->ask;
+    const bool persists =
+        ask->kind == DELETION_CONFIGURE && ask->number == 0 && ask->max_age_s == 0;
+    struct args keys = deletion->keys;
     struct services *services = request->services;
     bool has_room = true;
     while (keys.left > 0) {
@@ -203,7 +208,7 @@ static enum handled check_keys(struct request *request, struct args keys)
             return command_refuse(request, "ERR",
                                   "names that begin with $ are reserved: events are deleted "
                                   "from streams");
-        if (!rights_may_delete(request, key.name))
+        if (!persists && !rights_may_delete(request, key.name))
             return rights_refuse_deletion(request, key.name);
         has_room &= append_has_room(services, key.partition);
     }
