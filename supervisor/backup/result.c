@@ -2,12 +2,15 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "common/clock.h"
 #include "common/generation.h"
+#include "common/stream_name.h"
 #include "supervisor/backup/restoring.h"
 #include "supervisor/operator/json_text.h"
 #include "supervisor/operator/time_text.h"
 
 static void print_text(const struct restore *restore, uint64_t events);
+static void print_aging(const struct schedule_count *count);
 static void print_json(const struct restore *restore, uint64_t events);
 
 void result_print(const struct restore *restore)
@@ -39,6 +42,8 @@ static void print_text(const struct restore *restore, uint64_t events)
         printf("Scheduled events that wait: %" PRIu64 ". Of these, %" PRIu64
                " are due, and fire as soon as the node starts.\n",
                restore->schedules.waiting, restore->schedules.due);
+    if (restore->schedules.aging > 0)
+        print_aging(&restore->schedules);
     if (restore->sequences.len > 0)
         printf("The last sequence of each partition:%.*s\n"
                "Subscribers with a later checkpoint are ahead of this data.\n",
@@ -49,6 +54,38 @@ static void print_text(const struct restore *restore, uint64_t events)
     if (restore->sources[0].is_unpacked)
         printf("With archive.url, the store uploads everything again, as the generation %s.\n",
                generation_name(restore->generation).text);
+}
+
+static void print_aging(const struct schedule_count *count)
+{
+    const uint64_t now_ms = clock_wall_ms();
+    struct buf out = {0};
+    struct buf name = {0};
+    buf_printf(&out,
+               "Streams with MAXAGE: %" PRIu64 ". Their events have aged since the backup, and the "
+               "node trims them within a day of its start, or within their age if that is shorter. "
+               "To keep them, run `XCFGSET key PERSIST` at once.\n",
+               count->aging);
+    for (size_t i = 0; i < min_u64(count->aging, AGING_NAMED_MAX); i++) {
+        const struct aging_stream *stream = &count->shortest[i];
+        const struct stored_retention *retention = &stream->retention;
+        char time[TIME_TEXT_LEN];
+        name.len = 0;
+        stream_name_print(&name, &retention->partition_key,
+                          span_of(stream->name, retention->stream_len));
+        buf_printf(&out, "  ");
+        json_text_quote_any(buf_span(&name), &out);
+        buf_printf(
+            &out, ": MAXAGE %" PRIu64 "%s trims events stored before %s\n", retention->max_age_s,
+            retention->acked ? " ACKED" : "",
+            time_text_print_zoned(now_ms - min_u64(now_ms, retention->max_age_s * 1000), time));
+    }
+    if (count->aging > AGING_NAMED_MAX)
+        buf_printf(&out, "  and %" PRIu64 " more, which `sierradb deletions` shows\n",
+                   count->aging - AGING_NAMED_MAX);
+    fwrite(out.ptr, 1, out.len, stdout);
+    buf_release(&name);
+    buf_release(&out);
 }
 
 static void print_json(const struct restore *restore, uint64_t events)
@@ -75,6 +112,8 @@ static void print_json(const struct restore *restore, uint64_t events)
     if (restore->schedules.waiting > 0)
         buf_printf(&out, ",\"schedules\":%" PRIu64 ",\"schedules_due\":%" PRIu64,
                    restore->schedules.waiting, restore->schedules.due);
+    if (restore->schedules.aging > 0)
+        buf_printf(&out, ",\"streams_with_max_age\":%" PRIu64, restore->schedules.aging);
     char asked[TIME_TEXT_LEN];
     if (restore->until.position != 0)
         buf_printf(&out,

@@ -18,6 +18,25 @@ static void on_cut(void *ctx, uint64_t from_idx)
     timer_table_on_cut(ctx, from_idx);
 }
 
+static void count_aging(const struct timer_table *table, struct schedule_count *count)
+{
+    /* Until a leader has looked, the timer of each stream with MAXAGE is set. */
+    const struct buf *heap = &table->retentions.by_time.heap;
+    for (size_t i = 0; i < BUF_COUNT(struct timer *, heap); i++) {
+        const struct retention_timer *timer = BUF_ITEMS(const struct retention_timer *, heap)[i];
+        size_t at = min_u64(count->aging++, AGING_NAMED_MAX);
+        for (; at > 0 && count->shortest[at - 1].retention.max_age_s > timer->stored.max_age_s;
+             at--) {
+            if (at < AGING_NAMED_MAX)
+                count->shortest[at] = count->shortest[at - 1];
+        }
+        if (at == AGING_NAMED_MAX)
+            continue;
+        count->shortest[at].retention = timer->stored;
+        memcpy(count->shortest[at].name, timer->stream, timer->stored.stream_len);
+    }
+}
+
 /* The last segment may have been cut, so its own snapshot doesn't count. */
 void schedules_count(const char *dir, const struct wal_config *config, uint64_t segments,
                      struct schedule_count *count)
@@ -40,6 +59,7 @@ void schedules_count(const char *dir, const struct wal_config *config, uint64_t 
         err = snapshot_replay(disk, config, segment, &replay, &result);
     struct timespec now;
     if (err == ERR_OK && clock_gettime(CLOCK_REALTIME, &now) == 0) {
+        count_aging(&table, count);
         count->waiting += table.schedules.by_stream.count;
         count->due += timer_table_count_due(&table, ((uint64_t)now.tv_sec * 1000) +
                                                         ((uint64_t)now.tv_nsec / NS_PER_MS));

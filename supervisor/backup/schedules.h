@@ -1,10 +1,22 @@
-/* The schedules that a restored log has, so that its operator knows what fires at the start. */
+/* The timers that a restored log has, so that its operator knows what fires and what is trimmed
+ * after the start. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
+#include "common/limits.h"
+
+#define AGING_NAMED_MAX 10U
+
+/* A stream with MAXAGE. */
+struct aging_stream {
+    struct stored_retention retention;
+    uint8_t name[STREAM_ID_LEN_MAX];
+};
 
 struct schedule_count {
     uint64_t waiting, due; /* the first includes the second */
+    uint64_t aging;
+    struct aging_stream shortest[AGING_NAMED_MAX]; /* of those, by their ages */
 };
 
 /* Adds those of the log in this directory. One that can't be read adds none: its node says so. */

@@ -56,7 +56,7 @@ struct append {
     struct line batch[BATCH_LINES_MAX];
     unsigned count;
     struct buf commands, old_forms; /* of the batch */
-    struct buf error;    /* the first one; empty: all is well */
+    struct buf error;               /* the first one; empty: all is well */
     uint64_t error_line;
     struct progress progress;
 };
@@ -204,6 +204,7 @@ static bool add_line(struct append *append, struct span text)
     const bool is_due = ok && (event.due_ms != EVENT_NOT_GIVEN || event.due_name.ptr != NULL);
     ok = ok && schedules_take(&append->schedules, event.stream, event.name, is_due, &error);
     if (ok && is_deletion) {
+        schedules_take_deletion(&append->schedules, event.name, event.metadata);
         ok = add_deletion(append, &event);
     } else if (ok) {
         ok = event.has_only_fields ? add_fields(append, &event)
@@ -531,6 +532,8 @@ static void print_json(const struct append *append)
     buf_printf(&out, "{\"stored\":%lu", stored);
     if (append->error.len == 0 && append->schedules.waiting.count > 0)
         buf_printf(&out, ",\"lost_timers\":%zu", append->schedules.waiting.count);
+    if (append->error.len == 0 && append->schedules.configured.count > 0)
+        buf_printf(&out, ",\"lost_retentions\":%zu", append->schedules.configured.count);
     if (append->error.len > 0) {
         buf_printf(&out, ",\"line\":%lu,\"error\":", append->error_line);
         json_text_quote_any(buf_span(&append->error), &out);

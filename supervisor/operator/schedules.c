@@ -1,17 +1,21 @@
-/* Prints due times, and remembers the streams that end in a schedule. */
+/* Prints due times, and remembers the streams that end in a schedule or have a retention. */
 #include "supervisor/operator/schedules.h"
 
+#include <jansson.h>
 #include <stdlib.h>
 #include <xxhash.h>
 
 #include "common/assert.h"
 #include "common/json_quote.h"
 #include "common/stream_name.h"
+#include "proto/deletion.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/time_text.h"
 
 #define SCHEDULED_NAME "$scheduled"
 
+static void set_member(struct hash_index *set, struct span stream, bool is_member);
+static void release_set(struct hash_index *set);
 static uint64_t hash_stream(struct span stream);
 
 void schedules_print_json(uint64_t due_ms, struct span due_name, struct buf *out)
@@ -39,19 +43,24 @@ bool schedules_take(struct schedules *schedules, struct span stream, struct span
                           ". To schedule an event, use XADD with the field due or delay");
         return false;
     }
-    if (!is_due && schedules->waiting.count == 0)
-        return true;
-    const uint64_t hash = hash_stream(stream);
-    struct hash_entry *entry = hash_index_first(&schedules->waiting, hash);
-    if (is_due && entry == NULL) {
-        entry = calloc(1, sizeof *entry);
-        ASSERT(entry != NULL);
-        hash_index_add(&schedules->waiting, entry, hash);
-    } else if (!is_due && entry != NULL) {
-        hash_index_remove(&schedules->waiting, entry);
-        free(entry);
-    }
+    set_member(&schedules->waiting, stream, is_due);
     return true;
+}
+
+void schedules_take_deletion(struct schedules *schedules, struct span name, struct span metadata)
+{
+    if (metadata.len == 0 || (!span_equal(name, span_str(DELETION_NAME_CONFIGURED)) &&
+                              !span_equal(name, span_str(DELETION_NAME_DELETED))))
+        return;
+    json_t *done = json_loadb((const char *)metadata.ptr, metadata.len, JSON_ALLOW_NUL, NULL);
+    const json_t *stream =
+        json_object_get(json_array_get(json_object_get(done, "streams"), 0), "stream");
+    if (json_is_string(stream))
+        set_member(&schedules->configured,
+                   span_of(json_string_value(stream), json_string_length(stream)),
+                   json_integer_value(json_object_get(done, "max_len")) > 0 ||
+                       json_integer_value(json_object_get(done, "max_age")) > 0);
+    json_decref(done);
 }
 
 void schedules_warn(const struct schedules *schedules, struct buf *out)
@@ -62,19 +71,46 @@ void schedules_warn(const struct schedules *schedules, struct buf *out)
                    "sierradb: warning: %zu scheduled event%s still waiting, and won't fire: timers "
                    "aren't imported. Schedule %s again with XADD\n",
                    count, count == 1 ? " was" : "s were", count == 1 ? "it" : "them");
+    const size_t configured = schedules->configured.count;
+    if (configured > 0)
+        buf_printf(out,
+                   "sierradb: warning: %zu stream%s a retention by XCFGSET, which isn't imported. "
+                   "Set it again: `sierradb deletions` at the source shows the settings\n",
+                   configured, configured == 1 ? " had" : "s had");
 }
 
 void schedules_release(struct schedules *schedules)
 {
-    struct hash_index *index = &schedules->waiting;
-    for (size_t i = 0; i < index->cell_count; i++) {
-        for (struct hash_entry *entry = index->cells[i], *next; entry != NULL; entry = next) {
+    release_set(&schedules->waiting);
+    release_set(&schedules->configured);
+}
+
+static void set_member(struct hash_index *set, struct span stream, bool is_member)
+{
+    if (!is_member && set->count == 0)
+        return;
+    const uint64_t hash = hash_stream(stream);
+    struct hash_entry *entry = hash_index_first(set, hash);
+    if (is_member && entry == NULL) {
+        entry = calloc(1, sizeof *entry);
+        ASSERT(entry != NULL);
+        hash_index_add(set, entry, hash);
+    } else if (!is_member && entry != NULL) {
+        hash_index_remove(set, entry);
+        free(entry);
+    }
+}
+
+static void release_set(struct hash_index *set)
+{
+    for (size_t i = 0; i < set->cell_count; i++) {
+        for (struct hash_entry *entry = set->cells[i], *next; entry != NULL; entry = next) {
             next = entry->next;
             free(entry);
         }
     }
-    free((void *)index->cells);
-    *schedules = (struct schedules){0};
+    free((void *)set->cells);
+    *set = (struct hash_index){0};
 }
 
 /* Only the hash is kept: the result is a count in a warning, and names may be long. */
