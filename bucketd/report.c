@@ -1,6 +1,8 @@
 /* Counters as text, the replica's state as a message. */
 #include "bucketd/report.h"
 
+#include "common/json_quote.h"
+#include "common/stream_name.h"
 #include "proto/groups.h"
 #include "proto/names.h"
 
@@ -24,6 +26,18 @@ static void report_groups(struct bucket *bucket, struct buf *out)
     }
     buf_printf(out, "groups_full %lu\n", full);
     buf_release(&records);
+}
+
+static void report_own_wait(const struct bucket_stats *s, struct buf *out)
+{
+    struct buf name = {0};
+    if (s->own_wait.what == NULL)
+        return;
+    stream_name_print(&name, &s->own_wait.key, s->own_wait.stream);
+    buf_printf(out, "lock_wait_ms %lu\nlock_wait %s of ", s->own_wait.ms, s->own_wait.what);
+    json_text_quote_any(buf_span(&name), out);
+    buf_printf(out, "\n");
+    buf_release(&name);
 }
 
 static void report_runs(const struct bucket_stats *s, struct buf *out)
@@ -69,6 +83,7 @@ void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
     buf_printf(out, "holds %lu\noldest_hold_ms %lu\nhold_waits %lu\nhold_waiters %lu\n", s.holds,
                s.oldest_hold_ms, s.hold_waits, s.hold_waiters);
     buf_printf(out, "timers %lu\ntimers_late_us %lu\n", s.timers, s.timers_late_ms * 1000);
+    report_own_wait(&s, out);
     report_runs(&s, out);
     report_groups(bucket, out);
     struct backup_point point;

@@ -90,6 +90,13 @@ struct bucket_stats {
     uint64_t holds, oldest_hold_ms; /* of transactions over several keys */
     uint64_t hold_waits, hold_waiters;
     uint64_t timers, timers_late_ms; /* since when the next schedule has been due */
+    /* One of the bucket's own writes that waits for a locked key; without `what`, none does. */
+    struct {
+        const char *what;
+        struct uuid key;
+        struct span stream; /* valid until the bucket's next turn */
+        uint64_t ms;
+    } own_wait;
     uint64_t runs, run_bytes, uncovered_segments, merges, merged_bytes, runs_damaged;
     uint64_t merging_segments, merging_percent; /* of the run that is being written; 0: none is */
     bool merging_lacks_room;

@@ -1,6 +1,20 @@
 /* The counters of a bucket, and how long transactions take until they are committed. */
 #include "bucketd/core/bucket_internal.h"
 
+static void get_own_wait(const struct bucket *bucket, struct bucket_stats *stats)
+{
+    static const char *const names[] = {[OWN_SCHEDULE] = "the schedule",
+                                        [OWN_MAX_AGE] = "the trim by MAXAGE",
+                                        [OWN_RULE] = "the trim by deletion.rules"};
+    const struct own_wait *wait = &bucket->writer.own_wait;
+    const uint64_t now_ns = bucket->env->ops->now_ns(bucket->env);
+    stats->own_wait.what =
+        now_ns < wait->until_ns && raft_leads(bucket->raft) ? names[wait->write.kind] : NULL;
+    stats->own_wait.key = wait->write.key;
+    stats->own_wait.stream = wait->write.stream;
+    stats->own_wait.ms = (now_ns - wait->since_ns) / NS_PER_MS;
+}
+
 static void get_run_stats(const struct bucket *bucket, struct bucket_stats *stats)
 {
     const struct runs *runs = &bucket->runs;
@@ -62,6 +76,7 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
         since_ms != 0 && since_ms + bucket->reclaim.config.within_ns / NS_PER_MS <
                              bucket->env->ops->clock_ms(bucket->env);
     ret_stats->erasing_lacks_room = bucket->reclaim.lacks_room;
+    get_own_wait(bucket, ret_stats);
     get_run_stats(bucket, ret_stats);
 }
 

@@ -9,6 +9,9 @@
 #include "supervisor/operator/text.h"
 #include "supervisor/operator/time_text.h"
 
+/* A schedule or a trim that has waited so long for its key is mentioned. */
+#define LOCK_WAIT_MS_MAX 5000
+
 enum {
     NAME,
     PID,
@@ -153,6 +156,12 @@ void status_print_groups(const json_t *process, unsigned columns, struct buf *ou
                    "INFO groups",
                    text_of(process, "name"), (long long)count,
                    count == 1 ? "group delivers" : "groups deliver");
+    const json_int_t wait_ms = json_integer_value(json_object_get(stats, "lock_wait_ms"));
+    if (wait_ms >= LOCK_WAIT_MS_MAX)
+        text_print(out, columns,
+                   "note: %s: %s has waited %lld s for a locked key; see sierradb transactions",
+                   text_of(process, "name"), text_of(stats, "lock_wait"),
+                   (long long)wait_ms / 1000);
 }
 
 static void fill_ms(const json_t *us, char cell[TABLE_CELL_LEN])

@@ -7,5 +7,5 @@
 
 /* columns: of the terminal; 0: no bound. */
 void status_print(const json_t *status, unsigned columns, struct buf *out);
-/* Its note about one of `processes`, if consumer groups are at a limit there. */
+/* Its notes about one of `processes`: consumer groups at a limit, and timers that wait for long. */
 void status_print_groups(const json_t *process, unsigned columns, struct buf *out);

@@ -116,12 +116,12 @@ struct wal_event {
     uint64_t version, timestamp_ms;
     uint64_t position; /* 0: none is stored */
     struct span stream, name, metadata, payload;
-    struct span tags; /* common/event_tags.h */
+    struct span tags;       /* common/event_tags.h */
     struct span extensions; /* proto/extensions.h */
     struct span acks; /* a transaction's first event: what it acknowledges in consumer groups */
     /* Where its stream begins, before it and with it; both 0 unless it was ever trimmed. */
     uint64_t first_before, first;
-    struct span deletes; /* in `$deletions`: see deletion.h */
+    struct span deletes;    /* in `$deletions`: see deletion.h */
     uint64_t events_in_all; /* of a transaction over several keys, below 2^32; otherwise 0 */
 };
 
@@ -356,6 +356,8 @@ void wal_append_vote(struct wal *wal, uint64_t term, uint64_t voted_for);
  * or prepared ones.
  * Returns the first segment that won't have any of today's. */
 uint64_t wal_leave(struct wal *wal);
+/* The same also without events, for the time in the next one's header. */
+void wal_leave_for_header(struct wal *wal);
 /* In each turn: leaves it as soon as it may, also where no further record comes. */
 void wal_go_on_leaving(struct wal *wal);
 /* A sealed segment was written anew, and has another size. */

@@ -67,21 +67,20 @@ void timer_table_clear(struct timer_table *table)
     table->applied = table->commit_idx = 0;
 }
 
-const struct schedule_timer *timer_table_schedule(const struct timer_table *table,
-                                                  uint32_t partition, struct span stream)
+struct schedule_timer *timer_table_schedule(const struct timer_table *table, uint32_t partition,
+                                            struct span stream)
 {
     const struct slot slot = slot_of_stream(table, partition, stream, false);
-    return (const struct schedule_timer *)find(table, &slot);
+    return (struct schedule_timer *)find(table, &slot);
 }
 
-const struct retention_timer *timer_table_retention(const struct timer_table *table,
-                                                    uint32_t partition, const struct uuid *key,
-                                                    struct span stream)
+struct retention_timer *timer_table_retention(const struct timer_table *table, uint32_t partition,
+                                              const struct uuid *key, struct span stream)
 {
     if (table->retentions.by_stream.count == 0)
         return NULL;
     const struct slot slot = slot_of_stream(table, partition, stream, true);
-    const struct retention_timer *found = (const struct retention_timer *)find(table, &slot);
+    struct retention_timer *found = (struct retention_timer *)find(table, &slot);
     return found != NULL && uuid_equal(&found->stored.partition_key, key) ? found : NULL;
 }
 
@@ -235,6 +234,18 @@ void timer_table_on_deposed(struct timer_table *table)
     for (struct hash_entry *entry = NULL;
          (entry = hash_index_each(&table->retentions.by_stream, entry)) != NULL;)
         arm(table, timer_of(entry));
+}
+
+void timer_table_on_clock_jump(struct timer_table *table)
+{
+    timer_table_on_deposed(table);
+    for (struct hash_entry *entry = NULL;
+         (entry = hash_index_each(&table->schedules.by_stream, entry)) != NULL;) {
+        struct schedule_timer *schedule = (struct schedule_timer *)timer_of(entry);
+        if (schedule->base.timer.at_ns / NS_PER_MS != schedule->due_ms)
+            timers_set(&table->schedules.by_time, &schedule->base.timer,
+                       schedule->due_ms * NS_PER_MS);
+    }
 }
 
 /* After the start, each change takes two out of the backlog, which so ends under any load. */

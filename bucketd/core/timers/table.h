@@ -77,6 +77,8 @@ void timer_table_on_cut(struct timer_table *table, uint64_t from_idx);
 void timer_table_on_commit(struct timer_table *table, uint64_t idx);
 /* What the leader has found out about ages may rest on entries that will be cut. */
 void timer_table_on_deposed(struct timer_table *table);
+/* What the leader has put off by a wrong clock is due at its own time again. */
+void timer_table_on_clock_jump(struct timer_table *table);
 
 /* Applies at most so many changes of the backlog. Until it is empty, `schedules` is out of date. */
 void timer_table_catch_up(struct timer_table *table, uint64_t count);
@@ -108,11 +110,10 @@ static inline uint64_t timer_table_count(const struct timer_table *table)
 uint64_t timer_table_count_due(const struct timer_table *table, uint64_t time_ms);
 
 /* These return NULL where there is none. */
-const struct schedule_timer *timer_table_schedule(const struct timer_table *table,
-                                                  uint32_t partition, struct span stream);
-const struct retention_timer *timer_table_retention(const struct timer_table *table,
-                                                    uint32_t partition, const struct uuid *key,
-                                                    struct span stream);
+struct schedule_timer *timer_table_schedule(const struct timer_table *table, uint32_t partition,
+                                            struct span stream);
+struct retention_timer *timer_table_retention(const struct timer_table *table, uint32_t partition,
+                                              const struct uuid *key, struct span stream);
 /* The one that the leader looks at next. */
 static inline struct schedule_timer *timer_table_next_schedule(const struct timer_table *table)
 {

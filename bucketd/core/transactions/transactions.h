@@ -4,7 +4,7 @@
  *
  *   prepare.c       checks a transaction's keys, and holds them
  *   claims.c        what a request needs, and who holds that
- *   waiters.c       requests that wait for a hold
+ *   waiters.c       requests and the bucket's own writes that wait for a hold
  *   settle.c        stores the parts, and ends the hold
  *   outcome.c       whether a transaction is committed
  *   overdue.c       holds that last too long; the list of holds
@@ -16,6 +16,8 @@
 /* Of prepared parts in a bucket, unless one prepare is larger; and the same for the line. */
 #define HELD_BYTES_MAX (16ULL << 20)
 #define LINE_BYTES_MAX (16ULL << 20)
+/* Of the bucket's own writes in the line: many timers on one key leave room for clients. */
+#define LINE_OWN_MAX 1024U
 /* Requests fail instead of waiting for a hold that is overdue for so long. */
 #define STUCK_AFTER_NS (5000 * NS_PER_MS)
 /* A new leader may have known a hold for long, but nobody has tried to settle it there. */
@@ -43,6 +45,7 @@ struct line {
     struct hash_index blocked; /* by a hold's idx: waiters with nobody before them */
     struct waiter *current;    /* the one that is being served */
     uint64_t deadline_min;     /* no waiter has an earlier one */
+    uint32_t own_count;        /* of the waiters, the bucket's own writes */
     uint64_t waits;            /* requests that have ever joined */
 };
 

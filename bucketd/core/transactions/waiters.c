@@ -10,7 +10,9 @@
  *
  * A holder's commit never waits. Its prepare had none of its events, so another transaction may
  * hold a stream's name that it needs, and wait for one of its keys. It fails instead of
- * deadlocking. */
+ * deadlocking.
+ *
+ * The bucket's own writes (struct own_write) wait here as requests without a link. */
 #include "bucketd/core/transactions/transactions.h"
 
 #include <stdlib.h>
@@ -51,6 +53,8 @@ struct gathering {
     struct buf hashes; /* uint64_t */
 };
 
+static enum err admit_own(struct transactions *transactions, const struct own_write *write);
+static enum err resume_own(struct transactions *transactions, const struct msg_append_req *req);
 static struct obstacles find_obstacles(struct transactions *transactions,
                                        const struct msg_append_req *req,
                                        const struct waiter *waiter);
@@ -79,6 +83,11 @@ static bool is_stuck(const struct transactions *transactions, const struct hold 
            events->env->ops->now_ns(events->env) >= hold_stuck_ns(transactions, hold);
 }
 
+static bool is_own(const struct waiter *waiter)
+{
+    return waiter->request.link == PAGER_NO_LINK;
+}
+
 static bool must_wait(const struct obstacles *obstacles)
 {
     if (obstacles->hold != NULL)
@@ -103,6 +112,8 @@ void waiters_init(struct transactions *transactions)
     transactions->seed = transactions->events->segments->config.hash_seed;
     TAILQ_INIT(&line->ready);
     line->deadline_min = UINT64_MAX;
+    transactions->writer->admit = admit_own;
+    transactions->writer->transactions = transactions;
 }
 
 bool waiters_admit(struct transactions *transactions, uint32_t link,
@@ -154,7 +165,8 @@ enum err waiters_go_on(struct transactions *transactions, waiter_server *serve, 
             continue;
         }
         line->current = waiter;
-        const enum err err = serve(ctx, waiter->request.link, waiter->req);
+        const enum err err = is_own(waiter) ? resume_own(transactions, waiter->req)
+                                            : serve(ctx, waiter->request.link, waiter->req);
         line->current = NULL;
         if (err == ERR_AGAIN)
             return err;
@@ -201,12 +213,72 @@ void waiters_clear(struct transactions *transactions, bool answers)
 {
     struct line *line = &transactions->line;
     REQUEST_QUEUE_EACH (waiter, waiter, &line->all) {
-        if (answers)
+        if (answers && !is_own(waiter))
             gate_fail_not_leader(&transactions->events->gate, waiter->request.link,
                                  waiter->req->req_id);
         leave(line, waiter);
     }
     transactions->led_ns = 0;
+}
+
+/* It claims what an append or a deletion of its stream would. Each write is a connection of its
+ * own, whose ticket shows that it is in the line already. */
+static enum err admit_own(struct transactions *transactions, const struct own_write *write)
+{
+    const struct line *line = &transactions->line;
+    if (!waiters_are_possible(transactions))
+        return ERR_OK;
+    if (transactions->events->holds->lost)
+        return ERR_HELD;
+    struct buf ask = {0};
+    rec_pack_deletion_ask(&ask, &(struct rec_deletion_ask){.partition_key = write->key,
+                                                           .stream = write->stream,
+                                                           .number = write->first});
+    const bool trims = write->kind != OWN_SCHEDULE;
+    const struct msg_append_req req = {.req_id = write->kind,
+                                       .flags = trims ? APPEND_DELETES : 0,
+                                       .partition = write->partition,
+                                       .partition_key =
+                                           trims ? deletions_key(write->partition) : write->key,
+                                       .deletes = buf_span(&ask),
+                                       .connection = store_own_id(write)};
+    const struct obstacles obstacles = find_obstacles(transactions, &req, line->current);
+    enum err err = obstacles.hold != NULL ? ERR_HELD : ERR_OK;
+    uint64_t hash = 0;
+    if (line->current == NULL && must_wait(&obstacles)) {
+        const bool has_joined =
+            writer_hash(transactions, &req, &hash) && hash_index_first(&line->last, hash) != NULL;
+        err = has_joined || line->own_count < LINE_OWN_MAX ? ERR_HELD : ERR_BUSY;
+        if (err == ERR_HELD && !has_joined)
+            join(transactions, PAGER_NO_LINK, &req, &obstacles);
+    }
+    buf_release(&ask);
+    return err;
+}
+
+static enum err resume_own(struct transactions *transactions, const struct msg_append_req *req)
+{
+    const struct events *events = transactions->events;
+    struct span list = req->deletes;
+    struct rec_deletion_ask ask;
+    if (!events_may_write(events) || events->append.reader.wait.pending)
+        return ERR_AGAIN;
+    if (raft_is_damaged(events->raft) || rec_next_deletion_ask(&list, &ask) != ERR_OK)
+        return ERR_OK;
+    const struct own_write write = {.kind = (enum own_kind)req->req_id,
+                                    .partition = (uint32_t)req->partition,
+                                    .key = ask.partition_key,
+                                    .stream = ask.stream,
+                                    .first = ask.number};
+    switch (write.kind) {
+    case OWN_SCHEDULE:
+        return schedules_resume(transactions->writer, &write);
+    case OWN_MAX_AGE:
+        return max_age_resume(transactions->writer, &write);
+    case OWN_RULE:
+        return expiry_resume(transactions->writer, &write);
+    }
+    return ERR_OK;
 }
 
 /* waiter NULL: the request isn't in the line. */
@@ -303,10 +375,11 @@ static void join(struct transactions *transactions, uint32_t link, const struct 
         take_ticket(line, waiter, BUF_ITEMS(uint64_t, &gathering.hashes)[i]);
     buf_release(&gathering.hashes);
     line->waits++;
+    line->own_count += is_own(waiter);
     if (req->deadline != 0)
         line->deadline_min = min_u64(line->deadline_min, req->deadline);
     rest(line, waiter, obstacles);
-    struct buf *out = env_reply_to(events->env, link);
+    struct buf *out = is_own(waiter) ? NULL : env_reply_to(events->env, link);
     if (out != NULL)
         msg_pack_waits(out, &(struct msg_waits){.req_id = req->req_id});
 }
@@ -405,5 +478,6 @@ static void leave(struct line *line, struct waiter *waiter)
         hash_index_remove(&line->blocked, &waiter->blocked);
     if (waiter->is_ready)
         TAILQ_REMOVE(&line->ready, waiter, in_ready);
+    line->own_count -= is_own(waiter);
     request_queue_drop(&line->all, &waiter->request);
 }

@@ -17,30 +17,29 @@
 #include "common/json_quote.h"
 #include "common/partition_map.h"
 
-#define HOUR_NS (3600ULL * 1000 * NS_PER_MS)
-/* A clock that moves so much more or less than time passes may be wrong: rules pause for a day. */
-#define JUMP_MS_MAX (600ULL * 1000)
-/* A jump is noticed when it happens, not when a rule first needs the clock. */
-#define WATCH_EVERY_NS (60000 * NS_PER_MS)
 /* 2023: no file is older. Machines that have lost their time begin in 1970, or in 2000. */
 #define CLOCK_MS_MIN 1672531200000ULL
 /* Streams that are looked at in one step, and so the most that one deletion trims. */
 #define STEP_STREAMS 256U
 #define REST_NS      (2 * NS_PER_MS)
 
+static uint64_t apply_rules(struct writer *writer, uint64_t now);
+static uint64_t rest_ns(const struct writer *writer);
 static bool look(struct writer *writer, uint64_t now);
-static uint64_t begun_ms(struct events *events, uint64_t segment);
 static bool is_older(struct writer *writer, uint64_t segment, uint64_t age_ms);
 static uint64_t dating_segment(struct writer *writer, uint64_t segment, uint64_t *ret_ended_ms);
 static uint64_t logged_ms(struct writer *writer, uint64_t segment);
 static uint64_t received_ms(struct writer *writer, uint64_t segment, enum segment_edge edge);
 static uint64_t stamped_ms(struct writer *writer, uint64_t segment);
-static uint64_t proven_ms(struct writer *writer);
 static bool was_sealed_for(struct writer *writer, uint64_t segment, uint64_t age_ms);
 static enum err step(struct writer *writer);
 static enum err gather(struct writer *writer, struct stream_cursor *cursor, struct buf *lists);
-static bool passes_over(struct writer *writer, const struct stream_cursor *cursor);
-static enum err store(struct writer *writer, uint32_t partition, struct span deletes);
+static enum err await_turn(struct writer *writer, const struct stream_cursor *cursor,
+                           uint64_t first);
+static void write_trim(struct buf *list, struct span stream, const struct uuid *key,
+                       const struct stream_ends *ends, uint64_t first);
+static enum err store(struct writer *writer, const struct retention_rule *rule, uint32_t partition,
+                      struct span deletes);
 
 void expiry_init(struct writer *writer, uint64_t now)
 {
@@ -49,8 +48,7 @@ void expiry_init(struct writer *writer, uint64_t now)
     const struct retention_rules *rules = events->rules;
     *expiry = (struct expiry){
         .shortest_ms = UINT64_MAX, .rule = rules->count, .wait.link = PAGER_NO_LINK};
-    expiry->watched_ns = now;
-    expiry->watched_ms = events->env->ops->clock_ms(events->env);
+    trust_init(writer, now);
     for (uint32_t i = 0; i < rules->count; i++) {
         if (rules->list[i].age_ms > 0)
             expiry->shortest_ms = min_u64(expiry->shortest_ms, rules->list[i].age_ms);
@@ -61,18 +59,22 @@ void expiry_init(struct writer *writer, uint64_t now)
     }
     /* Shorter ages than a day are for tests. */
     expiry->every_ns = min_u64(expiry->shortest_ms, RETENTION_DAY_MS) * NS_PER_MS / 24;
-    expiry->started_ns = expiry->looked_ns = now;
+    expiry->looked_ns = now;
     expiry->looked_ms = events->env->ops->clock_ms(events->env);
-    expiry->next_ns = now + expiry->every_ns;
+    expiry->next_ns = now + min_u64(expiry->every_ns, SETTLE_MS * NS_PER_MS);
 }
 
 uint64_t expiry_turn(struct writer *writer, uint64_t now)
 {
+    const uint64_t next_ns = apply_rules(writer, now);
+    return min_u64(next_ns, trust_turn(writer, now));
+}
+
+static uint64_t apply_rules(struct writer *writer, uint64_t now)
+{
     struct events *events = writer->events;
     struct expiry *expiry = &writer->expiry;
     const struct retention_rules *rules = events->rules;
-    if (now - expiry->watched_ns >= WATCH_EVERY_NS)
-        (void)expiry_is_paused(writer, now);
     if (expiry->wait.pending)
         return UINT64_MAX;
     if (now < expiry->next_ns)
@@ -102,25 +104,19 @@ uint64_t expiry_turn(struct writer *writer, uint64_t now)
     }
     expiry->next_ns = expiry->rule < rules->count
                           ? now + REST_NS
-                          : max_u64(now, expiry->looked_ns + expiry->every_ns);
+                          : max_u64(now, expiry->looked_ns + rest_ns(writer));
     return expiry->next_ns;
 }
 
-bool expiry_is_paused(struct writer *writer, uint64_t now)
+/* Between two looks. */
+static uint64_t rest_ns(const struct writer *writer)
 {
-    struct expiry *expiry = &writer->expiry;
-    struct env *env = writer->events->env;
-    const uint64_t clock_ms = env->ops->clock_ms(env);
-    const uint64_t due_ms = expiry->watched_ms + (now - expiry->watched_ns) / NS_PER_MS;
-    expiry->watched_ns = now;
-    expiry->watched_ms = clock_ms;
-    if (max_u64(clock_ms, due_ms) - min_u64(clock_ms, due_ms) > JUMP_MS_MAX) {
-        log_warn(env->log, "deletion.clock_jumped",
-                 "by_s=%" PRId64 " effect=\"rules by age pause for a day\"",
-                 (int64_t)(clock_ms - due_ms) / 1000);
-        expiry->paused_until_ns = now + 24 * HOUR_NS;
+    const struct expiry *expiry = &writer->expiry;
+    for (uint32_t i = 0; i < writer->events->rules->count; i++) {
+        if (expiry->held_in[i] != 0)
+            return min_u64(expiry->every_ns, OWN_RULE_RETRY_MS * NS_PER_MS);
     }
-    return now < expiry->paused_until_ns;
+    return expiry->every_ns;
 }
 
 /* At the clock, and at the age of the newest segment. False: no rule may be applied now. */
@@ -130,23 +126,16 @@ static bool look(struct writer *writer, uint64_t now)
     struct expiry *expiry = &writer->expiry;
     const uint64_t clock_ms = events->env->ops->clock_ms(events->env);
     expiry->looked_ns = now;
-    expiry->looked_ms = clock_ms;
-    if (expiry_is_paused(writer, now) || !events->rules_apply || raft_is_damaged(events->raft))
+    /* Headers have this node's time, so the cluster's counts only where it is the earlier one. */
+    expiry->looked_ms = min_u64(clock_ms, env_time_ms(events->env));
+    if (trust_is_paused(writer) || !events->rules_apply || raft_is_damaged(events->raft))
         return false;
     const struct lsn end = wal_durable(events->wal);
-    const uint64_t begun = begun_ms(events, end.segment);
+    const uint64_t begun = trust_begun_ms(events, end.segment);
     if (end.segment == wal_segment(events->wal) &&
         (begun + expiry->shortest_ms / 4 <= clock_ms || begun > clock_ms + JUMP_MS_MAX))
         (void)wal_leave(events->wal);
     return true;
-}
-
-/* 0: its header doesn't tell. */
-static uint64_t begun_ms(struct events *events, uint64_t segment)
-{
-    struct segment_header header;
-    const struct format_salt salt = wal_salt(events->config, segment);
-    return wal_header_peek(events->env->disk, &salt, &header) == ERR_OK ? header.begun_ms : 0;
 }
 
 static bool is_older(struct writer *writer, uint64_t segment, uint64_t age_ms)
@@ -179,13 +168,8 @@ static bool is_older(struct writer *writer, uint64_t segment, uint64_t age_ms)
             ended, max_u64(stamped_ms(writer, segment), received_ms(writer, segment, EDGE_LAST)));
     if (ended + age_ms > expiry->looked_ms)
         return false;
-    if (ended + age_ms > proven_ms(writer)) {
-        if (!expiry->told_unproven)
-            log_info(events->env->log, "deletion.clock_unproven",
-                     "effect=\"old events are kept until a day after the start\"");
-        expiry->told_unproven = true;
+    if (ended + age_ms > trust_proven_ms(writer, expiry->looked_ms, age_ms, ended + age_ms))
         return false;
-    }
     expiry->old_below = later;
     return true;
 }
@@ -196,7 +180,7 @@ static bool is_older(struct writer *writer, uint64_t segment, uint64_t age_ms)
 static uint64_t dating_segment(struct writer *writer, uint64_t segment, uint64_t *ret_ended_ms)
 {
     struct events *events = writer->events;
-    const uint64_t now_ms = writer->expiry.looked_ms, own = begun_ms(events, segment);
+    const uint64_t now_ms = writer->expiry.looked_ms, own = trust_begun_ms(events, segment);
     const uint64_t earliest = max_u64(CLOCK_MS_MIN, own <= now_ms ? own : 0);
     for (uint64_t later = segment + 1; later <= wal_durable(events->wal).segment; later++) {
         struct segment_header header;
@@ -219,7 +203,7 @@ static uint64_t dating_segment(struct writer *writer, uint64_t segment, uint64_t
 static uint64_t logged_ms(struct writer *writer, uint64_t segment)
 {
     struct events *events = writer->events;
-    const uint64_t own = begun_ms(events, segment);
+    const uint64_t own = trust_begun_ms(events, segment);
     const uint64_t next = received_ms(writer, segment + 1, EDGE_FIRST);
     if (raft_is_alone(events->raft))
         return next >= own || own > writer->expiry.looked_ms ? next : 0;
@@ -261,25 +245,6 @@ static uint64_t stamped_ms(struct writer *writer, uint64_t segment)
     return event.timestamp_ms <= writer->expiry.looked_ms ? event.timestamp_ms : 0;
 }
 
-/* A time that has surely come. The clock may have jumped just before this process began, so for a
- * day it isn't believed. Meanwhile a header stands in that has been on the disk for a day: a node
- * that restarts often trims all the same. */
-static uint64_t proven_ms(struct writer *writer)
-{
-    struct events *events = writer->events;
-    const struct expiry *expiry = &writer->expiry;
-    const uint64_t day_ns = 24 * expiry->every_ns, newest = wal_durable(events->wal).segment;
-    const uint64_t running_ns = expiry->looked_ns - expiry->started_ns;
-    if (running_ns >= day_ns)
-        return expiry->looked_ms;
-    for (uint64_t back = 0; back <= newest; back += 1 + back / 4) {
-        const uint64_t begun = begun_ms(events, newest - back);
-        if (begun != 0 && begun + day_ns / NS_PER_MS <= expiry->looked_ms)
-            return begun;
-    }
-    return 0;
-}
-
 /* Needs no clock: this process has seen it sealed for so long. */
 static bool was_sealed_for(struct writer *writer, uint64_t segment, uint64_t age_ms)
 {
@@ -319,7 +284,7 @@ static enum err step(struct writer *writer)
     enum err err = gathered == ERR_NOTFOUND ? ERR_OK : gathered;
     for (uint32_t slot = 0; slot < slots; slot++) {
         if (err == ERR_OK && lists[slot].len > 0)
-            err = store(writer,
+            err = store(writer, &events->rules->list[expiry->rule],
                         partition_at(events->config->bucket, slot, events->config->bucket_count),
                         buf_span(&lists[slot]));
         buf_release(&lists[slot]);
@@ -346,6 +311,7 @@ static enum err gather(struct writer *writer, struct stream_cursor *cursor, stru
     uint32_t missed = 0; /* streams whose pages are read in one round trip */
     for (uint32_t i = 0; i < STEP_STREAMS && bytes < bytes_max && !pager_is_full(pager); i++) {
         pager_found(pager, i - missed);
+        const struct stream_cursor before = *cursor;
         enum err err = segments_next_stream(events->segments, cursor);
         if (err != ERR_OK)
             return missed > 0 ? ERR_AGAIN : err;
@@ -361,44 +327,74 @@ static enum err gather(struct writer *writer, struct stream_cursor *cursor, stru
         if (err != ERR_OK)
             return err;
         const uint64_t first = cursor->stream.first_version + cursor->stream.count;
-        if (first <= ends.first || first > ends.next || passes_over(writer, cursor))
+        if (first <= ends.first || first > ends.next)
+            continue;
+        err = await_turn(writer, cursor, first);
+        if (err == ERR_BUSY) { /* the next step begins with this stream */
+            *cursor = before;
+            break;
+        }
+        if (err != ERR_OK)
             continue;
         struct buf *list = &lists[slot_of(cursor->partition, events->config->bucket_count)];
         bytes -= list->len;
-        deletion_write(list, &(struct deletion){.stream = name,
-                                                .partition_key = *key,
-                                                .next = ends.next,
-                                                .first_before = ends.first,
-                                                .first = first,
-                                                .count = first - ends.first});
+        write_trim(list, name, key, &ends, first);
         bytes += list->len;
     }
     return missed > 0 ? ERR_AGAIN : ERR_OK;
 }
 
-/* A transaction relies on what it holds. The next look comes back to this segment. */
-static bool passes_over(struct writer *writer, const struct stream_cursor *cursor)
+/* A transaction relies on what it holds. The line may drop the trim, so the next look comes back to
+ * this segment. Errors as of store_await_turn. */
+static enum err await_turn(struct writer *writer, const struct stream_cursor *cursor,
+                           uint64_t first)
+{
+    struct expiry *expiry = &writer->expiry;
+    const enum err err =
+        store_await_turn(writer, &(struct own_write){.kind = OWN_RULE,
+                                                     .partition = cursor->partition,
+                                                     .key = cursor->stream.partition_key,
+                                                     .stream = stream_cursor_name(cursor),
+                                                     .first = first});
+    if (err == ERR_HELD && expiry->held_in[expiry->rule] == 0)
+        expiry->held_in[expiry->rule] = expiry->done_below[expiry->rule] + 1;
+    return err;
+}
+
+enum err expiry_resume(struct writer *writer, const struct own_write *write)
 {
     struct events *events = writer->events;
-    struct expiry *expiry = &writer->expiry;
-    const bool held = expiry_must_wait(events, cursor->partition, &cursor->stream.partition_key);
-    if (!held || PLANTED(events->config, PLANT_DELETION_PASSES_HOLD))
-        return false;
-    if (expiry->held_in[expiry->rule] == 0)
-        expiry->held_in[expiry->rule] = expiry->done_below[expiry->rule] + 1;
-    return true;
+    struct stream_ends ends;
+    append_enter(events);
+    enum err err = versions_ends(events, write->partition, &write->key, write->stream, &ends);
+    (void)append_must_wait(events, err);
+    if (!append_leave(events) || err != ERR_OK)
+        return err;
+    err = store_await_turn(writer, write);
+    if (err != ERR_OK || write->first <= ends.first)
+        return err;
+    struct buf list = {0};
+    write_trim(&list, write->stream, &write->key, &ends, write->first);
+    err = store(writer, retention_find(events->rules, write->stream), write->partition,
+                buf_span(&list));
+    buf_release(&list);
+    return err;
 }
 
-bool expiry_must_wait(const struct events *events, uint32_t partition, const struct uuid *key)
+static void write_trim(struct buf *list, struct span stream, const struct uuid *key,
+                       const struct stream_ends *ends, uint64_t first)
 {
-    const struct uuid own = deletions_key(partition);
-    return events->holds->lost || holds_of_key(events->holds, &own) != NULL ||
-           holds_of_key(events->holds, key) != NULL;
+    deletion_write(list, &(struct deletion){.stream = stream,
+                                            .partition_key = *key,
+                                            .next = ends->next,
+                                            .first_before = ends->first,
+                                            .first = first,
+                                            .count = first - ends->first});
 }
 
-static enum err store(struct writer *writer, uint32_t partition, struct span deletes)
+static enum err store(struct writer *writer, const struct retention_rule *rule, uint32_t partition,
+                      struct span deletes)
 {
-    const struct retention_rule *rule = &writer->events->rules->list[writer->expiry.rule];
     struct buf text = {0};
     buf_append_span(&text, rule->pattern);
     buf_printf(&text, "=%" PRIu64 "d", (uint64_t)(rule->age_ms / RETENTION_DAY_MS));

@@ -4,8 +4,7 @@
 
 #include <inttypes.h>
 
-#define HELD_RETRY_MS 100U
-#define PAUSED_NS     (60000 * NS_PER_MS)
+#define PAUSED_NS (60000 * NS_PER_MS)
 /* A stream is trimmed at most once in this part of its age, and once in so long. */
 #define AGE_PARTS   10U
 #define REST_MS_MIN 1000U
@@ -17,7 +16,7 @@ struct verdict {
 };
 
 static timer_server trim;
-static enum err judge(struct events *events, const struct retention_timer *retention,
+static enum err judge(struct writer *writer, const struct retention_timer *retention,
                       uint64_t time_ms, struct verdict *ret_verdict);
 
 uint64_t max_age_turn(struct writer *writer)
@@ -27,25 +26,43 @@ uint64_t max_age_turn(struct writer *writer)
     if (!timers_are_set(timers))
         return UINT64_MAX;
     const uint64_t now_ns = events->env->ops->now_ns(events->env);
-    return expiry_is_paused(writer, now_ns) ? now_ns + PAUSED_NS
-                                            : firing_turn(writer, &writer->ages, timers, trim);
+    return trust_is_paused(writer) ? now_ns + PAUSED_NS
+                                   : firing_turn(writer, &writer->ages, timers, trim);
 }
 
-static enum err trim(struct writer *writer, struct timer *timer, uint64_t time_ms, uint64_t *bytes)
+enum err max_age_resume(struct writer *writer, const struct own_write *write)
+{
+    struct events *events = writer->events;
+    struct retention_timer *retention =
+        timer_table_retention(events_timers(events), write->partition, &write->key, write->stream);
+    const uint64_t time_ms = firing_time_ms(writer);
+    uint64_t bytes = 0;
+    if (retention == NULL || retention->stored.max_age_s == 0 || time_ms == 0 ||
+        trust_is_paused(writer))
+        return ERR_OK;
+    return trim(writer, &events->append.reader.wait, &retention->base.timer, time_ms, &bytes);
+}
+
+static enum err trim(struct writer *writer, struct pager_wait *wait, struct timer *timer,
+                     uint64_t time_ms, uint64_t *bytes)
 {
     struct events *events = writer->events;
     struct timers *timers = &events_timers(events)->retentions.by_time;
     const struct retention_timer *retention = (const struct retention_timer *)timer;
     const struct stored_retention *stored = &retention->stored;
     struct verdict verdict;
-    if (expiry_must_wait(events, stored->partition, &stored->partition_key)) {
-        timers_set(timers, timer, (time_ms + HELD_RETRY_MS) * NS_PER_MS);
-        return ERR_OK;
-    }
-    pager_enter(events->scans.pager, &writer->ages.wait);
-    enum err err = judge(events, retention, time_ms, &verdict);
+    pager_enter(events->scans.pager, wait);
+    enum err err = judge(writer, retention, time_ms, &verdict);
     pager_leave(events->scans.pager, err == ERR_AGAIN);
     if (err == ERR_OK && verdict.deletion.count > 0) {
+        const struct own_write write = {.kind = OWN_MAX_AGE,
+                                        .partition = stored->partition,
+                                        .key = stored->partition_key,
+                                        .stream = retention_timer_stream(retention)};
+        if (store_await_turn(writer, &write) != ERR_OK) {
+            timers_set(timers, timer, (time_ms + OWN_RETRY_MS) * NS_PER_MS);
+            return ERR_OK;
+        }
         struct buf deletes = {0};
         struct buf rule = {0};
         deletion_write(&deletes, &verdict.deletion);
@@ -66,9 +83,10 @@ static enum err trim(struct writer *writer, struct timer *timer, uint64_t time_m
 }
 
 /* Events without a position are older than the setting, and count from then. */
-static enum err judge(struct events *events, const struct retention_timer *retention,
+static enum err judge(struct writer *writer, const struct retention_timer *retention,
                       uint64_t time_ms, struct verdict *ret_verdict)
 {
+    struct events *events = writer->events;
     const struct stored_retention *stored = &retention->stored;
     const struct uuid *key = &stored->partition_key;
     const uint64_t age_ms = stored->max_age_s * 1000;
@@ -87,9 +105,14 @@ static enum err judge(struct events *events, const struct retention_timer *reten
     ret_verdict->next_ms = min_u64(stored_ms, POSITION_MAX / POSITIONS_PER_MS) + 1 + age_ms;
     if (ret_verdict->next_ms > time_ms)
         return ERR_OK;
+    const uint64_t proven_ms = trust_proven_ms(writer, time_ms, age_ms, ret_verdict->next_ms);
+    if (ret_verdict->next_ms > proven_ms) {
+        ret_verdict->next_ms = time_ms + max_u64(trust_probation_ms(writer, age_ms), 1);
+        return ERR_OK;
+    }
     ret_verdict->next_ms = time_ms + max_u64(age_ms / AGE_PARTS, REST_MS_MIN);
     struct bisection range = {stored->partition, key, stream.stream, before.first + 1, before.next};
-    err = bisect_by_position(events, &range, (time_ms - age_ms) * POSITIONS_PER_MS);
+    err = bisect_by_position(events, &range, (proven_ms - age_ms) * POSITIONS_PER_MS);
     const struct rec_deletion_ask ask = {
         .kind = DELETION_BELOW, .number = range.low, .flags = stored->acked ? DELETION_ACKED : 0};
     stream.stored = before.next;

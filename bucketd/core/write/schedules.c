@@ -5,7 +5,6 @@
 #include "bucketd/core/log/event.h"
 #include "common/stream_name.h"
 
-#define HELD_RETRY_MS 10U
 /* After a start, requests and the recovery of other buckets need the processors more. */
 #define BACKLOG_REST_NS (2 * NS_PER_MS)
 /* After a miss, the events of so many further schedules come in the same round trip. */
@@ -38,18 +37,32 @@ uint64_t schedules_turn(struct writer *writer)
     return firing->rest_until_ns;
 }
 
-static enum err fire(struct writer *writer, struct timer *timer, uint64_t time_ms, uint64_t *bytes)
+/* The stream may have got another schedule meanwhile, or none. */
+enum err schedules_resume(struct writer *writer, const struct own_write *write)
+{
+    struct events *events = writer->events;
+    const struct timer_table *table = events_timers(events);
+    struct schedule_timer *schedule = timer_table_schedule(table, write->partition, write->stream);
+    const uint64_t time_ms = firing_time_ms(writer);
+    uint64_t bytes = 0;
+    if (schedule == NULL || timer_table_backlog(table) > 0 || schedule->due_ms > time_ms)
+        return ERR_OK;
+    return fire(writer, &events->append.reader.wait, &schedule->base.timer, time_ms, &bytes);
+}
+
+static enum err fire(struct writer *writer, struct pager_wait *wait, struct timer *timer,
+                     uint64_t time_ms, uint64_t *bytes)
 {
     struct events *events = writer->events;
     struct timers *timers = &events_timers(events)->schedules.by_time;
     struct msg_append_req req;
-    pager_enter(events->scans.pager, &writer->schedules.wait);
+    pager_enter(events->scans.pager, wait);
     enum err err = prepare_copy(writer, (const struct schedule_timer *)timer, time_ms, &req);
     if (err == ERR_AGAIN)
         read_ahead(events, time_ms);
     pager_leave(events->scans.pager, err == ERR_AGAIN);
     if (err == ERR_HELD)
-        timers_set(timers, timer, (time_ms + HELD_RETRY_MS) * NS_PER_MS);
+        timers_set(timers, timer, (time_ms + OWN_RETRY_MS) * NS_PER_MS);
     else if (err != ERR_OK && err != ERR_AGAIN)
         firing_put_off(writer, &writer->schedules, timers, timer, time_ms);
     if (err != ERR_OK)
@@ -68,7 +81,7 @@ static enum err fire(struct writer *writer, struct timer *timer, uint64_t time_m
     return err;
 }
 
-/* Into the scratch. ERR_HELD: a transaction holds its key. */
+/* Into the scratch. ERR_HELD: it must wait for its key. */
 static enum err prepare_copy(struct writer *writer, const struct schedule_timer *schedule,
                              uint64_t time_ms, struct msg_append_req *ret_req)
 {
@@ -80,7 +93,9 @@ static enum err prepare_copy(struct writer *writer, const struct schedule_timer 
     if (err != ERR_OK || !extensions_schedule(event.extensions, &found))
         return err != ERR_OK ? err : ERR_CORRUPT;
     const struct uuid key = stream_name_key(&event.partition_key, event.stream);
-    if (events->holds->lost || holds_of_key(events->holds, &key) != NULL)
+    const struct own_write write = {
+        .kind = OWN_SCHEDULE, .partition = schedule->partition, .key = key, .stream = event.stream};
+    if (store_await_turn(writer, &write) != ERR_OK)
         return ERR_HELD;
     events->env->ops->random(events->env, random, sizeof random);
     writer->copy.len = 0;

@@ -1,6 +1,8 @@
 /* Puts checked events into the log: those of appends, of committed parts, and the bucket's own. */
 #include "bucketd/core/write/write.h"
 
+#include <xxhash.h>
+
 enum err store_find_room(struct events *events, uint32_t link, const struct msg_append_req *req,
                          uint64_t bound, uint64_t later)
 {
@@ -101,6 +103,37 @@ enum err store_own(struct writer *writer, uint32_t partition, const struct uuid 
     derived_on_written(events->derived);
     parked_on_stored(writer->consumers, partition, key, event, 1);
     return ERR_OK;
+}
+
+enum err store_await_turn(struct writer *writer, const struct own_write *write)
+{
+    struct own_wait *wait = &writer->own_wait;
+    const enum err err = writer->admit(writer->transactions, write);
+    if (err == ERR_OK && wait->id == 0)
+        return err;
+    const uint64_t now_ns = writer->events->env->ops->now_ns(writer->events->env);
+    const uint64_t id = store_own_id(write);
+    if (now_ns >= wait->until_ns || (err == ERR_OK && id == wait->id))
+        wait->id = wait->until_ns = 0;
+    if (err != ERR_OK && wait->id == 0) {
+        *wait = (struct own_wait){.write = *write, .id = id, .since_ns = now_ns};
+        memcpy(wait->name, write->stream.ptr, write->stream.len);
+        wait->write.stream.ptr = wait->name;
+    }
+    /* Without another try by then, there is nothing left to write. */
+    if (id == wait->id)
+        wait->until_ns =
+            now_ns +
+            ((write->kind == OWN_RULE ? 2 * OWN_RULE_RETRY_MS : 20 * OWN_RETRY_MS) * NS_PER_MS);
+    return err;
+}
+
+uint64_t store_own_id(const struct own_write *write)
+{
+    const uint64_t numbers[] = {write->kind, write->partition, write->first};
+    return XXH3_64bits_withSeed(write->stream.ptr, write->stream.len,
+                                XXH3_64bits(numbers, sizeof numbers)) |
+           1U;
 }
 
 struct span store_pack_events(struct events *events, uint32_t count)

@@ -3,11 +3,11 @@
  *   checks.c      what they must be, and the order of their conditions
  *   duplicates.c  those that are stored already
  *   conditions.c  what they demand of their key: no match of a query since some position
- *   store.c       room for them, and their encoding
+ *   store.c       room for them, and their encoding; the turn of the bucket's own
  *   deletes.c     XDEL, DEL and XTRIM
  *   picks.c       which of the events that a deletion names are erased
  *   expiry.c      what goes by the ages in deletion.rules
- *   firing.c      when timers are served, and by which clock
+ *   firing.c      when timers are served; whether the clock can be believed
  *   retention.c   XCFGSET
  *   max_age.c     what goes by the age that it sets
  *   schedules.c   the copies of scheduled events */
@@ -17,9 +17,8 @@
 
 struct expiry {
     uint64_t shortest_ms; /* of the ages */
-    uint64_t started_ns, every_ns, next_ns, paused_until_ns;
-    uint64_t looked_ns, looked_ms;   /* when the clock was last looked at, and what it said */
-    uint64_t watched_ns, watched_ms; /* the same, for jumps */
+    uint64_t every_ns, next_ns;
+    uint64_t looked_ns, looked_ms; /* when the clock was last looked at, and what it said */
     /* The leader's: */
     uint64_t term;
     uint64_t done_below[RETENTION_RULES_MAX]; /* for each rule: segments that it has trimmed */
@@ -31,8 +30,42 @@ struct expiry {
     uint64_t old_below;               /* these segments are old enough for the rule at hand */
     uint64_t sealed_below, sealed_ns; /* these were sealed by then */
     uint64_t doubted_below;           /* the log has said that the age of these is unknown */
-    bool told_unproven;
 };
+
+/* Enough for 2^30 segments, with steps that grow by a quarter. */
+#define TRUST_HEADERS_MAX 96U
+
+/* Whether the clock can be believed, for all that is trimmed by its age. */
+struct trust {
+    uint64_t started_ns, paused_until_ns;
+    uint64_t watched_ns, clock_ms,
+        time_ms;            /* the last look for jumps: this node's, the cluster's */
+    uint64_t newest, count; /* from this segment backwards, so many are known: */
+    uint64_t begun_ms[TRUST_HEADERS_MAX];
+    uint64_t wanted_ms; /* a trim waits for a header with this time */
+    uint64_t stamp_ns;  /* when one may be written; UINT64_MAX: none is wanted */
+    bool has_stamped, told_unproven;
+};
+
+enum own_kind { OWN_SCHEDULE, OWN_MAX_AGE, OWN_RULE };
+
+/* What the bucket writes to a stream unasked. */
+struct own_write {
+    enum own_kind kind;
+    uint32_t partition;
+    struct uuid key;
+    struct span stream;
+    uint64_t first; /* OWN_RULE: where the stream is to begin */
+};
+
+/* One of them that waits for its key, for status. It stays until it is written or given up. */
+struct own_wait {
+    struct own_write write; /* its stream is `name` */
+    uint64_t id, since_ns, until_ns;
+    uint8_t name[STREAM_ID_LEN_MAX];
+};
+
+struct transactions;
 
 /* The leader's work on one kind of timer. */
 struct firing {
@@ -47,6 +80,11 @@ struct writer {
     uint64_t event_bytes_max; /* tags + metadata + payload of one event */
     uint64_t transaction_bytes_max;
     struct expiry expiry;
+    struct trust trust;
+    /* The line of those that wait for keys (../transactions), as store_await_turn. */
+    enum err (*admit)(struct transactions *transactions, const struct own_write *write);
+    struct transactions *transactions;
+    struct own_wait own_wait;
     uint64_t timers_max, timers_per_turn;
     struct firing schedules, ages;
     struct buf copy; /* of the schedule that fires */
@@ -70,6 +108,15 @@ bool store_knows_holds(struct events *events, uint32_t link, uint64_t req_id);
  * of its stream. ERR_AGAIN: not now. */
 enum err store_own(struct writer *writer, uint32_t partition, const struct uuid *key,
                    struct wal_event *event) MUST_CHECK;
+/* The bucket's own writes queue for a locked key as appends do. ERR_OK: it may be written now.
+ * ERR_HELD: not now. Mostly it is in the line then, which calls the `resume` of its kind in its
+ * turn. But the line drops it where an append would fail, so its owner asks again after a while.
+ * ERR_BUSY: the same, and the line has no room for it. */
+enum err store_await_turn(struct writer *writer, const struct own_write *write) MUST_CHECK;
+/* The same for each try of one write; never 0. */
+uint64_t store_own_id(const struct own_write *write);
+#define OWN_RETRY_MS      100U
+#define OWN_RULE_RETRY_MS 60000U
 
 /* --- checks.c: with false the request is failed, or waits for the disk --- */
 /* Unpacks the events into the scratch, and checks all that doesn't depend on what is stored. */
@@ -137,10 +184,9 @@ enum err picks_choose(struct writer *writer, uint32_t partition, const struct re
 void expiry_init(struct writer *writer, uint64_t now);
 /* Returns the next wanted time. */
 uint64_t expiry_turn(struct writer *writer, uint64_t now);
-/* The clock has jumped within the last day, so nothing may be trimmed by its age. */
-bool expiry_is_paused(struct writer *writer, uint64_t now);
-/* A transaction relies on the streams of this key. */
-bool expiry_must_wait(const struct events *events, uint32_t partition, const struct uuid *key);
+/* Each `resume` needs events_may_write, and reads with the wait of appends. ERR_AGAIN: it is to be
+ * repeated as an append would be. After any other result it leaves the line. */
+enum err expiry_resume(struct writer *writer, const struct own_write *write) MUST_CHECK;
 /* As store_own: records these trims, which this rule has asked for. */
 enum err expiry_store(struct writer *writer, uint32_t partition, struct span deletes,
                       struct span rule) MUST_CHECK;
@@ -150,8 +196,10 @@ enum err expiry_store(struct writer *writer, uint32_t partition, struct span del
 bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t count);
 /* Deals with a timer that is due: it ends, or is set for later. Adds the bytes that it has written.
  * ERR_AGAIN: the disk must deliver, or the log must have room; ERR_FULL. */
-typedef enum err timer_server(struct writer *writer, struct timer *timer, uint64_t time_ms,
-                              uint64_t *bytes);
+typedef enum err timer_server(struct writer *writer, struct pager_wait *wait, struct timer *timer,
+                              uint64_t time_ms, uint64_t *bytes);
+/* By which timers are due; 0: not known yet. */
+uint64_t firing_time_ms(const struct writer *writer);
 /* Leading: serves some of the timers that are due. Returns the next wanted time. */
 uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers *timers,
                      timer_server *serve);
@@ -159,9 +207,27 @@ uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers
 void firing_put_off(struct writer *writer, struct firing *firing, struct timers *timers,
                     struct timer *timer, uint64_t time_ms);
 
+/* A clock that moves so much more or less than time passes may be wrong. */
+#define JUMP_MS_MAX (600ULL * 1000)
+/* A clock that is wrong at a boot is mostly set by then, so its time gets into no header. */
+#define SETTLE_MS 60000U
+void trust_init(struct writer *writer, uint64_t now_ns);
+/* Returns the next wanted time. */
+uint64_t trust_turn(struct writer *writer, uint64_t now_ns);
+/* The clock has jumped within the last day, so nothing may be trimmed by its age. */
+bool trust_is_paused(struct writer *writer);
+/* For how much longer after the start the clock isn't believed, for trims by this age. */
+uint64_t trust_probation_ms(const struct writer *writer, uint64_t age_ms);
+/* A time that has surely come, while the clock says time_ms and isn't paused. due_ms, which isn't
+ * later, is the one that a trim needs. */
+uint64_t trust_proven_ms(struct writer *writer, uint64_t time_ms, uint64_t age_ms, uint64_t due_ms);
+/* When this replica began a segment; 0: its header doesn't tell. */
+uint64_t trust_begun_ms(struct events *events, uint64_t segment);
+
 /* --- schedules.c --- */
 /* Returns the next wanted time. */
 uint64_t schedules_turn(struct writer *writer);
+enum err schedules_resume(struct writer *writer, const struct own_write *write) MUST_CHECK;
 
 /* --- retention.c --- */
 /* If the deletion sets or ends its stream's retention, adds that to the extensions in the scratch.
@@ -172,3 +238,4 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
 /* --- max_age.c --- */
 /* Returns the next wanted time. */
 uint64_t max_age_turn(struct writer *writer);
+enum err max_age_resume(struct writer *writer, const struct own_write *write) MUST_CHECK;

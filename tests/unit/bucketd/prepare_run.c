@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "proto/deletion.h"
+#include "proto/extensions.h"
 
 static void pack_share(struct share share, struct buf *events, struct buf *guards);
 
@@ -146,15 +147,14 @@ uint64_t ask_outcome(struct bucket_run *run, uint32_t transaction, uint32_t even
                                                    .deadline = DEADLINE}});
 }
 
-uint64_t ask_deletion(struct bucket_run *run, uint32_t key, const char *stream, uint32_t event)
+static uint64_t ask_to_delete(struct bucket_run *run, uint32_t event,
+                              const struct rec_deletion_ask *wanted)
 {
     struct buf events = {0}, asks = {0};
     rec_pack_new_event(&events, &(struct rec_new_event){.event_id = event_of(event),
                                                         .stream = span_str(DELETIONS_STREAM),
                                                         .name = span_str("Deleted")});
-    rec_pack_deletion_ask(&asks, &(struct rec_deletion_ask){.kind = DELETION_STREAM,
-                                                            .partition_key = key_of(key),
-                                                            .stream = span_str(stream)});
+    rec_pack_deletion_ask(&asks, wanted);
     const uint64_t req_id =
         ask(run, (struct msg){.tag = TAG_append_req,
                               .u.append_req = {.flags = APPEND_DELETES,
@@ -165,6 +165,24 @@ uint64_t ask_deletion(struct bucket_run *run, uint32_t key, const char *stream, 
     buf_release(&events);
     buf_release(&asks);
     return req_id;
+}
+
+uint64_t ask_deletion(struct bucket_run *run, uint32_t key, const char *stream, uint32_t event)
+{
+    return ask_to_delete(run, event,
+                         &(struct rec_deletion_ask){.kind = DELETION_STREAM,
+                                                    .partition_key = key_of(key),
+                                                    .stream = span_str(stream)});
+}
+
+uint64_t ask_max_age(struct bucket_run *run, uint32_t key, const char *stream, uint32_t event,
+                     uint64_t seconds)
+{
+    return ask_to_delete(run, event,
+                         &(struct rec_deletion_ask){.kind = DELETION_CONFIGURE,
+                                                    .partition_key = key_of(key),
+                                                    .stream = span_str(stream),
+                                                    .max_age_s = seconds});
 }
 
 struct msg told(const struct bucket_run *run, uint64_t req_id)
@@ -218,12 +236,17 @@ static void pack_share(struct share share, struct buf *events, struct buf *guard
     if (share.event == 0)
         return;
     uint8_t *payload = calloc(1, share.payload_len + 1);
+    struct buf extensions = {0};
     ck_assert_ptr_nonnull(payload);
+    if (share.due_ms != 0)
+        extensions_add_schedule(&extensions, &(struct schedule){share.due_ms, span_str("Due")});
     rec_pack_new_event(
         events, &(struct rec_new_event){.event_id = event_of(share.event),
                                         .expect = share.must_be_new ? EXPECT_EMPTY : EXPECT_ANY,
                                         .stream = span_str(share.stream),
                                         .name = span_str("Tested"),
-                                        .payload = span_of(payload, share.payload_len)});
+                                        .payload = span_of(payload, share.payload_len),
+                                        .extensions = buf_span(&extensions)});
+    buf_release(&extensions);
     free(payload);
 }

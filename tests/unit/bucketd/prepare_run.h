@@ -17,6 +17,7 @@ struct share {
     uint32_t event; /* 0: it has none */
     const char *stream;
     size_t payload_len;
+    uint64_t due_ms;  /* the event is a schedule; 0: it isn't */
     bool must_be_new; /* the event expects an empty stream */
     bool watches;     /* the stream must have `length` events */
     uint64_t length;
@@ -50,6 +51,8 @@ uint64_t ask_commit(struct bucket_run *run, uint32_t transaction, struct share s
 uint64_t ask_settle(struct bucket_run *run, uint32_t transaction, bool commit);
 uint64_t ask_outcome(struct bucket_run *run, uint32_t transaction, uint32_t event);
 uint64_t ask_deletion(struct bucket_run *run, uint32_t key, const char *stream, uint32_t event);
+uint64_t ask_max_age(struct bucket_run *run, uint32_t key, const char *stream, uint32_t event,
+                     uint64_t seconds);
 #define PLAIN ((struct msg_append_req){0})
 
 /* The last message about this request so far; its tag is 0 where there is none. Its views live

@@ -1,4 +1,6 @@
 /* What a prepare checks and holds, and how other requests wait for it. */
+#include <stdio.h>
+
 #include "tests/unit/bucketd/prepare_run.h"
 #include "tests/unit/run.h"
 
@@ -354,6 +356,127 @@ START_TEST(a_rule_by_age_passes_over_a_held_key_and_comes_back)
 }
 END_TEST
 
+/* --- the bucket's own writes --- */
+
+enum own { SCHEDULE, MAX_AGE, RULE, OWN_KINDS };
+#define DUE_MS   10000U
+#define ROUND_MS 70U
+
+static struct msg_append_req timely(const struct bucket_run *run)
+{
+    const uint64_t now = (run->clock_ms + (run->now_ns / NS_PER_MS)) * POSITIONS_PER_MS;
+    return (struct msg_append_req){.proposal = now, .deadline = now + (60000 * POSITIONS_PER_MS)};
+}
+
+static void name_own(uint32_t i, char name[static 16])
+{
+    snprintf(name, 16, "own-%u", i);
+}
+
+/* So many streams of key 1 have one event, and the bucket writes to each after about DUE_MS.
+ * Transaction 1 holds the key. */
+static struct bucket_run *begin_own(enum own kind, uint32_t count)
+{
+    struct bucket_run *run = run_begin(1U << 20);
+    struct span word;
+    char name[16];
+    ck_assert_ptr_null(
+        retention_parse(span_str(kind == RULE ? "own-*=1d" : ""), &run->config.rules, &word));
+    run->config.rules.list[0].age_ms = DUE_MS;
+    run->config.may_have_deletions = true;
+    run->config.erase_within_ns = RETENTION_DAY_MS * NS_PER_MS;
+    run_restart(run);
+    for (uint32_t i = 0; i < count; i++) {
+        struct share share = WRITE(1, (2 * i) + 2000, name);
+        name_own(i, name);
+        share.due_ms = kind == SCHEDULE ? run->clock_ms + DUE_MS : 0;
+        ask_append(run, share, (struct msg_append_req){.proposal = timely(run).proposal});
+        if (kind == MAX_AGE)
+            ask_max_age(run, 1, name, (2 * i) + 2001, DUE_MS / 1000);
+    }
+    for (uint32_t ms = 0; ms < DUE_MS - 1000; ms += 500)
+        run_pass_ms(run, 500);
+    CHECK_TAG(run, ask_prepare(run, 1, SHARES({.key = 1}), timely(run)), prepare_reply);
+    return run;
+}
+
+static uint32_t count_written(struct bucket_run *run, uint32_t count)
+{
+    uint32_t written = 0;
+    char name[16];
+    for (uint32_t i = 0; i < count; i++) {
+        name_own(i, name);
+        run->out.len = 0;
+        const uint64_t events = readable(run, 1, name);
+        ck_assert_uint_le(events, 2);
+        written += events != 1;
+    }
+    return written;
+}
+
+/* The next transaction always waits already. In the second half they are more than the line takes.
+ */
+START_TEST(own_writes_get_their_turn_on_a_key_that_is_never_free)
+{
+    const uint32_t count = _i < OWN_KINDS ? 3 : 1500;
+    struct bucket_run *run = begin_own((enum own)(_i % OWN_KINDS), count);
+    for (uint32_t round = 1; round < 6000 / ROUND_MS; round++) {
+        const uint64_t next = ask_prepare(run, round + 1, SHARES({.key = 1}), timely(run));
+        CHECK_TAG(run, next, waits);
+        run_pass_ms(run, ROUND_MS);
+        ck_assert_uint_le(run_stats(run).hold_waiters, min_u64(count, 1024) + 1);
+        ask_settle(run, round, false);
+        CHECK_TAG(run, next, prepare_reply);
+        run->out.len = 0;
+    }
+    ck_assert_uint_eq(count_written(run, count), count);
+    ck_assert_uint_eq(run_stats(run).hold_waiters, 0);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(an_own_write_outlasts_a_stuck_hold_and_is_named_meanwhile)
+{
+    struct bucket_run *run = begin_own((enum own)_i, 1);
+    for (unsigned i = 0; i < 40; i++)
+        run_pass_ms(run, 500);
+    const struct bucket_stats stats = run_stats(run);
+    ck_assert_ptr_nonnull(stats.own_wait.what);
+    ck_assert(span_equal(stats.own_wait.stream, span_str("own-0")));
+    ck_assert_uint_ge(stats.own_wait.ms, 14000);
+    ck_assert_uint_eq(stats.hold_waiters, 0);
+    ck_assert_uint_eq(count_written(run, 1), 0);
+    CHECK_TAG(run, ask_settle(run, 1, false), settle_reply);
+    for (unsigned i = 0; i < 20; i++)
+        run_pass_ms(run, 50);
+    ck_assert_uint_eq(count_written(run, 1), 1);
+    ck_assert_ptr_null(run_stats(run).own_wait.what);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* An append that cancels it, or a change of the setting, comes before it in the line or after. */
+START_TEST(an_own_write_is_checked_when_its_turn_comes)
+{
+    const enum own kind = _i % 2 == 0 ? SCHEDULE : MAX_AGE;
+    const bool is_earlier = _i < 2;
+    struct bucket_run *run = begin_own(kind, 1);
+    for (unsigned i = 0; i < 3 && !is_earlier; i++)
+        run_pass_ms(run, 700);
+    const uint64_t ends = kind == SCHEDULE ? ask_append(run, WRITE(1, 1, "own-0"), PLAIN)
+                                           : ask_max_age(run, 1, "own-0", 1, 0);
+    for (unsigned i = 0; i < 3; i++)
+        run_pass_ms(run, 700);
+    ck_assert_uint_eq(run_stats(run).hold_waiters, 2);
+    ask_settle(run, 1, false);
+    CHECK_TAG(run, ends, append_reply);
+    run_pass_ms(run, 5000);
+    ck_assert_uint_eq(readable(run, 1, "own-0"), kind == SCHEDULE ? 3 - is_earlier : is_earlier);
+    ck_assert_ptr_null(run_stats(run).own_wait.what);
+    bucket_run_free(run);
+}
+END_TEST
+
 /* Each bit of a prepare's keys is flipped in turn. */
 START_TEST(whatever_is_prepared_can_be_committed)
 {
@@ -404,6 +527,12 @@ int main(void)
     tcase_add_test(tcase, an_overdue_hold_is_reported_each_second_and_then_fails_its_waiters);
     tcase_add_test(tcase, holds_are_listed_oldest_first);
     tcase_add_test(tcase, a_rule_by_age_passes_over_a_held_key_and_comes_back);
+    tcase_add_loop_test(tcase, own_writes_get_their_turn_on_a_key_that_is_never_free, 0, OWN_KINDS);
+    SLOW(tcase_add_loop_test(tcase, own_writes_get_their_turn_on_a_key_that_is_never_free,
+                             OWN_KINDS, 2 * OWN_KINDS));
+    tcase_add_loop_test(tcase, an_own_write_outlasts_a_stuck_hold_and_is_named_meanwhile, 0,
+                        OWN_KINDS);
+    tcase_add_loop_test(tcase, an_own_write_is_checked_when_its_turn_comes, 0, 4);
     tcase_add_test(tcase, whatever_is_prepared_can_be_committed);
     return run_case(tcase);
 }
