@@ -46,11 +46,34 @@ static bool schedule(struct actor *actor, uint64_t number)
     const uint64_t due_ms = time_of_day_ms(actor) + delay_ms;
     const bool is_relative = prng_chance(&actor->prng, 500000);
     char *padding = roles_padding(actor, PICK(&actor->prng, 0, 100, PADDING_BYTES_MAX));
-    const bool is_stored = actor_ask(
-        actor, "XADD deadline-%u-%lu * event_name Due %s %lu payload 0:%lu:%s", actor->number,
-        number, is_relative ? "delay" : "due", is_relative ? delay_ms : due_ms, due_ms, padding);
+    const char *trim = prng_chance(&actor->prng, 200000) ? "MAXLEN 0 ACKED " : "";
+    const bool is_stored =
+        actor_ask(actor, "XADD deadline-%u-%lu %s* event_name Due %s %lu payload 0:%lu:%s",
+                  actor->number, number, trim, is_relative ? "delay" : "due",
+                  is_relative ? delay_ms : due_ms, due_ms, padding);
     free(padding);
     return is_stored;
+}
+
+/* Transactions lock the keys of the stream and of the one before it, while their schedules may be
+ * due. */
+static void lock_keys(struct actor *actor, uint64_t number)
+{
+    const uint64_t count = prng_range(&actor->prng, 1, 8);
+    for (uint64_t i = 0; i < count; i++) {
+        actor_send(actor, "MULTI");
+        actor_send(actor, "XADD beside-{deadline-%u-%lu} * event_name Moved", actor->number,
+                   number);
+        actor_send(actor, "XADD beside-{deadline-%u-%lu} * event_name Moved", actor->number,
+                   number - 1);
+        actor_send(actor, "EXEC");
+    }
+    for (uint64_t replies = 0; replies < 4 * count; replies++) {
+        if (!actor_read(actor)) {
+            actor_disconnect(actor);
+            return;
+        }
+    }
 }
 
 static void change(struct actor *actor, uint64_t number, struct deadline *deadline)
@@ -92,6 +115,8 @@ void deadlines_keep(struct actor *actor)
         const uint64_t count = BUF_COUNT(struct deadline, &list);
         const uint64_t number = count - 1 - prng_below(&actor->prng, min_u64(count, RECENT));
         change(actor, number, &BUF_ITEMS(struct deadline, &list)[number]);
+        if (number > 0 && prng_chance(&actor->prng, 300000))
+            lock_keys(actor, number);
     }
     world->writers--;
     while (world->phase != PHASE_AUDITED)
