@@ -257,6 +257,8 @@ static void init_routing(struct netd *netd, const struct child_args *args)
                                       .on_leader_lost = on_leader_lost,
                                       .read_clocks = read_clocks,
                                   });
+    if (args->is_unborn)
+        router_await_restore(services->router);
     const uint64_t hash_seed = load_u64(services_random(services, 8));
     services->coordinator = coordinator_new(&(struct coordinator_config){.config = config,
                                                                          .hash_seed = hash_seed,
@@ -449,12 +451,12 @@ void netd_print_stats(struct netd *netd, struct buf *out)
     cluster_print_stats(netd->services.cluster, out);
 }
 
-/* A leader's own clock may be wrong, and would fire schedules early. */
+/* A leader's own clock may be wrong, and would fire schedules early, or misplace its trims. */
 static void tell_time(struct netd *netd, uint64_t now_ms)
 {
     const struct services *services = &netd->services;
-    if (services->formats.own < DATA_FORMAT_WORKERS || !config_has_others(services->config) ||
-        now_ms < netd->tell_time_at_ms)
+    if ((services->formats.own < DATA_FORMAT_WORKERS && !netd->has_rules) ||
+        !config_has_others(services->config) || now_ms < netd->tell_time_at_ms)
         return;
     const uint64_t time_ns = node_clock_time_ns(router_clock(services->router), read_clocks(netd));
     const struct msg msg = {.tag = TAG_cluster_time,

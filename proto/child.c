@@ -158,6 +158,7 @@ enum {
     DIRECTORY,
     OPENER, /* optional, from here on */
     GENERATION,
+    UNBORN,
     OPTIONS
 };
 static const struct option options[] = {
@@ -178,6 +179,7 @@ static const struct option options[] = {
     {"directory", required_argument, NULL, DIRECTORY},
     {"opener", no_argument, NULL, OPENER},
     {"generation", required_argument, NULL, GENERATION},
+    {"unborn", no_argument, NULL, UNBORN},
     {0},
 };
 
@@ -188,7 +190,7 @@ static void parse_args(int argc, char **argv, struct child_args *ret_args, uint6
     while ((option = getopt_long(argc, argv, "", options, NULL)) != -1) {
         if (option < INDEX || option >= OPTIONS)
             refuse("unknown option", "");
-        values[option] = option == OPENER ? "" : optarg;
+        values[option] = optarg != NULL ? optarg : "";
     }
     for (int i = INDEX; i < OPENER; i++) {
         if (values[i] == NULL)
@@ -208,6 +210,7 @@ static void parse_args(int argc, char **argv, struct child_args *ret_args, uint6
         .listed = parse_number("listed", values[LISTED]) != 0,
         .sharers = (unsigned)max_u64(parse_number("sharers", values[SHARERS]), 1),
         .directory = parse_number("directory", values[DIRECTORY]),
+        .is_unborn = values[UNBORN] != NULL,
     };
     if (values[GENERATION] != NULL)
         ret_args->generation = parse_number("generation", values[GENERATION]);

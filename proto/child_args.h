@@ -8,7 +8,7 @@
  *   sierradb-bucketd --index 3 --boot 17 --supervisor-boot 1 --age 1764000000000
  *     --supervisor /…/run/sup-b3.17.ipc --config-fd 3 --parent 4711
  *     --cluster 0c3f…  (its id) --had-log 1 --format 1 --shelves 1 --ports 0
- *     --listed 0 --sharers 4 --directory 0 [--generation 0] [--opener] */
+ *     --listed 0 --sharers 4 --directory 0 [--generation 0] [--opener] [--unborn] */
 struct child_args {
     uint64_t index; /* bucket number; 0 for netd */
     uint64_t boot, supervisor_boot;
@@ -22,6 +22,7 @@ struct child_args {
     /* The number of a data directory that has joined a cluster, or is about to; else 0. */
     uint64_t directory;
     uint64_t generation; /* common/generation.h */
+    bool is_unborn;      /* the node runs no bucket yet: supervisor/node/birth.c */
     /* A packed message behind the configuration, or nothing. netd gets `nodes` or `join_req`. */
     struct buf attached;
     int config_fd;

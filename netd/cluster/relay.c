@@ -262,6 +262,8 @@ static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip)
             continue;
         router_hint(cluster->config.router, bucket, heard->leader, heard->term);
         router_set_slow(cluster->config.router, node, bucket, heard->stall != STALL_NONE);
+        if (heard->role == VIEW_LEADER)
+            router_on_leading(cluster->config.router);
         if (heard->role == VIEW_FOLLOWER && heard->leader != 0 && heard->stall < STALL_DISK)
             router_confirm_leader(cluster->config.router, bucket, heard->leader, heard->term);
     }
@@ -508,6 +510,8 @@ static void watch_locals(struct cluster *cluster)
         cluster->stalled += stall >= STALL_DISK;
         local->stall = stall;
         router_set_slow(router, cluster->self, i, stall != STALL_NONE);
+        if (local->linked && local->known && local->last.role == VIEW_LEADER)
+            router_on_leading(router);
         if (local->linked && local->known && local->last.role == VIEW_FOLLOWER &&
             local->last.leader != 0 && stall < STALL_DISK)
             router_confirm_leader(router, i, local->last.leader, local->last.term);

@@ -335,13 +335,16 @@ enum handled append_check_partition(struct request *request, uint32_t partition)
                                  bucket_of(partition, services->config->bucket.count)))
         return HANDLED_LATER;
     buf_printf(&services->error, "no quorum for partition %u", partition);
+    if (router_awaits_restore(services->router))
+        buf_printf(&services->error, ": " ROUTER_AWAITS_RESTORE);
     request_error(request, err_code(ERR_NO_QUORUM), buf_span(&services->error));
     return HANDLED_DONE;
 }
 
 bool append_has_room(struct services *services, uint32_t partition)
 {
-    return positions_admit_append(&services->positions, services_now_ms(services)) &&
+    return (positions_admit_append(&services->positions, services_now_ms(services)) ||
+            router_awaits_restore(services->router)) &&
            router_has_room(services->router, bucket_of(partition, services->config->bucket.count));
 }
 
@@ -352,11 +355,15 @@ enum handled append_check_format(struct request *request, uint32_t format)
     case FORMAT_READY:
         return HANDLED_LATER;
     case FORMAT_WAIT:
+        if (!router_awaits_restore(services->router))
         return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
+        break;
     case FORMAT_REFUSED:
         break;
     }
-    request_error(request, "TRYAGAIN", buf_span(&services->error));
+    request_error(request, "TRYAGAIN",
+                  router_awaits_restore(services->router) ? span_str(ROUTER_AWAITS_RESTORE)
+                                                          : buf_span(&services->error));
     return HANDLED_DONE;
 }
 

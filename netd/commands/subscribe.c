@@ -88,6 +88,8 @@ void subscribe_created(void *ctx, struct subscription *subscription, enum err er
         print_ahead(subscription, &text);
     else
         buf_printf(&text, "%s", err_text(err));
+    if (err == ERR_DOWN && router_awaits_restore(request->services->router))
+        buf_printf(&text, ": " ROUTER_AWAITS_RESTORE);
     client_end_subscription(subscription->owner, subscription);
     request_fail(request, err_code(err), buf_span(&text));
     buf_release(&text);

@@ -53,6 +53,19 @@ void node_clock_on_silence(struct node_clock *clock, uint32_t node, struct clock
         node_clock_hear(clock, node, node_clock_time_ns(clock, now), now.monotonic_ns);
 }
 
+void node_clock_waive_majority(struct node_clock *clock)
+{
+    clock->stale |= !clock->needs_no_majority;
+    clock->needs_no_majority = true;
+}
+
+bool node_clock_is_known(struct node_clock *clock, struct clock_reading now)
+{
+    if (clock->stale)
+        find_median(clock, now.monotonic_ns);
+    return clock->is_known;
+}
+
 uint64_t node_clock_time_ns(struct node_clock *clock, struct clock_reading now)
 {
     uint64_t own_ns = now.wall_ns <= TIME_NS_MAX ? now.wall_ns : 0;
@@ -104,18 +117,23 @@ int64_t node_clock_skew_ns(struct node_clock *clock, uint32_t node, struct clock
 static void find_median(struct node_clock *clock, uint64_t monotonic_ns)
 {
     int64_t offsets[NODE_COUNT_MAX];
-    uint32_t others = 0;
+    uint32_t others = 0, heard = 0;
     for (uint32_t node = 0; node < NODE_COUNT_MAX; node++) {
         if (node == clock->config->node.index || !is_member(clock, node))
             continue;
         int64_t offset = best_offset(&clock->nodes[node]);
         offsets[others++] = time_at(offset, monotonic_ns) <= TIME_NS_MAX ? offset : OFFSET_NONE;
+        heard += clock->nodes[node].count > 0;
     }
+    qsort(offsets, others, sizeof offsets[0], compare_descending);
+    const bool has_majority = 2 * (heard + 1) > others + 1;
+    if (!has_majority && clock->needs_no_majority)
+        others = heard; /* the unheard ones are sorted last */
     clock->stale = false;
+    clock->is_known = has_majority || clock->needs_no_majority;
     clock->alone = others == 0;
     if (clock->alone)
         return;
-    qsort(offsets, others, sizeof offsets[0], compare_descending);
     uint32_t majority = (others + 1) / 2 + 1;
     clock->earliest_ns = majority <= others ? offsets[majority - 1] : OFFSET_NONE;
     clock->latest_ns = offsets[majority - 2];

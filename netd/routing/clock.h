@@ -2,7 +2,8 @@
  *
  * It is a hybrid logical clock: each proposal lies above the time, above all earlier proposals, and
  * above every position that this netd has learned of. The time is the median of the nodes' wall
- * clocks, so a minority of wrong clocks can't move it. */
+ * clocks, so a minority of wrong clocks can't move it. Where buckets work although most nodes were
+ * never heard, as after a restore, it is the median of the clocks that were. */
 #pragma once
 
 #include "common/position.h"
@@ -29,8 +30,10 @@ struct node_clock {
     const struct roster *roster; /* NULL or empty: the nodes are those of the configuration */
     /* As offsets: the median is this node's wall clock if that lies between the two. */
     int64_t earliest_ns, latest_ns;
-    bool alone; /* no other node counts */
-    bool stale; /* the three fields above are older than the samples */
+    bool alone;    /* no other node counts */
+    bool is_known; /* enough nodes were heard */
+    bool stale;    /* the four fields above are older than the samples */
+    bool needs_no_majority;
     struct clock_samples nodes[NODE_COUNT_MAX];
 };
 
@@ -51,6 +54,10 @@ void node_clock_hear(struct node_clock *clock, uint32_t node, uint64_t wall_ns,
 /* Its session has ended. If its clock was far ahead, it counts as right from now on: otherwise it
  * would make a majority with the next one that is wrong. */
 void node_clock_on_silence(struct node_clock *clock, uint32_t node, struct clock_reading now);
+/* From now on, while fewer than a majority were ever heard, only those count. */
+void node_clock_waive_majority(struct node_clock *clock);
+/* False: too few nodes were heard, and the time is 0. */
+bool node_clock_is_known(struct node_clock *clock, struct clock_reading now);
 /* The latest time that the wall clocks of a majority have reached. A clock that was never heard,
  * or is beyond the year 2200, counts as 0. */
 uint64_t node_clock_time_ns(struct node_clock *clock, struct clock_reading now);

@@ -63,6 +63,8 @@ static void expire(struct route *route, struct call_list *list, uint64_t now_ms,
                        "a key is busy: other transactions held it all the time");
         else if (now_ms != UINT64_MAX && list == &route->reads && route->reads_wait_ms > 0)
             fail_overloaded(route, call);
+        else if (route_awaits_restore(route))
+            route_fail(route, call, ERR_DOWN, "partition unavailable: " ROUTER_AWAITS_RESTORE);
         else
             route_fail(route, call, ERR_DOWN, "partition unavailable");
     }

@@ -72,6 +72,7 @@ struct route {
     uint64_t confirmed_leader, confirmed_ms; /* by a follower */
     uint32_t next_try;
     uint64_t up_ms;           /* some target was, at the tick then */
+    uint64_t joined_ms;       /* when a target last came up */
     bool down;                /* the supervisor gave the local process up for now */
     struct call_list appends; /* waiting */
     struct call_list frame;   /* sent, in order; refused ones stay until all are answered */
@@ -124,6 +125,8 @@ struct router {
     bool room_made;
     bool proposes;     /* positions are on */
     bool clock_is_set; /* it has learned what earlier netds have shown, or has waited for that */
+    bool lacks_time;   /* some appends wait whose proposals were made without it */
+    bool awaits_restore;
     bool gathers; /* all appends go to one bucket: its frames wait for those who come at once */
     struct gather gather;
     /* By bucket: there may be something to send. Most turns concern few buckets. */
@@ -232,6 +235,8 @@ bool route_is_up(const struct route *route);
 /* No process of the bucket is expected here, and no other node's is reached. Other nodes are waited
  * for in the first seconds after the start. */
 bool route_is_down(const struct route *route);
+/* This node waits for a restore, and has heard of no leader on another one. */
+bool route_awaits_restore(const struct route *route);
 /* No replica sees a quorum: each one that is up has said so not long ago, or none was up for long.
  * False in the first seconds after the start. */
 bool route_has_no_quorum(const struct route *route, uint64_t now_ms);
@@ -256,6 +261,8 @@ void far_release(struct router *router);
 /* --- submit.c --- */
 /* As router_submit, without regard to conditions. */
 void route_submit(struct route *route, struct call *call);
+/* If the time is known by now, the appends that wait for it get new proposals. */
+void router_propose_again(struct router *router);
 
 /* --- route.c --- */
 /* Waiting calls into outboxes: one frame of appends; all reads that their credit allows. */

@@ -36,7 +36,13 @@ bool route_is_down(const struct route *route)
 {
     const struct router *router = route->router;
     bool young = router->started_ms == 0 || router->now_ms - router->started_ms < APPEAR_MS;
-    return route->down && !route_is_up(route) && !(young && route_has_others(route));
+    return route->down && (!route_is_up(route) || route_awaits_restore(route)) &&
+           !(young && route_has_others(route));
+}
+
+bool route_awaits_restore(const struct route *route)
+{
+    return route->router->awaits_restore && route->leader_term == 0;
 }
 
 /* It is asked only if no other one can be. */
@@ -125,6 +131,9 @@ bool route_has_no_quorum(const struct route *route, uint64_t now_ms)
     bool any = false;
     if (now_ms - route->router->started_ms < APPEAR_MS)
         return false;
+    /* The replicas aren't asked then. If one of them led, the time would be known. */
+    if (route->router->lacks_time && route_is_up(route))
+        return now_ms - route->joined_ms >= APPEAR_MS;
     for (uint32_t i = 0; i < route->target_count; i++) {
         const struct target *target = &route->targets[i];
         if (target->up && now_ms >= target->no_quorum_until_ms)

@@ -211,6 +211,7 @@ void router_on_local(struct router *router, uint32_t bucket, const struct msg *m
 static void target_up(struct target *target)
 {
     target->up = true;
+    target->route->joined_ms = target->route->router->now_ms;
     target->appends_rest_until_ms = target->reads_rest_until_ms = 0;
     target->follows_rest_until_ms = target->no_quorum_until_ms = target->silent_until_ms = 0;
     route_follow_best(target->route);
@@ -249,6 +250,31 @@ struct node_clock *router_clock(struct router *router)
     return &router->clock;
 }
 
+static bool has_waited_for_clocks(const struct router *router)
+{
+    return router->started_ms != 0 && router->now_ms >= router->started_ms + CLOCK_WAIT_MS_MAX;
+}
+
+/* Not at once: this node's clock may be wrong, and the others are about to be heard. */
+void router_on_leading(struct router *router)
+{
+    if (has_waited_for_clocks(router))
+        node_clock_waive_majority(&router->clock);
+}
+
+void router_await_restore(struct router *router)
+{
+    router->awaits_restore = true;
+}
+
+bool router_awaits_restore(const struct router *router)
+{
+    bool awaits = router->awaits_restore;
+    for (uint32_t i = 0; awaits && i < router->route_count; i++)
+        awaits = route_awaits_restore(&router->routes[i]) && route_is_down(&router->routes[i]);
+    return awaits;
+}
+
 /* The local buckets know what an earlier netd has shown, and other nodes know the time. */
 static void check_clock(struct router *router)
 {
@@ -260,8 +286,7 @@ static void check_clock(struct router *router)
         const struct route *route = &router->routes[i];
         set = route->local == NULL || route->told || route->down;
     }
-    bool late = router->started_ms != 0 && router->now_ms >= router->started_ms + CLOCK_WAIT_MS_MAX;
-    if (set || late)
+    if (set || has_waited_for_clocks(router))
         router->clock_is_set = router->room_made = true;
 }
 
@@ -380,6 +405,8 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
     if (!router->marked)
         return;
     router->marked = false;
+    if (router->lacks_time)
+        router_propose_again(router);
     for (struct call *call; (call = router->to_show.first) != NULL;) {
         call_list_remove(call);
         call_list_add(&router->routes[call->bucket].reads, call);
@@ -391,6 +418,10 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
         if (!router->marks[route->bucket])
             continue;
         router->marks[route->bucket] = false;
+        if (router->awaits_restore && route_awaits_restore(route)) {
+            route_mark(route); /* its calls fail at a tick, unless a leader is heard of first */
+            continue;
+        }
         if (route->line_is_void && route->frame_pending == 0)
             line_recall(route);
         bool waits = router->gathers && route->frame_pending == 0 &&
@@ -408,7 +439,8 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
 static uint32_t flush_appends(struct route *route, bool may_work)
 {
     struct router *router = route->router;
-    struct target *target = may_work ? route_append_target(route, router->now_ms) : NULL;
+    struct target *target =
+        may_work && !router->lacks_time ? route_append_target(route, router->now_ms) : NULL;
     if (target != NULL) {
         route_send_frame(route, target);
         router->gather.sent = route->frame_pending;

@@ -123,6 +123,16 @@ bool router_is_unsure(const struct router *router, uint32_t bucket);
 /* Appends that are submitted from now on get proposals. */
 void router_begin_positions(struct router *router);
 struct node_clock *router_clock(struct router *router);
+/* Some replica says that it leads, here or on a node that is heard. So appends can be stored, and
+ * need a time even if most nodes stay unheard. */
+void router_on_leading(struct router *router);
+/* Until it does, appends aren't sent: their positions would lie in the past. */
+bool router_knows_time(struct router *router);
+/* This node runs no bucket until it has data. Calls fail at once, unless other nodes serve them. */
+void router_await_restore(struct router *router);
+/* It still does, and they don't. */
+bool router_awaits_restore(const struct router *router);
+#define ROUTER_AWAITS_RESTORE "this node is empty and waits for a restore; see sierradb status"
 /* Above the time, and above all positions that were proposed or learned. */
 uint64_t router_next_position(struct router *router);
 /* The loop time of the last flush or tick. */

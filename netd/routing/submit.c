@@ -23,9 +23,30 @@ void route_submit(struct route *route, struct call *call)
     }
 }
 
+bool router_knows_time(struct router *router)
+{
+    return node_clock_is_known(&router->clock,
+                               router->callbacks.read_clocks(router->callbacks.ctx));
+}
+
+void router_propose_again(struct router *router)
+{
+    if (!router_knows_time(router))
+        return;
+    router->lacks_time = false;
+    for (uint32_t i = 0; i < router->route_count; i++) {
+        struct route *route = &router->routes[i];
+        for (struct call *call = route->appends.first; call != NULL; call = call->next) {
+            if (!call->sent)
+                propose(route, &call->msg.u.append_req);
+        }
+    }
+}
+
 static void propose(struct route *route, struct msg_append_req *req)
 {
     struct router *router = route->router;
     struct clock_reading now = router->callbacks.read_clocks(router->callbacks.ctx);
     req->proposal = node_clock_propose(&router->clock, route->lane, max_u64(req->count, 1), now);
+    router->lacks_time |= !router->clock.is_known;
 }

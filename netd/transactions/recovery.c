@@ -90,7 +90,8 @@ static void on_outcome(struct coordinator_job *job, uint32_t index, const struct
 static void settle(struct coordinator_job *job)
 {
     struct recovery *recovery = (struct recovery *)job;
-    if (!recovery->is_known) {
+    if (!recovery->is_known ||
+        (recovery->committed && !router_knows_time(job->coordinator->config.router))) {
         job_free(job);
         return;
     }

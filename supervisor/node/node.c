@@ -320,6 +320,7 @@ static bool start_child(void *ctx, unsigned number, uint64_t boot)
         .cluster_id = node->meta->cluster_id,
         /* There is no list before all logs have begun, here or elsewhere. */
         .had_log = meta->listed || (netd ? meta_had_logs(meta) : meta_had_log(meta, c->index)),
+        .is_unborn = meta->is_unborn,
         .format = meta->format,
         .listed = netd ? meta->roster.count > 0 : meta->listed,
         .sharers = node->sharers,

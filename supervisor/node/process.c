@@ -118,6 +118,8 @@ static void make_args(const struct process_spec *spec, bool has_opener, char *ar
     args[count++] = format("--directory=%lu", spec->directory);
     if (spec->generation != 0)
         args[count++] = format("--generation=%lu", spec->generation);
+    if (spec->is_unborn)
+        args[count++] = format("--unborn");
     if (has_opener)
         args[count++] = format("--opener");
     ASSERT(count < ARGS_MAX);

@@ -22,7 +22,7 @@ struct process_spec {
     const char *link_path; /* where it listens for the supervisor */
     uint64_t age_ms;       /* when this node started, ms since the epoch */
     struct uuid cluster_id;
-    bool had_log; /* see proto/child.h */
+    bool had_log, is_unborn; /* see proto/child_args.h */
     uint32_t format;
     bool listed;
     unsigned sharers;

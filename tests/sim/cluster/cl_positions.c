@@ -89,6 +89,7 @@ void positions_turn(struct cl_client *client)
     struct cluster *cluster = client->cluster;
     struct cl_positions *own = &client->positions;
     begin_if_due(client);
+    router_on_leading(client->netd.router); /* the neighbour always has a leader */
     if (client->finish != FINISH_NOT)
         return;
     if (cluster->swarm.wrong_clocks && prng_chance(&own->prng, JUMP_CHANCE))

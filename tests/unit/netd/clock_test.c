@@ -95,6 +95,22 @@ START_TEST(the_time_is_the_median)
 }
 END_TEST
 
+START_TEST(without_a_majority_the_clocks_that_were_heard_can_count)
+{
+    const struct clock_reading wrong = at(TRUE_TIME + YEAR);
+    config.node.count = 5;
+    ck_assert(!node_clock_is_known(&own, wrong));
+    node_clock_waive_majority(&own);
+    ck_assert(node_clock_is_known(&own, wrong));
+    ck_assert_uint_eq(node_clock_time_ns(&own, at(TRUE_TIME)), TRUE_TIME);
+    node_clock_hear(&own, 1, TRUE_TIME, UPTIME);
+    ck_assert_uint_eq(node_clock_time_ns(&own, wrong), TRUE_TIME);
+    /* With a majority heard, two of five are too few again. */
+    node_clock_hear(&own, 2, TRUE_TIME + YEAR, UPTIME);
+    ck_assert_uint_eq(node_clock_time_ns(&own, wrong), TRUE_TIME);
+}
+END_TEST
+
 START_TEST(a_late_gossip_is_ignored_but_a_corrected_clock_is_believed)
 {
     config.node.count = 2;
@@ -172,6 +188,7 @@ int main(void)
     tcase_add_test(tcase, proposals_ascend_across_lanes_whatever_the_time_does);
     tcase_add_test(tcase, it_learns_only_what_is_higher_and_possible);
     tcase_add_loop_test(tcase, the_time_is_the_median, 1, 5);
+    tcase_add_test(tcase, without_a_majority_the_clocks_that_were_heard_can_count);
     tcase_add_test(tcase, a_late_gossip_is_ignored_but_a_corrected_clock_is_believed);
     tcase_add_loop_test(tcase, two_clocks_that_are_wrong_in_turn_are_no_majority, 0, 2);
     tcase_add_test(tcase, removed_nodes_do_not_count);

@@ -14,7 +14,7 @@ static struct world {
     struct coordinator *coordinator;
     uint64_t now_ms;
     uint8_t draws;
-    bool seeks_leader;
+    bool seeks_leader, lacks_time;
     struct call *calls[CALLS_MAX];
     unsigned submitted, taken;
     struct far_reader *reader; /* NULL: no conditions are being read */
@@ -60,6 +60,12 @@ struct node_clock *router_clock(struct router *router)
 {
     (void)router;
     return &world.clock;
+}
+
+bool router_knows_time(struct router *router)
+{
+    (void)router;
+    return !world.lacks_time;
 }
 
 uint64_t router_next_position(struct router *router)
@@ -400,6 +406,22 @@ START_TEST(an_overdue_hold_is_settled_only_as_the_deciding_bucket_says)
 }
 END_TEST
 
+START_TEST(an_overdue_commit_gets_no_positions_before_the_time_is_known)
+{
+    const struct uuid id = uuid_random((uint8_t[16]){0xee});
+    add_key(3, true, 0);
+    const struct msg_overdue overdue = {.transaction_id = id,
+                                        .commit_event = world.keys[0].partition_key};
+    for (unsigned report = 0; report < 2; report++) {
+        world.lacks_time = report == 0;
+        coordinator_on_overdue(world.coordinator, 1, &overdue);
+        struct call *ask = next_call(TAG_outcome_req, 3);
+        ask->done(ask, &(struct msg){.tag = TAG_outcome_reply, .u.outcome_reply.committed = true});
+    }
+    settle(1, id, true);
+}
+END_TEST
+
 static void end_read(const char *conditions, const char *revised)
 {
     struct far_reader *reader = world.reader;
@@ -457,5 +479,6 @@ int main(void)
     tcase_add_loop_test(tcase, an_overdue_hold_is_settled_only_as_the_deciding_bucket_says, 0,
                         OUTCOMES);
     tcase_add_loop_test(tcase, far_conditions_are_read_while_nothing_is_held, 0, 2);
+    tcase_add_test(tcase, an_overdue_commit_gets_no_positions_before_the_time_is_known);
     return run_case(tcase);
 }

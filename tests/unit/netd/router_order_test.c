@@ -171,6 +171,62 @@ START_TEST(a_new_netd_holds_appends_until_its_clock_is_set)
 }
 END_TEST
 
+static void restart_unheard(void)
+{
+    world_teardown();
+    world_setup_young(3);
+    router_begin_positions(world.router);
+}
+
+START_TEST(an_append_leaves_only_with_the_time)
+{
+    struct test_call first, second;
+    restart_unheard();
+    router_on_leading(world.router); /* too early to do without the others */
+    world_pass(2000);
+    world_submit(&first, TAG_append_req, 0);
+    world_submit(&second, TAG_append_req, 0);
+    world_pass(100);
+    ck_assert(!first.call.sent);
+    if (_i == 0)
+        hear_clocks();
+    else
+        router_on_leading(world.router);
+    world_flush();
+    ck_assert_uint_eq(world_next_of(TAG_append_req)->msg.u.append_req.proposal, WORLD_WALL_NS);
+    ck_assert_uint_eq(world_next_of(TAG_append_req)->msg.u.append_req.proposal, WORLD_WALL_NS + 1);
+}
+END_TEST
+
+START_TEST(without_the_time_and_a_leader_an_append_finds_no_quorum)
+{
+    struct test_call append;
+    restart_unheard();
+    world_pass(3000);
+    world_submit(&append, TAG_append_req, 0);
+    world_flush();
+    ck_failed(&append, ERR_NO_QUORUM);
+}
+END_TEST
+
+START_TEST(a_node_that_awaits_a_restore_says_so_until_it_hears_of_a_leader)
+{
+    struct test_call read;
+    router_await_restore(world.router);
+    router_bucket_state(world.router, 0, BUCKET_DOWN);
+    world_submit(&read, TAG_sequence_req, 0);
+    world_flush();
+    world_pass(100);
+    ck_failed(&read, ERR_DOWN);
+    ck_assert(!read.call.sent && strstr(read.text, "waits for a restore") != NULL);
+    world_submit(&read, TAG_sequence_req, 0);
+    world_flush();
+    router_hint(world.router, 0, world.replicas[0] + 1, 1);
+    world_pass(100);
+    ck_assert(read.call.sent && read.done == 0);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("router_order");
@@ -183,5 +239,8 @@ int main(void)
     tcase_add_test(tcase, ordered_scans_have_the_credit_of_scans_and_give_way_to_appends);
     tcase_add_loop_test(tcase, a_whole_bucket_is_followed_at_one_replica, 0, 2);
     tcase_add_loop_test(tcase, a_new_netd_holds_appends_until_its_clock_is_set, 0, ENDINGS);
+    tcase_add_loop_test(tcase, an_append_leaves_only_with_the_time, 0, 2);
+    tcase_add_test(tcase, without_the_time_and_a_leader_an_append_finds_no_quorum);
+    tcase_add_test(tcase, a_node_that_awaits_a_restore_says_so_until_it_hears_of_a_leader);
     return run_case(tcase);
 }
