@@ -56,7 +56,7 @@ struct oracle_op {
     bool of_cross;
     struct uuid transaction_id;
     uint64_t flags;
-    uint64_t high;                            /* that the node had promised when it came */
+    uint64_t high; /* that the node had promised when it came */
     uint32_t keys[CROSS_KEYS_MAX], key_count; /* struct tx */
 };
 
@@ -76,15 +76,15 @@ struct oracle_link {
 /* Beside the model's: what is known of a transaction's attempts. */
 struct oracle_tx {
     uint32_t client, connection;
-    uint32_t attempts;   /* that reached a bucket */
-    uint32_t stored_by;  /* attempt + 1, as its answer says; 0: not known */
-    uint64_t maybe;      /* bit i: attempt i may have had its effect; those from 63 on share one */
-    uint64_t low;        /* committed events of its partition when its first attempt came */
-    uint64_t came_ns;    /* ... and the time */
-    bool checked;        /* its place was compared with low */
-    bool old;            /* sent before old copies of the disks were put back */
-    bool acks;           /* it acknowledges an event of a group */
-    bool resent;         /* its client was told that the outcome is unknown */
+    uint32_t attempts;  /* that reached a bucket */
+    uint32_t stored_by; /* attempt + 1, as its answer says; 0: not known */
+    uint64_t maybe;     /* bit i: attempt i may have had its effect; those from 63 on share one */
+    uint64_t low;       /* committed events of its partition when its first attempt came */
+    uint64_t came_ns;   /* ... and the time */
+    bool checked;       /* its place was compared with low */
+    bool old;           /* sent before old copies of the disks were put back */
+    bool acks;          /* it acknowledges an event of a group */
+    bool resent;        /* its client was told that the outcome is unknown */
     uint64_t refused_at; /* a part: so many events were committed when a repeat was refused */
 };
 
@@ -100,7 +100,7 @@ struct oracle_read {
     struct oracle_op op;
     bool more; /* of a version or sequence: present; of a list of streams: listed */
     uint64_t first, found, watermark;
-    uint64_t next;    /* of a scan: where it says to go on */
+    uint64_t next; /* of a scan: where it says to go on */
     bool passed_over; /* by a subscription */
     uint64_t begin;   /* of a stream: its first version, as the answer says */
     /* Committed events of its partition when the answer left: at its node, and anywhere. */
@@ -162,7 +162,7 @@ struct oracle_node {
     /* When its disk was last searched for marks: up to which erasure, and in which boot. */
     uint64_t searched_idx, searched_boots;
     uint64_t filled_disk_id; /* was searched when it had all entries up to gone_idx */
-    bool repairs;            /* after its last turn */
+    bool repairs; /* after its last turn */
 };
 
 struct oracle_mark {
