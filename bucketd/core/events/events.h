@@ -33,6 +33,7 @@ struct stamps {
     struct lane lane;
     uint64_t term;
     uint64_t high; /* in that term: the next event comes above it; 0: it needs no position */
+    uint64_t resume_ns; /* until then, a bound of an earlier term lies ahead of the time */
     uint64_t asked; /* the highest position that a reader has had closed; 0: none of late */
     struct last_bound {
         uint64_t position, ns, stored; /* when it was written for readers; ns 0: none was */
@@ -159,6 +160,10 @@ enum err stamps_promise(struct events *events, uint64_t position) MUST_CHECK;
 /* Before a flush, if stamps.asked isn't 0. */
 void stamps_renew(struct events *events);
 uint64_t stamps_high(struct events *events);
+/* For up to a second in a new term: the next position would lie ahead of the time. */
+bool stamps_are_ahead(struct events *events);
+/* The time of what the leader writes by itself; 0: not known yet. */
+uint64_t stamps_time_ms(const struct events *events, uint64_t now_ns);
 /* Its position would lie above its deadline. */
 bool stamps_is_late(struct events *events, const struct msg_append_req *req);
 

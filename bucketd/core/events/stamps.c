@@ -1,19 +1,26 @@
 /* The leader gives each event its position, and promises that none will come below a given one
- * (docs/guides/order.md). Positions come from no clock here: netd proposes, and the leader keeps
- * the log sorted.
+ * (docs/guides/order.md). netd proposes, and the leader keeps the log sorted. Only its own writes
+ * take their positions from its time.
  *
  * A promise must outlive its leader. So the log has a bound at or above it, and each term begins
  * above all bounds. A bound lies far enough ahead that most promises write nothing. While readers
  * ask, the next one shares the sync of an append. A bucket with too few appends for that puts it
- * further ahead, at the price of a longer jump of its positions if its leader changes. */
+ * further ahead, and its next leader waits until the time has reached it. */
 #include "bucketd/core/events/events.h"
 
 #include <inttypes.h>
 
 /* Events for each bound, from which on a bucket isn't quiet. */
 #define BUSY_EVENTS 8U
+/* What was told of the cluster's time may be so much behind when it arrives. */
+#define TOLD_LATE_MS 20U
+/* What a leader writes by itself stays behind the time, so that the appends which are on their way
+ * keep their proposals, and with them their order. */
+#define OWN_WRITES_BEHIND (250 * POSITIONS_PER_MS)
 
+static uint64_t own_proposal(const struct events *events);
 static uint64_t *high_of(struct events *events);
+static uint64_t rest_of_far_bound(const struct events *events);
 static enum err promise(struct events *events, uint64_t position, bool is_for_reader);
 static enum err write_readers_bound(struct events *events, uint64_t position);
 static enum err write_bound(struct events *events, uint64_t bound);
@@ -34,7 +41,7 @@ void stamps_give(struct events *events, uint64_t proposal, struct wal_event *lis
     uint64_t *high = high_of(events);
     if (proposal == 0 && (*high == 0 || PLANTED(events->config, PLANT_STICKY)))
         return;
-    uint64_t least = max_u64(proposal, *high + 1);
+    uint64_t least = max_u64(proposal != 0 ? proposal : own_proposal(events), *high + 1);
     if (PLANTED(events->config, PLANT_ABOVE_HIGH) && proposal != 0)
         least = proposal;
     uint64_t position = position_place(lane, least, PLANTED(events->config, PLANT_FIT) ? 1 : count);
@@ -110,6 +117,23 @@ uint64_t stamps_high(struct events *events)
     return *high_of(events);
 }
 
+bool stamps_are_ahead(struct events *events)
+{
+    struct stamps *stamps = &events->stamps;
+    (void)high_of(events);
+    if (stamps->resume_ns != 0 && events->env->ops->now_ns(events->env) >= stamps->resume_ns)
+        stamps->resume_ns = 0;
+    return stamps->resume_ns != 0;
+}
+
+uint64_t stamps_time_ms(const struct events *events, uint64_t now_ns)
+{
+    const uint64_t cluster_ms = env_cluster_time_ms(events->env, now_ns);
+    if (cluster_ms == 0)
+        return raft_is_alone(events->raft) ? env_time_ms(events->env) : 0;
+    return min_u64(env_time_ms(events->env), cluster_ms + TOLD_LATE_MS);
+}
+
 bool stamps_is_late(struct events *events, const struct msg_append_req *req)
 {
     if (req->deadline == 0 || (req->flags & APPEND_LOOKS_UP) != 0 ||
@@ -117,6 +141,15 @@ bool stamps_is_late(struct events *events, const struct msg_append_req *req)
         return false;
     const uint64_t least = max_u64(req->proposal, *high_of(events) + 1);
     return position_place(events->stamps.lane, least, max_u64(req->count, 1)) > req->deadline;
+}
+
+static uint64_t own_proposal(const struct events *events)
+{
+    const uint64_t time_ms = stamps_time_ms(events, events->env->ops->now_ns(events->env));
+    if (time_ms < POSITION_FLOOR / POSITIONS_PER_MS ||
+        time_ms > STAMPS_ASKED_MAX / POSITIONS_PER_MS)
+        return 0;
+    return (time_ms * POSITIONS_PER_MS) - OWN_WRITES_BEHIND;
 }
 
 /* Any bound in the log may cover a promise of an earlier leader, or of an earlier process. */
@@ -127,8 +160,22 @@ static uint64_t *high_of(struct events *events)
     if (stamps->term != wal_term(wal)) {
         stamps->term = wal_term(wal);
         stamps->high = PLANTED(events->config, PLANT_INHERIT) ? wal_reached(wal) : wal_high(wal);
+        const uint64_t rest_ns = rest_of_far_bound(events);
+        stamps->resume_ns = rest_ns != 0 ? events->env->ops->now_ns(events->env) + rest_ns : 0;
     }
     return &stamps->high;
+}
+
+/* An event above that bound would come after its effects on other nodes. A busy bucket's bound is
+ * near, and not worth a longer failover. Nor does it help to wait where a clock was wrong. */
+static uint64_t rest_of_far_bound(const struct events *events)
+{
+    const uint64_t high = wal_high(events->wal);
+    if (high <= wal_reached(events->wal) + POSITION_BOUND_AHEAD)
+        return 0;
+    const uint64_t high_ms = (high / POSITIONS_PER_MS) + 1, time_ms = env_time_ms(events->env);
+    const uint64_t rest = (high_ms - min_u64(high_ms, time_ms)) * POSITIONS_PER_MS;
+    return rest <= POSITION_BOUND_AHEAD_QUIET + POSITION_BOUND_AHEAD ? rest : 0;
 }
 
 /* Positions that have outrun the time come from another bucket's jump. A far bound would add to it

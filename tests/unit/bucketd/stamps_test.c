@@ -171,6 +171,7 @@ START_TEST(positions_begin_with_the_first_proposal_or_promise)
         ck_assert_uint_eq(append(run, NOW), LANE);
     else
         ck_assert_uint_eq(promise(run, POSITION_OLD_END).last, POSITION_OLD_END);
+    run->clock_ms = 0; /* of no use for a position */
     ck_assert_uint_eq(append(run, 0), _i == 0 ? LANE + 1 : POSITION_FLOOR + 2048);
     restart(run);
     ck_assert_uint_ge(append(run, 0), POSITION_FLOOR);
