@@ -18,6 +18,7 @@ struct building_job {
     enum err err;
 };
 
+static bool take_wanted(struct segments *segments, struct wanted_file *ret_wanted);
 static void job_work(struct job *base, struct disk *disk);
 static void job_done(struct job *base);
 
@@ -43,10 +44,8 @@ void building_want_all(struct segments *segments, struct segment *segment)
 void building_turn(struct segments *segments)
 {
     struct wanted_file wanted;
-    if (segments->building || segments->wanted.len == 0)
+    if (segments->building || !take_wanted(segments, &wanted))
         return;
-    segments->wanted.len -= sizeof wanted;
-    memcpy(&wanted, segments->wanted.ptr + segments->wanted.len, sizeof wanted);
     struct building_job *job = calloc(1, sizeof *job);
     ASSERT(job != NULL);
     *job = (struct building_job){
@@ -63,6 +62,20 @@ void building_turn(struct segments *segments)
     job->salt.segment = wanted.segment;
     segments->building = true;
     env_start_job(segments->config.env, &job->job);
+}
+
+/* A segment that was replaced meanwhile has no index files yet. It asks again when it has them. */
+static bool take_wanted(struct segments *segments, struct wanted_file *ret_wanted)
+{
+    while (segments->wanted.len > 0) {
+        uint32_t i;
+        segments->wanted.len -= sizeof *ret_wanted;
+        memcpy(ret_wanted, segments->wanted.ptr + segments->wanted.len, sizeof *ret_wanted);
+        if (segments_find_part(segments, ret_wanted->segment, &i) &&
+            segments->list[i].wanted[ret_wanted->kind])
+            return true;
+    }
+    return false;
 }
 
 static void job_work(struct job *base, struct disk *disk)
