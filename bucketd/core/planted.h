@@ -57,6 +57,7 @@ enum planted {
     PLANT_SHELF_FIRST_LOST,         /* a query puts a trimmed stream there as if it were whole */
     PLANT_RUN_NOT_ERASED,           /* a round leaves the runs as they are */
     PLANT_RUN_MERGED_NOT_ERASED,    /* ... what an unfinished merge has written */
+    PLANT_RUN_KEEPS_TRIMMED,        /* ... trimmed content that it takes from a segment */
     PLANT_MERGE_IN_ROUND,           /* a merge copies content that its round has yet to erase */
     PLANT_RUN_SHOWS_ERASED,         /* a copy in a run is shown although its erasure waits */
     PLANT_RUN_UNTRIMMED,            /* a read misses that a bundle's stream is trimmed */

@@ -129,6 +129,8 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['prepares', ['bucketd/prepares_test.c', 'bucketd/prepare_run.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['trimmed_prepare', ['bucketd/trimmed_prepare_test.c', 'bucketd/prepare_run.c', 'bucketd/bucket_run.c',
+    'bucketd/mem_disk.c'], [bucket_core_lib, proto_lib, common_lib]],
   ['conditions', ['bucketd/conditions_test.c', 'bucketd/prepare_run.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['settling', ['bucketd/settling_test.c', 'bucketd/prepare_run.c', 'bucketd/bucket_run.c',

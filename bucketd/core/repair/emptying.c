@@ -3,6 +3,7 @@
 
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/prepare.h"
+#include "bucketd/core/runs/format.h"
 
 /* A flush of the log waits for all that has gone to the disk before it. So a piece goes there at
  * once, with its sync, and holds up few appends: its batches are too small to be written before. */
@@ -103,7 +104,9 @@ static enum err open_old(struct emptying *emptying, struct disk *disk)
     }
     emptying->start.segment = emptying->segment;
     emptying->start.disk_id = emptying->disk_id;
-    emptying->start.edition = emptying->edition;
+    emptying->start.edition =
+        front.header_bad ? emptying->edition
+                         : run_next_edition(front.header.edition, (uint32_t)emptying->edition);
     emptying->footer = front.footer;
     emptying->next_idx = front.checkpoint.last_idx + 1;
     emptying->piece_bytes = front.header.data_start;

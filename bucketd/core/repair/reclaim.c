@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "bucketd/core/holds/file.h"
 #include "bucketd/core/repair/aside.h"
 
 #define NS_PER_S 1000000000ULL
@@ -25,10 +26,13 @@ static void plan(struct reclaim *reclaim, uint64_t now);
 static enum err plan_some(struct reclaim *reclaim);
 static enum err plan_damaged(struct reclaim *reclaim);
 static enum err plan_stream(struct reclaim *reclaim);
+static bool leave_runs(struct reclaim *reclaim);
 static void place(struct reclaim *reclaim, uint64_t now);
 static void fail_segment(struct reclaim *reclaim, enum err err);
 static void start(struct reclaim *reclaim, enum reclaim_phase phase);
 static void work(struct job *job, struct disk *disk);
+static bool must_go_back(const struct reclaim *reclaim);
+static uint64_t find_oldest_prepare(const struct reclaim *reclaim, struct disk *disk);
 static void on_done(struct job *job);
 
 static uint64_t soon(const struct reclaim *reclaim, uint64_t now)
@@ -115,12 +119,14 @@ static void begin_round(struct reclaim *reclaim)
     reclaim->end = leaves ? wal_leave(wal) : wal_segment(wal);
     if (reclaim->erases)
         reclaim->goal.uncut = reclaim->end;
+    reclaim->back_end = reclaim->clear = 0;
     reclaim->phase = RECLAIM_LEAVE;
 }
 
 static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
 {
     const struct env *env = reclaim->config.env;
+    upkeep_end_round(reclaim->config.upkeep);
     if (reclaim->emptying.rewrite.disk != NULL) {
         emptying_release(&reclaim->emptying);
         const enum err removed = rewrite_remove(env->disk);
@@ -155,10 +161,10 @@ static void step(struct reclaim *reclaim, uint64_t now)
         keep_open_prepares(reclaim);
         if (reclaim->erases)
             upkeep_erase(reclaim->config.upkeep, &reclaim->config.deletions->waiting,
-                         reclaim->config.bytes_per_s);
+                         UPKEEP_ANY_SEGMENT, reclaim->config.bytes_per_s);
         reclaim->phase = RECLAIM_RUNS;
     }
-    if (reclaim->phase == RECLAIM_RUNS) {
+    if (reclaim->phase == RECLAIM_RUNS && reclaim->emptying.state != EMPTYING_WRITTEN) {
         const enum err err = reclaim->erases ? upkeep_erased(reclaim->config.upkeep) : ERR_OK;
         if (err == ERR_AGAIN)
             return;
@@ -167,11 +173,11 @@ static void step(struct reclaim *reclaim, uint64_t now)
     }
     if (reclaim->phase == RECLAIM_PLAN)
         plan(reclaim, now);
-    else if (reclaim->emptying.state == EMPTYING_WRITTEN)
-        place(reclaim, now);
-    else
+    else if (reclaim->emptying.state != EMPTYING_WRITTEN)
         start(reclaim,
               reclaim->emptying.state == EMPTYING_NEEDLESS ? RECLAIM_RELEASE : RECLAIM_EMPTY);
+    else if (!reclaim->has_trimmed || leave_runs(reclaim))
+        place(reclaim, now);
 }
 
 /* The round's segments are sealed, so each of their prepares has a hold, or is settled for good. */
@@ -203,6 +209,8 @@ static void begin_segment(struct reclaim *reclaim, uint64_t segment)
     reclaim->phase = RECLAIM_PLAN;
     reclaim->cursor = (struct stream_cursor){.segment = segment};
     reclaim->version = 0;
+    reclaim->has_trimmed = false;
+    reclaim->back_end = segment < reclaim->back_end ? reclaim->back_end : 0;
     emptying_release(&reclaim->emptying);
     reclaim->emptying = (struct emptying){
         .config = reclaim->wal,
@@ -212,7 +220,8 @@ static void begin_segment(struct reclaim *reclaim, uint64_t segment)
         .plan.seed = seed,
         .kept = reclaim->kept,
         .is_only_copy = !wal_config_replicated(&reclaim->wal),
-        .minds_cuts = reclaim->erases && segment >= reclaim->config.deletions->done.uncut &&
+        .minds_cuts = (reclaim->erases || reclaim->back_end > 0) &&
+                      segment >= reclaim->config.deletions->done.uncut &&
                       !PLANTED(&reclaim->wal, PLANT_CUTS_KEPT),
     };
 }
@@ -255,7 +264,10 @@ static enum err plan_some(struct reclaim *reclaim)
         }
         cost += STREAM_COST;
         const struct stream_cursor before = *cursor;
-        enum err err = segments_next_stream(reclaim->config.segments, cursor);
+        /* Its own trimmed events would need their prepares gone, and so on to the log's start. */
+        enum err err = reclaim->back_end > 0
+                           ? ERR_NOTFOUND
+                           : segments_next_stream(reclaim->config.segments, cursor);
         if (err == ERR_CORRUPT && emptying->is_only_copy)
             err = plan_damaged(reclaim);
         if (err == ERR_OK)
@@ -321,9 +333,27 @@ static enum err plan_stream(struct reclaim *reclaim)
         erasures_add_below(&emptying->plan, cursor->partition, name, below);
         emptying->planned += below - from;
         emptying->has_erased |= erased > from;
+        reclaim->has_trimmed |= below > erased && !PLANTED(&reclaim->wal, PLANT_RUN_KEEPS_TRIMMED);
     }
     reclaim->version = reclaim->erases ? max_u64(from, erased) : end;
     return ERR_OK;
+}
+
+/* True: no run has the content of the segment's plan. */
+static bool leave_runs(struct reclaim *reclaim)
+{
+    struct emptying *emptying = &reclaim->emptying;
+    if (reclaim->phase != RECLAIM_RUNS)
+        upkeep_erase(reclaim->config.upkeep, &emptying->plan, emptying->segment,
+                     reclaim->config.bytes_per_s);
+    const enum err err = upkeep_erased(reclaim->config.upkeep);
+    reclaim->phase = err == ERR_AGAIN ? RECLAIM_RUNS : RECLAIM_EMPTY;
+    reclaim->has_trimmed = err != ERR_OK;
+    if (err != ERR_OK && err != ERR_AGAIN) {
+        fail_segment(reclaim, err);
+        emptying->state = EMPTYING_NEEDLESS;
+    }
+    return err == ERR_OK;
 }
 
 static void place(struct reclaim *reclaim, uint64_t now)
@@ -348,6 +378,8 @@ static void place(struct reclaim *reclaim, uint64_t now)
         log_warn(env->log, "segment.purged",
                  "segment=%" PRIu64 " effect=\"erased content is gone, the corruption stays\"",
                  emptying->segment);
+    if (reclaim->back_end == 0)
+        reclaim->clear = emptying->segment + 1;
     reclaim->segments++;
     reclaim->freed_bytes += before - min_u64(before, after);
     wal_on_resized(reclaim->config.wal, before, after);
@@ -384,6 +416,8 @@ static void work(struct job *job, struct disk *disk)
     struct reclaim *reclaim = (struct reclaim *)job;
     if (reclaim->phase == RECLAIM_EMPTY) {
         reclaim->err = emptying_piece(&reclaim->emptying, disk);
+        if (must_go_back(reclaim))
+            reclaim->back_from = find_oldest_prepare(reclaim, disk);
     } else if (reclaim->phase == RECLAIM_RELEASE) {
         emptying_release(&reclaim->emptying);
         reclaim->err = rewrite_remove(disk);
@@ -394,6 +428,26 @@ static void work(struct job *job, struct disk *disk)
         if (reclaim->err == ERR_OK)
             reclaim->err = erased_write(disk, &reclaim->wal, reclaim->disk_id, &reclaim->goal);
     }
+}
+
+/* The segment at hand is going to lose events. With erasures, all before it have been looked at. */
+static bool must_go_back(const struct reclaim *reclaim)
+{
+    return reclaim->err == ERR_OK && reclaim->emptying.state == EMPTYING_WRITES &&
+           !reclaim->erases && reclaim->emptying.segment > reclaim->clear;
+}
+
+/* The segment before it counts in any case: it may end with entries that were cut and repeated. */
+static uint64_t find_oldest_prepare(const struct reclaim *reclaim, struct disk *disk)
+{
+    const struct format_salt salt = wal_salt(&reclaim->wal, reclaim->emptying.segment - 1);
+    struct buf listed = {0};
+    struct wal_point end;
+    uint64_t segment = salt.segment;
+    if (holds_file_read(disk, &salt, &listed, &end) == ERR_OK && listed.len > 0)
+        segment = BUF_ITEMS(struct stored_hold, &listed)->segment;
+    buf_release(&listed);
+    return segment;
 }
 
 static void on_done(struct job *job)
@@ -408,8 +462,14 @@ static void on_done(struct job *job)
     if (reclaim->err != ERR_OK)
         fail_segment(reclaim, reclaim->err);
     if (reclaim->phase == RECLAIM_RELEASE) {
-        begin_segment(reclaim, reclaim->cursor.segment + 1);
+        const bool goes_back =
+            reclaim->cursor.segment == reclaim->back_end && reclaim->back_end > 0;
+        begin_segment(reclaim, goes_back ? reclaim->back_from : reclaim->cursor.segment + 1);
         return;
+    }
+    if (must_go_back(reclaim)) {
+        reclaim->back_end = reclaim->clear = reclaim->cursor.segment;
+        reclaim->emptying.state = EMPTYING_NEEDLESS;
     }
     if (reclaim->err != ERR_OK)
         reclaim->emptying.state = EMPTYING_NEEDLESS;

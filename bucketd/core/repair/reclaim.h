@@ -8,6 +8,8 @@
  *      trimmed. With erasures also if it has entries that were cut: their appends were usually
  *      repeated, so they hold the same content. So do settled prepares. One that is open keeps its
  *      content, and the next round with erasures looks at its segment again.
+ *      Nobody can find a trimmed event afterwards, to erase it. So its other copies go before it:
+ *      those in the runs, and the prepares and cut entries that lead up to its segment.
  *   4. With erasures, the logs that were set aside are removed.
  *   5. segments/erased says so (deletion/erased.h), and other replicas get older entries only from
  *      the files from now on.
@@ -41,7 +43,7 @@ struct reclaim_config {
 enum reclaim_phase {
     RECLAIM_IDLE,
     RECLAIM_LEAVE,   /* the newest segment */
-    RECLAIM_RUNS,    /* they are rewritten */
+    RECLAIM_RUNS,    /* they are rewritten: for all erasures, or for the segment at hand */
     RECLAIM_PLAN,    /* which events of a segment are deleted */
     RECLAIM_EMPTY,   /* jobs read it and write the new file */
     RECLAIM_RELEASE, /* a job closes its files */
@@ -72,7 +74,13 @@ struct reclaim {
     struct buf open; /* struct kept_prepare */
     struct kept kept;
 
+    /* Without erasures, it goes back for the prepares that a segment commits. */
+    uint64_t back_end;  /* while it does: that segment; else 0 */
+    uint64_t back_from; /* of a job: where its oldest prepare may be */
+    uint64_t clear;     /* this segment has none with content before it */
+
     /* The segment at hand. */
+    bool has_trimmed; /* its plan has events that the runs may still have */
     struct stream_cursor cursor;
     uint64_t version;       /* the next one of the cursor's stream to be looked at */
     struct pager_wait wait; /* for the pages of indexes */

@@ -7,8 +7,10 @@
 struct found {
     struct runs *runs;
     bool are_wanted, has_copies;
-    size_t names;      /* in the directory */
-    struct buf pieces; /* struct run: files of one run that follow each other */
+    size_t names;         /* in the directory */
+    struct buf pieces;    /* struct run: files of one run that follow each other */
+    struct run_id summed; /* the last run whose segments were asked for their lineages */
+    uint32_t lineages;
 };
 
 /* The hashes that a piece must have, and how far it may reach. */
@@ -20,6 +22,7 @@ struct need {
 
 static void on_name(void *ctx, const char *name);
 static bool fits(const struct found *found, const struct run_file *file);
+static bool is_outdated(struct found *found, const struct run_header *header);
 static void take_chain(struct found *found);
 static struct run *find_widest(const struct found *found, struct need need);
 
@@ -55,7 +58,7 @@ static void on_name(void *ctx, const char *name)
         found->runs->damaged++;
         return;
     }
-    if (!fits(found, file)) {
+    if (!fits(found, file) || is_outdated(found, &file->header)) {
         run_file_free(file);
         return;
     }
@@ -85,6 +88,22 @@ static bool fits(const struct found *found, const struct run_file *file)
            header->id.to <= segments->list[segments->count - 1].number &&
            wal_peek_chain(segments->config.env->disk, header->id.to, &chain) == ERR_OK &&
            chain == header->chain;
+}
+
+/* It may have content that its segments have lost. */
+static bool is_outdated(struct found *found, const struct run_header *header)
+{
+    struct env *env = found->runs->segments->config.env;
+    const struct run_id *id = &header->id;
+    if (!found->has_copies)
+        return false;
+    if (found->summed.from != id->from || found->summed.to != id->to) {
+        found->summed = *id;
+        found->lineages = run_lineages(env->disk, id, id->from, id->to);
+        if (header->lineages != found->lineages)
+            run_log_outdated(found->runs, id->from, id->to);
+    }
+    return header->lineages != found->lineages;
 }
 
 static struct run take(struct run *piece)

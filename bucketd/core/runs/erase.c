@@ -10,9 +10,12 @@ struct erasing {
     struct run_erasures *batch;
     struct buf old, items, kept, new;
     bool has_written;
+    bool is_concerned;  /* the slot at hand has one of the events, or may have had */
+    uint64_t paid_page; /* the end of the last one that was counted */
 };
 
 static enum err erase_hash(struct erasing *erasing, uint32_t hash);
+static void count_cost(struct erasing *erasing, struct run_slot slot);
 static enum err rewrite_slot(struct erasing *erasing, struct span bundles, bool keeps_items);
 static enum err empty_items(struct erasing *erasing, struct bundle *bundle);
 
@@ -35,7 +38,7 @@ void run_erasures_clear(struct run_erasures *batch)
 {
     erasures_clear(&batch->set);
     buf_release(&batch->hashes);
-    batch->written_bytes = 0;
+    batch->cost_bytes = 0;
 }
 
 enum err run_erase(struct disk *disk, const struct run_file *file, struct run_erasures *batch)
@@ -62,7 +65,7 @@ enum err run_erase(struct disk *disk, const struct run_file *file, struct run_er
     return err;
 }
 
-/* Also if nothing changes: an earlier try may have reached only the page cache. */
+/* Writes also if the events are empty: an earlier try may have reached only the page cache. */
 static enum err erase_hash(struct erasing *erasing, uint32_t hash)
 {
     struct disk *disk = erasing->disk;
@@ -77,9 +80,13 @@ static enum err erase_hash(struct erasing *erasing, uint32_t hash)
     if (err != ERR_OK || !run_page_find(&page, hash, &slot))
         return err;
     erasing->old.len = 0;
+    erasing->is_concerned = false;
     err = run_file_read_slot(disk, erasing->handle, file, slot, &erasing->old, &bundles);
     if (err == ERR_OK)
         err = rewrite_slot(erasing, bundles, true);
+    count_cost(erasing, slot);
+    if (!erasing->is_concerned)
+        return err;
     /* An event without content may be the longer one, and the others may compress less well. */
     if (err == ERR_OK && erasing->new.len > slot.len)
         err = rewrite_slot(erasing, bundles, false);
@@ -88,8 +95,18 @@ static enum err erase_hash(struct erasing *erasing, uint32_t hash)
     buf_append_zeros(&erasing->new, slot.len - erasing->new.len);
     run_slot_seal(file->base, slot, erasing->new.ptr);
     erasing->has_written = true;
-    erasing->batch->written_bytes += align_up(slot.len, FORMAT_BLOCK);
     return disk->ops->pwrite(disk, erasing->handle, slot.offset, erasing->new.ptr, slot.len);
+}
+
+/* The streams of a segment come in the order of the file, so neighbours share their pages. */
+static void count_cost(struct erasing *erasing, struct run_slot slot)
+{
+    const uint64_t begin = slot.offset - (slot.offset % FORMAT_BLOCK);
+    const uint64_t end =
+        align_up(slot.offset + (erasing->is_concerned ? (uint64_t)slot.len : 1), FORMAT_BLOCK);
+    const bool is_shared = erasing->paid_page == begin + FORMAT_BLOCK;
+    erasing->batch->cost_bytes += end - (is_shared ? erasing->paid_page : begin);
+    erasing->paid_page = end;
 }
 
 static enum err rewrite_slot(struct erasing *erasing, struct span bundles, bool keeps_items)
@@ -115,6 +132,7 @@ static enum err empty_items(struct erasing *erasing, struct bundle *bundle)
     if (err != ERR_OK)
         return err;
     const uint8_t *item = bundle->stored.ptr;
+    erasing->is_concerned |= bundle->count == 0;
     for (uint64_t version = bundle->next - bundle->count; version < bundle->next; version++) {
         const size_t len = bundle_item_len(item);
         struct event_read event;
@@ -125,6 +143,7 @@ static enum err empty_items(struct erasing *erasing, struct bundle *bundle)
             uint8_t *to = buf_reserve(kept, len + EVENT_BYTES_BOUND);
             store_u32(to, (uint32_t)event_write_emptied(to, &event, 0));
             kept->len += load_u32(to);
+            erasing->is_concerned = true;
         } else {
             return ERR_CORRUPT;
         }

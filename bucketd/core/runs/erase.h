@@ -1,4 +1,4 @@
-/* Takes erased content out of a run's file, in place. For jobs. */
+/* Takes erased or trimmed content out of a run's file, in place. For jobs. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
@@ -9,7 +9,7 @@ struct run_erasures {
     struct erasures set;
     struct buf hashes; /* uint32_t: of their streams */
     bool compresses;
-    uint64_t written_bytes; /* counts those of whole pages */
+    uint64_t cost_bytes; /* counts whole pages that were written, or read in vain */
 };
 
 /* Adds the erasure that stands at *at among those that wait, and moves on. False: there is none. */

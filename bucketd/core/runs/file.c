@@ -6,6 +6,7 @@
 
 #include "bucketd/core/index/format.h"
 #include "bucketd/core/log/decode.h"
+#include "bucketd/core/log/segment.h"
 #include "common/crc32c.h"
 
 #define WINDOW_BYTES (256U << 10)
@@ -54,6 +55,16 @@ bool run_file_path_of_name(const char *name, char path[static RUN_PATH_LEN])
 {
     const int len = snprintf(path, RUN_PATH_LEN, RUNS_DIR "/%s", name);
     return (size_t)len < RUN_PATH_LEN && strcmp(path + len - 4, ".run") == 0;
+}
+
+uint32_t run_lineages(struct disk *disk, const struct run_id *id, uint64_t from, uint64_t to)
+{
+    struct format_salt salt = {.cluster_id = id->cluster_id, .bucket = id->bucket};
+    struct segment_header header;
+    uint32_t sum = 0;
+    for (salt.segment = from; salt.segment < to; salt.segment++)
+        sum += wal_header_peek(disk, &salt, &header) == ERR_OK ? run_lineage(header.edition) : 0;
+    return sum;
 }
 
 uint32_t run_file_base(const struct run_header *header)

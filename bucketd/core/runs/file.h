@@ -24,6 +24,8 @@ uint32_t run_hash(const struct format_salt *salt, uint32_t partition, struct spa
 void run_file_path(const struct run_header *header, char path[static RUN_PATH_LEN]);
 /* For a name in RUNS_DIR. False if no file of a run can be called so. */
 bool run_file_path_of_name(const char *name, char path[static RUN_PATH_LEN]) MUST_CHECK;
+/* The sum of run_lineage over the segments from..to - 1. One without a header counts as 0. */
+uint32_t run_lineages(struct disk *disk, const struct run_id *id, uint64_t from, uint64_t to);
 uint32_t run_file_base(const struct run_header *header);
 uint32_t run_header_crc(const struct run_header *header, struct span first_hashes);
 static inline uint64_t run_file_bytes(const struct run_file *file)

@@ -15,7 +15,7 @@
  *   | u32[]            |  the first hash of each page
  *   +------------------+
  *
- * An erasure rewrites slots in place. Nothing else in a file ever changes.
+ * Compaction rewrites slots in place. Nothing else in a file ever changes.
  *
  * Every CRC is salted with cluster, bucket, disk id, the file's ranges, and its own offset. */
 #pragma once
@@ -44,12 +44,27 @@ struct run_header {
     uint64_t hash_from, hash_end;
     uint64_t chain; /* of the log at the end of its segments, whichever editions they are of */
     uint32_t directory, slots;
-    uint32_t has_copies; /* 0: it has only addresses, and so no content of events */
-    uint32_t reserved;
+    uint32_t has_copies;   /* 0: it has only addresses, and so no content of events */
+    uint32_t lineages;     /* the sum of those of its segments: see run_lineage */
     uint64_t items;        /* in all bundles */
     uint64_t copied_bytes; /* of the records that were copied, as the log stores them */
 };
 _Static_assert(sizeof(struct run_header) == 120, "fixed layout");
+
+/* A run has no content that its segments lack: compaction takes it from the run first, and gives
+ * the segment an edition of the same lineage. A repair, or the compaction of version 0.4.0, doesn't
+ * mind the runs, and its edition begins another lineage. A start drops the runs that this concerns.
+ */
+#define LINEAGE_MASK 0x4c494e45U
+static inline uint32_t run_lineage(uint64_t edition)
+{
+    return edition >> 32 != 0 ? (uint32_t)(edition >> 32) ^ LINEAGE_MASK : (uint32_t)edition;
+}
+
+static inline uint64_t run_next_edition(uint64_t edition, uint32_t random)
+{
+    return (uint64_t)(run_lineage(edition) ^ LINEAGE_MASK) << 32 | random;
+}
 
 struct run_entry {
     uint32_t hash, offset;

@@ -106,6 +106,11 @@ static enum err begin(struct run_merge *merge, struct disk *disk)
     struct run_header *header = &merge->writer.header;
     enum err err = wal_peek_chain(disk, header->id.to, &header->chain);
     for (uint32_t i = 0; err == ERR_OK && i < merge->input_count; i++) {
+        const struct merge_input *input = &merge->inputs[i];
+        const uint64_t segment = input->sorter.salt.segment;
+        header->lineages += input->run != NULL
+                                ? input->reader.file->header.lineages
+                                : run_lineages(disk, &header->id, segment, segment + 1);
         err = advance(&merge->inputs[i], disk);
         merge->failed = err != ERR_OK ? &merge->inputs[i] : NULL;
     }

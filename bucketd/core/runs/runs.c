@@ -238,9 +238,24 @@ void runs_on_void_address(struct runs *runs, struct run *run)
         items += run_file_at(run, i)->header.items;
     if (run->void_reads < items / VOID_READ_ITEMS || runs->next.to != 0)
         return;
+    runs_on_outdated(runs, run->from);
+}
+
+void runs_on_outdated(struct runs *runs, uint64_t segment)
+{
+    for (uint32_t i = 0; i <= runs->count && segment < runs->void_from; i++) {
+        const struct run *run = runs_any(runs, i);
+        if (run->to <= segment)
+            continue;
+        run_log_outdated(runs, run->from, run->to);
+        runs_void(runs, run->from);
+    }
+}
+
+void run_log_outdated(const struct runs *runs, uint64_t from, uint64_t to)
+{
     log_info(runs->segments->config.env->log, "run.outdated",
-             "from=%" PRIu64 " to=%" PRIu64 " effect=\"built anew\"", run->from, run->to);
-    runs_void(runs, run->from);
+             "from=%" PRIu64 " to=%" PRIu64 " effect=\"built anew\"", from, to);
 }
 
 void runs_on_damage(struct runs *runs, const struct run *run, enum err err)

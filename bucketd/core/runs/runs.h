@@ -136,6 +136,9 @@ static inline struct index_stream runs_stream_of(const struct bundle *bundle)
 
 /* An address of this run was void. A run is built anew once that has cost as much. */
 void runs_on_void_address(struct runs *runs, struct run *run);
+/* The run with this segment is built anew, and so are those behind it. */
+void runs_on_outdated(struct runs *runs, uint64_t segment);
+void run_log_outdated(const struct runs *runs, uint64_t from, uint64_t to);
 void runs_on_damage(struct runs *runs, const struct run *run, enum err err);
 /* Lookups use no run from now on, until those that reach beyond this segment are dropped. */
 static inline void runs_void(struct runs *runs, uint64_t segment)

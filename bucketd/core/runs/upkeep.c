@@ -14,6 +14,9 @@
 #define PIECE_BYTES       (256U << 10)
 #define CHECK_PIECE_BYTES (4U << 20)
 #define BATCH_ERASURES    256U
+/* Building runs anew reads and writes their size. Less than this part of a file isn't worth it. */
+#define REBUILD_COST 2U
+#define SMALL_PART   16U
 /* What a merge holds of each of its segments: this part of the index cache, within bounds. */
 #define MEMORY_PART      16U
 #define MEMORY_BYTES_MIN (4U << 10)
@@ -38,6 +41,7 @@ static void end_merge(struct upkeep *upkeep);
 static void work(struct job *job, struct disk *disk);
 static enum err erase(struct upkeep *upkeep, struct disk *disk);
 static void on_done(struct job *job);
+static void on_erased(struct upkeep *upkeep);
 static void on_swept(struct upkeep *upkeep);
 static void on_merged(struct upkeep *upkeep);
 static void on_merge_failed(struct upkeep *upkeep);
@@ -101,12 +105,27 @@ void upkeep_set_content(struct upkeep *upkeep, enum run_content content)
     upkeep->config.content = content;
 }
 
-void upkeep_erase(struct upkeep *upkeep, const struct erasures *erasures, uint64_t bytes_per_s)
+void upkeep_erase(struct upkeep *upkeep, const struct erasures *erasures, uint64_t segment,
+                  uint64_t bytes_per_s)
 {
     upkeep->erasures = erasures;
+    upkeep->erased_segment = segment;
     upkeep->erase_bytes_per_s = bytes_per_s;
     upkeep->erasures_at = PLANTED(settings_of(upkeep), PLANT_RUN_NOT_ERASED) ? SIZE_MAX : 0;
     upkeep->ends_erasure = false;
+}
+
+void upkeep_end_round(struct upkeep *upkeep)
+{
+    upkeep->erasures = NULL;
+    upkeep->ends_erasure = false;
+    upkeep->trim_bytes = 0;
+}
+
+void upkeep_on_repaired(struct upkeep *upkeep, uint64_t segment)
+{
+    if (upkeep->config.content == RUN_CONTENT_EVENTS)
+        runs_on_outdated(upkeep->config.runs, segment);
 }
 
 /* The log may have looked before the last sweep had ended. */
@@ -219,7 +238,11 @@ static uint64_t start_next(struct upkeep *upkeep, uint64_t now, bool may_merge)
 static bool fill_batch(struct upkeep *upkeep)
 {
     struct runs *runs = upkeep->config.runs;
-    const bool has_content = runs_have_files(runs) && upkeep->config.content == RUN_CONTENT_EVENTS;
+    const uint64_t segment = upkeep->batch_segment = upkeep->erased_segment;
+    const uint64_t end = runs->next.files.len > 0 ? runs->next.to : runs_end(runs);
+    const bool has_content = runs_have_files(runs) &&
+                             upkeep->config.content == RUN_CONTENT_EVENTS &&
+                             (segment == UPKEEP_ANY_SEGMENT || segment < end);
     uint32_t count = 0;
     while (has_content && count < BATCH_ERASURES &&
            run_erasures_take(&upkeep->batch, &runs->segments->salt, upkeep->erasures,
@@ -375,7 +398,11 @@ static enum err erase(struct upkeep *upkeep, struct disk *disk)
     const struct runs *runs = upkeep->config.runs;
     const bool spares_next = PLANTED(settings_of(upkeep), PLANT_RUN_MERGED_NOT_ERASED);
     for (uint32_t i = 0; i < runs->count + !spares_next; i++) {
+        const uint64_t segment = upkeep->batch_segment;
         upkeep->failed = runs_any(runs, i);
+        if (segment != UPKEEP_ANY_SEGMENT &&
+            (segment < upkeep->failed->from || segment >= upkeep->failed->to))
+            continue;
         for (size_t k = 0; k < run_file_count(upkeep->failed); k++) {
             const enum err err = run_erase(disk, run_file_at(upkeep->failed, k), &upkeep->batch);
             if (err != ERR_OK)
@@ -398,13 +425,7 @@ static void on_done(struct job *job)
     } else if (done == UPKEEP_MERGE) {
         on_merged(upkeep);
     } else if (done == UPKEEP_ERASE) {
-        config->runs->is_rewritten = false;
-        pager_forget(segments_of(upkeep)->config.pager, RUNS_DIR); /* reads may hold old slots */
-        if (upkeep->err != ERR_OK)
-            runs_on_damage(config->runs, upkeep->failed, upkeep->err);
-        upkeep->erase_ns =
-            upkeep->began_ns + upkeep->batch.written_bytes * NS_PER_S / upkeep->erase_bytes_per_s;
-        run_erasures_clear(&upkeep->batch);
+        on_erased(upkeep);
     } else {
         if (upkeep->err != ERR_OK)
             runs_on_damage(config->runs, upkeep->checked, upkeep->err);
@@ -415,6 +436,23 @@ static void on_done(struct job *job)
         const uint64_t bytes = min_u64(CHECK_PIECE_BYTES, config->runs->bytes);
         upkeep->check_ns = upkeep->began_ns + bytes * NS_PER_S / config->check_bytes_per_s;
     }
+}
+
+static void on_erased(struct upkeep *upkeep)
+{
+    struct runs *runs = upkeep->config.runs;
+    const uint64_t cost = upkeep->batch.cost_bytes;
+    runs->is_rewritten = false;
+    pager_forget(segments_of(upkeep)->config.pager, RUNS_DIR); /* reads may hold old slots */
+    if (upkeep->err != ERR_OK)
+        runs_on_damage(runs, upkeep->failed, upkeep->err);
+    upkeep->erase_ns = upkeep->began_ns + cost * NS_PER_S / upkeep->erase_bytes_per_s;
+    run_erasures_clear(&upkeep->batch);
+    if (upkeep->erasures == NULL || upkeep->batch_segment == UPKEEP_ANY_SEGMENT)
+        return;
+    upkeep->trim_bytes += cost;
+    if (upkeep->trim_bytes > REBUILD_COST * runs->bytes + upkeep->config.file_bytes / SMALL_PART)
+        runs_on_outdated(runs, upkeep->batch_segment);
 }
 
 /* An error may pass at once, or stay: so each pause is twice as long. Returns its end. */

@@ -1,6 +1,6 @@
 /* Decides what is done to a bucket's runs, and does it in one job at a time. By their priority:
  *
- *   erase   rewrites the bundles of erased events, before a round of compaction ends
+ *   erase   rewrites the bundles of deleted events, before compaction takes them from the log
  *   sweep   removes all files that aren't in the list
  *   merge   covers new segments, and takes in older runs until each is three times the next
  *   check   reads all runs once after each round of the scrubber
@@ -50,10 +50,13 @@ struct upkeep {
 
     const struct erasures *erasures; /* NULL: no round waits */
     size_t erasures_at;
+    uint64_t erased_segment;              /* that has all of them; or UPKEEP_ANY_SEGMENT */
+    uint64_t trim_bytes;                  /* what single segments have cost in this round */
     uint64_t erase_bytes_per_s, erase_ns; /* of the next batch */
     bool ends_erasure;                    /* the sweep that runs does */
     enum err erased;                      /* the result for the round */
     struct run_erasures batch;
+    uint64_t batch_segment;   /* the job's copy of erased_segment */
     const struct run *failed; /* the oldest run in which the batch has failed */
 
     uint64_t check_from, check_hash; /* the run by its first segment; UINT64_MAX: none is checked */
@@ -79,13 +82,22 @@ void upkeep_set_content(struct upkeep *upkeep, enum run_content content);
 uint64_t upkeep_turn(struct upkeep *upkeep, uint64_t now, struct upkeep_state state);
 
 /* Begins to take these events out of all runs, at the round's own rate. The set may grow meanwhile,
- * but not shrink. No merge may run until their segments have lost them, too. */
-void upkeep_erase(struct upkeep *upkeep, const struct erasures *erasures, uint64_t bytes_per_s);
+ * but not shrink. No merge may run until their segments have lost them, too.
+ * segment: the one that has them all. Once such calls have cost a round as much as writing the runs
+ * anew would, those are dropped instead. */
+#define UPKEEP_ANY_SEGMENT UINT64_MAX
+void upkeep_erase(struct upkeep *upkeep, const struct erasures *erasures, uint64_t segment,
+                  uint64_t bytes_per_s);
+/* The round has ended, or was given up. Its set is no longer looked at. */
+void upkeep_end_round(struct upkeep *upkeep);
 /* ERR_AGAIN: not yet. ERR_OK: no file of a run has their content, not even after a power cut. */
 static inline enum err upkeep_erased(const struct upkeep *upkeep)
 {
     return upkeep->erasures != NULL ? ERR_AGAIN : upkeep->erased;
 }
+
+/* A repair has replaced this segment, perhaps with events that another replica has compacted. */
+void upkeep_on_repaired(struct upkeep *upkeep, uint64_t segment);
 
 /* The log has found no room. True: runs are removed, and on_room follows in a turn. */
 bool upkeep_make_room(struct upkeep *upkeep);

@@ -77,6 +77,7 @@ const char *const cl_plant_names[] = {
     [PLANT_SHELF_FIRST_LOST] = "shelf-first-lost",
     [PLANT_RUN_NOT_ERASED] = "run-not-erased",
     [PLANT_RUN_MERGED_NOT_ERASED] = "run-merged-not-erased",
+    [PLANT_RUN_KEEPS_TRIMMED] = "run-keeps-trimmed",
     [PLANT_MERGE_IN_ROUND] = "merge-in-round",
     [PLANT_RUN_SHOWS_ERASED] = "run-shows-erased",
     [PLANT_RUN_UNTRIMMED] = "run-untrimmed",

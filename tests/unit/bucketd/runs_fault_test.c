@@ -114,6 +114,106 @@ START_TEST(a_fault_at_each_operation_of_an_erasure)
 }
 END_TEST
 
+static void check_runs_follow_log(const struct model *model)
+{
+    for (uint32_t i = 0; i < MODEL_STREAMS; i++) {
+        for (uint64_t version = 0; version < model->streams[i].first; version++)
+            ck_assert(is_on_disk(model->run, model->streams[i].ids[version]) ||
+                      !is_in_runs(model, i, version));
+    }
+}
+
+/* All of segment 0 is trimmed. That is too little for the runs to be merged anew. */
+static struct model *with_trimmed_segment(void)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    model_fill(model, 2);
+    const uint32_t count = model->run->appended;
+    model_fill(model, 11);
+    let_pass(model->run, QUIET_NS);
+    for (uint32_t i = 0; i < count; i++)
+        model_trim(model, i, 1);
+    ck_assert(is_in_runs(model, 0, 0));
+    return model;
+}
+
+START_TEST(trimmed_content_leaves_the_runs_in_place)
+{
+    struct model *model = with_trimmed_segment();
+    const uint64_t merged = stats_of(model->run).merged_bytes;
+    let_pass(model->run, QUIET_NS);
+    ck_assert(!is_on_disk(model->run, model->streams[0].ids[0]));
+    check_runs_follow_log(model);
+    ck_assert_uint_eq(stats_of(model->run).merged_bytes, merged);
+    restart(model->run);
+    ck_assert_uint_ge(runs_end(runs_of(model)), 10);
+    model_check(model);
+    model_free(model);
+}
+END_TEST
+
+START_TEST(runs_are_built_anew_where_that_is_cheaper)
+{
+    struct model *model = with_trimmed_segment();
+    const uint64_t merged = stats_of(model->run).merged_bytes;
+    model->run->bucket->upkeep.trim_bytes = 3 * stats_of(model->run).run_bytes;
+    let_pass(model->run, QUIET_NS);
+    check_runs_follow_log(model);
+    ck_assert_uint_gt(stats_of(model->run).merged_bytes, merged);
+    model_check_merged(model);
+    model_check(model);
+    model_free(model);
+}
+END_TEST
+
+START_TEST(a_fault_at_each_operation_of_a_trim)
+{
+    struct model *model = with_trimmed_segment();
+    for (uint64_t at = 1, ops = 1; at <= ops; at++) {
+        struct model *hit = model_on(model, mem_disk_copy(model->run->mem), RUN_CONTENT_EVENTS);
+        struct mem_disk *mem = hit->run->mem;
+        const uint64_t before = mem->ops;
+        *(_i == 0 ? &mem->crash_at : &mem->fail_at) = before + at;
+        mem->fail_with = ERR_IO;
+        mem->fail_drops = true;
+        for (unsigned step = 0; step < 1000 && !mem->fatal; step++)
+            let_pass(hit->run, QUIET_NS / 1000);
+        ops = max_u64(ops, mem->ops - before + mem->crashed);
+        struct model *after = model_on(model, mem_disk_crash(mem, at % 3 * at), RUN_CONTENT_EVENTS);
+        check_runs_follow_log(after);
+        let_pass(after->run, QUIET_NS);
+        ck_assert(!is_in_runs(after, 0, 0));
+        model_check(after);
+        model_free(after);
+        model_free_crashed(hit);
+    }
+    model_free(model);
+}
+END_TEST
+
+/* After a kill, the first round meets segments whose indexes of names are still to be built. */
+START_TEST(no_index_of_names_is_built_before_the_others)
+{
+    struct model *model = with_trimmed_segment();
+    struct bucket_run *run = model->run;
+    struct segments *segments = &run->bucket->segments;
+    segments->building = true;
+    while (run->bucket->reclaim.segments == 0) {
+        building_want_all(segments, &segments->list[0]);
+        const uint64_t next = bucket_turn(run->bucket);
+        if (run->bucket->reclaim.segments == 0 && !mem_disk_run_job(run->mem, 0))
+            run->now_ns = max_u64(next, run->now_ns + 1);
+    }
+    segments->building = false;
+    building_turn(segments);
+    ck_assert(segments->list[0].sealing);
+    ck_assert(!segments->building || run->mem->jobs[run->mem->jobs_count - 1]->segment != 0);
+    let_pass(run, QUIET_NS);
+    ck_assert_ptr_nonnull(mem_disk_bytes(run->mem, "segments/0000000000/" INDEX_NAMES_FILE));
+    model_free(model);
+}
+END_TEST
+
 /* By a start, a read or the scrubber. The padding before the directory is never read. */
 START_TEST(corruption_anywhere_is_found_and_costs_no_event)
 {
@@ -243,6 +343,10 @@ int main(void)
     tcase_add_test(tcase, a_merge_replaces_its_inputs_file_by_file);
     SLOW(tcase_add_test(tcase, a_power_cut_at_each_operation_of_a_merge));
     SLOW(tcase_add_loop_test(tcase, a_fault_at_each_operation_of_an_erasure, 0, 2));
+    tcase_add_test(tcase, trimmed_content_leaves_the_runs_in_place);
+    tcase_add_test(tcase, runs_are_built_anew_where_that_is_cheaper);
+    SLOW(tcase_add_loop_test(tcase, a_fault_at_each_operation_of_a_trim, 0, 2));
+    tcase_add_test(tcase, no_index_of_names_is_built_before_the_others);
     tcase_add_loop_test(tcase, corruption_anywhere_is_found_and_costs_no_event, 0, 2);
     tcase_add_test(tcase, runs_of_other_events_are_not_taken);
     tcase_add_test(tcase, a_damaged_segment_keeps_no_other_event_out_of_runs);
