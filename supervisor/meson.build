@@ -11,7 +11,7 @@ supervisor_files_lib = static_library('supervisor_files',
   'files/aside.c', 'files/escaped.c', 'operator/cluster_status.c', 'operator/encoding.c',
   'operator/event_line.c', 'operator/json_text.c', 'operator/progress.c', 'operator/reply_text.c',
   'operator/status.c', 'operator/table.c', 'operator/terminal.c', 'operator/text.c',
-  'operator/time_text.c', 'client/deletion_row.c', 'operator/leaving.c',
+  'operator/time_text.c', 'client/deletion_row.c', 'operator/leaving.c', 'operator/repeat.c',
   'operator/event_fields.c', 'operator/group_list.c', 'operator/paths.c', 'operator/placeholders.c',
   'operator/parked_notes.c', 'operator/schedules.c', 'node/stats.c',
   include_directories: root, dependencies: [jansson], link_with: [proto_lib, common_lib])

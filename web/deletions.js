@@ -77,7 +77,8 @@ export function open(main, stream) {
     show(main, make("a", {href: stream ? "#deletions" : "#streams"}, stream ? "All deletions" : "All streams"),
       make("div.top", make("h1", stream ? `Deletions in ${visible(stream)}` : title), make("div", progress([search]))),
       make("p.lead", "Newest first. Trims by XADD or by a count policy aren't recorded. ",
-        make("code", "sierradb deletions"), " also tells whether erased content has left every disk."),
+        make("code", "sierradb deletions"),
+        " also tells whether erased content has left every disk, and prints the commands to repeat after a restore."),
       rows.length > 0 && table(title, columns, rows.slice(0, shown).map(cells)),
       rows.length > shown && make("button.quiet.more", {type: "button", onclick: more}, "Older deletions"),
       search.done && rows.length === 0 && make("p.empty", {role: "status"}, "There is no deletion that you may see."));

@@ -15,6 +15,7 @@
 #include "supervisor/backup/prefix.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/escaped.h"
+#include "supervisor/operator/repeat.h"
 #include "supervisor/operator/time_text.h"
 
 /* A number of so many digits is a position. The first part of an id has as many. */
@@ -211,7 +212,7 @@ void until_warn(const struct until *until)
         fprintf(stderr,
                 "sierradb: warning: these erasures came after the cut, and are undone:\n%.*s"
                 "Their content is readable again, unless compaction had removed it before the "
-                "backup. Repeat them with XDEL and DEL before clients connect.\n",
+                "backup. Run these commands before clients connect.\n",
                 (int)until->erasures.len, (const char *)until->erasures.ptr);
     if (until->position != 0 || (until->lowest != 0 && until->lowest == until->highest))
         return;
@@ -343,11 +344,13 @@ static void note_erasure(struct until *until, const struct deletion *deletion)
     stream_name_print(&stream, &deletion->partition_key, deletion->stream);
     buf_printf(out, "  stream ");
     escaped_print(out, buf_span(&stream));
-    buf_release(&stream);
     buf_printf(out, ": versions");
     if (deletion->erased_below > 0)
         buf_printf(out, " below %" PRIu64, deletion->erased_below);
     for (size_t i = 0; i < deletion_version_count(deletion->versions); i++)
         buf_printf(out, " %" PRIu64, deletion_version(deletion->versions, i));
+    buf_printf(out, "\n    ");
+    repeat_print_erasure(out, buf_span(&stream), deletion->erased_below, deletion->versions);
     buf_printf(out, "\n");
+    buf_release(&stream);
 }

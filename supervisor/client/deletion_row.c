@@ -3,17 +3,17 @@
 
 #include "common/assert.h"
 #include "common/glob.h"
-#include "common/json_quote.h"
 #include "common/partition_map.h"
 #include "common/stream_name.h"
 #include "proto/archive.h"
+#include "supervisor/operator/repeat.h"
 
 static void add_retention(json_t *row, const json_t *done);
+static void add_command(json_t *row);
 static bool is_named(const json_t *stream, const char *pattern);
 static const char *find_archive_wait(const struct msg_cluster_reply *cluster, uint64_t bucket,
                                      uint64_t entry);
 static void print_retention(const json_t *row, struct buf *out);
-static void print_word(struct span word, struct buf *out);
 
 static json_int_t number_of(const json_t *object, const char *name)
 {
@@ -44,6 +44,7 @@ bool deletion_rows_add(json_t *rows, const struct deletion_event *event, const c
         json_object_update_missing(row, asked);
         json_object_update_missing(row, stream);
         add_retention(row, done);
+        add_command(row);
         json_array_append_new(rows, row);
     }
     json_decref(asked);
@@ -60,6 +61,14 @@ static void add_retention(json_t *row, const json_t *done)
         if (value != NULL)
             json_object_set(row, names[i], value);
     }
+}
+
+static void add_command(json_t *row)
+{
+    struct buf text = {0};
+    deletion_row_print_command(row, &text);
+    json_object_set_new(row, "repeat", json_stringn((const char *)text.ptr, text.len));
+    buf_release(&text);
 }
 
 /* A name may have characters that mean something in a pattern, and a partition key before it. */
@@ -128,36 +137,28 @@ void deletion_row_print_disk(const json_t *row, struct buf *out)
 void deletion_row_print_command(const json_t *row, struct buf *out)
 {
     const json_t *erased = json_object_get(row, "erased");
-    const bool has_below = json_object_get(row, "erased_below") != NULL;
-    /* These erase a stream's first events, and move its start. DEL would take the later ones too.
-     */
-    const bool moves_start =
-        has_below && (span_equal(text_of(row, "command"), span_str("XDELEX")) ||
-                      span_equal(text_of(row, "command"), span_str("XACKDEL")));
-    const bool is_del = has_below && !moves_start;
-    if (span_equal(text_of(row, "command"), span_str("XCFGSET"))) {
-        print_retention(row, out);
-        return;
-    }
-    if (erased != NULL)
-        buf_printf(out, "XDEL ");
-    else
-        buf_printf(out, is_del ? "DEL " : "XTRIM ");
-    print_word(text_of(row, "stream"), out);
+    const struct span command = text_of(row, "command");
+    const uint64_t below = (uint64_t)number_of(row, "erased_below");
+    const struct span stream = text_of(row, "stream");
+    struct buf versions = {0};
     for (size_t i = 0; i < json_array_size(erased); i++)
-        buf_printf(out, " %lld-1", json_integer_value(json_array_get(erased, i)));
-    if (erased != NULL && moves_start) {
-        buf_printf(out, "; XTRIM ");
-        print_word(text_of(row, "stream"), out);
-    }
-    if (moves_start || (erased == NULL && !is_del))
+        BUF_PUSH(uint64_t, &versions, (uint64_t)json_integer_value(json_array_get(erased, i)));
+    if (span_equal(command, span_str("XCFGSET"))) {
+        repeat_print_begin(out, "XCFGSET", stream);
+        print_retention(row, out);
+    } else if (span_equal(command, span_str("DEL")) || span_equal(command, span_str("UNLINK"))) {
+        repeat_print_begin(out, "DEL", stream);
+    } else if (below > 0 || erased != NULL) {
+        repeat_print_erasure(out, stream, below, buf_span(&versions));
+    } else {
+        repeat_print_begin(out, "XTRIM", stream);
         buf_printf(out, " MINID %lld", number_of(row, "first"));
+    }
+    buf_release(&versions);
 }
 
 static void print_retention(const json_t *row, struct buf *out)
 {
-    buf_printf(out, "XCFGSET ");
-    print_word(text_of(row, "stream"), out);
     if (number_of(row, "max_len") > 0)
         buf_printf(out, " MAXLEN %lld", number_of(row, "max_len"));
     if (number_of(row, "max_age") > 0)
@@ -166,15 +167,4 @@ static void print_retention(const json_t *row, struct buf *out)
         buf_printf(out, " PERSIST");
     else if (json_is_true(json_object_get(row, "acked")))
         buf_printf(out, " ACKED");
-}
-
-static void print_word(struct span word, struct buf *out)
-{
-    bool is_plain = word.len > 0;
-    for (size_t i = 0; i < word.len; i++)
-        is_plain &= word.ptr[i] > ' ' && word.ptr[i] < 0x7f && strchr("\"'\\", word.ptr[i]) == NULL;
-    if (is_plain)
-        buf_append_span(out, word);
-    else
-        json_text_quote_any(word, out);
 }

@@ -1,5 +1,7 @@
 /* When `sierradb deletions` says that content is gone. */
+#include "proto/deletion.h"
 #include "supervisor/client/deletion_row.h"
+#include "supervisor/operator/repeat.h"
 #include "tests/unit/run.h"
 
 /* An erasure in entry 812 of bucket 1. Node 0 has carried it out; these are of node 1. */
@@ -57,10 +59,12 @@ static const struct {
 } records[] = {
     {"XDEL", "\"erased\":[3,5]", "", "XDEL q 3-1 5-1"},
     {"DEL", "\"first\":6,\"erased_below\":6", "", "DEL q"},
+    {"UNLINK", "\"first\":6,\"erased_below\":6", "", "DEL q"},
     {"XTRIM", "\"first\":6", "", "XTRIM q MINID 6"},
     {"XDELEX", "\"erased\":[3]", "", "XDEL q 3-1"},
-    {"XACKDEL", "\"first\":2,\"erased_below\":2", "", "XTRIM q MINID 2"},
-    {"XDELEX", "\"first\":2,\"erased_below\":2,\"erased\":[4]", "", "XDEL q 4-1; XTRIM q MINID 2"},
+    {"XACKDEL", "\"first\":2,\"erased_below\":2", "", "XDELEX q IDS BELOW 2"},
+    {"XDELEX", "\"first\":2,\"erased_below\":2,\"erased\":[4]", "",
+     "XDELEX q IDS BELOW 2; XDEL q 4-1"},
     {"XCFGSET", "\"first\":0", ",\"max_len\":9,\"max_age\":0,\"acked\":false",
      "XCFGSET q MAXLEN 9"},
     {"XCFGSET", "\"first\":3", ",\"max_len\":0,\"max_age\":60,\"acked\":true",
@@ -90,6 +94,20 @@ START_TEST(the_command_deletes_no_more_than_the_record)
 }
 END_TEST
 
+START_TEST(no_command_has_more_ids_than_a_node_takes)
+{
+    struct buf versions = {0};
+    struct buf text = {0};
+    for (uint64_t version = 0; version <= DELETION_VERSIONS_MAX; version++)
+        BUF_PUSH(uint64_t, &versions, version);
+    repeat_print_erasure(&text, span_str("a;b"), 0, buf_span(&versions));
+    buf_append_zeros(&text, 1);
+    ck_assert_str_eq(strchr((char *)text.ptr, ';') - 7, " 9999-1; XDEL \"a\\x3bb\" 10000-1");
+    buf_release(&versions);
+    buf_release(&text);
+}
+END_TEST
+
 START_TEST(nothing_is_guessed)
 {
     const struct deletion_event event = {
@@ -108,6 +126,7 @@ int main(void)
     tcase_add_loop_test(tcase, every_copy_counts, 0, sizeof cases / sizeof *cases);
     tcase_add_loop_test(tcase, the_command_deletes_no_more_than_the_record, 0,
                         sizeof records / sizeof *records);
+    tcase_add_test(tcase, no_command_has_more_ids_than_a_node_takes);
     tcase_add_test(tcase, nothing_is_guessed);
     return run_case(tcase);
 }
