@@ -9,6 +9,7 @@
 #include "common/partition_map.h"
 #include "proto/filter.h"
 
+static bool patterns_admit(struct span filter, struct span stream);
 static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns);
 static bool create(struct groups *groups, const struct change *change, uint64_t now_ns);
 static bool configure(struct group *group, struct span packed);
@@ -145,21 +146,23 @@ uint32_t group_free_holder(const struct group *group)
 
 void group_pack_filter(const struct group *group, struct buf *out)
 {
-    key_pack_filter(&group->key, out);
+    buf_append_span(out, buf_span(&group->key_filter));
     buf_append_span(out, group->config.filter);
 }
 
+/* By the very patterns that its reads apply. */
 bool group_may_show(const struct group *group, uint32_t partition, struct span stream)
 {
-    const struct span category = group->key.name;
-    if (group_find_part(group, partition) == NULL)
-        return false;
-    if (key_is_category(&group->key))
-        return stream.len > category.len && stream.ptr[category.len] == '-' &&
-               memcmp(stream.ptr, category.ptr, category.len) == 0;
+    return group_find_part(group, partition) != NULL &&
+           patterns_admit(buf_span(&group->key_filter), stream) &&
+           patterns_admit(group->config.filter, stream);
+}
+
+static bool patterns_admit(struct span filter, struct span stream)
+{
     struct rec_filter_word word;
     bool has_patterns = false;
-    for (struct span list = group->config.filter; rec_next_filter_word(&list, &word) == ERR_OK;) {
+    while (rec_next_filter_word(&filter, &word) == ERR_OK) {
         if (word.kind != FILTER_PLAIN || word.is_name)
             continue;
         if (glob_match(word.text, stream))
@@ -226,6 +229,7 @@ static bool create(struct groups *groups, const struct change *change, uint64_t 
     group->label.key = copy_text(texts, change->key);
     group->label.name = copy_text(texts + change->key.len, change->name);
     group->key = key_parse(group->label.key, groups->partition_count);
+    key_pack_filter(&group->key, &group->key_filter);
     group->number = change->group;
     group->token = change->holding.token;
     group->swept_ns = now_ns;
@@ -268,6 +272,7 @@ static void destroy(struct groups *groups, struct group *group)
     buf_release(&group->consumers);
     buf_release(&group->holders);
     buf_release(&group->packed_config);
+    buf_release(&group->key_filter);
     labels_remove(&groups->sorted, &group->label);
     slot_set(&groups->by_number, group->number, NULL);
     free(group);

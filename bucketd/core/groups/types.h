@@ -73,6 +73,7 @@ struct group {
     struct key key;
     struct rec_group_config config; /* its view is into ... */
     struct buf packed_config;       /* ... this; empty: it never had one */
+    struct buf key_filter;          /* see key_pack_filter */
     struct buf consumers;           /* struct consumer *, by name */
     struct buf holders;             /* the same by holder; NULL: a free number */
     uint64_t pending, parked;       /* in all parts; the first includes the second */
