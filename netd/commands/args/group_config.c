@@ -19,7 +19,6 @@ struct options {
     struct buf filter;
 };
 
-static bool take_start(struct args *id, const struct key *key, struct msg_group_req *req);
 static bool take_position(struct args *id, struct entry_id parsed, struct msg_group_req *req);
 static bool take_options(struct args *args, const struct key *key, struct msg_group_req *req,
                          struct options *options);
@@ -45,15 +44,12 @@ static bool next_is_filter(const struct args *args)
 }
 
 /* A group without settings of its own is stored as older versions store it. */
-bool args_group_start(struct args *args, const struct key *key, struct msg_group_req *req,
-                      struct buf *packed)
+bool args_group_options(struct args *args, const struct key *key, struct msg_group_req *req,
+                        struct buf *packed)
 {
-    struct args id = *args;
     struct options options = {0};
     struct rec_group_config *config = &options.config;
-    args->at++;
-    args->left--;
-    const bool is_taken = take_options(args, key, req, &options) && take_start(&id, key, req);
+    const bool is_taken = take_options(args, key, req, &options);
     config->filter = buf_span(&options.filter);
     if (config->lease_ms + config->deliveries_max + config->backoff_max_ms + config->filter.len >
             0 ||
@@ -84,7 +80,7 @@ bool args_group_settings(struct args *args, struct msg_group_req *req, struct bu
 
 /* --- the start --- */
 
-static bool take_start(struct args *id, const struct key *key, struct msg_group_req *req)
+bool args_group_start(struct args *id, const struct key *key, struct msg_group_req *req)
 {
     const bool moves = req->op == GROUP_MOVE;
     struct group_place first = {0};

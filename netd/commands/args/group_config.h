@@ -7,9 +7,11 @@
 
 #include "netd/commands/args/groups.h"
 
-/* Both complete a request whose op is set. Its config is packed into `packed`, which is empty. */
-bool args_group_start(struct args *args, const struct key *key, struct msg_group_req *req,
-                      struct buf *packed);
+/* These complete a request whose op is set. Its config is packed into `packed`, which is empty. */
+bool args_group_start(struct args *id, const struct key *key, struct msg_group_req *req);
+/* What follows the start. */
+bool args_group_options(struct args *args, const struct key *key, struct msg_group_req *req,
+                        struct buf *packed);
 bool args_group_settings(struct args *args, struct msg_group_req *req, struct buf *packed);
 
 /* Calls `each` with the words that would make this filter. */

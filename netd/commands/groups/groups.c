@@ -4,8 +4,10 @@
 #include "netd/commands/args/group_config.h"
 #include "netd/commands/groups/work.h"
 
-static group_starter start_group, start_ack, start_nack;
-static group_step on_created, on_configured, on_changed, on_acknowledged, on_given_back;
+#define BUSY_TEXT "Consumer Group name already exists"
+
+static group_starter start_group, start_at, start_ack, start_nack;
+static group_step on_looked_up, on_created, on_configured, on_changed, on_acknowledged, on_given_back;
 static bool has_come(const struct group_work *work, struct buf *error);
 static enum handled check_format(const struct group_work *work);
 static void add_word(void *ctx, struct span word);
@@ -45,18 +47,56 @@ static enum handled start_group(struct group_work *work, struct args *args)
         return command_help(work->request);
     req->op = op == CONFIG ? GROUP_CONFIGURE : (uint64_t)op;
     if (op < 0 || !group_take_names(work, args) ||
-        (op <= GROUP_MOVE && !args_group_start(args, &work->key, req, &work->packed)) ||
         (op == CONFIG && !args_group_settings(args, req, &work->packed)) ||
         (op == GROUP_ADD_CONSUMER && !args_consumer(args, &req->consumer)) ||
-        (op == GROUP_DROP_CONSUMER && !args_holder(args, &req->consumer)) ||
-        ((req->flags & GROUP_AFTER_POSITION) != 0 && !has_come(work, args->error)))
+        (op == GROUP_DROP_CONSUMER && !args_holder(args, &req->consumer)))
         return HANDLED_FAILED;
+    if (op <= GROUP_MOVE)
+        return start_at(work, args);
     const enum handled handled = check_format(work);
     if (handled == HANDLED_LATER)
-        group_ask(work, op == GROUP_CREATE ? on_created
-                        : op == CONFIG     ? on_configured
-                                           : on_changed);
+        group_ask(work, op == CONFIG ? on_configured : on_changed);
     return handled;
+}
+
+/* CREATE and SETID. As in Redis, a group that exists is BUSYGROUP with any well-formed id:
+ * connectors create theirs at each start, with the last id that they have got from it. */
+static enum handled start_at(struct group_work *work, struct args *args)
+{
+    struct msg_group_req *req = &work->req;
+    struct args id = *args;
+    const bool may_be_busy = req->op == GROUP_CREATE && args_is_entry_id(args);
+    args->at++;
+    args->left--;
+    if (!args_group_options(args, &work->key, req, &work->packed))
+        return HANDLED_FAILED;
+    if (args_group_start(&id, &work->key, req) &&
+        ((req->flags & GROUP_AFTER_POSITION) == 0 || has_come(work, args->error))) {
+        const enum handled handled = check_format(work);
+        if (handled == HANDLED_LATER)
+            group_ask(work, req->op == GROUP_CREATE ? on_created : on_changed);
+        return handled;
+    }
+    if (!may_be_busy || work->request->services->formats.own < group_format(&work->key))
+        return HANDLED_FAILED;
+    buf_append_span(&work->entries, buf_span(args->error));
+    *req = (struct msg_group_req){
+        .op = GROUP_LIST, .key = req->key, .group = req->group, .token = req->token};
+    group_ask(work, on_looked_up);
+    return HANDLED_LATER;
+}
+
+/* work->entries says why no group can begin at the id. */
+static void on_looked_up(struct group_work *work)
+{
+    uint64_t outcome = GROUP_DONE;
+    if (!group_outcome(work, &outcome))
+        ; /* the error is written */
+    else if (outcome == GROUP_DONE)
+        request_error(work->request, "BUSYGROUP", span_str(BUSY_TEXT));
+    else
+        request_error(work->request, "ERR", buf_span(&work->entries));
+    group_end(work);
 }
 
 /* A position that another node has shown may lie a little ahead of what this one knows. A time ends
@@ -101,7 +141,7 @@ static void on_created(struct group_work *work)
     if (!is_complete(work) || !group_succeeded(work))
         ; /* the error is written */
     else if (group_sum(work) == 0)
-        request_error(request, "BUSYGROUP", span_str("Consumer Group name already exists"));
+        request_error(request, "BUSYGROUP", span_str(BUSY_TEXT));
     else
         resp_simple_str(request_out(request), "OK");
     group_end(work);
