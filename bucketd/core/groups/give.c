@@ -51,6 +51,7 @@ static void judge_fullness(struct decision *decision);
 static void claim(struct giving *giving, struct group_place place, const struct pending *event);
 static bool is_deleted(struct giving *giving, struct group_place place);
 static void drop(struct giving *giving, struct group_place place);
+static void park(struct giving *giving, struct group_place place, uint64_t deliveries);
 static bool has_room(struct giving *giving);
 static bool answer_with(struct giving *giving, struct group_place place,
                         struct rec_group_idle idle);
@@ -222,10 +223,8 @@ static void give_free(struct giving *giving, uint32_t partition, const struct pe
     if (is_deleted(giving, change.place)) {
         drop(giving, change.place);
         release(decision, change.place);
-    } else if (deliveries >= rules_deliveries_max(decision->settings, decision->group)) {
-        change.holding = (struct holding){.holder = HOLDER_PARKED, .deliveries = deliveries};
-        if (!is_guessing(giving))
-            decision_change(decision, change);
+    } else if (rules_is_spent(decision, deliveries, false)) {
+        park(giving, change.place, deliveries);
     } else if (comes_alone && giving->given > 0) {
         decision->reply.more = true;
     } else {
@@ -366,20 +365,25 @@ static void claim(struct giving *giving, struct group_place place, const struct 
         drop(giving, place);
         return;
     }
+    const bool renews = is_repeated(giving, event) || (own && just_id);
+    if (!renews && rules_is_spent(decision, holding->deliveries, true)) {
+        park(giving, place, holding->deliveries);
+        return;
+    }
     if (just_id) {
         place_pack(&decision->found, place);
         giving->given++;
     } else if (!answer_with(giving, place, (struct rec_group_idle){0})) {
         return;
     }
-    if (is_repeated(giving, event) || (own && just_id))
+    if (renews)
         BUF_PUSH(struct group_place, &decision->touched, place);
     else
         hand_over(giving, (struct change){.kind = CHANGE_HOLD, .place = place},
                   just_id ? max_u64(holding->deliveries, 1) : one_more(holding->deliveries));
 }
 
-/* --- deleted events count as acknowledged --- */
+/* --- events that aren't given: deleted ones count as acknowledged --- */
 
 /* A pending one was asked for, and the read has passed over it. */
 static bool is_deleted(struct giving *giving, struct group_place place)
@@ -392,6 +396,14 @@ static void drop(struct giving *giving, struct group_place place)
 {
     if (!is_guessing(giving))
         decision_change(giving->decision, (struct change){.kind = CHANGE_DONE, .place = place});
+}
+
+static void park(struct giving *giving, struct group_place place, uint64_t deliveries)
+{
+    const struct holding holding = {.holder = HOLDER_PARKED, .deliveries = deliveries};
+    if (!is_guessing(giving))
+        decision_change(giving->decision,
+                        (struct change){.kind = CHANGE_HOLD, .place = place, .holding = holding});
 }
 
 /* --- the answer --- */

@@ -18,6 +18,8 @@ static enum err commit_by_stream(struct decision *decision, struct span places,
                                  const struct uuid *partition_key);
 static void finish(struct decision *decision, struct group_place place);
 static struct holding given_back(const struct decision *decision, struct holding before);
+static bool is_parked_by_nack(const struct decision *decision, struct holding before,
+                              uint64_t wait_ms);
 static uint64_t backoff_ms(const struct rec_group_config *config, uint64_t deliveries);
 
 void rules_create(struct decision *decision, const struct key *key)
@@ -244,25 +246,22 @@ void rules_give_back(struct decision *decision)
     }
 }
 
-/* A last try parks at once if the group has its own limit, or the event would wait first. Otherwise
- * the next read parks it. */
+/* With MAXDELIVERIES, a report that comes late or twice adds no delivery. */
 static struct holding given_back(const struct decision *decision, struct holding before)
 {
     const struct msg_group_req *req = decision->req;
     const struct rec_group_config *config = &decision->group->config;
-    const uint64_t deliveries_max = rules_deliveries_max(decision->settings, decision->group);
-    const bool has_failed = req->number == NACK_FAIL && before.holder >= HOLDER_FIRST;
+    const bool is_held = before.holder >= HOLDER_FIRST;
     struct holding holding = {.token = (uint32_t)req->token, .deliveries = before.deliveries};
-    uint64_t wait_ms = has_failed ? backoff_ms(config, before.deliveries) : 0;
+    uint64_t wait_ms =
+        req->number == NACK_FAIL && is_held ? backoff_ms(config, before.deliveries) : 0;
     if ((req->flags & GROUP_DELAY) != 0)
         wait_ms = req->idle_ms;
-    const bool was_last = has_failed && before.deliveries >= deliveries_max &&
-                          (config->deliveries_max > 0 || wait_ms > 0);
-    if (was_last || (req->number == NACK_FATAL && deliveries_max != UINT64_MAX))
+    if (is_parked_by_nack(decision, before, wait_ms))
         holding.holder = HOLDER_PARKED;
     else if (before.holder == HOLDER_PARKED)
         holding.deliveries = 0;
-    else if (req->number == NACK_SILENT)
+    else if (req->number == NACK_SILENT && (is_held || config->deliveries_max == 0))
         holding.deliveries -= holding.deliveries > 0;
     else if (req->number == NACK_FATAL)
         holding.deliveries = DELIVERIES_FATAL;
@@ -270,6 +269,23 @@ static struct holding given_back(const struct decision *decision, struct holding
     if (wait_ms > 0 && holding.holder == HOLDER_NOBODY)
         holding.due_ms = decision->clock_ms + 1 + wait_ms;
     return holding;
+}
+
+/* A last try parks at once if the group has its own limit, or the event would wait first. Otherwise
+ * the next read parks it. */
+static bool is_parked_by_nack(const struct decision *decision, struct holding before,
+                              uint64_t wait_ms)
+{
+    const uint64_t mode = decision->req->number;
+    const bool has_own_limit = decision->group->config.deliveries_max > 0;
+    if (mode == NACK_SILENT)
+        return false;
+    if (before.holder == HOLDER_PARKED)
+        return mode == NACK_FATAL || has_own_limit;
+    if (mode == NACK_FATAL)
+        return rules_is_spent(decision, UINT64_MAX, false);
+    return rules_is_spent(decision, before.deliveries, false) &&
+           (has_own_limit || (before.holder >= HOLDER_FIRST && wait_ms > 0));
 }
 
 static uint64_t backoff_ms(const struct rec_group_config *config, uint64_t deliveries)

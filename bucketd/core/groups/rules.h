@@ -68,13 +68,16 @@ static inline uint64_t rules_lease_ns(const struct group_settings *settings,
     return group_is_ordered(group) ? settings->lease_ns : UINT64_MAX;
 }
 
-/* UINT64_MAX: it never parks an event. */
-static inline uint64_t rules_deliveries_max(const struct group_settings *settings,
-                                            const struct group *group)
+/* Whether an event that has had so many deliveries is parked instead of getting another. A group's
+ * own MAXDELIVERIES holds for every request. The default of ordered groups holds only for reads of
+ * new events: applications without the setting may retry for ever by claims, or from history. */
+static inline bool rules_is_spent(const struct decision *decision, uint64_t deliveries,
+                                  bool is_claim)
 {
+    const struct group *group = decision->group;
     if (group->config.deliveries_max > 0)
-        return group->config.deliveries_max;
-    return group_is_ordered(group) ? settings->deliveries_max : UINT64_MAX;
+        return deliveries >= group->config.deliveries_max;
+    return group_is_ordered(group) && !is_claim && deliveries >= decision->settings->deliveries_max;
 }
 
 void decision_begin(struct decision *decision);

@@ -203,8 +203,16 @@ static void on_claimed(struct group_work *work)
         return;
     }
     struct buf all = gather(work);
+    const size_t asked = BUF_COUNT(struct group_place, &work->places);
+    /* All were parked or deleted instead. An empty reply would say that the history has ended. */
+    if (all.len == 0 && asked > 0 && (work->req.flags & GROUP_OWN) != 0) {
+        struct group_place behind = BUF_ITEMS(struct group_place, &work->places)[asked - 1];
+        behind.number++;
+        group_claim_own(work, behind, work->claimed);
+        return;
+    }
     work->entries.len = work->entry_count = 0;
-    for (size_t i = 0; all.len > 0 && i < BUF_COUNT(struct group_place, &work->places); i++) {
+    for (size_t i = 0; all.len > 0 && i < asked; i++) {
         struct found *found = bsearch(BUF_ITEMS(struct group_place, &work->places) + i, all.ptr,
                                       BUF_COUNT(struct found, &all), sizeof *found, place_order);
         if (found == NULL || found->taken)
