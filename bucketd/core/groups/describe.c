@@ -95,7 +95,7 @@ bool rules_is_full(const struct group_settings *settings, const struct groups *g
 {
     bool is_full = rules_shared_room(groups, group) == 0;
     for (uint32_t i = 0; i < group->part_count && group->pending >= settings->pending_max; i++)
-        is_full |= group->parts[i].count >= settings->pending_max;
+        is_full |= part_load(group, &group->parts[i]) >= settings->pending_max;
     return is_full;
 }
 

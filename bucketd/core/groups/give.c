@@ -29,6 +29,7 @@ struct giving {
     uint64_t added;  /* events that become pending */
     uint64_t waited; /* of these: those that wait */
     bool ended;      /* the answer takes nothing more */
+    bool makes_room; /* it has dropped or parked events: the next read may get new ones */
 };
 
 struct idle_event {
@@ -90,7 +91,7 @@ void rules_read(struct decision *decision)
         uint32_t turn = (group->turn + i) % group->part_count;
         give_new(&giving, &group->parts[turn], ends[turn]);
     }
-    decision->reply.more |= is_guessing(&giving);
+    decision->reply.more |= is_guessing(&giving) || (decision->is_limited && giving.makes_room);
     decision->reply.pending = giving.added > 0 || group->pending > 0;
     if (giving.given == 0 && !decision->reply.more)
         judge_fullness(decision);
@@ -278,7 +279,7 @@ static void give_new(struct giving *giving, const struct part *part, uint64_t en
     const uint64_t pending_max = decision->settings->pending_max;
     const uint64_t added_max =
         min_u64(rules_shared_room(decision->groups, decision->group),
-                added_before + pending_max - min_u64(pending_max, part->count));
+                added_before + pending_max - min_u64(pending_max, part_load(decision->group, part)));
     decision->is_limited |= place.number < end && giving->added >= added_max;
     while (place.number < end && giving->added < added_max && has_room(giving)) {
         const struct known_event *event = known_find(decision->known, place);
@@ -333,7 +334,7 @@ static void judge_fullness(struct decision *decision)
 {
     const struct group *group = decision->group;
     uint32_t full = 0;
-    while (full < group->part_count && group->parts[full].count >= decision->settings->pending_max)
+    while (full < group->part_count && part_load(group, &group->parts[full]) >= decision->settings->pending_max)
         full++;
     if (full < group->part_count && rules_shared_room(decision->groups, group) > 0)
         return;
@@ -394,6 +395,7 @@ static bool is_deleted(struct giving *giving, struct group_place place)
 
 static void drop(struct giving *giving, struct group_place place)
 {
+    giving->makes_room = true;
     if (!is_guessing(giving))
         decision_change(giving->decision, (struct change){.kind = CHANGE_DONE, .place = place});
 }
@@ -401,6 +403,7 @@ static void drop(struct giving *giving, struct group_place place)
 static void park(struct giving *giving, struct group_place place, uint64_t deliveries)
 {
     const struct holding holding = {.holder = HOLDER_PARKED, .deliveries = deliveries};
+    giving->makes_room |= !group_is_ordered(giving->decision->group);
     if (!is_guessing(giving))
         decision_change(giving->decision,
                         (struct change){.kind = CHANGE_HOLD, .place = place, .holding = holding});

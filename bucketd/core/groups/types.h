@@ -107,6 +107,19 @@ static inline bool group_is_ordered(const struct group *group)
     return group->key.kind != KEY_STREAM;
 }
 
+/* The events of a part that count towards groups.max_pending. In the group of a stream, parked ones
+ * hold up nothing. */
+static inline uint64_t part_load(const struct group *group, const struct part *part)
+{
+    return part->count - (group_is_ordered(group) ? 0 : group->parked);
+}
+
+/* The same in all parts. */
+static inline uint64_t group_load(const struct group *group)
+{
+    return group_is_ordered(group) ? group->pending : part_load(group, group->parts);
+}
+
 /* Consumers know of it: it was given, or was released with a delay. */
 static inline bool pending_is_known(const struct pending *event)
 {

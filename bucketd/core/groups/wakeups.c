@@ -41,7 +41,7 @@ struct wakeup {
     uint64_t due_ns;             /* from then on a read is wanted, whatever else there is */
     uint64_t read_ns;
     bool is_limited;         /* the last read has left events out, since too many were pending */
-    uint64_t pending;        /* after that read */
+    uint64_t load;           /* after that read */
     uint64_t woken_until_ns; /* a read is expected */
     size_t woken;            /* links, the last time; 0: a read or a pass has come since */
 };
@@ -120,7 +120,7 @@ void wakeups_on_read(struct wakeups *wakeups, struct group *group, uint32_t link
     }
     wakeup->read_ns = decision->now_ns;
     wakeup->is_limited = decision->is_limited;
-    wakeup->pending = group->pending;
+    wakeup->load = group_load(group);
     wakeup->woken_until_ns = wakeup->woken = 0;
     if (decision->reply.more) { /* the asker goes on by itself, and other nodes may help */
         const bool shares = decision->found.len > 0 && link_count(wakeup) > waits;
@@ -280,7 +280,7 @@ static uint64_t find_due_ns(struct wakeup *wakeup, uint64_t now_ns)
 {
     const struct wakeups *wakeups = wakeup->wakeups;
     struct group *group = wakeup->hook.group;
-    const bool has_room = wakeup->is_limited && group->pending < wakeup->pending;
+    const bool has_room = wakeup->is_limited && group_load(group) < wakeup->load;
     if (has_room || wakeup->news_idx > wakeup->seen_idx || wakeup->due_ns <= now_ns)
         return now_ns;
     const uint64_t clock_ms = env_time_ms(wakeups->env);

@@ -371,10 +371,12 @@ static void refuse(struct group_work *work, const struct msg_group_reply *reply)
         text_quote(text, work->req.group);
         buf_printf(text, " has %lu unacknowledged events: XACK them (groups.max_pending)",
                    reply->count);
+        if (work->key.kind != KEY_STREAM)
+            buf_printf(text, "; parked events count too, and those that wait behind them");
     } else if (reply->outcome == GROUP_BUCKET_FULL) {
         buf_printf(text, "the groups of a bucket have %u unacknowledged events: XACK them",
                    GROUP_PENDING_MAX);
-        buf_printf(text, "; INFO groups shows which groups have them");
+        buf_printf(text, "; INFO groups shows which groups have them, pending or parked");
     } else if (work->reading->slept && reply->outcome != GROUP_TOO_MANY) {
         buf_printf(text, "the consumer group this client was blocked on no longer exists");
     }
