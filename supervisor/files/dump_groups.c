@@ -94,7 +94,8 @@ static void print_holding(const struct holding *holding, struct buf *out)
         buf_printf(out, holding->holder == HOLDER_PARKED ? "parked" : "waits");
     buf_printf(out, ", deliveries %lu", holding->deliveries);
     if (holding->due_ms != 0)
-        buf_printf(out, ", delayed until %lu", holding->due_ms);
+        buf_printf(out, holding_is_length(holding) ? ", delayed by %lu ms" : ", delayed until %lu",
+ holding->due_ms);
 }
 
 static void print_config(struct span packed, struct buf *out)

@@ -92,7 +92,7 @@ static void describe(struct consumers *consumers, const struct group *group,
                       : ends.next - min_u64(ends.next, max_u64(ends.first, part->next));
     }
     rules_describe(group, unread, is_full(consumers, group), with_consumers,
-                   events->env->ops->now_ns(events->env), env_time_ms(events->env), out);
+                   events->env->ops->now_ns(events->env), out);
 }
 
 static int compare_aged(const void *a, const void *b)

@@ -10,6 +10,7 @@
 #pragma once
 
 #include "common/buf.h"
+#include "common/limits.h"
 #include "common/varint.h"
 #include "proto/groups.h"
 
@@ -46,8 +47,15 @@ struct holding {
     uint32_t holder;
     uint32_t token;      /* of the request that made it so */
     uint64_t deliveries; /* 0: it was never given */
-    uint64_t due_ms;     /* nobody gets it before this Unix time; 0: it wasn't delayed */
+    uint64_t due_ms;     /* its delay ends at this Unix time; 0: it wasn't delayed */
 };
+
+/* A delay is stored as two holdings with one token. The first has its length in place of `due_ms`,
+ * and the second replaces it. A replica that knows no lengths thus comes to the same state. */
+static inline bool holding_is_length(const struct holding *holding)
+{
+    return holding->due_ms > 0 && holding->due_ms <= GROUP_WAIT_MS_MAX;
+}
 
 struct change {
     enum change_kind kind;

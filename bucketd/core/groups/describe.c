@@ -43,7 +43,7 @@ void rules_list(struct decision *decision)
                                                .idle_ms = idle_ms != UINT64_MAX ? idle_ms : 0,
                                                .deliveries = event->holding.deliveries,
                                                .waits = event->earlier != NO_PENDING ||
-                                                        event->holding.due_ms > decision->clock_ms};
+                                                        event->due_ns > decision->now_ns};
             rec_pack_group_pending(&decision->found, &record);
             left--;
         }
@@ -113,7 +113,7 @@ uint64_t rules_oldest_ns(const struct group *group)
 }
 
 void rules_describe(const struct group *group, uint64_t unread, bool is_full, bool with_consumers,
-                    uint64_t now_ns, uint64_t clock_ms, struct buf *out)
+                    uint64_t now_ns, struct buf *out)
 {
     uint64_t oldest_ns = min_u64(rules_oldest_ns(group), now_ns);
     struct rec_group_info info = {.key = group->label.key,
@@ -137,7 +137,7 @@ void rules_describe(const struct group *group, uint64_t unread, bool is_full, bo
                 info.lag++;
                 continue;
             }
-            info.delayed += event->holding.due_ms > clock_ms;
+            info.delayed += event->due_ns > now_ns;
             last = (struct group_place){part->partition, event->number};
             first = info.pending++ == 0 ? last : first;
         }

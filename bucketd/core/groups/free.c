@@ -2,21 +2,17 @@
  * whose lease has ended. CLAIM is a shorter lease for one read. */
 #include "bucketd/core/groups/rules.h"
 
-#include "common/limits.h"
-
 static bool has_ended(const struct read_terms *terms, uint64_t since_ns)
 {
     return since_ns <= terms->now_ns && terms->now_ns - since_ns >= terms->lease_ns;
 }
 
 struct read_terms rules_terms(const struct group_settings *settings, const struct groups *groups,
-                              const struct group *group, uint64_t claim, uint64_t now_ns,
-                              uint64_t clock_ms)
+                              const struct group *group, uint64_t claim, uint64_t now_ns)
 {
     struct read_terms terms = {.groups = groups,
                                .group = group,
                                .now_ns = now_ns,
-                               .clock_ms = clock_ms,
                                .lease_ns = rules_lease_ns(settings, group),
                                .claims = claim > 0};
     if (claim > 0 && claim - 1 < terms.lease_ns / NS_IN_MS)
@@ -28,7 +24,7 @@ bool rules_is_free(const struct read_terms *terms, const struct pending *event)
 {
     const struct holding *holding = &event->holding;
     if (holding->holder == HOLDER_NOBODY)
-        return holding->due_ms <= terms->clock_ms &&
+        return event->due_ns <= terms->now_ns &&
                (holding->deliveries < DELIVERIES_FATAL || terms->claims ||
                 terms->group->config.deliveries_max > 0);
     return holding->holder != HOLDER_PARKED && has_ended(terms, event->since_ns) &&
@@ -39,9 +35,9 @@ bool rules_is_free(const struct read_terms *terms, const struct pending *event)
 struct quiet rules_find_quiet(const struct read_terms *terms, const struct part *part)
 {
     struct quiet quiet = part->quiet;
-    if (quiet.below == 0 || has_ended(terms, quiet.since_ns) || quiet.due_ms <= terms->clock_ms ||
+    if (quiet.below == 0 || has_ended(terms, quiet.since_ns) || quiet.due_ns <= terms->now_ns ||
         (quiet.has_fatal && terms->claims))
-        quiet = (struct quiet){.since_ns = UINT64_MAX, .due_ms = UINT64_MAX};
+        quiet = (struct quiet){.since_ns = UINT64_MAX, .due_ns = UINT64_MAX};
     for (uint32_t i = part_seek(part, quiet.below); i < part->count; i++) {
         const struct pending *event = &part->events[i];
         const struct holding *holding = &event->holding;
@@ -51,8 +47,8 @@ struct quiet rules_find_quiet(const struct read_terms *terms, const struct part 
             if (holding->holder >= HOLDER_FIRST)
                 quiet.since_ns =
                     min_u64(quiet.since_ns, leases_since_ns(terms->groups, terms->group, event));
-            else if (holding->due_ms > terms->clock_ms)
-                quiet.due_ms = min_u64(quiet.due_ms, holding->due_ms);
+            else if (event->due_ns > terms->now_ns)
+                quiet.due_ns = min_u64(quiet.due_ns, event->due_ns);
             else
                 quiet.has_fatal |= holding->holder == HOLDER_NOBODY;
         }
@@ -64,7 +60,7 @@ struct quiet rules_find_quiet(const struct read_terms *terms, const struct part 
 uint64_t rules_free_ns(const struct read_terms *terms, struct group *group)
 {
     uint64_t since_ns = UINT64_MAX;
-    uint64_t due_ms = UINT64_MAX;
+    uint64_t due_ns = UINT64_MAX;
     for (uint32_t i = 0; group->pending > 0 && i < group->part_count; i++) {
         struct part *part = &group->parts[i];
         if (part->count == 0)
@@ -73,11 +69,8 @@ uint64_t rules_free_ns(const struct read_terms *terms, struct group *group)
         if (part_seek(part, part->quiet.below) < part->count)
             return terms->now_ns;
         since_ns = min_u64(since_ns, part->quiet.since_ns);
-        due_ms = min_u64(due_ms, part->quiet.due_ms);
+        due_ns = min_u64(due_ns, part->quiet.due_ns);
     }
     const uint64_t lease_end_ns = since_ns + min_u64(terms->lease_ns, UINT64_MAX - since_ns);
-    if (due_ms == UINT64_MAX)
-        return lease_end_ns;
-    const uint64_t wait_ms = min_u64(due_ms - terms->clock_ms, GROUP_WAIT_MS_MAX);
-    return min_u64(lease_end_ns, terms->now_ns + (wait_ms * NS_IN_MS));
+    return min_u64(lease_end_ns, due_ns);
 }

@@ -128,7 +128,7 @@ static struct giving begin(struct decision *decision)
     return (struct giving){.decision = decision,
                            .terms = rules_terms(decision->settings, decision->groups,
                                                 decision->group, group_claim_of(decision->req),
-                                                decision->now_ns, decision->clock_ms),
+                                                decision->now_ns),
                            .holder = named ? consumer->holder : group_free_holder(decision->group),
                            .named = named};
 }
@@ -248,7 +248,7 @@ static struct rec_group_idle idle_of(const struct giving *giving, const struct p
         idle.idle_ms =
             (terms->now_ns - leases_since_ns(terms->groups, terms->group, event)) / NS_IN_MS;
     else if (!is_new(event))
-        idle.idle_ms = terms->clock_ms;
+        idle.idle_ms = giving->decision->clock_ms;
     return idle;
 }
 
@@ -358,7 +358,7 @@ static void claim(struct giving *giving, struct group_place place, const struct 
     bool may = (decision->req->flags & GROUP_OWN) != 0
                    ? own && !event->is_stalled
                    : pending_is_known(event) && holding->holder != HOLDER_PARKED &&
-                         holding->due_ms <= decision->clock_ms && event->earlier == NO_PENDING &&
+                         event->due_ns <= decision->now_ns && event->earlier == NO_PENDING &&
                          (idle || is_repeated(giving, event));
     if (!may || !has_room(giving))
         return;

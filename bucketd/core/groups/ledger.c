@@ -23,7 +23,6 @@ static enum err replay_segment(struct ledger *ledger, uint64_t segment, struct w
 static void replay_entry(void *ctx, const struct wal_entry *entry);
 static void replay_cut(void *ctx, uint64_t from_idx);
 static void write_now(struct ledger *ledger, uint64_t segment, const struct wal_point *end);
-static void forget_delays(const struct groups *groups);
 static void push(struct ledger *ledger, struct uncommitted_item item);
 static void lose(struct ledger *ledger, const char *why);
 static struct buf snapshot(const struct ledger *ledger, uint64_t segment,
@@ -248,25 +247,14 @@ struct groups *ledger_newest(struct ledger *ledger, uint64_t now_ns)
             fits &= item.head.len > 0 || groups_apply(&ledger->newest, item.body, now_ns);
         buf_release(&saved.bytes);
         ledger->has_newest = true;
-        if (PLANTED(wal_settings(ledger->wal), PLANT_DELAY_FORGOTTEN))
-            forget_delays(&ledger->newest);
+        const bool forgets = PLANTED(wal_settings(ledger->wal), PLANT_DELAY_FORGOTTEN);
+        if (ledger->newest.pending > 0)
+            groups_resume_delays(&ledger->newest, now_ns,
+                                 forgets ? UINT64_MAX : env_time_ms(ledger->env));
         if (!fits)
             lose(ledger, "an entry doesn't fit those before it");
     }
     return ledger->lost ? NULL : &ledger->newest;
-}
-
-/* A planted bug. */
-static void forget_delays(const struct groups *groups)
-{
-    for (size_t i = 0; i < groups_count(groups); i++) {
-        const struct group *group = groups_at(groups, i);
-        for (const struct part *part = group->parts; part < group->parts + group->part_count;
-             part++) {
-            for (uint32_t k = 0; k < part->count; k++)
-                part->events[k].holding.due_ms = min_u64(part->events[k].holding.due_ms, 1);
-        }
-    }
 }
 
 static void push(struct ledger *ledger, struct uncommitted_item item)

@@ -17,6 +17,7 @@ static void move_part(struct decision *decision, uint32_t number, uint32_t i, ui
 static enum err commit_by_stream(struct decision *decision, struct span places,
                                  const struct uuid *partition_key);
 static void finish(struct decision *decision, struct group_place place);
+static void give_back(struct decision *decision, bool only_lengths);
 static struct holding given_back(const struct decision *decision, struct holding before);
 static bool is_parked_by_nack(const struct decision *decision, struct holding before,
                               uint64_t wait_ms);
@@ -230,7 +231,15 @@ static void finish(struct decision *decision, struct group_place place)
     decision->reply.count++;
 }
 
+/* The lengths of all delays come before their ends (holding_is_length), so that neighbours share
+ * their bytes. */
 void rules_give_back(struct decision *decision)
+{
+    give_back(decision, true);
+    give_back(decision, false);
+}
+
+static void give_back(struct decision *decision, bool only_lengths)
 {
     struct span places = decision->req->places;
     struct change change = {.kind = CHANGE_HOLD};
@@ -240,13 +249,18 @@ void rules_give_back(struct decision *decision)
         if (event == NULL || (!pending_is_known(event) && !repeated))
             continue;
         change.holding = given_back(decision, event->holding);
-        if (!repeated)
+        const bool is_delayed = change.holding.due_ms > 0;
+        /* The clock's millisecond has begun already. */
+        if (is_delayed && !only_lengths)
+            change.holding.due_ms += decision->clock_ms + 1;
+        if (!repeated && (is_delayed || !only_lengths))
             decision_change(decision, change);
-        decision->reply.count++;
+        decision->reply.count += !only_lengths;
     }
 }
 
-/* With MAXDELIVERIES, a report that comes late or twice adds no delivery. */
+/* With the length of its delay. With MAXDELIVERIES, a report that comes late or twice adds no
+ * delivery. */
 static struct holding given_back(const struct decision *decision, struct holding before)
 {
     const struct msg_group_req *req = decision->req;
@@ -265,9 +279,7 @@ static struct holding given_back(const struct decision *decision, struct holding
         holding.deliveries -= holding.deliveries > 0;
     else if (req->number == NACK_FATAL)
         holding.deliveries = DELIVERIES_FATAL;
-    /* The clock's millisecond has begun already. */
-    if (wait_ms > 0 && holding.holder == HOLDER_NOBODY)
-        holding.due_ms = decision->clock_ms + 1 + wait_ms;
+    holding.due_ms = holding.holder == HOLDER_NOBODY ? wait_ms : 0;
     return holding;
 }
 

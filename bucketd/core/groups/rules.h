@@ -95,15 +95,14 @@ void decision_note_read(const struct decision *decision, struct group *group);
 struct read_terms {
     const struct groups *groups;
     const struct group *group;
-    uint64_t now_ns, clock_ms;
+    uint64_t now_ns;
     uint64_t lease_ns; /* UINT64_MAX: none ends */
     bool claims;
 };
 
 /* claim: see group_claim_of. */
 struct read_terms rules_terms(const struct group_settings *settings, const struct groups *groups,
-                              const struct group *group, uint64_t claim, uint64_t now_ns,
-                              uint64_t clock_ms);
+                              const struct group *group, uint64_t claim, uint64_t now_ns);
 /* Unless it waits for an earlier one, the read may give it, or park it. */
 bool rules_is_free(const struct read_terms *terms, const struct pending *event);
 /* Goes on from what the part knows to the first event that is free and waits for no other. */
@@ -153,4 +152,4 @@ bool rules_is_full(const struct group_settings *settings, const struct groups *g
 uint64_t rules_oldest_ns(const struct group *group);
 /* Adds a group_info to `out`. unread: events that the group hasn't looked at. */
 void rules_describe(const struct group *group, uint64_t unread, bool is_full, bool with_consumers,
-                    uint64_t now_ns, uint64_t clock_ms, struct buf *out);
+                    uint64_t now_ns, struct buf *out);

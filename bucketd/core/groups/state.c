@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "bucketd/core/env.h"
 #include "common/assert.h"
 #include "common/glob.h"
 #include "common/limits.h"
@@ -27,9 +28,11 @@ static void remove_event(struct groups *groups, struct group *group, struct part
 static void clear_part(struct groups *groups, struct group *group, struct part *part);
 static void hold(struct groups *groups, struct group *group, struct part *part,
                  struct pending *event, struct holding holding);
+static void time_delay(struct pending *event, struct holding before);
 static void count_taken(struct group *group, const struct pending *event);
 static void count_left(struct group *group, uint32_t holder);
 static void save_group(const struct group *group, struct changes *out);
+static void save_part(const struct group *group, const struct part *part, struct changes *out);
 static struct pending *part_insert(struct part *part, uint32_t i);
 static void part_remove(struct part *part, uint32_t i);
 static size_t labels_seek(const struct buf *list, const struct label *label);
@@ -67,6 +70,21 @@ void groups_look_on(struct groups *groups, struct span changes)
         ASSERT(change->kind == CHANGE_NEXT);
         group_find_part(slot_get(&groups->by_number, change->group), change->place.partition)
             ->next = change->place.number;
+    }
+}
+
+void groups_resume_delays(struct groups *groups, uint64_t now_ns, uint64_t clock_ms)
+{
+    for (size_t i = 0; i < groups_count(groups); i++) {
+        const struct group *group = groups_at(groups, i);
+        for (uint32_t p = 0; p < group->part_count; p++) {
+            for (uint32_t k = 0; k < group->parts[p].count; k++) {
+                struct pending *event = &group->parts[p].events[k];
+                const uint64_t left_ms = max_u64(event->holding.due_ms, clock_ms) - clock_ms;
+                event->due_ns = min_u64(event->due_ns,
+                                        now_ns + (min_u64(left_ms, GROUP_WAIT_MS_MAX) * NS_PER_MS));
+            }
+        }
     }
 }
 
@@ -358,6 +376,7 @@ static void add_event(struct groups *groups, struct group *group, struct part *p
                               .added_ns = now_ns,
                               .earlier = NO_PENDING,
                               .later = NO_PENDING};
+    time_delay(event, (struct holding){0});
     count_taken(group, event);
     chains_add(groups, group, part, event);
     part_uncount(part, number);
@@ -393,9 +412,20 @@ static void hold(struct groups *groups, struct group *group, struct part *part,
 {
     const struct holding before = event->holding;
     event->holding = holding;
+    time_delay(event, before);
     count_left(group, before.holder);
     count_taken(group, event);
     chains_on_held(groups, group, part, event, before);
+}
+
+static void time_delay(struct pending *event, struct holding before)
+{
+    const bool is_delayed = event->holding.due_ms != 0;
+    const bool has_length =
+        is_delayed && holding_is_length(&before) && before.token == event->holding.token;
+    event->delay_ms = has_length ? (uint32_t)before.due_ms : 0;
+    const uint64_t wait_ms = has_length ? event->delay_ms : GROUP_WAIT_MS_MAX;
+    event->due_ns = is_delayed ? event->since_ns + (wait_ms * NS_PER_MS) : 0;
 }
 
 static void count_taken(struct group *group, const struct pending *event)
@@ -436,21 +466,31 @@ static void save_group(const struct group *group, struct changes *out)
         if (consumer->holder != HOLDER_NOBODY)
             changes_add(out, &change);
     }
-    for (uint32_t i = 0; i < group->part_count; i++) {
-        const struct part *part = &group->parts[i];
+    for (uint32_t i = 0; i < group->part_count; i++)
+        save_part(group, &group->parts[i], out);
+}
+
+static void save_part(const struct group *group, const struct part *part, struct changes *out)
+{
+    struct change change = {.group = group->number, .place.partition = part->partition};
+    for (uint32_t k = 0; k < part->count; k++) {
+        const struct pending *event = &part->events[k];
         change.kind = CHANGE_ADD;
-        change.place.partition = part->partition;
-        for (uint32_t k = 0; k < part->count; k++) {
-            change.place.number = part->events[k].number;
-            change.holding = part->events[k].holding;
-            change.tag = part->events[k].tag;
+        change.place.number = event->number;
+        change.holding = event->holding;
+        change.tag = event->tag;
+        if (event->delay_ms > 0) {
+            change.holding.due_ms = event->delay_ms;
             changes_add(out, &change);
+            change.kind = CHANGE_HOLD;
+            change.holding = event->holding;
         }
-        change.kind = CHANGE_NEXT;
-        change.place.number = part->logged;
-        if (part->logged > 0 || part->count > 0)
-            changes_add(out, &change);
+        changes_add(out, &change);
     }
+    change.kind = CHANGE_NEXT;
+    change.place.number = part->logged;
+    if (part->logged > 0 || part->count > 0)
+        changes_add(out, &change);
 }
 
 /* --- pending events --- */

@@ -9,6 +9,9 @@ void groups_clear(struct groups *groups);
 bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns) MUST_CHECK;
 /* The leader's: makes changes that are all CHANGE_NEXT, and aren't in the log. */
 void groups_look_on(struct groups *groups, struct span changes);
+/* A new leader's: delays end when the clock says so, but none lasts longer than its length. From
+ * then on they don't depend on the clock. */
+void groups_resume_delays(struct groups *groups, uint64_t now_ns, uint64_t clock_ms);
 /* The changes that make this state, as the log has it, from nothing. */
 void groups_save(const struct groups *groups, struct changes *out);
 

@@ -17,10 +17,12 @@ struct pending {
     uint64_t number;
     struct holding holding;
     uint32_t tag;
+    uint32_t delay_ms; /* the length of its delay; 0: it has none, or the log doesn't say */
     /* The leader's: */
     bool is_stalled;         /* an earlier event with its tag is parked, or was never given */
     uint64_t since_ns;       /* when it was given; see leases_since_ns */
     uint64_t added_ns;       /* when it was first given */
+    uint64_t due_ns;         /* when its delay ends; 0: it has none */
     uint64_t earlier, later; /* the numbers of its neighbours with its tag, or NO_PENDING */
 };
 
@@ -29,7 +31,7 @@ struct pending {
 struct quiet {
     uint64_t below;    /* their numbers */
     uint64_t since_ns; /* no lease of those that don't wait began earlier */
-    uint64_t due_ms;   /* no delay of those ends earlier */
+    uint64_t due_ns;   /* no delay of those ends earlier */
     bool has_fatal;    /* some may be for claims only: see DELIVERIES_FATAL */
 };
 

@@ -54,7 +54,7 @@ static void wakeup_free(struct wakeup *wakeup);
 static void remove_link(struct wakeup *wakeup, uint32_t link, uint64_t claim);
 static void look(struct timer *timer, uint64_t now_ns);
 static uint64_t find_due_ns(struct wakeup *wakeup, uint64_t now_ns);
-static uint64_t find_idle_ns(struct wakeup *wakeup, uint64_t now_ns, uint64_t clock_ms);
+static uint64_t find_idle_ns(struct wakeup *wakeup, uint64_t now_ns);
 static void wake(struct wakeup *wakeup, size_t count);
 static void sweep(struct timer *timer, uint64_t now_ns);
 
@@ -283,15 +283,14 @@ static uint64_t find_due_ns(struct wakeup *wakeup, uint64_t now_ns)
     const bool has_room = wakeup->is_limited && group_load(group) < wakeup->load;
     if (has_room || wakeup->news_idx > wakeup->seen_idx || wakeup->due_ns <= now_ns)
         return now_ns;
-    const uint64_t clock_ms = env_time_ms(wakeups->env);
     const struct read_terms terms =
-        rules_terms(wakeups->settings, wakeups->groups, group, 0, now_ns, clock_ms);
+        rules_terms(wakeups->settings, wakeups->groups, group, 0, now_ns);
     const uint64_t due_ns = min_u64(wakeup->due_ns, rules_free_ns(&terms, group));
-    return due_ns <= now_ns ? due_ns : min_u64(due_ns, find_idle_ns(wakeup, now_ns, clock_ms));
+    return due_ns <= now_ns ? due_ns : min_u64(due_ns, find_idle_ns(wakeup, now_ns));
 }
 
 /* When there is something for those who claim the soonest. If that is now, they are woken next. */
-static uint64_t find_idle_ns(struct wakeup *wakeup, uint64_t now_ns, uint64_t clock_ms)
+static uint64_t find_idle_ns(struct wakeup *wakeup, uint64_t now_ns)
 {
     const struct wakeups *wakeups = wakeup->wakeups;
     struct sleeper *all = BUF_ITEMS(struct sleeper, &wakeup->links);
@@ -304,7 +303,7 @@ static uint64_t find_idle_ns(struct wakeup *wakeup, uint64_t now_ns, uint64_t cl
     if (soonest.claim == 0)
         return UINT64_MAX;
     const struct read_terms terms = rules_terms(
-        wakeups->settings, wakeups->groups, wakeup->hook.group, soonest.claim, now_ns, clock_ms);
+        wakeups->settings, wakeups->groups, wakeup->hook.group, soonest.claim, now_ns);
     const uint64_t due_ns = rules_free_ns(&terms, wakeup->hook.group);
     if (due_ns <= now_ns) {
         memmove(all + 1, all, best * sizeof *all);
