@@ -95,7 +95,7 @@ static void print_holding(const struct holding *holding, struct buf *out)
     buf_printf(out, ", deliveries %lu", holding->deliveries);
     if (holding->due_ms != 0)
         buf_printf(out, holding_is_length(holding) ? ", delayed by %lu ms" : ", delayed until %lu",
- holding->due_ms);
+                   holding->due_ms);
 }
 
 static void print_config(struct span packed, struct buf *out)

@@ -225,7 +225,8 @@ static bool print_changes(struct span changes)
         if (holds)
             put(line, "deliveries", change->holding.deliveries);
         if (holds && change->holding.due_ms != 0)
-            put(line, holding_is_length(&change->holding) ? "delay" : "due", change->holding.due_ms);
+            put(line, holding_is_length(&change->holding) ? "delay" : "due",
+                change->holding.due_ms);
         if (kind == CHANGE_CONFIG)
             put_config(line, change->config);
         print(line);

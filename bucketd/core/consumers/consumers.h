@@ -8,7 +8,7 @@
  *   acks.c     what appends acknowledge
  *   metrics.c  how far groups are
  *   lag.c      counts the events that lie before groups with a filter
- *   parked.c   parked events that are deleted count as acknowledged */
+ *   parked.c   pending events that are deleted count as acknowledged */
 #pragma once
 
 #include "bucketd/core/events/events.h"
@@ -50,6 +50,10 @@ struct consumers {
     struct buf seen;                    /* of its answer */
     struct own_scan counting, checking; /* of lag.c, and of parked.c */
     uint64_t check_at_ns;               /* not before */
+    uint64_t clear_all_at_ns;           /* see parked_on_full */
+    uint32_t checked_tag;               /* of the chain that `checking` is about */
+    bool is_checking;                   /* parked_turn is at work, and writes the batch */
+    struct uuid acknowledging;          /* this deletion's entry acknowledges all that it takes */
     uint64_t held_bytes;                /* by tasks with large events */
     uint64_t expected_bytes;            /* of the next read, while events are large; else 0 */
     bool crowded;                       /* a task waits until less is held */
@@ -133,5 +137,7 @@ void lag_forget(struct group *group);
 /* The leader has stored these events, some of which trim or erase. */
 void parked_on_stored(struct consumers *consumers, uint32_t partition, const struct uuid *key,
                       const struct wal_event *stored, uint32_t count);
+/* The group takes no new event, since too many are pending. */
+void parked_on_full(struct consumers *consumers, const struct group *group, uint64_t now_ns);
 /* Returns the next wanted time. */
 uint64_t parked_turn(struct consumers *consumers);

@@ -62,11 +62,12 @@ void group_metrics_warn(struct events *events, const struct groups *groups, stru
     group_print_word(&label, group->label.key);
     buf_printf(&label, ",");
     group_print_word(&label, group->label.name);
-    log_warn(events->env->log, "groups.full",
-             "group=%.*s pending=%lu bucket_pending=%lu parked=%lu limit=%s effect=\"no new events\" "
-             "help=\"INFO groups shows which groups don't acknowledge\"",
-             (int)label.len, (const char *)label.ptr, group->pending, groups->pending, group->parked,
-             rules_shared_room(groups, group) == 0 ? "bucket" : "groups.max_pending");
+    log_warn(
+        events->env->log, "groups.full",
+        "group=%.*s pending=%lu bucket_pending=%lu parked=%lu limit=%s effect=\"no new events\" "
+        "help=\"INFO groups shows which groups don't acknowledge\"",
+        (int)label.len, (const char *)label.ptr, group->pending, groups->pending, group->parked,
+        rules_shared_room(groups, group) == 0 ? "bucket" : "groups.max_pending");
     buf_release(&label);
 }
 

@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "bucketd/core/groups/tags.h"
 #include "common/assert.h"
 #include "common/limits.h"
 
@@ -21,7 +20,7 @@ static struct chain *chain_new(struct groups *groups, struct group *group, struc
 static void chain_free(struct groups *groups, struct chain *chain);
 static void review(struct groups *groups, struct group *group, struct part *part,
                    struct pending *event, const struct pending *earlier);
-static void suspect(struct groups *groups, struct chain *chain);
+static void sweep_free(struct chain *chain);
 static struct lease *find_lease(const struct groups *groups, const struct group *group,
                                 uint32_t token);
 static void join_lease(struct groups *groups, const struct group *group, struct holding holding);
@@ -35,14 +34,6 @@ static uint64_t key_of(uint32_t group, uint32_t partition, uint32_t word)
 static bool is_linked(const struct group *group, uint32_t tag)
 {
     return group_is_ordered(group) && tag != 0;
-}
-
-/* The chain that an event is in. */
-static struct chain *chain_of(const struct groups *groups, const struct group *group,
-                              const struct part *part, const struct pending *event)
-{
-    return chains_find(groups, group, part->partition,
-                       group_is_ordered(group) ? event->tag : tag_of(&group->key.partition_key));
 }
 
 void chains_begin(struct groups *groups, uint64_t seed)
@@ -63,12 +54,13 @@ struct chain *chains_next(const struct chain *chain)
 }
 
 /* First those with the tag of the key, then those with that of the name. */
-const struct chain *chains_of_stream(const struct groups *groups, uint32_t partition,
-                                     const struct uuid *key, struct span stream,
-                                     const struct chain *after)
+struct chain *chains_of_stream(const struct groups *groups, uint32_t partition,
+                               const struct uuid *key, struct span stream,
+                               const struct chain *after)
 {
-    const struct chain *at = after;
-    if (after == NULL || !after->group->config.by_stream) {
+    const bool has_keys = after == NULL || !after->group->config.by_stream;
+    struct chain *at = NULL;
+    if (has_keys) {
         at = after != NULL ? chains_next(after) : chains_first(groups, partition, tag_of(key));
         for (; at != NULL; at = chains_next(at)) {
             const struct key *own = &at->group->key;
@@ -78,19 +70,16 @@ const struct chain *chains_of_stream(const struct groups *groups, uint32_t parti
                 return at;
         }
     }
-    at = at != NULL ? chains_next(at) : chains_first(groups, partition, tag_of_stream(stream));
+    at = has_keys ? chains_first(groups, partition, tag_of_stream(stream)) : chains_next(after);
     while (at != NULL && !at->group->config.by_stream)
         at = chains_next(at);
     return at;
 }
 
-/* In an ordered group, only a chain's first event holds up others. Trims take the first ones. */
 const struct pending *chain_first_parked(const struct chain *chain)
 {
-    const struct pending *event = chain->group->parked > 0 ? chain_next_event(chain, NULL) : NULL;
-    while (event != NULL && event->holding.holder != HOLDER_PARKED)
-        event = group_is_ordered(chain->group) ? NULL : chain_next_event(chain, event);
-    return event;
+    const struct pending *event = part_find(chain->part, chain->first);
+    return event != NULL && event->holding.holder == HOLDER_PARKED ? event : NULL;
 }
 
 const struct pending *chain_next_event(const struct chain *chain, const struct pending *event)
@@ -110,26 +99,82 @@ struct chain *chains_find(const struct groups *groups, const struct group *group
     return entry != NULL ? (struct chain *)(entry - offsetof(struct chain, by_group)) : NULL;
 }
 
-void chains_on_deletion(struct groups *groups, uint32_t partition, uint32_t tag)
+struct chain *chain_of_stream_group(const struct groups *groups, const struct group *group)
 {
-    for (struct chain *at = chains_first(groups, partition, tag); at != NULL;
-         at = chains_next(at)) {
-        if (chain_first_parked(at) != NULL)
-            suspect(groups, at);
-    }
+    return chains_find(groups, group, group->parts->partition, tag_of(&group->key.partition_key));
 }
 
-const struct chain *chains_take_suspect(struct groups *groups)
+/* --- deleted events --- */
+
+void chain_suspect(struct groups *groups, struct chain *chain)
 {
-    struct chain *chain;
-    while ((chain = TAILQ_FIRST(&groups->suspects)) != NULL) {
+    if (!chain->is_suspect)
+        TAILQ_INSERT_TAIL(&groups->suspects, chain, suspects);
+    chain->is_suspect = true;
+}
+
+struct chain *chains_take_suspect(struct groups *groups)
+{
+    struct chain *chain = TAILQ_FIRST(&groups->suspects);
+    if (chain != NULL) {
         TAILQ_REMOVE(&groups->suspects, chain, suspects);
         chain->is_suspect = false;
-        if (chain_first_parked(chain) != NULL)
-            break;
     }
     return chain;
 }
+
+/* One that runs isn't begun anew: it might never reach its end. */
+void chain_ask_sweep(struct groups *groups, struct chain *chain, struct span stream, bool erases)
+{
+    if (chain->sweep == NULL) {
+        const struct tags none = {.seed = groups->chains_by_tag.seed};
+        chain->sweep = malloc(sizeof *chain->sweep);
+        ASSERT(chain->sweep != NULL);
+        *chain->sweep = (struct sweep){.streams = none, .later = none, .at = NO_PENDING};
+    }
+    tags_add(&chain->sweep->later, tag_of_stream(stream));
+    chain->sweep->later_erases |= erases;
+    chain_suspect(groups, chain);
+}
+
+const struct pending *chain_sweep_event(struct chain *chain)
+{
+    struct sweep *sweep = chain->sweep;
+    if (sweep == NULL)
+        return NULL;
+    const uint32_t i = part_seek(chain->part, sweep->at);
+    if (i < chain->part->count)
+        return &chain->part->events[i];
+    const struct pending *first = chain_next_event(chain, NULL);
+    if (first == NULL || sweep->later.count == 0) {
+        sweep_free(chain);
+        return NULL;
+    }
+    tags_clear(&sweep->streams);
+    *sweep = (struct sweep){.streams = sweep->later,
+                            .later = sweep->streams,
+                            .erases = sweep->later_erases,
+                            .at = first->number};
+    return first;
+}
+
+void chain_sweep_past(struct chain *chain, const struct pending *event)
+{
+    const struct pending *next = chain_next_event(chain, event);
+    chain->sweep->at = next != NULL ? next->number : NO_PENDING;
+}
+
+static void sweep_free(struct chain *chain)
+{
+    if (chain->sweep == NULL)
+        return;
+    buf_release(&chain->sweep->streams.cells);
+    buf_release(&chain->sweep->later.cells);
+    free(chain->sweep);
+    chain->sweep = NULL;
+}
+
+/* --- leases --- */
 
 uint64_t leases_since_ns(const struct groups *groups, const struct group *group,
                          const struct pending *event)
@@ -161,8 +206,7 @@ void chains_on_created(struct groups *groups, struct group *group)
 void chains_on_destroyed(struct groups *groups, struct group *group)
 {
     if (groups->is_indexed && !group_is_ordered(group))
-        chain_free(groups, chains_find(groups, group, group->parts->partition,
-                                       tag_of(&group->key.partition_key)));
+        chain_free(groups, chain_of_stream_group(groups, group));
 }
 
 void chains_add(struct groups *groups, struct group *group, struct part *part,
@@ -195,8 +239,6 @@ void chains_remove(struct groups *groups, struct group *group, struct part *part
     if (!groups->is_indexed)
         return;
     leave_lease(groups, group, event->holding);
-    if (!group_is_ordered(group) && event->holding.holder == HOLDER_PARKED)
-        suspect(groups, chain_of(groups, group, part, event));
     if (!is_linked(group, event->tag))
         return;
     struct chain *chain = chains_find(groups, group, part->partition, event->tag);
@@ -204,6 +246,8 @@ void chains_remove(struct groups *groups, struct group *group, struct part *part
     struct pending *later = part_find(part, event->later);
     *(earlier != NULL ? &earlier->later : &chain->first) = event->later;
     *(later != NULL ? &later->earlier : &chain->last) = event->earlier;
+    if (chain->sweep != NULL && chain->sweep->at == event->number)
+        chain->sweep->at = event->later;
     if (later != NULL)
         review(groups, group, part, later, earlier);
     else if (earlier == NULL)
@@ -236,6 +280,7 @@ static void chain_free(struct groups *groups, struct chain *chain)
 {
     if (chain->is_suspect)
         TAILQ_REMOVE(&groups->suspects, chain, suspects);
+    sweep_free(chain);
     hash_index_remove(&groups->chains_by_tag, &chain->by_tag);
     hash_index_remove(&groups->chains_by_group, &chain->by_group);
     free(chain);
@@ -256,9 +301,10 @@ static void review(struct groups *groups, struct group *group, struct part *part
         part->quiet.below = min_u64(part->quiet.below, event->number);
     else if (earlier == NULL && holder >= HOLDER_FIRST && event->number < part->quiet.below)
         part->quiet.since_ns = min_u64(part->quiet.since_ns, leases_since_ns(groups, group, event));
-    else if (earlier == NULL && holder == HOLDER_PARKED &&
-             (event->tag != 0 || !group_is_ordered(group)))
-        suspect(groups, chain_of(groups, group, part, event));
+    if (!group_is_ordered(group) && (holder == HOLDER_PARKED || event->holding.due_ms != 0))
+        chain_suspect(groups, chain_of_stream_group(groups, group));
+    else if (is_linked(group, event->tag) && earlier == NULL && holder == HOLDER_PARKED)
+        chain_suspect(groups, chains_find(groups, group, part->partition, event->tag));
     event->is_stalled = earlier != NULL && stalls(earlier);
     for (struct pending *later = part_find(part, event->later);
          later != NULL && later->is_stalled != stalls(event);
@@ -267,15 +313,6 @@ static void review(struct groups *groups, struct group *group, struct part *part
         event = later;
     }
 }
-
-static void suspect(struct groups *groups, struct chain *chain)
-{
-    if (!chain->is_suspect)
-        TAILQ_INSERT_TAIL(&groups->suspects, chain, suspects);
-    chain->is_suspect = true;
-}
-
-/* --- leases --- */
 
 static struct lease *find_lease(const struct groups *groups, const struct group *group,
                                 uint32_t token)

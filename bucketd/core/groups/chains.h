@@ -2,7 +2,15 @@
  * They follow from the groups, and are in no log. state.c keeps them up to date. */
 #pragma once
 
+#include "bucketd/core/groups/tags.h"
 #include "bucketd/core/groups/types.h"
+
+/* A walk through a chain, for the events that deletions have taken. */
+struct sweep {
+    struct tags streams, later; /* tag_of_stream: those of this walk, and of the next one */
+    bool erases, later_erases;  /* some of those deletions erase */
+    uint64_t at;                /* the number of its next event; NO_PENDING: it has ended */
+};
 
 /* The pending events of an ordered group that have one tag, linked by their numbers. The group of a
  * stream has one chain without events, by which deletions find it. */
@@ -12,7 +20,8 @@ struct chain {
     struct group *group;
     struct part *part;
     uint64_t first, last;
-    bool is_suspect; /* see chain_first_parked */
+    struct sweep *sweep; /* NULL: none runs */
+    bool is_suspect;     /* some of its events may be deleted (consumers/parked.c) */
     TAILQ_ENTRY(chain) suspects;
 };
 
@@ -25,10 +34,10 @@ struct chain *chains_first(const struct groups *groups, uint32_t partition, uint
 struct chain *chains_next(const struct chain *chain);
 /* The chains in which events of one stream may be pending: those of its groups, and those with its
  * tag in ordered groups. `after` begins as NULL. NULL: there is no further one. */
-const struct chain *chains_of_stream(const struct groups *groups, uint32_t partition,
-                                     const struct uuid *key, struct span stream,
-                                     const struct chain *after);
-/* The one that is parked, and may be deleted; NULL: there is none. */
+struct chain *chains_of_stream(const struct groups *groups, uint32_t partition,
+                               const struct uuid *key, struct span stream,
+                               const struct chain *after);
+/* Of an ordered group: its first event, if that is parked; else NULL. */
 const struct pending *chain_first_parked(const struct chain *chain);
 /* The pending event behind this one; behind NULL, the first one. NULL: there is no further one. */
 const struct pending *chain_next_event(const struct chain *chain, const struct pending *event);
@@ -36,10 +45,18 @@ const struct pending *chain_next_event(const struct chain *chain, const struct p
 struct chain *chains_find(const struct groups *groups, const struct group *group,
                           uint32_t partition, uint32_t tag);
 
-/* Events with this tag were trimmed or erased. */
-void chains_on_deletion(struct groups *groups, uint32_t partition, uint32_t tag);
-/* Takes a chain that has a chain_first_parked. NULL: there is none. */
-const struct chain *chains_take_suspect(struct groups *groups);
+/* That of the group of a stream. */
+struct chain *chain_of_stream_group(const struct groups *groups, const struct group *group);
+
+void chain_suspect(struct groups *groups, struct chain *chain);
+/* NULL: there is none. */
+struct chain *chains_take_suspect(struct groups *groups);
+/* A sweep will meet all events that the chain has now. */
+void chain_ask_sweep(struct groups *groups, struct chain *chain, struct span stream, bool erases);
+/* The event at which its sweep stands. NULL: all sweeps have ended. */
+const struct pending *chain_sweep_event(struct chain *chain);
+/* The sweep goes on behind this event. */
+void chain_sweep_past(struct chain *chain, const struct pending *event);
 
 /* When an event's lease began. */
 uint64_t leases_since_ns(const struct groups *groups, const struct group *group,

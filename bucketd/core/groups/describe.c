@@ -35,15 +35,14 @@ void rules_list(struct decision *decision)
             uint64_t idle_ms = idle_ms_of(decision, part, event);
             if (idle_ms < decision->req->idle_ms)
                 continue;
-            struct rec_group_pending record = {.partition = place.partition,
-                                               .number = place.number,
-                                               .held = event->holding.holder != HOLDER_NOBODY,
-                                               .consumer =
-                                                   holder_name(group, event->holding.holder),
-                                               .idle_ms = idle_ms != UINT64_MAX ? idle_ms : 0,
-                                               .deliveries = event->holding.deliveries,
-                                               .waits = event->earlier != NO_PENDING ||
-                                                        event->due_ns > decision->now_ns};
+            struct rec_group_pending record = {
+                .partition = place.partition,
+                .number = place.number,
+                .held = event->holding.holder != HOLDER_NOBODY,
+                .consumer = holder_name(group, event->holding.holder),
+                .idle_ms = idle_ms != UINT64_MAX ? idle_ms : 0,
+                .deliveries = event->holding.deliveries,
+                .waits = event->earlier != NO_PENDING || event->due_ns > decision->now_ns};
             rec_pack_group_pending(&decision->found, &record);
             left--;
         }

@@ -126,9 +126,9 @@ static struct giving begin(struct decision *decision)
     const struct consumer *consumer = decision->consumer;
     bool named = consumer != NULL && consumer->holder != HOLDER_NOBODY;
     return (struct giving){.decision = decision,
-                           .terms = rules_terms(decision->settings, decision->groups,
-                                                decision->group, group_claim_of(decision->req),
-                                                decision->now_ns),
+                           .terms =
+                               rules_terms(decision->settings, decision->groups, decision->group,
+                                           group_claim_of(decision->req), decision->now_ns),
                            .holder = named ? consumer->holder : group_free_holder(decision->group),
                            .named = named};
 }
@@ -277,9 +277,9 @@ static void give_new(struct giving *giving, const struct part *part, uint64_t en
     uint64_t stands_at = part->next, added_before = giving->added;
     bool decides = !is_guessing(giving);
     const uint64_t pending_max = decision->settings->pending_max;
-    const uint64_t added_max =
-        min_u64(rules_shared_room(decision->groups, decision->group),
-                added_before + pending_max - min_u64(pending_max, part_load(decision->group, part)));
+    const uint64_t added_max = min_u64(rules_shared_room(decision->groups, decision->group),
+                                       added_before + pending_max -
+                                           min_u64(pending_max, part_load(decision->group, part)));
     decision->is_limited |= place.number < end && giving->added >= added_max;
     while (place.number < end && giving->added < added_max && has_room(giving)) {
         const struct known_event *event = known_find(decision->known, place);
@@ -334,7 +334,8 @@ static void judge_fullness(struct decision *decision)
 {
     const struct group *group = decision->group;
     uint32_t full = 0;
-    while (full < group->part_count && part_load(group, &group->parts[full]) >= decision->settings->pending_max)
+    while (full < group->part_count &&
+           part_load(group, &group->parts[full]) >= decision->settings->pending_max)
         full++;
     if (full < group->part_count && rules_shared_room(decision->groups, group) > 0)
         return;

@@ -472,7 +472,8 @@ static void save_group(const struct group *group, struct changes *out)
 
 static void save_part(const struct group *group, const struct part *part, struct changes *out)
 {
-    struct change change = {.group = group->number, .place.partition = part->partition};
+    struct change change = {
+        .kind = CHANGE_ADD, .group = group->number, .place.partition = part->partition};
     for (uint32_t k = 0; k < part->count; k++) {
         const struct pending *event = &part->events[k];
         change.kind = CHANGE_ADD;

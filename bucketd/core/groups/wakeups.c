@@ -302,8 +302,8 @@ static uint64_t find_idle_ns(struct wakeup *wakeup, uint64_t now_ns)
     const struct sleeper soonest = all[best];
     if (soonest.claim == 0)
         return UINT64_MAX;
-    const struct read_terms terms = rules_terms(
-        wakeups->settings, wakeups->groups, wakeup->hook.group, soonest.claim, now_ns);
+    const struct read_terms terms =
+        rules_terms(wakeups->settings, wakeups->groups, wakeup->hook.group, soonest.claim, now_ns);
     const uint64_t due_ns = rules_free_ns(&terms, wakeup->hook.group);
     if (due_ns <= now_ns) {
         memmove(all + 1, all, best * sizeof *all);

@@ -9,17 +9,29 @@
 #include "common/partition_map.h"
 #include "common/stream_name.h"
 
-/* Pending events that one deletion looks at. Groups pass over further ones when they meet them. */
-#define PENDING_MAX 2000U
+/* What one deletion reads for the pending events of ordered groups: events that it doesn't take,
+ * and bytes in all. The leader finds further ones afterwards (consumers/parked.c). */
+#define MISSES_MAX     2000U
+#define READ_BYTES_MAX (16U << 20)
+
+/* The search for the pending events that a deletion takes. */
+struct taking {
+    struct events *events;
+    struct decision *decision;
+    const struct deletion *deletion;
+    uint32_t taken, misses;
+    uint64_t read_bytes;
+};
 
 static bool ask_is_valid(const struct msg_append_req *req, const struct rec_deletion_ask *ask);
 static void answer_without_event(struct events *events, uint32_t link, uint64_t req_id,
                                  bool refusal);
 static enum err resolve(struct writer *writer, uint32_t partition,
                         const struct rec_deletion_ask *ask, struct deletion *ret_deletion);
-static void acknowledge(struct writer *writer, uint32_t partition, const struct deletion *deletion);
-static bool takes_pending(struct events *events, uint32_t partition, const struct group *group,
-                          const struct pending *pending, const struct deletion *deletion);
+static bool acknowledge(struct writer *writer, uint32_t partition, const struct deletion *deletion);
+static bool take_by_version(struct taking *taking, const struct chain *chain);
+static bool take_by_reading(struct taking *taking, const struct chain *chain);
+static bool take(struct taking *taking, const struct chain *chain, const struct pending *pending);
 static void describe_one(struct buf *text, const struct deletion *deletion);
 static bool is_lost(const struct events *events, enum err err);
 static enum err readable_end(struct events *events, uint32_t partition, uint64_t *ret_next);
@@ -99,7 +111,8 @@ bool deletes_check(struct writer *writer, uint32_t link, const struct msg_append
         return false;
     }
     scratch->deleted = deletion.count;
-    acknowledge(writer, partition, &deletion);
+    writer->consumers->acknowledging =
+        acknowledge(writer, partition, &deletion) ? event->event_id : (struct uuid){{0}};
     if (scratch->waits)
         return false;
     if (scratch->outcomes.len > 0)
@@ -164,36 +177,84 @@ static enum err resolve(struct writer *writer, uint32_t partition,
 
 /* --- consumer groups --- */
 
-/* Its events count as acknowledged. A parked one would else hold up its stream for ever. */
-static void acknowledge(struct writer *writer, uint32_t partition, const struct deletion *deletion)
+/* Its events count as acknowledged. False: some may be left. */
+static bool acknowledge(struct writer *writer, uint32_t partition, const struct deletion *deletion)
 {
     struct decision *decision = &writer->consumers->decision;
-    uint32_t looked = 0;
+    struct taking taking = {.events = writer->events, .decision = decision, .deletion = deletion};
+    bool is_complete = true;
     for (const struct chain *chain = NULL;
          decision->groups != NULL &&
          (chain = chains_of_stream(decision->groups, partition, &deletion->partition_key,
                                    deletion->stream, chain)) != NULL;) {
         decision->group = chain->group;
-        for (const struct pending *pending = chain_next_event(chain, NULL);
-             pending != NULL && looked < PENDING_MAX; pending = chain_next_event(chain, pending)) {
-            looked++;
-            if (takes_pending(writer->events, partition, chain->group, pending, deletion))
-                decision_change(decision, (struct change){.kind = CHANGE_DONE,
-                                                          .place = {partition, pending->number}});
-        }
+        if (!group_is_ordered(chain->group))
+            is_complete &= take_by_version(&taking, chain);
+        else if (group_may_show(chain->group, partition, deletion->stream))
+            is_complete &= take_by_reading(&taking, chain);
     }
+    return is_complete;
 }
 
-static bool takes_pending(struct events *events, uint32_t partition, const struct group *group,
-                          const struct pending *pending, const struct deletion *deletion)
+static bool take_by_version(struct taking *taking, const struct chain *chain)
 {
-    struct event_view event;
-    if (!group_is_ordered(group))
-        return deletion_takes(deletion, pending->number);
-    const enum err err = query_read(events, partition, &deletion->partition_key, (struct span){0},
-                                    pending->number, &event);
-    return !append_must_wait(events, err) && err == ERR_OK &&
-           span_equal(event.stream, deletion->stream) && deletion_takes(deletion, event.version);
+    const struct deletion *deletion = taking->deletion;
+    const uint32_t trimmed = part_seek(chain->part, deletion->first);
+    for (uint32_t i = 0; i < trimmed; i++) {
+        if (!take(taking, chain, &chain->part->events[i]))
+            return false;
+    }
+    for (size_t i = 0; i < deletion_version_count(deletion->versions); i++) {
+        const uint64_t version = deletion_version(deletion->versions, i);
+        const struct pending *pending =
+            version >= deletion->first ? part_find(chain->part, version) : NULL;
+        if (pending != NULL && !take(taking, chain, pending))
+            return false;
+    }
+    return true;
+}
+
+/* A chain has the events of a stream in the order of their versions. */
+static bool take_by_reading(struct taking *taking, const struct chain *chain)
+{
+    const struct deletion *deletion = taking->deletion;
+    const size_t count = deletion_version_count(deletion->versions);
+    const uint64_t end = max_u64(
+        deletion->first, count > 0 ? deletion_version(deletion->versions, count - 1) + 1 : 0);
+    for (const struct pending *pending = chain_next_event(chain, NULL); pending != NULL;
+         pending = chain_next_event(chain, pending)) {
+        struct event_view event;
+        if (taking->misses >= MISSES_MAX || taking->read_bytes >= READ_BYTES_MAX)
+            return false;
+        const enum err err =
+            query_read(taking->events, chain->part->partition, &deletion->partition_key,
+                       (struct span){0}, pending->number, &event);
+        if (append_must_wait(taking->events, err) || err != ERR_OK) {
+            taking->misses++;
+            continue;
+        }
+        const bool is_own = span_equal(event.stream, deletion->stream);
+        taking->read_bytes += event.metadata.len + event.payload.len;
+        if (is_own && event.version >= end)
+            break;
+        if (!is_own || !deletion_takes(deletion, event.version))
+            taking->misses++;
+        else if (!take(taking, chain, pending))
+            return false;
+    }
+    return true;
+}
+
+/* False: the entry has no room for it. */
+static bool take(struct taking *taking, const struct chain *chain, const struct pending *pending)
+{
+    if (taking->decision->changes.bytes.len >= wal_entry_max(taking->events->wal) / 8)
+        return false;
+    pager_found(taking->events->scans.pager, ++taking->taken);
+    decision_change(
+        taking->decision,
+        (struct change){.kind = CHANGE_DONE, .place = {chain->part->partition, pending->number}});
+    return true;
 }
 
 /* --- for those who read `$deletions` --- */

@@ -7,7 +7,8 @@
 #define BUSY_TEXT "Consumer Group name already exists"
 
 static group_starter start_group, start_at, start_ack, start_nack;
-static group_step on_looked_up, on_created, on_configured, on_changed, on_acknowledged, on_given_back;
+static group_step on_looked_up, on_created, on_configured, on_changed, on_acknowledged,
+    on_given_back;
 static bool has_come(const struct group_work *work, struct buf *error);
 static enum handled check_format(const struct group_work *work);
 static void add_word(void *ctx, struct span word);
