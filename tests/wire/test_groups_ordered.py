@@ -202,6 +202,7 @@ def test_a_group_with_too_much_pending_says_so(start: Callable[..., Node], categ
         one.add(" ".join(f"s{number}x0" for number in range(PENDING + 5)))
         assert len(one.read().split()) == len(many.read("c")) == PENDING
         full = f"MAXSIZE group '{category}' has {PENDING} unacknowledged events: XACK them (groups.max_pending)"
+        full += "; parked events count too, and those that wait behind them"
         assert error(client, *one.group.reading("c")) == error(client, *one.group.reading("c", "BLOCK", 0)) == full
         assert many.read("c") == [], "its other partitions have room"
         assert one.nack("FAIL", "s0x0") == 1 and one.read() == "s0x0"

@@ -281,6 +281,52 @@ START_TEST(a_full_bucket_has_a_reserve_and_then_says_that_it_has_none)
 }
 END_TEST
 
+#define CLOCK_MS 1800000000000ULL
+#define DELAY_MS 5000U
+
+/* Returns how long a new leader with this clock lets the first event wait. */
+static uint64_t wait_ms_after(const struct world *world, uint64_t clock_ms)
+{
+    struct groups next = {.bucket_count = 1, .partition_count = PARTITIONS};
+    struct changes saved = {0};
+    groups_save(&world->groups, &saved);
+    ck_assert(groups_apply(&next, buf_span(&saved.bytes), 0));
+    groups_resume_delays(&next, 0, clock_ms);
+    const struct pending *event = groups_at(&next, 0)->parts[0].events;
+    const uint64_t wait_ms = event->due_ns / NS_IN_MS;
+    ck_assert_uint_eq(event->holding.due_ms, world->group->parts[0].events->holding.due_ms);
+    groups_clear(&next);
+    buf_release(&saved.bytes);
+    return wait_ms;
+}
+
+START_TEST(a_new_leader_lets_no_delay_outlast_its_length)
+{
+    struct world *world = world_new(1);
+    *BUF_ITEMS(uint64_t, &world->known.ends) = world->req.count = 1;
+    decide(world, rules_read, "ann");
+    carry_out(world);
+    place_pack(&world->places, (struct group_place){0});
+    world->req.number = NACK_FAIL;
+    world->req.flags = GROUP_DELAY;
+    world->req.idle_ms = DELAY_MS;
+    world->decision.clock_ms = CLOCK_MS;
+    decide(world, rules_give_back, "");
+    carry_out(world);
+    ck_assert_uint_eq(world->group->parts[0].events->holding.due_ms, CLOCK_MS + 1 + DELAY_MS);
+    ck_assert_uint_eq(wait_ms_after(world, CLOCK_MS + 1001), DELAY_MS - 1000);
+    ck_assert_uint_eq(wait_ms_after(world, CLOCK_MS + 9000), 0);
+    ck_assert_uint_eq(wait_ms_after(world, CLOCK_MS / 2), DELAY_MS);
+
+    /* Older leaders write no length. */
+    apply(world, (struct change){.kind = CHANGE_HOLD,
+                                 .holding = {.token = 99, .due_ms = CLOCK_MS + 9000}});
+    ck_assert_uint_eq(wait_ms_after(world, CLOCK_MS), 9000);
+    ck_assert_uint_eq(wait_ms_after(world, CLOCK_MS / 2), GROUP_WAIT_MS_MAX);
+    world_free(world);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("group rules");
@@ -288,5 +334,6 @@ int main(void)
     tcase_add_loop_test(tcase, reads_get_what_a_walk_would_find, 0, 20 / (int)test_stride());
     tcase_add_test(tcase, a_read_begins_behind_what_the_last_one_has_passed);
     tcase_add_test(tcase, a_full_bucket_has_a_reserve_and_then_says_that_it_has_none);
+    tcase_add_test(tcase, a_new_leader_lets_no_delay_outlast_its_length);
     return run_case(tcase);
 }

@@ -1,0 +1,62 @@
+"""A group's delays and leases are durations, whatever happens to the wall clock (docs/guides/groups.md)."""
+
+import pytest
+from support.clocks import Clocks
+from support.groups import Group
+
+pytestmark = pytest.mark.slow
+HOUR_S = 3600
+WAIT_S = 1000
+# Small segments, so that a start finds the delays in a snapshot.
+CONFIG = {"bucket.count": 1, "segment.size_bytes": "128KiB"}
+
+
+def wait(client, way, key):
+    """The group's one event waits for WAIT_S from now on."""
+    ms = WAIT_S * 1000
+    group = Group(client, key, way).create(0, "BACKOFF", ms, ms, "LEASE", ms if way == "lease" else 100 * ms)
+    [id] = group.ids()
+    if way != "lease":
+        assert (group.nack("FAIL", id) if way == "backoff" else group.delay(ms, id, "SILENT")) == 1
+    return group
+
+
+def begin(client):
+    client.ok("XADD", "job-1", "*", "a", "b")
+    return [wait(client, way, key) for way in ("backoff", "delay", "lease") for key in ("job-1", "$ce-job")]
+
+
+def delivered(groups, client):
+    return [len(Group(client, group.key, group.name).ids("bob")) for group in groups]
+
+
+@pytest.mark.parametrize("jump_s", [-2 * HOUR_S, 2 * HOUR_S])
+def test_a_jump_of_the_clock_changes_no_wait(start, tmp_path, jump_s):
+    clocks = Clocks(tmp_path / "clocks")
+    with start(CONFIG, build=clocks.build) as node:
+        with node.client() as client:
+            groups = begin(client)
+        clocks.jump(jump_s)
+        for seconds, count in (WAIT_S / 2, 0), (WAIT_S / 2, 1):
+            clocks.advance(seconds)
+            with node.client() as client:
+                assert delivered(groups, client) == [count] * 6
+
+
+@pytest.mark.parametrize("fills_segment", [False, True])
+@pytest.mark.parametrize(("jump_s", "left_s"), [(0, WAIT_S / 2), (-2 * HOUR_S, WAIT_S)])
+def test_after_a_restart_no_delay_outlasts_its_length(start, tmp_path, jump_s, left_s, fills_segment):
+    clocks = Clocks(tmp_path / "clocks")
+    with start(CONFIG, build=clocks.build) as node:
+        with node.client() as client:
+            delays = begin(client)[:4]
+            for _ in range(40 * fills_segment):
+                client.ok("XADD", "filler", "*", "a", "b" * 10_000)
+        node.stop()
+        clocks.advance(WAIT_S / 2)
+        clocks.jump(jump_s)
+        node.start()
+        for seconds, count in (0, 0), (left_s * 0.6, 0), (left_s * 0.41, 1):
+            clocks.advance(seconds)
+            with node.client() as client:
+                assert delivered(delays, client) == [count] * 4
