@@ -159,11 +159,14 @@ static void place_in_view(const struct cluster *cluster, struct cluster_view *vi
 
 static void view_links(const struct cluster *cluster, struct cluster_view *view)
 {
+    const struct peers *peers = cluster->peers;
     for (uint32_t from = 0; from < view->node_count; from++) {
         for (uint32_t to = from + 1; to < view->node_count; to++) {
-            if (peers_is_detoured(cluster->peers, from, to) ||
-                peers_is_detoured(cluster->peers, to, from))
-                BUF_PUSH(struct view_link, &view->links_down, ((struct view_link){from, to}));
+            const struct view_link link = {
+                from, to, peers_is_detoured(peers, from, to) || peers_is_detoured(peers, to, from)};
+            if (link.is_detoured || peers_is_unstable(peers, from, to) ||
+                peers_is_unstable(peers, to, from))
+                BUF_PUSH(struct view_link, &view->links_down, link);
         }
     }
 }

@@ -316,9 +316,10 @@ static void find_link_problems(struct cluster_view *view)
     const struct view_link *links = BUF_ITEMS(struct view_link, &view->links_down);
     for (size_t i = 0; i < BUF_COUNT(struct view_link, &view->links_down); i++)
         add_problem(view, VIEW_DEGRADED, REASON_LINK_DOWN,
-                    "the link between node %u and node %u is down, and a third node carries their "
-                    "traffic: check the network",
-                    links[i].from, links[i].to);
+                    "the link between node %u and node %u %s: check the network and its MTU",
+                    links[i].from, links[i].to,
+                    links[i].is_detoured ? "is down, and a third node carries their traffic"
+                                         : "keeps breaking");
 }
 
 /* A follower syncs on its only thread, so a disk that hangs may silence it. */

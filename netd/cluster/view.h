@@ -36,9 +36,10 @@ struct view_bucket {
     uint64_t term;         /* the highest that was heard of */
 };
 
-/* Two nodes that reach each other only through a third one. */
+/* Two nodes that reach each other only through a third one, or whose connections keep breaking. */
 struct view_link {
     uint32_t from, to;
+    bool is_detoured;
 };
 
 /* How many of a node's replicas have each enum stall. */

@@ -12,8 +12,22 @@
 #define RELAPSE_MS  30000U
 #define STAY_MS_MIN 2000U
 #define STAY_MS_MAX 32000U
+/* After so many breaks, the direct way is avoided for a while; and it is reported if it is in use
+ * nevertheless. */
+#define BREAKS_TO_AVOID  2U
+#define BREAKS_TO_REPORT 3U
+#define AVOID_MS         (2 * TRY_MS)
+#define RENEWALS_MAX     2U
+/* Several packets, also with jumbo frames. A small frame goes first, because a new connection may
+ * send no large one. */
+#define PROBE_BYTES  (32U << 10)
+#define PROBE_FRAMES 2U
+#define PROBE_MS_MIN 5000U
 
 static void take_way(struct peer_node *node, struct peer_node *through);
+static void try_direct(struct peer_node *node);
+static void on_session_end(struct peer_node *node, uint64_t now_ms);
+static void probe(struct peer_node *node, uint64_t now_ms);
 static struct peer_node *find_third(const struct peer_node *node);
 static void post(struct peer_node *neighbour, const struct msg_detour *detour);
 
@@ -27,6 +41,30 @@ bool detour_is_neighbour(const struct peer_node *node)
 static bool leads_to(const struct peer_node *third, const struct peer_node *node)
 {
     return detour_is_neighbour(third) && node_set_has(&third->neighbours, node->node);
+}
+
+/* A probe has arrived by then, or its connection is lost. */
+static uint64_t probe_ms(const struct peer_node *node)
+{
+    return max_u64(node->peers->config->heartbeat.timeout_ms, PROBE_MS_MIN);
+}
+
+/* The direct session that began last hasn't shown yet that it lasts. */
+static bool is_young(const struct peer_node *node, uint64_t now_ms)
+{
+    return node->detour.direct_ms != 0 && now_ms < node->detour.direct_ms + 2 * probe_ms(node);
+}
+
+bool detour_is_unstable(const struct peer_node *node)
+{
+    return node->detour.breaks >= BREAKS_TO_REPORT && is_young(node, netd_env_ms(node->peers->env));
+}
+
+bool detour_avoids(const struct peer_node *node, uint64_t boot)
+{
+    const struct detour *detour = &node->detour;
+    return detour->through != NULL && boot == detour->boot &&
+           netd_env_ms(node->peers->env) < detour->avoid_ms;
 }
 
 /* --- frames out --- */
@@ -114,7 +152,10 @@ void detour_follow(struct peer_node *node, struct peer_node *through)
     const bool was_direct = node->detour.through == NULL;
     if (through != NULL ? !leads_to(through, node) : !node->connected)
         return;
-    take_way(node, through);
+    if (through != NULL)
+        take_way(node, through);
+    else
+        try_direct(node);
     if (node->alive && was_direct && through != NULL)
         detour_on_session(node); /* for this one, which would otherwise never go back */
 }
@@ -126,6 +167,18 @@ static void take_way(struct peer_node *node, struct peer_node *through)
     detour->through_session = through != NULL ? through->stats.sessions : 0;
     detour->confirmed = detour->sent;
     detour->try_ms = netd_env_ms(node->peers->env) + TRY_MS;
+    detour->renewals = 0;
+}
+
+/* A sign of life gives it more time, but not for ever: connections and hellos may be all that
+ * passes. */
+static void try_direct(struct peer_node *node)
+{
+    struct detour *detour = &node->detour;
+    if (detour->through != NULL)
+        take_way(node, NULL);
+    else if (detour->renewals++ < RENEWALS_MAX)
+        detour->try_ms = netd_env_ms(node->peers->env) + TRY_MS;
 }
 
 void detour_on_session(struct peer_node *node)
@@ -133,9 +186,22 @@ void detour_on_session(struct peer_node *node)
     struct peers *peers = node->peers;
     struct detour *detour = &node->detour;
     const uint64_t now_ms = netd_env_ms(peers->env);
-    detour->is_dialled = detour->has_dialled = false;
     detour->confirmed = detour->sent;
     detour->try_ms = now_ms + TRY_MS;
+    detour->avoid_ms = detour->renewals = detour->probes.frames = 0;
+    detour->probes.heard = PROBE_NONE;
+    if (detour->boot != node->session.boot)
+        detour->direct_ms = detour->breaks = 0;
+    detour->boot = node->session.boot;
+    if (!node->alive)
+        on_session_end(node, now_ms);
+    detour->is_dialled = detour->is_proven = detour->has_proven = false;
+    detour->direct_ms = node->alive && detour->through == NULL ? now_ms : 0;
+    if (detour->direct_ms != 0 && detour->breaks == BREAKS_TO_REPORT)
+        log_warn(peers->log, "peer.unstable",
+                 "node=%u explanation=\"connections to it keep breaking: check the network and its "
+                 "MTU\"",
+                 node->node);
     if (!node->alive || detour->through == NULL)
         return;
     const bool relapses = detour->returned_ms != 0 && now_ms < detour->returned_ms + RELAPSE_MS;
@@ -144,15 +210,35 @@ void detour_on_session(struct peer_node *node)
     /* Only a new connection shows that the link works again. */
     peer_wire_redial(peers->wire, node->node);
     log_warn(peers->log, "peer.detour",
-             "node=%u through=%u explanation=\"the link to it doesn't work: check the network\"",
+             "node=%u through=%u explanation=\"the link to it doesn't work: check the network "
+             "and its MTU\"",
              node->node, detour->through->node);
+}
+
+static void on_session_end(struct peer_node *node, uint64_t now_ms)
+{
+    struct detour *detour = &node->detour;
+    if (detour->direct_ms == 0) {
+        detour->breaks = detour->is_proven ? detour->breaks > 0 : detour->breaks;
+        return;
+    }
+    detour->breaks = is_young(node, now_ms) ? detour->breaks + 1 : 1;
+    struct peer_node *third = detour->breaks >= BREAKS_TO_AVOID ? find_third(node) : NULL;
+    if (third == NULL)
+        return;
+    take_way(node, third);
+    detour->tried = third->node;
+    detour->try_ms = detour->avoid_ms = now_ms + AVOID_MS;
+    node->hello_due = true;
 }
 
 void detour_on_connection(struct peer_node *node)
 {
     node->detour.is_dialled = node->connected;
-    if (!node->alive && node->connected)
-        take_way(node, NULL);
+    node->detour.is_proven = false;
+    node->detour.probes.frames = 0;
+    if (!node->alive && node->connected && !detour_avoids(node, node->detour.boot))
+        try_direct(node);
     node->gossip_due |= node->alive && node->detour.through != NULL;
 }
 
@@ -166,7 +252,8 @@ const char *detour_tick(struct peer_node *node, uint64_t now_ms)
         return "the detour to it is lost";
     }
     if (node->alive) {
-        if (through == NULL || !detour->is_dialled || !detour->has_dialled ||
+        probe(node, now_ms);
+        if (through == NULL || !detour->is_proven || !detour->has_proven ||
             now_ms < node->changed_ms + detour->stay_ms)
             return NULL;
         detour->returned_ms = now_ms;
@@ -183,6 +270,58 @@ const char *detour_tick(struct peer_node *node, uint64_t now_ms)
         node->hello_due = true;
     }
     return NULL;
+}
+
+/* --- probes --- */
+
+static void send_probe(struct peer_node *node, uint64_t now_ms)
+{
+    static const uint8_t filler[PROBE_BYTES];
+    struct peer_wire *wire = node->peers->wire;
+    struct probes *probes = &node->detour.probes;
+    while (probes->frames < PROBE_FRAMES && peer_wire_ready(wire, node->node) &&
+           peer_wire_is_tls(wire, node->node)) {
+        const struct span body =
+            span_of(filler, ++probes->frames == PROBE_FRAMES ? PROBE_BYTES : 1);
+        uint8_t *room = peer_wire_room(wire, node->node, peer_frame_bytes_max(body.len));
+        probes->number = max_u64(probes->number, PROBE_NONE) + 1;
+        probes->sent_ms = now_ms;
+        peer_wire_send(wire, node->node,
+                       peer_session_seal_probe(&node->session, probes->number, body, room), false);
+    }
+}
+
+/* Without a third node, small messages that pass are better than none. */
+static void probe(struct peer_node *node, uint64_t now_ms)
+{
+    struct detour *detour = &node->detour;
+    const struct probes *probes = &detour->probes;
+    if (!node->has_told)
+        return;
+    if (detour->through == NULL) {
+        if (probes->told != 0 && probes->frames < PROBE_FRAMES && detour->breaks > 0 &&
+            is_young(node, now_ms) && find_third(node) != NULL)
+            send_probe(node, now_ms);
+        return;
+    }
+    if (!detour->is_dialled || detour->is_proven)
+        return;
+    if (probes->told == 0 || (probes->frames == PROBE_FRAMES && probes->told == probes->number))
+        detour->is_proven = node->gossip_due = true;
+    else if (probes->frames > 0 && now_ms >= probes->sent_ms + probe_ms(node))
+        peer_wire_redial(node->peers->wire, node->node);
+    else
+        send_probe(node, now_ms);
+}
+
+void detour_on_probe(struct peer_node *node, struct peer_source *source,
+                     const struct peer_head *head)
+{
+    if (!node->alive || head->session != node->session.id_in)
+        return;
+    peer_source_believe(source);
+    node->detour.probes.heard = head->number;
+    node->gossip_due = true;
 }
 
 /* Each in turn. NULL: none says that it reaches the node. */

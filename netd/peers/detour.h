@@ -3,7 +3,12 @@
  * replicas and requests. Pure.
  *
  * Without a session, hellos try one way after the other, and a node answers on the way that a hello
- * came by. A detour ends when both nodes have made a new connection to each other.
+ * came by. A link may carry hellos and lose larger packets, as with a wrong MTU. So a connection
+ * proves nothing:
+ * - A direct session that follows a broken one is tested with a probe, which is a large frame. If
+ *   it breaks too, a detour is tried first.
+ * - A detour ends when each node has made a new connection, and its probe has arrived. With a
+ *   program that knows no probes, the connection has to do.
  *
  * The third node carries frames as items of its own sessions, so TLS protects each hop. It stores
  * at most one window of them for each pair of nodes. */
@@ -14,15 +19,32 @@
 
 struct peer_node;
 
+/* In gossip: no probe has come yet. */
+#define PROBE_NONE 1U
+
 /* Zeroed: direct. */
 struct detour {
     struct peer_node *through;    /* NULL: direct */
     uint64_t through_session;     /* how many sessions that node had begun when it was chosen */
     uint32_t tried;               /* the last third node */
-    bool is_dialled, has_dialled; /* since the detour began: by this node; by the other one */
+    bool is_dialled;              /* by this node, since the detour began */
+    bool is_proven, has_proven;   /* that connection; the other node's */
+    uint32_t renewals;            /* of the direct way's time to open a session */
+    uint64_t avoid_ms;            /* until then, the direct way is ignored */
     uint64_t try_ms;              /* without a session: when the next way is tried */
     uint64_t stay_ms;             /* the least time on a detour; it grows while the link flaps */
     uint64_t returned_ms;         /* to the direct way; 0: never */
+    /* Direct sessions in a row that have ended, all but the first one early. */
+    uint32_t breaks;
+    uint64_t boot;      /* of the other node, in the last session */
+    uint64_t direct_ms; /* when the session began, if it is direct; else 0 */
+    struct probes {
+        uint32_t frames;  /* sent, in this session and on this connection */
+        uint64_t sent_ms; /* the last one */
+        uint64_t number;  /* the last one's */
+        uint64_t told;    /* as in the other node's gossip */
+        uint64_t heard;   /* the last one that has come */
+    } probes;
     /* Bytes of frames since the sender's start. */
     uint64_t sent, confirmed, told_received;
 };
@@ -53,6 +75,13 @@ void way_send(struct peer_node *node, size_t len, bool later);
 bool detour_is_neighbour(const struct peer_node *node);
 /* The node's hello has come through that one, or directly (NULL), and is answered on that way. */
 void detour_follow(struct peer_node *node, struct peer_node *through);
+/* Its direct hellos aren't to be answered for now. */
+bool detour_avoids(const struct peer_node *node, uint64_t boot);
+/* Its session is direct, and those before it kept breaking. */
+bool detour_is_unstable(const struct peer_node *node);
+/* A frame with PEER_PROBE, by TLS from that node. */
+void detour_on_probe(struct peer_node *node, struct peer_source *source,
+                     const struct peer_head *head);
 /* A session has begun or ended. */
 void detour_on_session(struct peer_node *node);
 void detour_on_connection(struct peer_node *node);

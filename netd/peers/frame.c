@@ -187,8 +187,9 @@ enum peer_refusal peer_frame_head(struct span frame, struct peer_head *ret_head)
         return PEER_REFUSED_VERSION;
     size_t body_len = frame.len - PEER_HEAD_BYTES - mac_len;
     bool hello = (head.flags & PEER_HELLO) != 0, lz4 = (head.flags & PEER_LZ4) != 0;
-    bool fits = (head.flags & ~(PEER_HELLO | PEER_LZ4 | PEER_TLS)) == 0 && load_u32(at + 68) == 0 &&
-                head.raw_bytes <= PEER_BODY_BYTES_MAX &&
+    bool fits = (head.flags & ~(PEER_HELLO | PEER_LZ4 | PEER_TLS | PEER_PROBE)) == 0 &&
+                ((head.flags & PEER_PROBE) == 0 || head.flags == (PEER_PROBE | PEER_TLS)) &&
+                load_u32(at + 68) == 0 && head.raw_bytes <= PEER_BODY_BYTES_MAX &&
                 (lz4 ? head.raw_bytes > body_len : head.raw_bytes == body_len) &&
                 hello == (head.session == 0) &&
                 (!hello || (head.to_boot == 0 && frame.len <= PEER_HELLO_BYTES_MAX));

@@ -26,7 +26,8 @@
 enum peer_flags {
     PEER_HELLO = 1, /* sealed with the cluster's key, not a session's */
     PEER_LZ4 = 2,
-    PEER_TLS = 4, /* no MAC: only believed of a TLS connection */
+    PEER_TLS = 4,   /* no MAC: only believed of a TLS connection */
+    PEER_PROBE = 8, /* tests a connection, outside the session's numbers (detour.h) */
 };
 
 /* Why a frame isn't believed. */

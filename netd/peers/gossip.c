@@ -89,7 +89,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
     const struct endpoints *own = &peers->endpoints;
     const size_t set_bytes = (peers->node_count + 7) / 8;
     uint64_t now = now_us(peers);
-    const bool is_dialled = to->detour.is_dialled || to->detour.through == NULL;
+    const bool is_dialled = to->detour.is_proven || to->detour.through == NULL;
     peers->body.len = 0;
     msg_pack_gossip(&peers->body, &(struct msg_gossip){
                                       .age = peers->own.age_ms,
@@ -119,6 +119,8 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .detoured = span_of(peers->detoured.bits, set_bytes),
                                       .overloads = peers->overloads,
                                       .dialled = is_dialled,
+                                      .probe = to->detour.probes.heard,
+                                      .unstable = span_of(peers->unstable.bits, set_bytes),
                                   });
     return buf_span(&peers->body);
 }
@@ -191,7 +193,9 @@ enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *goss
     node->knows_detours = gossip->neighbours.len > 0;
     node->neighbours = node_set_of(gossip->neighbours);
     node->detoured = node_set_of(gossip->detoured);
-    node->detour.has_dialled = gossip->dialled != 0;
+    node->unstable = node_set_of(gossip->unstable);
+    node->detour.has_proven = gossip->dialled != 0;
+    node->detour.probes.told = gossip->probe;
     node->has_told = true;
     node->list_due |= node->peers->roster_hash != 0 && gossip->list != node->peers->roster_hash;
     peers_take_format(node, gossip->format, gossip->sends);
@@ -254,6 +258,14 @@ bool peers_is_detoured(const struct peers *peers, uint32_t from, uint32_t to)
     if (from == peers->own.node)
         return peers->nodes[to].alive && peers->nodes[to].detour.through != NULL;
     return node->has_told && node_set_has(&node->detoured, to);
+}
+
+bool peers_is_unstable(const struct peers *peers, uint32_t from, uint32_t to)
+{
+    const struct peer_node *node = &peers->nodes[from];
+    if (from == peers->own.node)
+        return node_set_has(&peers->unstable, to);
+    return node->has_told && node_set_has(&node->unstable, to);
 }
 
 uint64_t peers_backlog_ms(const struct peers *peers)

@@ -57,7 +57,7 @@ struct peer_node {
     uint64_t users, rules, faults, overloads, list;
     struct buf note;
     bool knows_detours;
-    struct node_set neighbours, detoured;
+    struct node_set neighbours, detoured, unstable;
     struct endpoints endpoints;
     struct endpoint dialled; /* where our connection went when it told them */
     bool has_told; /* a gossip has come in this session */
@@ -95,7 +95,7 @@ struct peers {
     struct endpoints endpoints;
     struct buf buckets, silences, note;
     struct peer_settings model; /* of a node whose generation this one has taken, or might */
-    struct node_set neighbours, detoured; /* as of the last tick */
+    struct node_set neighbours, detoured, unstable; /* as of the last tick */
     uint64_t format_heard;
 };
 

@@ -246,6 +246,7 @@ static void tick_node(struct peer_node *node, uint64_t now_ms)
     const bool is_direct = node->detour.through == NULL;
     node_set_put(&node->peers->neighbours, node->node, detour_is_neighbour(node));
     node_set_put(&node->peers->detoured, node->node, node->alive && !is_direct);
+    node_set_put(&node->peers->unstable, node->node, detour_is_unstable(node));
     if (node->alive) {
         if (now_ms - node->gossip_ms >= node->heartbeat_ms)
             node->gossip_due = true;
@@ -358,6 +359,15 @@ static bool take_frame(struct peers *peers, struct origin origin, struct span fr
     const uint32_t proven = origin.proven;
     if (refusal == PEER_OK && proven != PEER_NOBODY && proven != head.from_node)
         refusal = PEER_REFUSED_FROM_NODE;
+    if (refusal == PEER_OK && origin.source != NULL && proven != PEER_NOBODY) {
+        struct peer_node *sender = &peers->nodes[head.from_node];
+        if ((head.flags & PEER_PROBE) != 0)
+            detour_on_probe(sender, origin.source, &head);
+        if ((head.flags & PEER_PROBE) != 0 || detour_avoids(sender, head.from_boot))
+            return true;
+    }
+    if (refusal == PEER_OK && (head.flags & PEER_PROBE) != 0)
+        refusal = PEER_REFUSED_BODY;
     if (refusal == PEER_OK)
         refusal = peers_screen(peers, origin.source, &head, frame);
     if (refusal == PEER_OK) {
@@ -403,7 +413,10 @@ static enum peer_refusal on_hello(struct peer_node *node, struct origin origin,
         believe(node, source);
     else if (source != NULL)
         peer_source_greet(source);
-    if (!node->alive || hello.want)
+    /* This hello may have ended the session that has made it avoid the direct way. */
+    const bool is_avoided =
+        source != NULL && !result.opened && detour_avoids(node, head->from_boot);
+    if ((!node->alive || hello.want) && !is_avoided)
         detour_follow(node, origin.through);
     if (node->peers->mdns != NULL && source != NULL) {
         uint8_t vouch[PEER_VOUCH_BYTES];

@@ -184,6 +184,8 @@ uint32_t peers_count(const struct peers *peers);
 uint64_t peers_boot(const struct peers *peers, uint32_t node);
 /* One node, which may be this one, reaches the other only through a third (netd/peers/detour.h). */
 bool peers_is_detoured(const struct peers *peers, uint32_t from, uint32_t to);
+/* Their direct sessions keep breaking, and no detour helps. */
+bool peers_is_unstable(const struct peers *peers, uint32_t from, uint32_t to);
 /* For how long some link hasn't taken all that waits for it, as of the last tick. */
 uint64_t peers_backlog_ms(const struct peers *peers);
 /* Nothing given to peers_send waits any more: for a clean stop. */

@@ -19,7 +19,7 @@ static enum peer_refusal check_number(const struct peer_session *session,
 static void open_session(struct peer_session *session, uint64_t boot, struct uuid peer_nonce,
                          bool tls);
 static void forget_keys(struct peer_session *session);
-static struct peer_head head_of(struct peer_session *session);
+static struct peer_head head_of(const struct peer_session *session, uint64_t number);
 
 struct peer_key *peer_hello_key_new(const struct peer_identity *own)
 {
@@ -52,7 +52,7 @@ void peer_session_end(struct peer_session *session, struct uuid nonce)
 size_t peer_session_seal(struct peer_session *session, struct span body, uint8_t *to)
 {
     ASSERT(session->open);
-    struct peer_head head = head_of(session);
+    struct peer_head head = head_of(session, ++session->sent);
     session->has_sent = true;
     head.to_boot = session->boot;
     head.session = session->id_out;
@@ -69,7 +69,7 @@ size_t peer_session_seal(struct peer_session *session, struct span body, uint8_t
 size_t peer_session_seal_hello(struct peer_session *session, bool tls,
                                uint8_t to[static PEER_HELLO_BYTES_MAX])
 {
-    struct peer_head head = head_of(session);
+    struct peer_head head = head_of(session, ++session->sent);
     const struct peer_settings *settings = &session->own->settings;
     head.flags = PEER_HELLO;
     struct msg_peer_hello hello = {
@@ -102,14 +102,25 @@ size_t peer_session_seal_hello(struct peer_session *session, bool tls,
     return len;
 }
 
-static struct peer_head head_of(struct peer_session *session)
+size_t peer_session_seal_probe(const struct peer_session *session, uint64_t number,
+                               struct span body, uint8_t *to)
+{
+    ASSERT(session->open);
+    struct peer_head head = head_of(session, number);
+    head.flags = PEER_PROBE;
+    head.to_boot = session->boot;
+    head.session = session->id_out;
+    return peer_frame_seal(&head, NULL, body, to);
+}
+
+static struct peer_head head_of(const struct peer_session *session, uint64_t number)
 {
     return (struct peer_head){
         .cluster_id = session->own->cluster_id,
         .from_node = session->own->node,
         .to_node = session->peer,
         .from_boot = session->own->boot,
-        .number = ++session->sent,
+        .number = number,
     };
 }
 

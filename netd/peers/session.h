@@ -82,6 +82,10 @@ size_t peer_session_seal(struct peer_session *session, struct span body, uint8_t
 size_t peer_session_seal_hello(struct peer_session *session, bool tls,
                                uint8_t to[static PEER_HELLO_BYTES_MAX]);
 
+/* A probe of the open session, for a TLS connection. Room as for peer_frame_seal. */
+size_t peer_session_seal_probe(const struct peer_session *session, uint64_t number,
+                               struct span body, uint8_t *to);
+
 /* Who says that it sent this frame, before anything is believed: its index, for the session that
  * peer_session_open is to be asked of. Refusals: LENGTH, MAGIC, VERSION, SIZE, CLUSTER, TO_NODE,
  * FROM_NODE (not below node_count, or this node itself). */
