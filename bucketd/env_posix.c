@@ -97,7 +97,7 @@ static void start_waiting(struct env_posix *env, struct env_lane *lane)
 static void run_job(uv_work_t *work)
 {
     struct pool_job *pool_job = work->data;
-    pool_job->job->work(pool_job->job, pool_job->env->env.disk);
+    pool_job->job->work(pool_job->job, env_job_disk(&pool_job->env->env, pool_job->job));
 }
 
 static void job_ran(uv_work_t *work, int status)

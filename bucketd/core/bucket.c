@@ -365,12 +365,13 @@ static void find_unknown_ends(struct bucket *bucket, const struct wal_recovery *
 uint64_t bucket_turn(struct bucket *bucket)
 {
     const uint64_t next = work(bucket), awaited_ns = env_jobs_awaited_ns(bucket->env);
+    const uint64_t reading_ns = env_jobs_reading_ns(bucket->env);
     struct stalls *stalls = &bucket->stalls;
-    if (awaited_ns == 0 && stalls->stall == STALL_NONE)
+    if (awaited_ns == 0 && reading_ns == 0 && stalls->stall == STALL_NONE)
         return next;
     const uint64_t now = bucket->env->ops->now_ns(bucket->env);
-    const uint64_t look_ns = stalls_turn(stalls, awaited_ns, now);
-    raft_on_disk(bucket->raft, stalls->stall != STALL_NONE, stalls->is_overdue);
+    const uint64_t look_ns = stalls_turn(stalls, awaited_ns, reading_ns, now);
+    raft_on_disk(bucket->raft, stalls->stall != STALL_NONE, stalls->is_overdue, stalls->read_hangs);
     return min_u64(next, look_ns);
 }
 

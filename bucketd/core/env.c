@@ -2,6 +2,8 @@
  * cluster's time. */
 #include "bucketd/core/env.h"
 
+#include "bucketd/core/timed_disk.h"
+
 /* More than any message is delayed. */
 #define CLOCK_ERROR_MS_MAX 10000U
 
@@ -11,6 +13,7 @@ static void tell(struct env *env, uint32_t link, struct buf *out);
 void env_attach(struct env *env, const uint64_t *reached)
 {
     env->core = (struct env_core){.reached = reached};
+    timed_disk_init(&env->timed, env);
 }
 
 void env_detach(struct env *env)
@@ -54,6 +57,27 @@ uint64_t env_jobs_awaited_ns(const struct env *env)
             since_ns = job->awaited_ns;
     }
     return since_ns;
+}
+
+/* A merge has a low priority, so a busy machine may keep its reads waiting. */
+static bool is_timed(const struct job *job)
+{
+    return job->kind == JOB_READ || job->kind == JOB_CHECK || job->kind == JOB_BUILD;
+}
+
+struct disk *env_job_disk(struct env *env, const struct job *job)
+{
+    return env->timed.env != NULL && is_timed(job) ? &env->timed.disk : env->disk;
+}
+
+uint64_t env_jobs_reading_ns(struct env *env)
+{
+    for (const struct job *job = LIST_FIRST(&env->core.running); job != NULL;
+         job = LIST_NEXT(job, listed)) {
+        if (is_timed(job))
+            return timed_disk_reading_ns(&env->timed, env->ops->now_ns(env));
+    }
+    return 0;
 }
 
 bool env_jobs_use_index(const struct env *env, uint64_t segment)

@@ -74,6 +74,15 @@ struct disk_ops {
                      void *ctx);
 };
 
+#define TIMED_READS_MAX 16u
+
+/* See timed_disk.h. */
+struct timed_disk {
+    struct disk disk;
+    struct env *env;
+    _Atomic uint64_t began_ns[TIMED_READS_MAX]; /* of reads that haven't ended; 0: unused */
+};
+
 /* --- Jobs: blocking work on immutable input, done elsewhere -------------------------------------
  */
 
@@ -134,6 +143,10 @@ struct env_core {
     struct cluster_time {
         uint64_t time_ms, at_ns;
     } cluster_time;
+    /* Asked before a request fails for corrupt data. True: another replica will take over. May be
+     * NULL. */
+    bool (*on_corrupt)(void *ctx);
+    void *ctx;
 };
 
 struct env {
@@ -141,6 +154,7 @@ struct env {
     struct disk *disk;
     const struct log *log;
     struct env_core core;
+    struct timed_disk timed; /* jobs' owners may keep it until they are freed */
 };
 
 /* That time, now. It is low by the delay of the messages that have told it. 0: not known. */
@@ -175,10 +189,14 @@ void env_detach(struct env *env);
 /* ops->submit. The job is listed until it is done, so no part of a bucket needs a list of its own.
  */
 void env_start_job(struct env *env, struct job *job);
+/* The disk that its `work` gets. */
+struct disk *env_job_disk(struct env *env, const struct job *job);
 /* A job writes this segment's index files, or a file that is made from them. */
 bool env_jobs_use_index(const struct env *env, uint64_t segment);
 /* Since when the log has been waiting for the oldest job that it needs; 0: it waits for none. */
 uint64_t env_jobs_awaited_ns(const struct env *env);
+/* Since when the oldest read of a job has been waiting; now, if one may begin; else 0. */
+uint64_t env_jobs_reading_ns(struct env *env);
 static inline bool env_has_jobs(const struct env *env)
 {
     return !LIST_EMPTY(&env->core.running);

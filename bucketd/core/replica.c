@@ -13,6 +13,7 @@ static void on_resumed(void *ctx);
 static void on_deposed(void *ctx);
 static bool is_read(void *ctx);
 static bool needs_repair(void *ctx);
+static bool on_corrupt(void *ctx);
 static void on_dismissed(void *ctx, const char *why);
 static void on_released(void *ctx);
 
@@ -44,6 +45,8 @@ struct raft *replica_new(struct bucket *bucket)
         .dismissed = on_dismissed,
         .released = on_released,
     };
+    bucket->env->core.on_corrupt = on_corrupt;
+    bucket->env->core.ctx = bucket;
     return raft_new(&raft_config, bucket->env, bucket->wal, &callbacks);
 }
 
@@ -134,7 +137,14 @@ static bool is_read(void *ctx)
 static bool needs_repair(void *ctx)
 {
     const struct bucket *bucket = ctx;
-    return repair_waits(bucket) || bucket->holds.lost;
+    return repair_waits(bucket) || bucket->holds.lost || bucket->ledger.needs_repair;
+}
+
+static bool on_corrupt(void *ctx)
+{
+    struct bucket *bucket = ctx;
+    bucket->appends.is_deferred = raft_on_corrupt(bucket->raft);
+    return bucket->appends.is_deferred;
 }
 
 static void on_dismissed(void *ctx, const char *why)

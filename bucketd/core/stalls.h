@@ -1,16 +1,22 @@
-/* Judges a replica's disk by how long the log has to wait for it. Pure. */
+/* Judges a replica's disk by how long the log, or a single read, has to wait for it. Pure. */
 #pragma once
 
 #include "proto/messages.h"
 
+/* A read may queue in the device behind those of all other buckets, so it gets at least so long. */
+#define READ_SLOW_MS_MIN 5000U
+
 struct stalls {
     uint64_t limit_ns; /* a longer wait is slow; set by the owner */
     enum stall stall;  /* never STALL_SILENT */
-    bool is_overdue;   /* the present wait is over the limit */
+    bool is_overdue;   /* the log's present wait is over the limit */
+    bool read_hangs;   /* so is that of a read */
     uint64_t slow_ns;  /* the last moment of a slow wait */
-    bool was_quick;    /* a flush since then */
+    bool needs_flush;  /* no flush has been quick since the log's last slow wait */
 };
 
 void stalls_on_flush(struct stalls *stalls, uint64_t took_ns, uint64_t now_ns);
-/* awaited_ns: since when the log has been waiting; 0: it isn't. Returns the next wanted time. */
-uint64_t stalls_turn(struct stalls *stalls, uint64_t awaited_ns, uint64_t now_ns);
+/* Since when the log has been waiting, and the oldest read; 0: it isn't. Returns the next wanted
+ * time. */
+uint64_t stalls_turn(struct stalls *stalls, uint64_t awaited_ns, uint64_t reading_ns,
+                     uint64_t now_ns);

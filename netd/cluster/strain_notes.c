@@ -14,7 +14,7 @@ static void note_node(const struct cluster_view *view, const struct rec_report_n
     if (stalls.counts[STALL_SLOW_DISK] > 0 && stalls.counts[STALL_DISK] == 0) {
         buf_printf(&text,
                    "node %lu: the disk is slow for %u of its %lu buckets: a write took longer than "
-                   "replication.election_timeout_ms",
+                   "replication.election_timeout_ms, or a read hung",
                    node->node, stalls.counts[STALL_SLOW_DISK], node->replicas);
         view_pack_line(&text, out);
     }

@@ -179,14 +179,19 @@ static enum err append_now(struct appends *appends, uint32_t link, const struct 
         return ERR_OK;
     }
     const bool prepares = (req->flags & APPEND_PREPARES) != 0;
+    appends->is_deferred = false;
     append_enter(events);
     const bool may = prepares ? prepare_check(appends->transactions, link, req)
                               : may_be_stored(appends, link, req);
     if (!append_leave(events))
         return ERR_AGAIN;
-    if (!may)
-        return ERR_OK;
-    return prepares ? prepare_store(appends->transactions, link, req) : store(appends, link, req);
+    enum err err = ERR_OK;
+    if (may)
+        err =
+            prepares ? prepare_store(appends->transactions, link, req) : store(appends, link, req);
+    if (appends->is_deferred) /* it comes again, and later ones must not overtake it */
+        order_break(&events->order, req);
+    return err;
 }
 
 /* The checks, in their order. False: the request is answered, or waits. */

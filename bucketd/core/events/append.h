@@ -16,6 +16,7 @@ struct appends {
     struct transactions *transactions;
     uint64_t uncommitted_bytes_max;
     struct request_queue waiting; /* appends and promises that don't fit now */
+    bool is_deferred;             /* a request was left to an intact replica (requests.h) */
 };
 
 /* --- append.c --- */

@@ -231,6 +231,11 @@ static void fail_damaged(struct events *events, const struct query *query, enum 
 {
     const struct source *source = &query->reader.source;
     char what[96];
+    /* A group's request that has outlived the leadership: netd asks no other replica by itself. */
+    if (query->receiver != NULL && query->link != PAGER_NO_LINK && !raft_leads(events->raft)) {
+        gate_fail_not_leader(&events->gate, query->link, query->req_id);
+        return;
+    }
     if (source->ops->spans_bucket)
         snprintf(what, sizeof what, "bucket %u: the event at or %s position %lu",
                  events->config->bucket, source->reverse ? "before" : "after", source->at);

@@ -9,9 +9,16 @@
 /* Of the bucket's own scans; the pager has the same number for it. */
 #define NO_LINK UINT32_MAX
 
+bool request_defer_corrupt(struct env *env)
+{
+    return env->core.on_corrupt != NULL && env->core.on_corrupt(env->core.ctx);
+}
+
 void request_fail(struct env *env, uint32_t link, uint64_t req_id, enum err err, const char *format,
                   ...)
 {
+    if (err == ERR_READ && request_defer_corrupt(env))
+        err = ERR_LOADING;
     struct buf *out = link != NO_LINK ? env_reply_to(env, link) : NULL;
     if (out == NULL)
         return;

@@ -306,10 +306,12 @@ static struct peer *best_successor(struct raft *raft, uint64_t now)
     return best;
 }
 
-/* Room on the disk counts first, then its speed, then that the node is wanted, then its age. */
+/* Intact files count first, then room on the disk, its speed, that the node is wanted, its age. */
 static bool is_better(const struct raft *raft, const struct peer *peer, const struct peer *other)
 {
     bool wanted = raft_wants(raft, peer->node);
+    if (peer->needs_repair != other->needs_repair)
+        return other->needs_repair;
     if (peer->full != other->full)
         return other->full;
     if (peer->slow != other->slow)
@@ -320,7 +322,7 @@ static bool is_better(const struct raft *raft, const struct peer *peer, const st
 /* It can take over at once. */
 static bool is_near(const struct raft *raft, const struct peer *peer)
 {
-    return !peer->full && !peer->slow && peer->progress == PROGRESS_STREAM &&
+    return !peer->full && !peer->slow && !peer->needs_repair && peer->progress == PROGRESS_STREAM &&
            wal_last_idx(raft->log) - peer->match <= TRANSFER_WINDOW;
 }
 
@@ -328,8 +330,7 @@ void election_leave(struct raft *raft, uint64_t now)
 {
     for (uint32_t i = 0; i < raft->wanted.count && now >= raft->yield_next_ns; i++) {
         const struct peer *peer = raft_peer(raft, raft->wanted.nodes[i]);
-        if (peer == NULL || !members_is_live(raft, peer, now) || peer->health != HEALTH_WHOLE ||
-            !is_near(raft, peer))
+        if (peer == NULL || !members_is_live(raft, peer, now) || !is_near(raft, peer))
             continue;
         raft->yield_next_ns = now + YIELD_TIMEOUTS * raft->config.election_timeout_ns;
         raft_transfer(raft, peer->node);
@@ -349,6 +350,22 @@ bool raft_yield(struct raft *raft)
     raft->yield_next_ns = now + YIELD_TIMEOUTS * raft->config.election_timeout_ns;
     raft_transfer(raft, peer->node);
     return raft->leading.transfer_to != 0;
+}
+
+/* A leader without a quorum knows little of the others, and is about to step down. */
+bool raft_on_corrupt(struct raft *raft)
+{
+    const uint64_t now = raft->env->ops->now_ns(raft->env);
+    if (!raft_leads(raft) || raft_is_alone(raft) ||
+        !raft->callbacks.needs_repair(raft->callbacks.ctx))
+        return false;
+    for (uint32_t i = 0; i < raft->peer_count; i++) {
+        if (members_is_live(raft, &raft->peers[i], now) && !raft->peers[i].needs_repair) {
+            (void)raft_yield(raft);
+            return true;
+        }
+    }
+    return !members_quorum_echoes(raft, now);
 }
 
 bool raft_lacks_room(const struct raft *raft)
@@ -388,17 +405,20 @@ static struct peer *wished_leader(struct raft *raft)
 }
 
 /* The leader waits for its disk, and a quorum doesn't need it. A write that takes long on all disks
- * is no reason to hand over, so the others must have committed what this one is still at. */
+ * is no reason to hand over, so the others must have committed what this one is still at.
+ * While a read hangs, one successor is enough: the others may be waiting for that read to catch up.
+ */
 static bool is_outrun(const struct raft *raft, uint64_t now)
 {
     const uint64_t commit_idx = wal_commit_idx(raft->log);
-    if (!raft->overdue ||
-        (commit_idx <= wal_durable_idx(raft->log) && commit_idx < wal_last_idx(raft->log)))
+    const bool holds_up_commits =
+        commit_idx <= wal_durable_idx(raft->log) && commit_idx < wal_last_idx(raft->log);
+    if (!raft->read_hangs && (!raft->overdue || holds_up_commits))
         return false;
     uint32_t quick = 0;
     for (uint32_t i = 0; i < raft->peer_count; i++)
         quick += members_is_live(raft, &raft->peers[i], now) && is_near(raft, &raft->peers[i]);
-    return quick >= members_quorum(raft);
+    return quick >= (raft->read_hangs ? 1 : members_quorum(raft));
 }
 
 uint64_t election_transfer_turn(struct raft *raft, uint64_t now)

@@ -86,6 +86,7 @@ struct peer {
     bool owes_tick;         /* it asked for an echo */
     bool full;              /* its disk has no room for more entries */
     bool slow;              /* its disk */
+    bool needs_repair;      /* so it refuses a transfer of leadership */
     enum rivalry rival;     /* its log is of another birth: nothing above is of that log */
 
     bool granted; /* the vote of the round at hand */
@@ -195,6 +196,7 @@ struct raft {
     bool damaged;          /* nothing is appended to the log */
     bool stopping;         /* it doesn't stand for election */
     bool slow, overdue;    /* its disk: raft_on_disk */
+    bool read_hangs;       /* likewise */
 
     /* Ticks. */
     uint64_t tick_number, next_tick_ns;

@@ -188,7 +188,7 @@ static void note_late_turn(struct raft *raft, uint64_t now)
     }
 }
 
-void raft_on_disk(struct raft *raft, bool is_slow, bool is_overdue)
+void raft_on_disk(struct raft *raft, bool is_slow, bool is_overdue, bool read_hangs)
 {
     if (is_slow != raft->slow)
         log_event(raft->env->log, is_slow ? LOG_WARN : LOG_INFO,
@@ -196,6 +196,7 @@ void raft_on_disk(struct raft *raft, bool is_slow, bool is_overdue)
                   raft->config.election_timeout_ns / 1000000);
     raft->slow = is_slow;
     raft->overdue = is_overdue;
+    raft->read_hangs = read_hangs;
 }
 
 void raft_on_durable(struct raft *raft)

@@ -87,8 +87,12 @@ void raft_on_peer_down(struct raft *raft, const struct msg_peer_down *m);
 void raft_on_durable(struct raft *raft);
 /* Perhaps there is room again for entries that had none. */
 void raft_on_room(struct raft *raft);
-/* is_slow: others should lead. is_overdue: the log waits for it now, so a leader hands over. */
-void raft_on_disk(struct raft *raft, bool is_slow, bool is_overdue);
+/* is_slow: others should lead. is_overdue: the log waits for it now, so a leader hands over.
+ * read_hangs: the same for a read. */
+void raft_on_disk(struct raft *raft, bool is_slow, bool is_overdue, bool read_hangs);
+/* A request has met corrupt data. True: this replica leads, awaits a repair, and one that doesn't
+ * may take over. */
+bool raft_on_corrupt(struct raft *raft);
 /* A turn has two halves. In between the bucket answers what may be answered now. Both come before
  * the flush is started, and return the next wanted time.
  * 1. Timers, and what the turn's messages made necessary. */

@@ -91,6 +91,7 @@ static void note_sender(struct raft *raft, struct peer *peer, const struct msg_t
     peer->owes_tick |= tick->ask;
     peer->full = tick->full != 0;
     peer->slow = tick->slow != 0;
+    peer->needs_repair = tick->needs_repair != 0 || tick->health != HEALTH_WHOLE;
     if (peer->slow)
         peer->up_since_ns = now;
     uint64_t sent_ns;
@@ -294,6 +295,7 @@ static void send_tick(struct raft *raft, struct peer *peer, bool ask, bool routi
                            .birth = raft_birth(raft),
                            .grown = raft_has_grown(raft),
                            .slow = raft->slow,
+                           .needs_repair = raft->callbacks.needs_repair(raft->callbacks.ctx),
                        });
 }
 

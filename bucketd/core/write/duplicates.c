@@ -57,7 +57,7 @@ void duplicates_refuse(struct events *events, uint32_t link, const struct msg_ap
 {
     if (err == ERR_READ) {
         /* What can't be read may be the first try of this request. */
-        bool retry = (req->flags & APPEND_RETRY) != 0;
+        bool retry = (req->flags & APPEND_RETRY) != 0 && !request_defer_corrupt(events->env);
         if (retry)
             order_break(&events->order, req);
         request_fail(events->env, link, req->req_id, retry ? ERR_IO : ERR_READ,

@@ -8,13 +8,13 @@
 START_TEST(a_wait_is_slow_after_the_limit_and_stalled_after_ten_seconds)
 {
     struct stalls stalls = {.limit_ns = S};
-    ck_assert_uint_eq(stalls_turn(&stalls, 5 * S, 6 * S - 1), 6 * S);
+    ck_assert_uint_eq(stalls_turn(&stalls, 5 * S, 0, 6 * S - 1), 6 * S);
     ck_assert(stalls.stall == STALL_NONE && !stalls.is_overdue);
-    ck_assert_uint_eq(stalls_turn(&stalls, 5 * S, 6 * S), 15 * S);
+    ck_assert_uint_eq(stalls_turn(&stalls, 5 * S, 0, 6 * S), 15 * S);
     ck_assert(stalls.stall == STALL_SLOW_DISK && stalls.is_overdue);
-    (void)stalls_turn(&stalls, 5 * S, 15 * S);
+    (void)stalls_turn(&stalls, 5 * S, 0, 15 * S);
     ck_assert_int_eq(stalls.stall, STALL_DISK);
-    (void)stalls_turn(&stalls, 0, 16 * S);
+    (void)stalls_turn(&stalls, 0, 0, 16 * S);
     ck_assert(stalls.stall == STALL_SLOW_DISK && !stalls.is_overdue);
 }
 END_TEST
@@ -23,13 +23,30 @@ START_TEST(it_recovers_by_a_quick_flush_and_a_while_without_a_slow_one)
 {
     struct stalls stalls = {.limit_ns = S};
     stalls_on_flush(&stalls, 2 * S, 10 * S);
-    ck_assert_uint_eq(stalls_turn(&stalls, 0, 100 * S), UINT64_MAX);
+    ck_assert_uint_eq(stalls_turn(&stalls, 0, 0, 100 * S), UINT64_MAX);
     ck_assert_int_eq(stalls.stall, STALL_SLOW_DISK);
     stalls_on_flush(&stalls, 2 * S, 101 * S);
     stalls_on_flush(&stalls, S / 2, 102 * S);
-    ck_assert_uint_eq(stalls_turn(&stalls, 0, 102 * S), 106 * S);
+    ck_assert_uint_eq(stalls_turn(&stalls, 0, 0, 102 * S), 106 * S);
     ck_assert_int_eq(stalls.stall, STALL_SLOW_DISK);
-    (void)stalls_turn(&stalls, 0, 106 * S);
+    (void)stalls_turn(&stalls, 0, 0, 106 * S);
+    ck_assert_int_eq(stalls.stall, STALL_NONE);
+}
+END_TEST
+
+START_TEST(a_read_gets_five_seconds_and_its_end_needs_no_flush)
+{
+    struct stalls stalls = {.limit_ns = S};
+    ck_assert_uint_eq(stalls_turn(&stalls, 0, 5 * S, 10 * S - 1), 10 * S);
+    ck_assert(stalls.stall == STALL_NONE && !stalls.read_hangs);
+    ck_assert_uint_eq(stalls_turn(&stalls, 0, 5 * S, 10 * S), 15 * S);
+    ck_assert(stalls.stall == STALL_SLOW_DISK && stalls.read_hangs && !stalls.is_overdue);
+    stalls_on_flush(&stalls, S / 2, 12 * S);
+    (void)stalls_turn(&stalls, 0, 5 * S, 15 * S);
+    ck_assert_int_eq(stalls.stall, STALL_DISK);
+    ck_assert_uint_eq(stalls_turn(&stalls, 0, 0, 16 * S), 20 * S);
+    ck_assert(stalls.stall == STALL_SLOW_DISK && !stalls.read_hangs);
+    (void)stalls_turn(&stalls, 0, 0, 20 * S);
     ck_assert_int_eq(stalls.stall, STALL_NONE);
 }
 END_TEST
@@ -39,5 +56,6 @@ int main(void)
     TCase *tcase = tcase_create("stalls");
     tcase_add_test(tcase, a_wait_is_slow_after_the_limit_and_stalled_after_ten_seconds);
     tcase_add_test(tcase, it_recovers_by_a_quick_flush_and_a_while_without_a_slow_one);
+    tcase_add_test(tcase, a_read_gets_five_seconds_and_its_end_needs_no_flush);
     return run_case(tcase);
 }

@@ -1,0 +1,10 @@
+/* A disk for jobs that tells how long its reads have been waiting. It times each read, not the job
+ * or its place in a queue, so a disk with much to do differs from one that hangs. */
+#pragma once
+
+#include "bucketd/core/env.h"
+
+/* It passes everything on to env->disk. */
+void timed_disk_init(struct timed_disk *timed, struct env *env);
+/* When the oldest read that hasn't ended began; `now_ns` if there is none. */
+uint64_t timed_disk_reading_ns(const struct timed_disk *timed, uint64_t now_ns);
