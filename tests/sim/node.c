@@ -404,7 +404,7 @@ static void start_jobs(struct node *node)
 static void run_fiber(void *arg)
 {
     struct fiber_job *job = arg;
-    job->job->work(job->job, job->node->env.disk);
+    job->job->work(job->job, env_job_disk(&job->node->env, job->job));
     job->worked = true;
 }
 
@@ -470,7 +470,13 @@ static struct disk_verdict before_disk_op(void *ctx, enum disk_op op)
     struct fiber_job *job = node->current;
     uint64_t takes_ns = latency(node, op);
     if (job != NULL) {
-        takes_ns += max_u64(node->faults.hangs_until_ns, node->sched->now_ns) - node->sched->now_ns;
+        uint64_t until_ns = max_u64(node->faults.hangs_until_ns, node->sched->now_ns);
+        if (op == DISK_READ && job->job->kind == JOB_READ &&
+            node->faults.reads_hang_until_ns > until_ns) {
+            until_ns = node->faults.reads_hang_until_ns;
+            node->counters.hung_reads++;
+        }
+        takes_ns += until_ns - node->sched->now_ns;
         sched_after(node->sched, takes_ns, on_job_event, node, job->number);
         node->current = NULL;
         fiber_yield(job->fiber);

@@ -24,6 +24,8 @@ struct node_faults {
     uint64_t latency_ns_min, latency_ns_max, sync_ns_min, sync_ns_max;
     uint64_t cold_read_ns; /* if not 0: the page cache has nothing, and a read takes so long */
     uint64_t hangs_until_ns; /* no operation of a job ends before */
+    /* The same for reads, unless an append waits for them. With `cold_read_ns`. */
+    uint64_t reads_hang_until_ns;
     unsigned threads;        /* of the pool */
 };
 
@@ -42,6 +44,7 @@ struct node_callbacks {
 
 struct node_counters {
     uint64_t disk_ops, starts, power_cuts, kills, fatals, stops, io_errors, recovery_deaths;
+    uint64_t hung_reads;
     uint64_t merges, merge_deaths, damaged_runs; /* of processes that have ended */
 };
 

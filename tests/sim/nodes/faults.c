@@ -12,9 +12,9 @@
 #define OVERLOAD_CHANCE 2000U
 
 const char *const fault_names[FAULT_CLASSES] = {
-    "kill-bucket", "kill-netd",  "power-cut", "partition",  "hung-disk",
-    "slow-disk",   "cut-link",   "slow-link", "hot-key",    "many-appends",
-    "cold-loads",  "busy-group", "all-pages", "large-event"};
+    "kill-bucket", "kill-netd",  "power-cut", "partition",   "hung-disk", "slow-disk",
+    "cut-link",    "hung-reads", "small-mtu", "slow-link",   "hot-key",   "many-appends",
+    "cold-loads",  "busy-group", "all-pages", "large-event", "corrupt"};
 
 static void strike(struct world *world, enum fault_class fault);
 static void heal(struct world *world);
@@ -73,8 +73,10 @@ static void strike(struct world *world, enum fault_class fault)
     struct machine *machine = &world->machines[index];
     trace_line(&world->trace, "fault: %s at n%u", fault_names[fault], index);
     world->totals.kills += fault < FAULT_PARTITION;
-    world->totals.cuts += fault == FAULT_PARTITION || fault == FAULT_CUT_LINK;
-    world->totals.stalls += fault == FAULT_HUNG_DISK || fault == FAULT_SLOW_DISK;
+    world->totals.cuts +=
+        fault == FAULT_PARTITION || fault == FAULT_CUT_LINK || fault == FAULT_SMALL_MTU;
+    world->totals.stalls +=
+        fault == FAULT_HUNG_DISK || fault == FAULT_SLOW_DISK || fault == FAULT_HUNG_READS;
     if (fault == FAULT_KILL_BUCKET) {
         node_die(&machine->replicas[prng_below(prng, world->bucket_count)].process, NODE_KILLED);
     } else if (fault == FAULT_KILL_NETD) {
@@ -84,6 +86,9 @@ static void strike(struct world *world, enum fault_class fault)
     } else if (fault == FAULT_CUT_LINK) {
         faults_cut_link(world, index);
         world_pass(world, prng_below(prng, HALF_ALIVE_NS_MAX));
+    } else if (fault == FAULT_SMALL_MTU) {
+        faults_lower_mtu(world, index, (uint32_t)prng_below(prng, world->node_count));
+        world_pass(world, prng_below(prng, 2 * HALF_ALIVE_NS_MAX));
     } else if (fault != FAULT_PARTITION) {
         faults_break_disk(world, fault, index, prng_below(prng, DOWN_NS_MAX));
         world_pass(world, prng_below(prng, DOWN_NS_MAX));
@@ -97,10 +102,15 @@ void faults_break_disk(struct world *world, enum fault_class fault, uint32_t nod
 {
     for (uint32_t i = 0; i < world->bucket_count; i++) {
         struct node_faults *disk = &world->machines[node].replicas[i].process.faults;
-        if (fault == FAULT_HUNG_DISK)
+        if (fault == FAULT_HUNG_DISK) {
             disk->hangs_until_ns = world->sched.now_ns + hang_ns;
-        else
+        } else if (fault == FAULT_HUNG_READS) {
+            disk->reads_hang_until_ns = world->sched.now_ns + hang_ns;
+            disk->cold_read_ns = disk->latency_ns_max;
+            disk->threads = NODE_JOBS_MAX; /* a real process keeps some for each kind of job */
+        } else {
             disk->sync_ns_min = disk->sync_ns_max = 2 * SECOND;
+        }
     }
 }
 
@@ -112,6 +122,13 @@ void faults_cut_link(struct world *world, uint32_t node)
     trace_line(&world->trace, "the link from n%u to n%u is cut", node, other);
     world->paths[node][other].is_cut = true;
     world->paths[other][node].is_cut |= prng_chance(&world->prng, 500000);
+}
+
+void faults_lower_mtu(struct world *world, uint32_t from, uint32_t to)
+{
+    trace_line(&world->trace, "the link from n%u to n%u loses large frames", from, to);
+    world->paths[from][to].has_small_mtu = true;
+    world->paths[to][from].has_small_mtu |= prng_chance(&world->prng, 500000);
 }
 
 static void heal(struct world *world)

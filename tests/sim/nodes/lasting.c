@@ -3,7 +3,7 @@
  * cause. */
 #include <stdio.h>
 
-#include "tests/sim/nodes/world.h"
+#include "tests/sim/nodes/roles.h"
 
 /* For the cluster to adapt to a fault or a load; and for each measurement. */
 #define ADAPT_NS   (5 * SECOND)
@@ -18,6 +18,7 @@
 #define ALL_NODES        UINT32_MAX
 #define TRIES_MAX        3U
 #define STEADY_CLIENTS   5U
+#define FLIP_STEP_BYTES  (16U << 10)
 /* With a leader: the one before the fault, and the one after the handover. */
 #define TERMS_MAX 2U
 
@@ -27,6 +28,9 @@ struct terms {
 
 static void break_disk(struct world *world, enum fault_class fault, uint32_t node);
 static void cut_link(struct world *world, uint32_t node);
+static void hang_reads(struct world *world);
+static void lower_mtu(struct world *world);
+static void corrupt_leader(struct world *world);
 static uint32_t narrow_links_to_one(struct world *world, uint32_t node);
 static void narrow_all_links(struct world *world);
 static void slow_down_syncs(struct world *world);
@@ -50,6 +54,12 @@ void lasting_run(struct world *world, enum fault_class fault)
         break_disk(world, fault, node);
     } else if (fault == FAULT_CUT_LINK) {
         cut_link(world, node);
+    } else if (fault == FAULT_HUNG_READS) {
+        hang_reads(world);
+    } else if (fault == FAULT_SMALL_MTU) {
+        lower_mtu(world);
+    } else if (fault == FAULT_CORRUPT) {
+        corrupt_leader(world);
     } else if (fault == FAULT_SLOW_LINK || fault == FAULT_ALL_PAGES) {
         overload(world, fault == FAULT_SLOW_LINK ? CROWD_FAR_LOADS : CROWD_ALL,
                  narrow_links_to_one(world, node), 8);
@@ -96,6 +106,92 @@ static void cut_link(struct world *world, uint32_t node)
     world_pass(world, ADAPT_NS + MEASURE_NS);
     for (uint32_t i = 0; i < world->node_count; i++)
         expect_status(world, i, "the link between", "is down");
+}
+
+static uint32_t leader_of_first_bucket(const struct world *world)
+{
+    uint32_t node = 0;
+    while (node + 1 < world->node_count &&
+           world->machines[node].replicas[0].report.last.role != VIEW_LEADER)
+        node++;
+    return node;
+}
+
+/* Until the cluster has found out what is wrong, probes needn't get on. */
+static void pass_unjudged(struct world *world, uint64_t ns)
+{
+    world->judged_since_ns = 0;
+    world_pass(world, ns);
+    world->judged_since_ns = world->sched.now_ns;
+}
+
+/* Appends go on, so only its reads tell the leader that its groups get nothing. */
+static void hang_reads(struct world *world)
+{
+    char name[sizeof "node 4294967295"];
+    const uint32_t node = leader_of_first_bucket(world);
+    const struct replica *replica = &world->machines[node].replicas[0];
+    const uint64_t before = replica->process.counters.hung_reads;
+    faults_break_disk(world, FAULT_HUNG_READS, node, BRIEF_NS + 2 * MEASURE_NS);
+    pass_unjudged(world, BRIEF_NS);
+    const bool hangs = replica->process.counters.hung_reads != before;
+    pass_unjudged(world, MEASURE_NS);
+    snprintf(name, sizeof name, "node %u", node);
+    if (hangs && replica->report.last.role == VIEW_LEADER)
+        trace_fail(&world->trace, "n%u leads although its reads hang", node);
+    if (hangs)
+        expect_status(world, (node + 1) % world->node_count, name, "disk");
+    world_pass(world, MEASURE_NS);
+}
+
+/* From a leader to a follower. The detour must stay, although each new connection works. */
+static void lower_mtu(struct world *world)
+{
+    const uint32_t from = leader_of_first_bucket(world);
+    uint32_t to = 0;
+    while (to == from || !world->machines[to].replicas[0].is_placed)
+        to++;
+    faults_lower_mtu(world, from, to);
+    crowd_grow(world, CROWD_APPENDS, from, 1);
+    pass_unjudged(world, MEASURE_NS);
+    crowd_disperse(world);
+    for (uint64_t ns = 0; ns < MEASURE_NS; ns += 100 * MS) {
+        for (uint32_t i = 0; i < world->node_count; i++)
+            expect_status(world, i, "the link between", "is down");
+        world_pass(world, 100 * MS);
+    }
+}
+
+static void read_backlogs(struct actor *actor)
+{
+    for (uint32_t stream = 0; stream < ORACLE_ORDERS; stream++) {
+        actor_ask(actor, "XGROUP CREATE %s late 0 MKSTREAM", name_of(actor, stream));
+        actor_ask(actor, "XREADGROUP GROUP late c STREAMS %s >", name_of(actor, stream));
+    }
+}
+
+static struct span peek_segment(struct sim_disk *disk, uint64_t segment, char *path, size_t size)
+{
+    snprintf(path, size, "segments/%010lu/data.evts", segment);
+    return sim_disk_peek(disk, path);
+}
+
+/* Only the leader serves groups, and a client that gets READERR fails the run. */
+static void corrupt_leader(struct world *world)
+{
+    crowd_fill(world, 0);
+    world_pass(world, BRIEF_NS);
+    const uint32_t node = leader_of_first_bucket(world);
+    struct sim_disk *disk = world->machines[node].replicas[0].process.disk;
+    char path[64];
+    /* The last two may be the active one, and the one that is prepared to follow it. */
+    for (uint64_t i = 0; peek_segment(disk, i + 2, path, sizeof path).ptr != NULL; i++) {
+        const size_t len = peek_segment(disk, i, path, sizeof path).len;
+        for (size_t at = FLIP_STEP_BYTES; at + FLIP_STEP_BYTES < len; at += FLIP_STEP_BYTES)
+            sim_disk_flip(disk, path, at, 1);
+    }
+    actor_begin(world, read_backlogs, (node + 1) % world->node_count);
+    world_pass(world, ADAPT_NS + MEASURE_NS);
 }
 
 /* To this node, or to the next one that must read some orders elsewhere. Returns that. */

@@ -59,7 +59,8 @@ void machine_configure(const struct machine *machine, struct config *ret_config)
     config->append.max_event_bytes = event_bytes;
     config->append.max_transaction_bytes = event_bytes + (32 << 10);
     config->segment.size_bytes = 2 * config->append.max_transaction_bytes;
-    config->cache.capacity_bytes = world->lasting[FAULT_COLD_LOADS] ? 0 : 1 << 20;
+    config->cache.capacity_bytes =
+        world->lasting[FAULT_COLD_LOADS] || world->lasting[FAULT_CORRUPT] ? 0 : 1 << 20;
     config->cache.index_capacity_bytes = 1 << 20;
     config->groups.lease_ms = 2000;
     config->groups.max_deliveries = 1000;

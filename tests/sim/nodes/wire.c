@@ -9,6 +9,7 @@
 #include "tests/sim/nodes/world.h"
 
 #define SOCKET_BYTES (256U << 10)
+#define SMALL_MTU    1400U
 /* As in netd/peers/wire.c and dial.c: for bytes that nobody acknowledges, and between tries. */
 #define USER_TIMEOUT_NS (2 * SECOND)
 #define DIAL_NS         SECOND
@@ -70,8 +71,11 @@ static bool is_silent(const struct world *world, uint32_t a, uint32_t b)
 
 static bool is_stuck(const struct peer_source *connection)
 {
-    return is_silent(world_of(connection->from), index_of(connection->from),
-                     index_of(connection->to));
+    const struct world *world = world_of(connection->from);
+    const uint32_t from = index_of(connection->from), to = index_of(connection->to);
+    const struct frame *first = STAILQ_FIRST(&connection->frames);
+    return is_silent(world, from, to) ||
+           (world->paths[from][to].has_small_mtu && first != NULL && first->len > SMALL_MTU);
 }
 
 static uint64_t delay_ns(struct world *world)

@@ -50,6 +50,8 @@ enum fault_class {
     FAULT_HUNG_DISK,
     FAULT_SLOW_DISK,
     FAULT_CUT_LINK,
+    FAULT_HUNG_READS,
+    FAULT_SMALL_MTU, /* a link loses large frames */
     /* Overloads, which come in no storm. */
     FAULT_SLOW_LINK,
     FAULT_HOT_KEY,
@@ -58,6 +60,7 @@ enum fault_class {
     FAULT_BUSY_GROUP,
     FAULT_ALL_PAGES,
     FAULT_LARGE_EVENT,
+    FAULT_CORRUPT, /* as rare as these: the sealed segments of one node */
     FAULT_CLASSES
 };
 extern const char *const fault_names[FAULT_CLASSES];
@@ -115,7 +118,7 @@ struct machine {
 
 /* From one node to another. */
 struct path {
-    bool is_cut;
+    bool is_cut, has_small_mtu;
     uint64_t bytes_per_s;
 };
 
@@ -177,11 +180,13 @@ static inline uint64_t world_latency(struct world *world)
 void faults_draw(struct world *world);
 /* Lets time pass through all of them. Afterwards nothing is broken. */
 void faults_run(struct world *world);
-/* FAULT_HUNG_DISK, for that time; or FAULT_SLOW_DISK. */
+/* FAULT_HUNG_DISK or FAULT_HUNG_READS, for that time; or FAULT_SLOW_DISK. */
 void faults_break_disk(struct world *world, enum fault_class fault, uint32_t node,
                        uint64_t hang_ns);
 /* To some other node, in one direction or both. */
 void faults_cut_link(struct world *world, uint32_t node);
+/* In this direction, and perhaps in the other. */
+void faults_lower_mtu(struct world *world, uint32_t from, uint32_t to);
 
 /* --- lasting.c --- */
 void lasting_run(struct world *world, enum fault_class fault);
