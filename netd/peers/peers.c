@@ -408,15 +408,18 @@ static enum peer_refusal on_hello(struct peer_node *node, struct origin origin,
     if (result.ended)
         peers_session_over(node, node->session.boot == node->boot ? "it lost the session"
                                                             : "it was started again");
+    /* That end may have been one too many for the direct way, so no session begins on it. */
+    if (source != NULL && detour_avoids(node, head->from_boot)) {
+        peer_session_end(&node->session, peers_new_nonce(node->peers));
+        peers_push(node);
+        return PEER_OK;
+    }
     /* Proved to be no recording, by its echo or by its number in the session. */
     if (node->session.open && node->session.boot == head->from_boot)
         believe(node, source);
     else if (source != NULL)
         peer_source_greet(source);
-    /* This hello may have ended the session that has made it avoid the direct way. */
-    const bool is_avoided =
-        source != NULL && !result.opened && detour_avoids(node, head->from_boot);
-    if ((!node->alive || hello.want) && !is_avoided)
+    if (!node->alive || hello.want)
         detour_follow(node, origin.through);
     if (node->peers->mdns != NULL && source != NULL) {
         uint8_t vouch[PEER_VOUCH_BYTES];
