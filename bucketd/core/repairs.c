@@ -98,6 +98,7 @@ static void on_repaired(void *ctx, uint64_t segment, struct index *index)
     log_info(bucket->env->log, "segment.repaired", "segment=%lu", segment);
     bucket->stats.repairs++;
     repair_on_replaced(bucket, segment, index);
+    upkeep_on_repaired(&bucket->upkeep, segment);
     if (!bucket->deletions.possible ||
         PLANTED(&bucket->wal_config, PLANT_ERASED_KEPT_AFTER_REPAIR))
         return;
