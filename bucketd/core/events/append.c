@@ -120,6 +120,12 @@ static bool is_taken(struct appends *appends, uint32_t link, const struct msg_ap
                      events->config->bucket);
         return false;
     }
+    /* A single node, whose appends have no origin, keeps causes first whatever the time is. */
+    if (req->origin != 0 && stamps_are_ahead(events)) {
+        request_fail(events->env, link, req->req_id, ERR_BUSY, "bucket %u is changing its leader",
+                     events->config->bucket);
+        return false;
+    }
     order_take(&events->order, req);
     return true;
 }

@@ -154,7 +154,6 @@ struct world {
     enum phase phase;
     uint64_t judged_since_ns;              /* probes must make progress; 0: they needn't now */
     uint64_t delivered_ns;                 /* when a consumer last got events */
-    uint64_t stale_until_ns;               /* a replica has been without a quorum for long */
     uint32_t queued_reads, queued_appends; /* a bit for each node whose probe waits with a crowd */
     bool is_stormy, is_overloaded;
     enum crowd_kind crowd_kind;
