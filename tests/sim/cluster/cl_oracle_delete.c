@@ -2,6 +2,7 @@
  * event without its content that nobody has deleted. A replica that says that it has carried out an
  * erasure has the event's mark nowhere on its disk. Once all say so, it gets onto no disk again, be
  * that new or repaired. At the end all replicas say so, in time.
+ * A trimmed event that a replica's log has lost is in none of its runs: nobody could find it there.
  * Where streams begin is judged with the reads (cl_oracle_read.c). */
 #include <stdlib.h>
 #include <string.h>
@@ -23,6 +24,12 @@ struct search {
     uint64_t erased_idx;
 };
 
+struct comparison {
+    struct oracle *oracle;
+    uint32_t node;
+    struct buf in_log; /* uint64_t: the marks of trimmed events */
+};
+
 struct idx_range {
     uint64_t earliest, latest;
 };
@@ -40,6 +47,10 @@ static void search_disk(struct oracle *oracle, uint32_t node, uint64_t erased_id
 static void search_bytes(void *ctx, const char *path, struct span bytes);
 static void search_marks(const struct search *search, const char *path, struct span bytes,
                          struct tx *(*next)(const struct model *, struct span *, uint32_t *));
+static void compare_runs(struct oracle *oracle, uint32_t node);
+static void note_log(void *ctx, const char *path, uint64_t size);
+static void search_run(void *ctx, const char *path, struct span bytes);
+static int compare_marks(const void *a, const void *b);
 static uint64_t time_allowed(const struct oracle *oracle, uint32_t node);
 static uint64_t time_for_repairs(const struct oracle *oracle);
 static void judge_report(struct oracle *oracle, const struct tx *tx);
@@ -125,6 +136,9 @@ void oracle_delete_step(struct oracle *oracle, uint32_t node)
     else if (idx > 0 && repairs)
         search_bytes(&(struct search){oracle, node, claimed}, REPAIR_FILE,
                      sim_disk_peek(oracle->cluster->nodes[node].node.disk, REPAIR_FILE));
+    /* Until its repair, a log may lack anything. */
+    if (!self->was_damaged && (idx != self->searched_idx || self->boots != self->searched_boots))
+        compare_runs(oracle, node);
     self->searched_idx = idx;
     self->searched_boots = self->boots;
 }
@@ -182,6 +196,13 @@ void oracle_delete_at_rest(struct oracle *oracle)
         }
         if (tx->by_rule && tx->placed)
             judge_age(oracle, tx);
+    }
+    for (uint32_t i = 0; i < replicas->count && !oracle->cluster->crippled; i++) {
+        const struct cl_node *node = &oracle->cluster->nodes[replicas->list[i]];
+        const struct bucket *bucket = node->node.bucket;
+        if (node->harm_count == 0 && bucket->runs.void_from == UINT64_MAX &&
+            !bucket->upkeep.has_leftovers)
+            compare_runs(oracle, node->index);
     }
     if (oracle->erasures.len == 0 || oracle->cluster->crippled)
         return;
@@ -433,6 +454,63 @@ static void search_marks(const struct search *search, const char *path, struct s
                 search->node, oracle->nodes[search->node].state.erased_idx, oracle->gone_idx, path,
                 (size_t)(bytes.ptr - begin), tx->partition, tx->first_seq + i, tx->index, idx);
     }
+}
+
+static void compare_runs(struct oracle *oracle, uint32_t node)
+{
+    struct sim_disk *disk = oracle->cluster->nodes[node].node.disk;
+    struct comparison comparison = {.oracle = oracle, .node = node};
+    if (!has_deletions(oracle))
+        return;
+    BUF_PUSH(uint64_t, &comparison.in_log, 0); /* qsort takes no NULL */
+    sim_disk_each_file(disk, note_log, &comparison);
+    qsort(comparison.in_log.ptr, BUF_COUNT(uint64_t, &comparison.in_log), sizeof(uint64_t),
+          compare_marks);
+    sim_disk_each_content(disk, search_run, &comparison);
+    buf_release(&comparison.in_log);
+}
+
+static void note_log(void *ctx, const char *path, uint64_t size)
+{
+    struct comparison *comparison = ctx;
+    struct oracle *oracle = comparison->oracle;
+    uint32_t i = 0;
+    (void)size;
+    if (strncmp(path, "segments/", strlen("segments/")) != 0 || strstr(path, "/data.evts") == NULL)
+        return;
+    struct span bytes = sim_disk_peek(oracle->cluster->nodes[comparison->node].node.disk, path);
+    for (const struct tx *tx = NULL; (tx = model_next_mark(&oracle->model, &bytes, &i)) != NULL;) {
+        if (tx->events[i].trimmed_at != NEVER)
+            BUF_PUSH(uint64_t, &comparison->in_log, model_mark_of(tx, i));
+    }
+}
+
+/* An erased event may leave the log first: its erasure waits until the runs have followed. */
+static void search_run(void *ctx, const char *path, struct span bytes)
+{
+    const struct comparison *comparison = ctx;
+    struct oracle *oracle = comparison->oracle;
+    uint32_t i = 0;
+    if (strncmp(path, RUNS_DIR, strlen(RUNS_DIR)) != 0)
+        return;
+    for (const struct tx *tx = NULL; (tx = model_next_mark(&oracle->model, &bytes, &i)) != NULL;) {
+        const uint64_t mark = model_mark_of(tx, i);
+        if (tx->events[i].trimmed_at != NEVER && tx->events[i].erased_at == NEVER &&
+            oracle->model.partitions[tx->partition].known >=
+                oracle->partitions[tx->partition].committed &&
+            bsearch(&mark, comparison->in_log.ptr, BUF_COUNT(uint64_t, &comparison->in_log),
+                    sizeof mark, compare_marks) == NULL)
+            oracle_fail(oracle, "off the disk",
+                        "node %u has the content of the trimmed p%u seq %lu (tx %u) in %s, and no "
+                        "longer in its log",
+                        comparison->node, tx->partition, tx->first_seq + i, tx->index, path);
+    }
+}
+
+static int compare_marks(const void *a, const void *b)
+{
+    const uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
+    return (left > right) - (left < right);
 }
 
 /* A simulated disk has hundreds of small files, and few seconds for them. Clocks may be a tenth

@@ -1,0 +1,97 @@
+"""A trimmed event that no read finds any more can't be erased. So no file may have it then."""
+
+from pathlib import Path
+
+import pytest
+from support.archive import marks_in, wait_archived
+from support.loopback import LoopbackCluster, Ports
+from support.marks import on_disk, send, wait_gone
+from support.node import wait_for
+from test_archive import archiving
+from test_runs import SMALL, folder_of, wait_merged
+
+pytestmark = pytest.mark.slow
+KEPT = 10**6
+
+
+def note(stream, mark):
+    return "XADD", stream, "*", "event_name", "Noted", "payload", f"<mark {mark}>" + "." * 400, "tags", f"mark:{mark}"
+
+
+def fill(client):
+    """The sessions take a tenth of the log: trimming them merges no run anew."""
+    send(client, [note(f"session-{mark}", mark) for mark in range(300)])
+    send(client, [note(f"order-{number}", KEPT) for number in range(3000)])
+
+
+def trim(client):
+    send(client, [("XTRIM", f"session-{mark}", "MAXLEN", 0) for mark in range(300)])
+
+
+def found(client):
+    return {mark for mark in range(300) if client.ok("XRANGE", f"$tag-mark:{mark}", "-", "+")}
+
+
+def test_runs_have_only_what_a_tag_finds(start):
+    node = start(SMALL)
+    with node.client() as client:
+        fill(client)
+        wait_merged(node)
+        assert 0 in on_disk(folder_of(node))
+        trim(client)
+        wait_for("compaction", lambda: not client.ok("XRANGE", "$tag-mark:0", "-", "+"))
+        assert 0 not in on_disk(node.dir)
+        wait_for("the other segments", lambda: on_disk(node.dir) == found(client) | {KEPT}, every=0.2)
+    assert "run.outdated" not in node.log_text()
+
+
+def test_the_archive_loses_it_with_the_next_erasure_of_its_bucket(start, tmp_path):
+    node = start(archiving(tmp_path, undo_ms=0) | SMALL)
+    with node.client() as client:
+        fill(client)
+        wait_archived(node)
+        assert 0 in marks_in(tmp_path)
+        trim(client)
+        wait_for("compaction", lambda: not client.ok("XRANGE", "$tag-mark:0", "-", "+"))
+        client.ok("XDEL", "order-2999", "0-1")
+        wait_gone(node)
+        assert marks_in(tmp_path) == found(client) | {KEPT}
+
+
+def test_the_tag_on_every_node_finds_what_any_disk_has(tmp_path, next_port):
+    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=SMALL) as cluster:
+        early, _, late = cluster.nodes
+        late.config = late.config | {"deletion.within_ms": 3_600_000}
+        cluster.start()
+        with early.client() as client, late.client() as other:
+            fill(client)
+            trim(client)
+            wait_for("compaction", lambda: 0 not in found(client), every=0.2)
+            assert 0 in on_disk(late.dir) and 0 in found(other)
+            other.ok("XDEL", "session-0", "0-1")
+        late.stop()
+        late.config |= SMALL
+        cluster.start()
+        wait_gone(early)
+        assert not any(0 in on_disk(node.dir) for node in cluster.nodes)
+
+
+def test_a_repair_leaves_nothing_in_the_runs_that_the_others_have_compacted(tmp_path, next_port):
+    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=SMALL) as cluster:
+        *others, late = cluster.nodes
+        late.config = late.config | {"deletion.within_ms": 3_600_000}
+        cluster.start()
+        with others[0].client() as client:
+            fill(client)
+            wait_for("its runs", lambda: 0 in on_disk(folder_of(late)), every=0.1)
+            trim(client)
+        wait_for("compaction", lambda: not any(0 in on_disk(node.dir) for node in others), every=0.2)
+        for node in cluster.nodes:  # the others still have the content in memory
+            node.stop()
+        segment = Path(late.dir) / "buckets/00000/segments/0000000000"
+        data = segment / "data.evts"
+        data.write_bytes(data.read_bytes().replace(b"<mark 0>", b"<lost 0>"))
+        (segment / "index.eidx").unlink()
+        cluster.start()
+        wait_for("the repair", lambda: "segment.repaired" in late.log_text())
+        wait_for("no file has it", lambda: 0 not in on_disk(late.dir), every=0.2)
