@@ -259,6 +259,55 @@ START_TEST(a_jump_of_positions_gets_no_far_bound)
 }
 END_TEST
 
+static void set_clock(struct bucket_run *run, uint64_t time)
+{
+    run->clock_ms = (time / POSITIONS_PER_MS) - (run->now_ns / NS_PER_MS);
+}
+
+static struct frame ask_from_cluster(struct bucket_run *run, uint64_t proposal)
+{
+    struct buf events = {0};
+    struct msg request = append_of(BUCKET, run->appended++, proposal, 1, &events);
+    request.u.append_req.origin = 1;
+    const struct frame frame = ask(run, request);
+    buf_release(&events);
+    return frame;
+}
+
+enum after_far_bound { WAITS, SINGLE_NODE, CLOCK_IS_BEHIND, AFTER_FAR_BOUND };
+
+START_TEST(a_new_leader_waits_out_a_far_bound)
+{
+    struct bucket_run *run = open_run(1U << 20);
+    (void)follow(run, 10000);
+    const uint64_t bound = wal_high(run->bucket->wal);
+    restart(run);
+    set_clock(run, bound - (_i == CLOCK_IS_BEHIND ? 3600 * SECOND : SECOND / 2));
+    if (_i == WAITS) {
+        check_refused(ask_from_cluster(run, bound - (SECOND / 2)), ERR_BUSY);
+        ck_assert_uint_gt(promise(run, bound - (SECOND / 2)).last, 0);
+        run->now_ns += 499 * NS_PER_MS;
+        check_refused(ask_from_cluster(run, bound - (SECOND / 2)), ERR_BUSY);
+        run->now_ns += 2 * NS_PER_MS;
+    }
+    const struct frame frame =
+        _i == SINGLE_NODE ? ask_append(run, run->appended++, NOW, 1) : ask_from_cluster(run, NOW);
+    ck_assert_uint_gt(position_told(&frame, 0), bound);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(what_has_no_proposal_is_placed_near_the_time)
+{
+    struct bucket_run *run = open_run(1U << 20);
+    (void)append(run, NOW);
+    set_clock(run, NOW + (60 * SECOND));
+    const uint64_t position = append(run, 0);
+    ck_assert(position > NOW + (59 * SECOND) && position < NOW + (60 * SECOND));
+    bucket_run_free(run);
+}
+END_TEST
+
 START_TEST(segments_with_only_bounds_lose_nothing)
 {
     struct bucket_run *run = open_run(16U << 10);
@@ -491,6 +540,8 @@ int main(void)
     tcase_add_test(tcase, most_promises_write_nothing);
     tcase_add_loop_test(tcase, bounds_share_the_syncs_of_appends_or_come_once_a_second, 0, 3);
     tcase_add_test(tcase, a_jump_of_positions_gets_no_far_bound);
+    tcase_add_loop_test(tcase, a_new_leader_waits_out_a_far_bound, 0, AFTER_FAR_BOUND);
+    tcase_add_test(tcase, what_has_no_proposal_is_placed_near_the_time);
     tcase_add_loop_test(tcase, segments_with_only_bounds_lose_nothing, 0, 2);
     tcase_add_test(tcase, a_full_disk_refuses_only_a_new_bound);
     tcase_add_test(tcase, a_damaged_log_promises_nothing);
