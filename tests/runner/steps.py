@@ -189,8 +189,8 @@ def tsan(programs: list[str]) -> list[Step]:
 
 def checks(build: str, lint: str) -> list[Step]:
     return [
-        Step("lint", CHECK, lint, load=BACKGROUND, selection=[]),
-        Step("tidy", CHECK, "python3 tests/tidy.py", load=WAITING),
+        Step("lint", CHECK, lint, needs=("install-packages",), load=BACKGROUND, selection=[]),
+        Step("tidy", CHECK, "python3 tests/tidy.py", needs=("install-packages",), load=WAITING),
         Step("docs", CHECK, "python3 tests/doc_tables.py", load=WAITING),
         on(build, "symbols", CHECK, "tests/symbols", load=WAITING),
     ]
