@@ -261,9 +261,10 @@ def test_a_node_that_is_cut_off(cluster, name, goal):
             assert frames_until_closed(stack_exchange) == []
             news = news_of(others[0], cluster.ports.sentinel, alone)
             assert [b"pmessage", b"*", b"+sdown", news] in frames_until_closed(lettuce)
-            # A consumer asks the leader now and then, and so may learn it earlier.
+            # A consumer asks the leader now and then, and so may learn it earlier. If a frozen leader has its request,
+            # the outcome is unknown.
             with contextlib.suppress(Closed):
-                assert consumer.read().code == "READONLY"
+                assert consumer.read().code in ("READONLY", "TIMEOUT")
             assert [frame[0] for frame in frames_until_closed(subscriber)] in ([], [b"subscribe"])
             assert "clients.dismissed" in alone.log_text()
             assert plain.ok("XLEN", name) == 1
