@@ -24,16 +24,16 @@ struct peer_node;
 
 /* Zeroed: direct. */
 struct detour {
-    struct peer_node *through;    /* NULL: direct */
-    uint64_t through_session;     /* how many sessions that node had begun when it was chosen */
-    uint32_t tried;               /* the last third node */
-    bool is_dialled;              /* by this node, since the detour began */
-    bool is_proven, has_proven;   /* that connection; the other node's */
-    uint32_t renewals;            /* of the direct way's time to open a session */
-    uint64_t avoid_ms;            /* until then, the direct way is ignored */
-    uint64_t try_ms;              /* without a session: when the next way is tried */
-    uint64_t stay_ms;             /* the least time on a detour; it grows while the link flaps */
-    uint64_t returned_ms;         /* to the direct way; 0: never */
+    struct peer_node *through;  /* NULL: direct */
+    uint64_t through_session;   /* how many sessions that node had begun when it was chosen */
+    uint32_t tried;             /* the last third node */
+    bool is_dialled;            /* by this node, since the detour began */
+    bool is_proven, has_proven; /* that connection; the other node's */
+    uint32_t renewals;          /* of the direct way's time to open a session */
+    uint64_t avoid_ms;          /* until then, the direct way is ignored */
+    uint64_t try_ms;            /* without a session: when the next way is tried */
+    uint64_t stay_ms;           /* the least time on a detour; it grows while the link flaps */
+    uint64_t returned_ms;       /* to the direct way; 0: never */
     /* Direct sessions in a row that have ended, all but the first one early. */
     uint32_t breaks;
     uint64_t boot;      /* of the other node, in the last session */
