@@ -238,6 +238,8 @@ bool oracle_refusal_is_allowed(struct oracle *oracle, const struct oracle_op *op
     case ERR_CORRUPT:
     case ERR_READONLY:
         return damage;
+    case ERR_LOADING: /* an intact replica takes over */
+        return damage && !is_alone(oracle);
     default:
         return false;
     }

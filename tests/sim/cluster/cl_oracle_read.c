@@ -177,6 +177,7 @@ void oracle_read_failed(struct oracle *oracle, const struct oracle_op *op,
                    ((err == ERR_READ || err == ERR_CORRUPT || err == ERR_IO) && damage);
     if (is_alone(oracle) && !damage)
         allowed = err == ERR_BUSY;
+    allowed |= err == ERR_LOADING && damage && !is_alone(oracle); /* another one takes over */
     allowed |= err == ERR_HELD && has_transactions(oracle) && op->mode != READ_FEED;
     oracle->model.refusals++;
     if (!allowed)
