@@ -31,7 +31,8 @@ def wait_gone(node: Node) -> None:
 
     def is_gone() -> bool:
         lines = node.cli("deletions", "--json", "-d", node.dir, check=False).stdout.splitlines()
-        return {row["on_disk"] for row in map(json.loads, lines) if row["command"].split()[0] != "XTRIM"} == {"gone"}
+        rows = [row for row in map(json.loads, lines) if row["command"].split()[0] not in ("XTRIM", "XCFGSET")]
+        return {row["on_disk"] for row in rows} == {"gone"}
 
     wait_for("the erased events are on no disk", is_gone, every=0.1)
 

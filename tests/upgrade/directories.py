@@ -176,7 +176,8 @@ class Directory:
             send(client, [("DEL", f"{{{key}}}{name}") for name, key in streams if name in names])
         wait_gone(first)
         kept = [(words, old) for words, old in answers if words[0] == "ESCAN" and words[1] not in {*names, DELETIONS}]
-        erased = {event["event_id"] for _, page in kept for event in page["events"] if event["event_name"] == "$erased"}
+        pages = [page for words, page in answers if words[0] == "EPSCAN"]
+        erased = {event["event_id"] for page in pages for event in page["events"] if event["event_name"] == "$erased"}
         self.compare(first, kept, "before other streams were deleted")
         self.stop("after deletions")
         for logs in self.cluster.offline().values():
@@ -213,10 +214,14 @@ class Directory:
             self.result.expect(done.returncode == 0, f"a copy: {done.stderr}")
             old = [(words, answer) for words, answer in self.lines("answers")
                    if words[0] in ("EGET", "ESVER", "DBSIZE") and DELETIONS not in json.dumps([words, answer])]
+            # A deleted stream's versions are kept by placeholders.
+            old = [(words, answer) for words, answer in old if words[0] != "ESVER" or answer is not None]
             for _, event in old:
                 if isinstance(event, dict):  # a copy's events may come in another order in their partition
                     event.pop("partition_sequence")
                     event.pop("transaction_id")
+                    for name in "due", "due_name":  # its schedules are ordinary events
+                        event.pop(name, None)
             self.compare(copy, old, "the old version, of which it is a copy")
 
     def start(self) -> None:
