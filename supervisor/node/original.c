@@ -4,6 +4,7 @@
 #include <ctype.h>
 #include <dirent.h>
 #include <fcntl.h>
+#include <jansson.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,6 +17,8 @@
 #define MANUAL        "docs/start/choosing.md#the-original"
 
 static bool has_data(const char *dir);
+static bool has_its_meta(const char *dir);
+static bool has_its_segment(const char *dir);
 static bool begins_with_magic(const char *path);
 static void warn_of_variable(const char *assignment);
 static bool has_read_a_file(const struct config *config);
@@ -54,8 +57,25 @@ void original_warn(const struct config *config)
         warn_of_dir(config, CONTAINER_DIR);
 }
 
-/* The folders have the same names as ours, and its older versions have no meta.json. */
+/* Either may be missing: its older versions have no meta.json, and a log may be unwritten or lost.
+ */
 static bool has_data(const char *dir)
+{
+    return has_its_meta(dir) || has_its_segment(dir);
+}
+
+static bool has_its_meta(const char *dir)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof path, "%s/meta.json", dir);
+    json_t *meta = json_load_file(path, 0, NULL);
+    const bool found = json_object_get(meta, "total_buckets") != NULL;
+    json_decref(meta);
+    return found;
+}
+
+/* The folders have the same names as ours. */
+static bool has_its_segment(const char *dir)
 {
     char path[PATH_MAX];
     (void)snprintf(path, sizeof path, "%s/buckets", dir);

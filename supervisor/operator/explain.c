@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "supervisor/files/sums.h"
+#include "supervisor/node/original.h"
 
 static void explain_rights(const char *dir, const struct stat *info);
 
@@ -31,6 +32,12 @@ bool explain_dir(const char *dir, bool to_node)
     snprintf(path, sizeof path, "%s/meta.json", dir);
     if (access(dir, R_OK | X_OK) != 0 || (access(path, R_OK) != 0 && errno == EACCES)) {
         explain_rights(dir, &info);
+        return false;
+    }
+    struct buf error = {0};
+    if (original_refuse_data(dir, &error) != ERR_OK) {
+        fprintf(stderr, "sierradb: %s%.*s", what, (int)error.len, (const char *)error.ptr);
+        buf_release(&error);
         return false;
     }
     if (access(path, F_OK) == 0)

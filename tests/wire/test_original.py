@@ -29,7 +29,8 @@ def make_data(folder, magic=b"EVTS", with_meta=True):
     """Versions before 0.3 wrote no meta.json."""
     segment = folder / "buckets" / "00002" / "segments" / "0000000000"
     segment.mkdir(parents=True)
-    (segment / "data.evts").write_bytes(magic + bytes(4092))
+    if magic is not None:
+        (segment / "data.evts").write_bytes(magic + bytes(4092))
     if with_meta:
         (folder / "meta.json").write_text('{"version":1,"created_at":1,"total_buckets":4,"segment_size_bytes":131072}')
 
@@ -119,14 +120,17 @@ def test_data_in_its_default_directory_is_mentioned(tmp_path):
     assert run(tmp_path, "--check-config", "-d", "chosen") == (0, "")
 
 
-@pytest.mark.parametrize(("magic", "with_meta"), [(b"EVTS", True), (b"EVTS", False), (b"STVE", False)])
+@pytest.mark.parametrize(("magic", "with_meta"), [(b"EVTS", True), (b"EVTS", False), (b"STVE", False),
+                                                  (bytes(4), True), (None, True)])
 def test_its_data_is_refused_and_left_alone(tmp_path, next_port, magic, with_meta):
     make_data(tmp_path / "db", magic, with_meta)
     before = state(tmp_path / "db")
     single = ["--client-address", f"127.0.0.1:{next_port()}"]
     joining = [*single, "--peers", f"127.0.0.1:{next_port()}", "-i", "1"]
-    tools = [["verify"], ["backup", "--offline", "copy"]] if with_meta else []
+    tools = [["verify"], ["backup", "--offline", "copy"], ["backup", "copy"], ["status"], ["streams"], ["stop"]]
     for words in single, joining, ["--check-config"], *tools:
         status, said = run(tmp_path, *words, "-d", "db", SIERRADB_CLUSTER_SECRET="93d1b7e04a6c52f8")
         assert status != 0 and "data directory of the original SierraDB" in said, (words, said)
         assert state(tmp_path / "db") == before
+    status, said = run(tmp_path, "restore", "db", "-d", "new")
+    assert status != 0 and "data directory of the original SierraDB" in said, said
