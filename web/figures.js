@@ -56,6 +56,7 @@ export function update(main) {
     make("a", {href: "#metrics/" + name, "aria-current": past && name === period && "true"}, text);
   if (node.missing) return show(main, make("h1", title), make("p.lead", node.why));
   show(main, make("div.top", make("h1", title), make("div.tabs", Object.entries(PERIODS).map(tab))),
+    node.cluster?.node_count > 1 && make("p.lead", "Of this node only: its replicas, and the requests of its clients."),
     make("div", past ? [make("div.past", cards(() => update(main))), happened()] : make("p.lead.late", "Loading …")),
     seen(), usage());
 }

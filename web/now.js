@@ -53,13 +53,15 @@ function flow() {
   const appended = rates("events"), read = rates("events_read"), pushed = rates("events_pushed");
   const subscriptions = netd()?.stats?.subscriptions ?? 0;
   const counted = buckets().filter(b => b.events != null).length, part = counted < buckets().length;
+  // Other nodes have their own clients, and may have other buckets.
+  const here = node.cluster?.node_count > 1 ? " on this node" : "";
   return make("section.flow", {"aria-label": "How events flow"},
-    station("in", "Appends", appended, "events per second"), pipe("a", appended.at(-1)),
+    station("in", "Appends", appended, "events per second" + here), pipe("a", appended.at(-1)),
     make("div.station.store", make("h2", "Stored"), make("p.big", count(stored())),
-      make("p.dim", `events in ${part ? counted + " of " : ""}${some(buckets().length, "bucket")}`), columns()),
-    pipe("b", read.at(-1)), pipe("c", pushed.at(-1)), station("out", "Reads", read, "events per second"),
+      make("p.dim", `events in ${part ? counted + " of " : ""}${some(buckets().length, "bucket")}${here}`), columns()),
+    pipe("b", read.at(-1)), pipe("c", pushed.at(-1)), station("out", "Reads", read, "events per second" + here),
     station("out", "Subscribers", pushed,
-      subscriptions ? `events per second, ${some(subscriptions, "subscription")}` : "no subscriptions"));
+      (subscriptions ? `events per second, ${some(subscriptions, "subscription")}` : "no subscriptions") + here));
 }
 
 const station = (where, what, values, unit) => make("div.station." + where, make("h2", what),

@@ -84,7 +84,7 @@ struct request *request_new(struct replies *replies, enum command_class class, i
     request->next = NULL;
     request->pool = pool;
     request->replies = replies;
-    request->class = class;
+    request->class = request->timed_as = class;
     request->proto = proto;
     request->read_ns = replies->read_ns;
     request->done = request->linearizable = false;

@@ -82,6 +82,7 @@ struct request {
     struct request_pool *pool;
     struct replies *replies; /* NULL: the client went away; the answer is dropped */
     enum command_class class;
+    enum command_class timed_as; /* appends and reads have histograms; at first its class */
     int proto;
     uint64_t read_ns; /* when its last byte was read; 0: its time isn't measured */
     bool done;

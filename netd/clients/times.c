@@ -11,7 +11,7 @@ struct answered {
 void replies_answered(struct request *request)
 {
     struct buf *answered = &request->pool->answered;
-    if (request->read_ns == 0 || request->blocks)
+    if (request->read_ns == 0)
         return;
     struct answered *last = NULL;
     if (answered->len > 0)
@@ -20,7 +20,7 @@ void replies_answered(struct request *request)
         last = (struct answered *)buf_extend(answered, sizeof *last);
         *last = (struct answered){.read_ns = request->read_ns};
     }
-    last->counts[request->class]++;
+    last->counts[request->timed_as]++;
 }
 
 void replies_sent(struct request_pool *pool, uint64_t now_ns)

@@ -71,6 +71,7 @@ void block_enter(struct request *request, void (*expired)(struct request *reques
     struct blocked *blocked = &request->services->blocked;
     request->expired = expired;
     request->asleep = true;
+    request->read_ns = 0; /* the wait for an event is no latency */
     request->blocked_prev = NULL;
     request->blocked_next = blocked->first;
     if (blocked->first != NULL)

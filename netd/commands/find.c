@@ -226,6 +226,8 @@ static uint64_t merge_events(struct request *request, struct page *pages, struct
         add_page(&merge, pages, bucket);
     }
     merge_release(&merge);
+    if (request->find_what == FIND_EVENTS)
+        request->services->stats.events_read += count;
     return count;
 }
 

@@ -9,6 +9,7 @@
 #include "netd/commands/lookup.h"
 #include "netd/commands/mistakes.h"
 
+static enum command_class timed_as(const struct exec *exec);
 static void go_on(struct exec *exec, enum exec_outcome outcome);
 static void step(struct exec *exec);
 static void on_done(struct replies *replies, bool moved);
@@ -87,6 +88,7 @@ enum handled cmd_exec(struct request *request, struct args *args)
     }
     request->exec = exec;
     request->cancel = cancel;
+    request->timed_as = timed_as(exec);
     mistakes_in_transaction(exec);
     if (watch_lacks_a_stream(exec))
         go_on(exec, EXEC_CONFLICT);
@@ -95,6 +97,18 @@ enum handled cmd_exec(struct request *request, struct args *args)
     else
         step(exec);
     return HANDLED_LATER;
+}
+
+/* A transaction counts once: as an append if it has one, and otherwise as a read if it has one. */
+static enum command_class timed_as(const struct exec *exec)
+{
+    if (exec->append_count > 0)
+        return CLASS_APPEND;
+    for (const struct queued *queued = exec->next; queued != NULL; queued = queued->next) {
+        if (queued->command->class == CLASS_READ && (queued->command->flags & COMMAND_ACKS) == 0)
+            return CLASS_READ;
+    }
+    return CLASS_LOCAL;
 }
 
 static void go_on(struct exec *exec, enum exec_outcome outcome)

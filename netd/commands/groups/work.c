@@ -34,7 +34,8 @@ enum handled group_start(struct request *request, struct args *args, group_start
     work->req.bytes = services->config->network.reply_bytes;
     request->group = work;
     request->cancel = cancel;
-    request->read_ns = 0; /* it is neither an append nor a read */
+    request->timed_as =
+        strcmp(request->command->name, "XREADGROUP") == 0 ? CLASS_READ : CLASS_LOCAL;
     enum handled handled = start(work, &(struct args){.at = work->arguments,
                                                       .left = args->left,
                                                       .error = args->error,

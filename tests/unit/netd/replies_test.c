@@ -172,8 +172,7 @@ START_TEST(answers_are_measured_from_the_last_byte_until_they_are_sent)
     answer(third, "3");
     struct request *blocked = request_new(&replies, CLASS_READ, 2);
     struct request *read = request_new(&replies, CLASS_READ, 2);
-    blocked->blocks = true;
-    replies.blocked++;
+    blocked->read_ns = 0; /* as when it begins to wait */
     answer(blocked, "event");
     answer(read, "4");
     answer(request_new(&replies, CLASS_LOCAL, 2), "PONG");
