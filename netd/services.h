@@ -22,6 +22,13 @@ struct blocked {
     uint64_t due_ms; /* the first one's end, or earlier; 0: none has an end */
 };
 
+/* The warnings that were logged (netd/commands/doubts.h). */
+struct doubts_told {
+    uint32_t kinds; /* a bit for each */
+    uint32_t mismatch_count;
+    uint64_t mismatches[32]; /* hashes of their arguments */
+};
+
 /* Requests that wait for one answer of the supervisor (netd/commands/status.h). */
 struct inquiry {
     LIST_HEAD(, request) waiting;
@@ -45,7 +52,7 @@ struct services {
     struct buf error;                /* of the command being started */
     struct buf entry;                /* the payload that its XADD builds from fields */
     struct command_stats stats;
-    uint32_t told_of_doubts; /* netd/commands/doubts.h */
+    struct doubts_told told_of_doubts;
     struct blocked blocked;
     struct inquiry inquiries[2];     /* by of_cluster */
     uint64_t wide_bytes;             /* see lookups_have_room */

@@ -172,6 +172,10 @@ void subscribe_args_release(struct subscribe_args *subscribe);
 
 /* --- args_streams.c: Redis's own commands, with errors in its words where it has them --- */
 bool args_key(struct args *args, uint32_t partition_count, struct key *ret_key);
+/* The same without a doubt: any name that is appended to has events. */
+bool args_appended_key(struct args *args, uint32_t partition_count, struct key *ret_key);
+/* args_stream for a command that reads it. */
+bool args_read_stream(struct args *args, struct uuid *ret_key, struct span *ret_name);
 /* A stream or a partition. */
 bool args_readable_key(struct args *args, uint32_t partition_count, struct key *ret_key);
 /* Writes which keys with $ there are; false. */

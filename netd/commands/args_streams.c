@@ -2,12 +2,30 @@
 #include "common/limits.h"
 #include "common/stream_name.h"
 #include "netd/commands/args.h"
+#include "proto/mismatch.h"
 
 static bool xread_options(struct args *args, bool of_group, struct xread_args *xread);
 
 static const char bad_id[] = "Invalid stream ID specified as stream command argument";
 
 bool args_key(struct args *args, uint32_t partition_count, struct key *ret_key)
+{
+    if (!args_appended_key(args, partition_count, ret_key))
+        return false;
+    doubts_note_mismatch(args->doubts, ret_key->text, mismatch_of_key(ret_key));
+    return true;
+}
+
+bool args_read_stream(struct args *args, struct uuid *ret_key, struct span *ret_name)
+{
+    if (!args_stream(args, ret_key, ret_name))
+        return false;
+    const struct key key = {.kind = KEY_STREAM, .partition_key = *ret_key, .name = *ret_name};
+    doubts_note_mismatch(args->doubts, args->at[-1].value, mismatch_of_key(&key));
+    return true;
+}
+
+bool args_appended_key(struct args *args, uint32_t partition_count, struct key *ret_key)
 {
     struct span text = args->left > 0 ? args->at->value : (struct span){0};
     *ret_key = (struct key){.kind = KEY_STREAM, .text = text};

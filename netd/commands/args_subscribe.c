@@ -154,7 +154,7 @@ static bool add_stream(struct args *args, struct subscribe_args *subscribe, uint
     if (args_is_ordered_key(args))
         return args_fail(args, "$all, $ce-, $et- and $tag- stand alone: subscribe to $all, with a "
                                "MATCH for each stream or category");
-    if (!args_lack_partition(args, "EPSUB") || !args_stream(args, &source.key, &source.stream))
+    if (!args_lack_partition(args, "EPSUB") || !args_read_stream(args, &source.key, &source.stream))
         return false;
     if (subscribe->count > 0 && text_is(source.stream, "TAGS"))
         args_doubt(args, DOUBT_TAGS_IN_ESUB);

@@ -1,7 +1,10 @@
 /* The warnings for doubtful arguments. */
 #include "netd/commands/doubts.h"
 
+#include <xxhash.h>
+
 #include "common/json_quote.h"
+#include "netd/services.h"
 
 static const struct {
     const char *reason, *help;
@@ -14,11 +17,7 @@ static const struct {
                             "time, write <milliseconds>-0"},
     [DOUBT_NO_EVENT] = {"an ID names no event, and is ignored",
                         "write IDs as reads return them: version 3 has the ID 3-1"},
-    [DOUBT_RESERVED] = {"a stream whose name begins with $ gets no events",
-                        "subscribe to $all, $ce-CATEGORY, $et-EVENT or $tag-TAG; for deletions, "
-                        "to $all with MATCH $deletions"},
-    [DOUBT_PATTERN] = {"a key ends with *, but keys aren't patterns",
-                       "read $all with MATCH and the pattern"},
+    [DOUBT_MISMATCH] = {"a key or a filter probably matches no event", NULL},
     [DOUBT_EXISTENCE] = {"$ce-, $et- and $tag- keys count as missing, even if they have events",
                          "ask with XRANGE key - + COUNT 1"},
     [DOUBT_UNUSED_START] = {"an entry of FROM MAP names no stream or partition of the subscription",
@@ -45,19 +44,59 @@ static const struct {
                                   "HELP EMAPPEND lists the options"},
 };
 
+static bool is_news(const struct doubts *doubts, struct doubts_told *told);
+
+bool doubt_is_told(const struct doubts_told *told, enum doubt doubt)
+{
+    return (told->kinds >> doubt & 1U) != 0;
+}
+
+void doubts_note_mismatch(struct doubts *doubts, struct span argument, const char *advice)
+{
+    if (doubts == NULL || advice == NULL)
+        return;
+    doubts->found = DOUBT_MISMATCH;
+    doubts->advice = advice;
+    doubts->argument_len = (uint8_t)min_u64(argument.len, sizeof doubts->argument);
+    memcpy(doubts->argument, argument.ptr, doubts->argument_len);
+}
+
 void doubts_tell(const struct doubts *doubts, const char *command, const struct log *log,
-                 uint32_t *told)
+                 struct doubts_told *told)
 {
     struct buf about = {0};
-    if (doubt_is_told(*told, doubts->found))
+    const char *help = texts[doubts->found].help;
+    if (!is_news(doubts, told))
         return;
-    *told |= 1U << doubts->found;
     buf_printf(&about, "command=%s", command);
-    if (doubts->stream.len > 0) {
+    if (doubts->found == DOUBT_MISMATCH) {
+        help = doubts->advice;
+        buf_printf(&about, " argument=");
+        json_text_quote_any(span_of(doubts->argument, doubts->argument_len), &about);
+    } else if (doubts->stream.len > 0) {
         buf_printf(&about, " stream=");
         json_text_quote_any(doubts->stream, &about);
     }
     log_warn(log, "command.doubtful_argument", "%.*s reason=\"%s\" help=\"%s\"", (int)about.len,
-             (const char *)about.ptr, texts[doubts->found].reason, texts[doubts->found].help);
+             (const char *)about.ptr, texts[doubts->found].reason, help);
     buf_release(&about);
+}
+
+/* From now on it counts as told. */
+static bool is_news(const struct doubts *doubts, struct doubts_told *told)
+{
+    if (doubt_is_told(told, doubts->found))
+        return false;
+    if (doubts->found == DOUBT_MISMATCH) {
+        const uint64_t hash = XXH3_64bits(doubts->argument, doubts->argument_len);
+        for (uint32_t i = 0; i < told->mismatch_count; i++) {
+            if (told->mismatches[i] == hash)
+                return false;
+        }
+        told->mismatches[told->mismatch_count++] = hash;
+        if (told->mismatch_count < sizeof told->mismatches / sizeof *told->mismatches)
+            return true;
+    }
+    told->kinds |= 1U << doubts->found;
+    return true;
 }

@@ -1,5 +1,6 @@
 /* Arguments that are valid, but probably not what their client means. A working client may send
- * them, so the reply is the usual one, and the log warns once of each kind. */
+ * them, so the reply is the usual one, and the log warns once of each kind. Of mismatches it
+ * names each one, up to a limit. */
 #pragma once
 
 #include "common/buf.h"
@@ -10,8 +11,7 @@ enum doubt {
     DOUBT_SECONDS,      /* a version or a sequence that looks like a time */
     DOUBT_MILLISECONDS, /* a computed position that looks like a time */
     DOUBT_NO_EVENT,     /* an id that no event can have */
-    DOUBT_RESERVED,     /* a subscription to a name with $, to which nobody can append */
-    DOUBT_PATTERN,      /* a key that looks like a pattern */
+    DOUBT_MISMATCH,     /* a key or a filter that matches nothing: proto/mismatch.h */
     DOUBT_EXISTENCE,    /* whether a category, an event type or a tag exists */
     DOUBT_UNUSED_START, /* an entry of FROM MAP for something that isn't subscribed to */
     DOUBT_TAGS_IN_ESUB, /* TAGS among the streams of ESUB */
@@ -30,12 +30,15 @@ struct doubts {
     uint32_t partition_count;
     enum doubt found;
     struct span stream; /* that it is about; may be empty */
+    /* Of DOUBT_MISMATCH. The argument's beginning is copied, since a command may free its own. */
+    const char *advice;
+    uint8_t argument_len, argument[63];
 };
 
-/* told: a bit for each kind that was logged. */
-static inline bool doubt_is_told(uint32_t told, enum doubt doubt)
-{
-    return (told >> doubt & 1U) != 0;
-}
+struct doubts_told;
+
+bool doubt_is_told(const struct doubts_told *told, enum doubt doubt);
+/* advice: as proto/mismatch.h returns it. It and `doubts` may be NULL. */
+void doubts_note_mismatch(struct doubts *doubts, struct span argument, const char *advice);
 void doubts_tell(const struct doubts *doubts, const char *command, const struct log *log,
-                 uint32_t *told);
+                 struct doubts_told *told);

@@ -1,6 +1,7 @@
 /* SCAN, EXISTS, TYPE, TTL, OBJECT, MEMORY: streams as keys, for tools that browse a Redis. */
 #include "common/stream_name.h"
 #include "netd/commands/lookup.h"
+#include "proto/mismatch.h"
 
 static enum handled ask_keys(struct request *request, struct args *args, uint32_t count,
                              void (*answered)(struct request *request));
@@ -77,7 +78,7 @@ static enum handled ask_keys(struct request *request, struct args *args, uint32_
             lookup_last(&lookups[asked++], &key);
         else if (key.kind == KEY_PARTITION || span_equal(key.text, span_str("$all")))
             request->virtual_keys++;
-        else if (key.kind == KEY_OF_GROUPS)
+        else if (key.kind == KEY_OF_GROUPS && mismatch_of_key(&key) == NULL)
             args_doubt(args, DOUBT_EXISTENCE);
     }
     request->lookup_count = asked;
@@ -162,6 +163,7 @@ enum handled cmd_scan(struct request *request, struct args *args)
         } else if (args->left > 1 && args_take_word(args, "MATCH")) {
             pattern = args->at->value;
             any &= pattern.len > 0;
+            doubts_note_mismatch(args->doubts, pattern, mismatch_of_pattern(pattern));
             args->at++;
             args->left--;
         } else if (args->left > 1 && args_take_word(args, "TYPE")) {

@@ -64,7 +64,7 @@ static void check_event(const struct exec *exec, const struct uuid *key,
     for (uint32_t i = 0; i < exec_condition_count(exec) && i < COMPARED_MAX; i++) {
         const struct exec_condition *condition = exec_condition_at(exec, i);
         if (!uuid_equal(&condition->partition_key, key) &&
-            !doubt_is_told(request->services->told_of_doubts, DOUBT_CONDITION_KEY) &&
+            !doubt_is_told(&request->services->told_of_doubts, DOUBT_CONDITION_KEY) &&
             matches_but_for_key(exec, condition, event))
             tell(request, DOUBT_CONDITION_KEY, event->stream);
     }

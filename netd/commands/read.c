@@ -72,7 +72,7 @@ enum handled cmd_escan(struct request *request, struct args *args)
     struct scan_args options = {.form = request->lookup.form};
     if (args_is_ordered_key(args))
         return ordered_escan(request, args);
-    if (!args_lack_partition(args, "EPSCAN") || !args_stream(args, &options.key, &key.name) ||
+    if (!args_lack_partition(args, "EPSCAN") || !args_read_stream(args, &options.key, &key.name) ||
         !args_range(args, "version", &options.range) || !args_scan_options(args, true, &options))
         return HANDLED_FAILED;
     key.partition_key = options.key;
@@ -179,7 +179,8 @@ enum handled cmd_esver(struct request *request, struct args *args)
         return args_fail(args, "$all, $ce-, $et- and $tag- have no version: ESCAN key + - COUNT 1 "
                                "returns the last event, with its position"),
                HANDLED_FAILED;
-    if (!args_lack_partition(args, "EPSEQ") || !args_stream(args, &key.partition_key, &key.name))
+    if (!args_lack_partition(args, "EPSEQ") ||
+        !args_read_stream(args, &key.partition_key, &key.name))
         return HANDLED_FAILED;
     if (args_take_word(args, "PARTITION_KEY")) {
         if (!args_uuid(args, "partition key", &key.partition_key))

@@ -12,6 +12,8 @@
 #include "proto/pattern.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/time_text.h"
+#include "proto/mismatch.h"
+#include "supervisor/operator/selection.h"
 
 /* What ends sooner shows no progress. */
 #define QUIET_MS 500u
@@ -37,6 +39,7 @@ int search_open(struct search *search, const struct options *options)
         fprintf(stderr, "sierradb: -n: expected a number from 1 on, got '%s'\n", last);
         return 2;
     }
+    selection_warn_of_filters(options);
     if (options->events.count > 0) {
         char count[16];
         snprintf(count, sizeof count, "%u", options->events.count);
@@ -88,6 +91,8 @@ bool search_check_pattern(const char *pattern)
     const bool is_pattern = pattern == NULL || pattern_check(span_str(pattern), &why);
     if (!is_pattern)
         fprintf(stderr, "sierradb: %.*s\n", (int)why.len, (const char *)why.ptr);
+    else if (pattern != NULL)
+        selection_warn(pattern, mismatch_of_pattern(span_str(pattern)));
     buf_release(&why);
     return is_pattern;
 }

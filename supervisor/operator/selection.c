@@ -14,6 +14,7 @@
 #include "proto/pattern.h"
 #include "proto/resp_client.h"
 #include "supervisor/operator/encoding.h"
+#include "proto/mismatch.h"
 
 static const char wildcards[] = "*?[";
 
@@ -52,6 +53,7 @@ bool selection_make(const struct options *options, struct selection *ret_selecti
                                       : add_stream(ret_selection, word)))
             return false;
     }
+    selection_warn_of_filters(options);
     if (options->events.count > 0) {
         char count[16];
         snprintf(count, sizeof count, "%u", options->events.count);
@@ -65,6 +67,29 @@ bool selection_make(const struct options *options, struct selection *ret_selecti
         add_word(ret_selection, buf_span(&ret_selection->tags));
     }
     return true;
+}
+
+void selection_warn(const char *text, const char *advice)
+{
+    struct buf visible = {0};
+    if (advice == NULL)
+        return;
+    utf8_put_visible(&visible, span_str(text));
+    fprintf(stderr, "sierradb: warning: '%.*s' probably matches no event; %s\n", (int)visible.len,
+            (const char *)visible.ptr, advice);
+    buf_release(&visible);
+}
+
+void selection_warn_of_filters(const struct options *options)
+{
+    for (unsigned i = 0; i < options->events.count; i++) {
+        const char *type = options->events.values[i];
+        selection_warn(type, mismatch_of_type(span_str(type)));
+    }
+    for (unsigned i = 0; i < options->tags.count; i++) {
+        const char *tag = options->tags.values[i];
+        selection_warn(tag, mismatch_of_tags(span_str(tag)));
+    }
 }
 
 void selection_release(struct selection *selection)
@@ -158,6 +183,8 @@ static bool add_stream(struct selection *selection, const char *text)
     if (key.kind == KEY_PARTITION)
         return refuse(text,
                       "is no stream: follow --all, or read it with `sierradb run EPSCAN N - +`");
+    /* A wildcard here has a backslash, and so is meant as it is. */
+    selection_warn(text, strchr(text, '*') == NULL ? mismatch_of_key(&key) : NULL);
     if (selection->streams == NULL)
         selection->streams = (char **)calloc(selection->options->words_count, sizeof(char *));
     ASSERT(selection->streams != NULL);
@@ -179,6 +206,7 @@ static bool add_key(struct selection *selection, const char *text)
     if (is_pattern(text))
         return refuse(text,
                       "is a key, and no pattern: write a pattern for names, such as 'cart-*'");
+    selection_warn(text, mismatch_of_key(&key));
     if (is_alone)
         selection->key = text;
     if (key_is_category(&key)) {
@@ -223,6 +251,7 @@ static bool add_match(struct selection *selection, const char *text)
                       "can't be followed with patterns, --after or --since. Of the names with "
                       "$, these can: $all, $ce-CATEGORY, $et-EVENT, $tag-TAG and $deletions");
     if (is_pattern(text)) {
+        selection_warn(text, mismatch_of_pattern(rest));
         buf_append_span(&pattern, rest);
     } else {
         char *name = name_of(text);

@@ -23,6 +23,10 @@ struct selection {
 
 /* False: a message went to stderr. Release *ret_selection in any case. */
 bool selection_make(const struct options *options, struct selection *ret_selection);
+/* To stderr. advice: as proto/mismatch.h returns it. */
+void selection_warn(const char *text, const char *advice);
+/* Of --event and --tag. */
+void selection_warn_of_filters(const struct options *options);
 void selection_release(struct selection *selection);
 /* Events of this name and with these tags are wanted. */
 bool selection_has_event(const struct selection *selection, struct span name, struct span tags);

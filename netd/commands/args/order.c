@@ -10,7 +10,6 @@ static const struct order_range no_events = {.from = POSITION_MAX, .to = 0};
 
 static bool is_order_id(struct args *args, uint64_t first_part);
 static bool refuse_time(struct args *args, enum time_unit unit, uint64_t number);
-static bool ends_with_star(const struct args *args);
 static uint64_t first_from(struct entry_id id);
 static uint64_t last_up_to(struct entry_id id);
 
@@ -22,16 +21,12 @@ bool args_is_ordered_key(const struct args *args)
 
 bool args_ordered_key(struct args *args, struct key *ret_key)
 {
-    if (ends_with_star(args))
-        args_doubt(args, DOUBT_PATTERN);
     return args_group_key(args, 1, ret_key);
 }
 
 bool args_lack_partition(struct args *args, const char *instead)
 {
     const bool subscribes = strcmp(instead, "EPSUB") == 0;
-    if (subscribes && ends_with_star(args))
-        args_doubt(args, DOUBT_PATTERN);
     if (args->left == 0 || args->at->value.len == 0 || args->at->value.ptr[0] != '$')
         return true;
     const struct key key = key_parse(args->at->value, PARTITION_COUNT_MAX);
@@ -47,8 +42,6 @@ bool args_lack_partition(struct args *args, const char *instead)
                    key.partition, key.partition);
         return false;
     }
-    if (subscribes)
-        args_doubt(args, DOUBT_RESERVED);
     return true;
 }
 
@@ -154,12 +147,6 @@ static bool refuse_time(struct args *args, enum time_unit unit, uint64_t number)
     buf_printf(args->error, "%lu is a time in %s: write a time as the ID <ms>-0, here %lu-0",
                number, time_unit_name(unit), time_unit_to_ms(unit, number));
     return false;
-}
-
-static bool ends_with_star(const struct args *args)
-{
-    return args->left > 0 && args->at->value.len > 0 &&
-           args->at->value.ptr[args->at->value.len - 1] == '*';
 }
 
 static uint64_t first_from(struct entry_id id)

@@ -4,6 +4,7 @@
 #include "common/stream_name.h"
 #include "netd/commands/args/order.h"
 #include "proto/filter.h"
+#include "proto/mismatch.h"
 
 #define QUERY_COUNT_DEFAULT 100U
 
@@ -194,6 +195,7 @@ static bool parse_names(struct args *args, struct query_size *size, struct buf *
         struct span name;
         if (!args_event_name(args, &name))
             return false;
+        doubts_note_mismatch(args->doubts, name, mismatch_of_type(name));
         filter_pack_item_name(filter, name);
     }
     return true;

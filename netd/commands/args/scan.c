@@ -4,6 +4,7 @@
 #include "netd/commands/args.h"
 #include "proto/filter.h"
 #include "proto/pattern.h"
+#include "proto/mismatch.h"
 
 static uint32_t count_words(const struct buf *filter, bool names);
 
@@ -87,6 +88,7 @@ bool args_match(struct args *args, struct buf *filter)
                    FILTER_WORDS_MAX);
         return false;
     }
+    doubts_note_mismatch(args->doubts, pattern, mismatch_of_pattern(pattern));
     rec_pack_filter_word(filter, &(struct rec_filter_word){.text = pattern});
     return true;
 }
@@ -105,6 +107,7 @@ bool args_event_names(struct args *args, struct buf *filter)
         struct span name;
         if (!args_event_name(args, &name))
             return false;
+        doubts_note_mismatch(args->doubts, name, mismatch_of_type(name));
         rec_pack_filter_word(filter, &(struct rec_filter_word){.is_name = true, .text = name});
     }
     return true;
@@ -125,6 +128,7 @@ bool args_item_tags(struct args *args, struct buf *filter, uint32_t *ret_count)
         return args_unexpected(args, "one or more tags, such as course:1,student:7");
     if (!event_tags_check(args->at->value, ret_count, args->error))
         return false;
+    doubts_note_mismatch(args->doubts, args->at->value, mismatch_of_tags(args->at->value));
     filter_pack_item_tags(filter, args->at->value);
     args->at++;
     args->left--;

@@ -18,7 +18,7 @@ bool args_xadd(struct args *args, uint32_t partition_count, struct buf *entry,
     struct append_args *event = &ret_xadd->event;
     size_t text_len = args->left > 0 ? args->at->value.len : 0;
     *ret_xadd = (struct xadd_args){0};
-    if (!args_key(args, partition_count, &key))
+    if (!args_appended_key(args, partition_count, &key))
         return false;
     if (key.kind != KEY_STREAM)
         return args_fail(args, "names that begin with $ are reserved: events are appended to "
