@@ -44,7 +44,8 @@ LIBRARIES = {
     "redis-py 5": Library("redis-py", ["/usr/bin/python3", "{}"], {"PYTHONPATH": str(BUILT / "redis-5")}),
     "redis-py, newest": Library("redis-py", [sys.executable, "{}"]),
     "ruby-redis": Library("redis-rb", ["ruby", "{}"]),
-    "ioredis": Library("ioredis", ["node", "{}"], probe=["node", "-e", "require('ioredis')"]),
+    "ioredis": Library("ioredis", ["node", "{}"], {"NODE_PATH": str(BUILT / "npm" / "node_modules")},
+                       probe=["node", "-e", "require('ioredis')"]),
     "go-redis": Library("go-redis", ["go", "run", "{}"], probe=["go", "list", "github.com/redis/go-redis/v9"]),
     "Jedis": Library("Jedis", ["java", "{}"], probe=["javap", "redis.clients.jedis.JedisSentineled"]),
     "node-redis": Library("node-redis", ["node", "{}"], probe=["node", "-e", "require('redis').createSentinel.name"],
@@ -186,6 +187,33 @@ def go_on(name: str, library: Library, fault: str, cluster: LoopbackCluster, fol
             assert stored == [f"Token{version}" for version in range(2 * EVENTS)], stored
 
 
+def keep_the_guard(library: Library, cluster: LoopbackCluster, folder: Path) -> None:
+    """The watched stream changes, and the node freezes before it has read MULTI. On a new connection, the transaction
+    would have no watch."""
+    cluster.start()
+    with appender(library._replace(appender="ioredis-watch"), cluster, folder) as process:
+
+        def tell(line: str) -> str:
+            print(line, file=process.stdin, flush=True)
+            assert select.select([process.stdout], [], [], DEADLINE_S)[0], f"no reply to {line}"
+            return process.stdout.readline().strip()
+
+        def has_the_watch(node: Member) -> bool:
+            with node.client() as client:
+                return b"cmd=watch" in client.ok("CLIENT", "LIST").lower()
+
+        assert tell("watched") == "OK"
+        lost = next(filter(has_the_watch, cluster.nodes))
+        with next(node for node in cluster.nodes if node is not lost).client() as client:
+            client.ok("XADD", "watched", "*", "event_name", "Changed")
+            with lost.frozen():
+                assert (outcome := tell("append")) == "failed", outcome
+                process.stdin.close()
+                process.wait(DEADLINE_S)
+            client.ok("ECONSISTENCY", "LINEARIZABLE")
+            assert wait_for("a length", lambda: isinstance(it := client.cmd("XLEN", "watched"), int) and it) == 1
+
+
 def read_without_majority(cluster: LoopbackCluster, folder: Path) -> None:
     cluster.start()
     with cluster.nodes[0].client() as client:
@@ -199,8 +227,10 @@ def read_without_majority(cluster: LoopbackCluster, folder: Path) -> None:
 
 
 def is_installed(library: Library) -> bool:
-    return not library.probe or (shutil.which(library.probe[0]) is not None
-                                 and subprocess.run(library.probe, capture_output=True, check=False).returncode == 0)
+    if not library.probe:
+        return True
+    probe = partial(subprocess.run, env=os.environ | library.environment, capture_output=True, check=False)
+    return shutil.which(library.probe[0]) is not None and probe(library.probe).returncode == 0
 
 
 def trials(libraries: dict[str, Library], port: int) -> Iterator[tuple[str, Callable[[], None]]]:
@@ -214,5 +244,7 @@ def trials(libraries: dict[str, Library], port: int) -> Iterator[tuple[str, Call
                 continue
             for fault in FAULTS:
                 yield f"{name}, node {fault}", partial(go_on, name, library, fault, cluster, Path(path))
+            if name == "ioredis":
+                yield f"{name} resends no transaction", partial(keep_the_guard, library, cluster, Path(path))
         if "HAProxy" in libraries:
             yield "HAProxy, reads without a majority", partial(read_without_majority, cluster, Path(path))
