@@ -12,6 +12,7 @@ import directories
 import formats
 import growth
 import interface
+import leftovers
 import make_directories
 import mixed
 import positions
@@ -50,6 +51,7 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             by_format = {directories.about(paths[name])["format"]: name for name in [*paths, *QUICK_DIRECTORIES]}
             for name in sorted({*by_format.values(), *QUICK_DIRECTORIES}):
                 yield case(name, None, directories.open_and_append, paths[name])
+            yield case("0.4.0/leftovers", None, leftovers.upgrade)
         case "directories":
             for release in RELEASES:
                 for name, path in directories.archives(release):
@@ -88,6 +90,7 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             yield case(f"{BEFORE_TAGS.version}/tags", BEFORE_TAGS, tags.run, BEFORE_TAGS)
         case "runs":
             yield case(f"{BEFORE_RUNS.version}/runs", BEFORE_RUNS, runs.run, BEFORE_RUNS)
+            yield case("0.4.0/leftovers-downgrade", BY_VERSION["0.4.0"], leftovers.downgrade, BY_VERSION["0.4.0"])
         case "workers":
             yield case(f"{BEFORE_WORKERS.version}/workers", BEFORE_WORKERS, workers.run, BEFORE_WORKERS)
         case "archive":
