@@ -73,7 +73,7 @@ uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers
         return UINT64_MAX;
     const uint64_t now_ns = events->env->ops->now_ns(events->env);
     const uint64_t time_ms = firing_time_ms(writer);
-    const uint64_t early_ms = PLANTED(events->config, PLANT_SCHEDULE_EARLY) ? 100 : 0;
+    const uint64_t early_ms = PLANTED(events->config, PLANT_SCHEDULE_EARLY) ? OWN_RETRY_MS - 1 : 0;
     if (now_ns < firing->rest_until_ns || time_ms == 0)
         return time_ms == 0 ? UINT64_MAX : firing->rest_until_ns;
     firing->last_idx = 0;
