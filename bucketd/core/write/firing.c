@@ -16,8 +16,6 @@
 #define BATCH_BYTES_MAX  (256U << 10)
 /* Beyond so many entries that await a quorum, the log is left to clients. */
 #define UNCOMMITTED_MAX 16384U
-/* What was told of the cluster's time may be so much behind when it arrives. */
-#define TOLD_LATE_MS  20U
 #define RETRY_NS      (10 * NS_PER_MS)
 #define FULL_RETRY_NS (200 * NS_PER_MS)
 #define UNREADABLE_MS 5000U
@@ -32,10 +30,7 @@ static void stamp(struct writer *writer);
 uint64_t firing_time_ms(const struct writer *writer)
 {
     struct env *env = writer->events->env;
-    const uint64_t cluster_ms = env_cluster_time_ms(env, env->ops->now_ns(env));
-    if (cluster_ms == 0)
-        return raft_is_alone(writer->events->raft) ? env_time_ms(env) : 0;
-    return min_u64(env_time_ms(env), cluster_ms + TOLD_LATE_MS);
+    return stamps_time_ms(writer->events, env->ops->now_ns(env));
 }
 
 bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t count)
@@ -85,9 +80,10 @@ uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers
         const uint64_t due_ms = timer->at_ns / NS_PER_MS;
         if (due_ms > time_ms + early_ms)
             return now_ns + (min_u64(due_ms - time_ms - early_ms, SLEEP_MS_MAX) * NS_PER_MS);
-        const enum err err = events_may_write(events)
-                                 ? serve(writer, &firing->wait, timer, time_ms, &bytes)
-                                 : ERR_AGAIN;
+        const bool may_write =
+            events_may_write(events) && (raft_is_alone(events->raft) || !stamps_are_ahead(events));
+        const enum err err =
+            may_write ? serve(writer, &firing->wait, timer, time_ms, &bytes) : ERR_AGAIN;
         if (bytes > 0)
             firing->last_idx = wal_last_idx(wal);
         if (err == ERR_AGAIN)
