@@ -135,8 +135,8 @@ def test_deletions_by_workers_and_retention(start: Callable[..., Node]) -> None:
         client.ok("XCFGSET", "q", "PERSIST")
     commands = [line.rsplit("  ", 1)[1] for line in sierradb(node, "deletions").stdout.splitlines()[1:]]
     assert commands == [
-        "XTRIM q MINID 1",
-        "XDEL q 3-1; XTRIM q MINID 2",
+        "XDELEX q IDS BELOW 1",
+        "XDELEX q IDS BELOW 2; XDEL q 3-1",
         "XCFGSET q MAXLEN 100 MAXAGE 3600 ACKED",
         "XCFGSET q PERSIST",
     ]
