@@ -16,10 +16,10 @@
 #define BATCH_BYTES_MAX  (256U << 10)
 /* Beyond so many entries that await a quorum, the log is left to clients. */
 #define UNCOMMITTED_MAX 16384U
-#define RETRY_NS      (10 * NS_PER_MS)
-#define FULL_RETRY_NS (200 * NS_PER_MS)
-#define UNREADABLE_MS 5000U
-#define WARN_EVERY_NS (600000 * NS_PER_MS)
+#define RETRY_NS        (10 * NS_PER_MS)
+#define FULL_RETRY_NS   (200 * NS_PER_MS)
+#define UNREADABLE_MS   5000U
+#define WARN_EVERY_NS   (600000 * NS_PER_MS)
 /* The clock may be set meanwhile. */
 #define SLEEP_MS_MAX 60000U
 /* A jump is noticed when it happens, not when a trim first needs the clock. */
