@@ -355,9 +355,14 @@ void router_tell(struct router *router, uint32_t bucket, uint32_t node, const st
         msg_pack(target_outbox(target), msg);
 }
 
+bool router_clock_is_set(const struct router *router)
+{
+    return router->clock_is_set || !router->proposes;
+}
+
 bool router_has_room(const struct router *router, uint32_t bucket)
 {
-    return (router->clock_is_set || !router->proposes) && route_has_room(&router->routes[bucket]);
+    return router_clock_is_set(router) && route_has_room(&router->routes[bucket]);
 }
 
 bool router_take_room_made(struct router *router)

@@ -146,8 +146,11 @@ void router_hurry(struct router *router, uint32_t bucket);
 void router_cancel(struct router *router, struct call *call);
 /* partition: may be FOLLOW_BUCKET. */
 void router_unfollow(struct router *router, uint32_t bucket, uint32_t partition);
+/* False: this netd is new, and may not know all positions yet. That takes 2 s at most, and ends as
+ * a lack of room does. */
+bool router_clock_is_set(const struct router *router);
 /* False: read no more from the client that wants to append to this bucket. Its queue is at its
- * bound, or this netd is new and its clock isn't set yet, which takes 2 s at most. */
+ * bound, or the clock isn't set. */
 bool router_has_room(const struct router *router, uint32_t bucket);
 /* Room came back in some bucket's queue since the last time this was asked. */
 bool router_take_room_made(struct router *router);

@@ -1,5 +1,8 @@
 """A group's delays and leases are durations, whatever happens to the wall clock (docs/guides/groups.md)."""
 
+import os
+import signal
+
 import pytest
 from support.clocks import Clocks
 from support.groups import Group
@@ -60,3 +63,18 @@ def test_after_a_restart_no_delay_outlasts_its_length(start, tmp_path, jump_s, l
             clocks.advance(seconds)
             with node.client() as client:
                 assert delivered(delays, client) == [count] * 4
+
+
+def test_a_new_netd_takes_a_stored_position_that_is_ahead_of_its_clock(start, tmp_path):
+    clocks = Clocks(tmp_path / "clocks")
+    node = start(CONFIG, build=clocks.build)
+    with node.client() as client:
+        position = client.ok("EAPPEND", "job-1", "Sent")["position"]
+    clocks.jump(-HOUR_S)
+    bucket = node.kill_child(0, signal.SIGSTOP)
+    node.wait_child_replaced("netd", node.kill_child("netd"))
+    with node.client() as client, node.client() as other:
+        client.send("XGROUP", "CREATE", "$all", "late", position)
+        other.ok("PING")  # netd has read both
+        os.kill(bucket, signal.SIGCONT)
+        assert client.reply() == b"OK"

@@ -71,8 +71,14 @@ static enum handled start_at(struct group_work *work, struct args *args)
     args->left--;
     if (!args_group_options(args, &work->key, req, &work->packed))
         return HANDLED_FAILED;
-    if (args_group_start(&id, &work->key, req) &&
-        ((req->flags & GROUP_AFTER_POSITION) == 0 || has_come(work, args->error))) {
+    const bool is_valid = args_group_start(&id, &work->key, req);
+    const bool has_position = is_valid && (req->flags & GROUP_AFTER_POSITION) != 0;
+    /* A stored position may be ahead of the time, if the clock was set back. */
+    if (has_position && !router_clock_is_set(work->request->services->router)) {
+        clients_stall(work->request->services->clients, work->request->replies->client);
+        return HANDLED_STALL;
+    }
+    if (is_valid && (!has_position || has_come(work, args->error))) {
         const enum handled handled = check_format(work);
         if (handled == HANDLED_LATER)
             group_ask(work, req->op == GROUP_CREATE ? on_created : on_changed);
