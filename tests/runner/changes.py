@@ -9,8 +9,8 @@ import subprocess
 from .step import ROOT, Step
 
 ALWAYS = ["lint", "tidy", "docs"]
-BUCKETD = "unit tsan sim fuzz crash wire upgrade instructions symbols"
-NETD = "unit tsan sim fuzz wire clients adapter redis-suite example instructions symbols"
+BUCKETD = "unit tsan sim fuzz crash wire promises upgrade instructions symbols"
+NETD = "unit tsan sim fuzz wire promises clients adapter redis-suite example instructions symbols"
 
 # The first pattern that matches a path counts; `*` also matches `/`. A path that none matches touches every step.
 # `wire:TEXT` stands for the files of wire tests that contain this text.
@@ -38,8 +38,8 @@ TOUCHES = [
     ("netd/discovery/*", f"{NETD} cluster"),
     ("netd/routing/*", f"{NETD} cluster crash"),
     ("netd/*", NETD),
-    ("supervisor/*", "unit wire crash upgrade symbols"),
-    ("archived/*", "unit sim fuzz wire:archive upgrade cluster symbols"),
+    ("supervisor/*", "unit wire promises crash upgrade symbols"),
+    ("archived/*", "unit sim fuzz wire:archive promises upgrade cluster symbols"),
     ("deploy/common.sh", None),
     ("deploy/packages.txt", None),
     ("deploy/example-flights", "example"),
@@ -51,6 +51,7 @@ TOUCHES = [
     ("tests/cluster/image*", "image"),
     ("tests/cluster/*", "cluster upgrade image"),
     ("tests/upgrade/*", "upgrade"),
+    ("tests/promises/*", "promises"),
     ("tests/web/*", "web"),
     ("tests/wire/*", "wire"),
     ("tests/clients/*", "clients"),

@@ -1,0 +1,1 @@
+"""One model of the whole product: see machine.py."""

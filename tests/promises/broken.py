@@ -1,0 +1,54 @@
+"""The four promises, and the ways in which each can be broken."""
+
+import enum
+
+
+class Fault(enum.Enum):
+    # Nothing is lost.
+    NOT_STORED = "an acknowledged event isn't in the log"
+    TRIMMED = "an event was trimmed that no request or retention covers"
+    TRIMMED_YOUNG = "retention by age has trimmed an event that is younger"
+    TRIMMED_NEEDED = "ACKED has removed an event that a group needs"
+    TRIMMED_SCHEDULE = "ACKED has removed a schedule that waits"
+    CHANGED = "a read has other content than the append"
+    NOT_READ = "a read lacks an event"
+    NOT_COPIED = "a copy lacks an event"
+    # Gone is gone.
+    ERASED_IS_READ = "a read shows erased content"
+    ERASED_ON_DISK = "a file has content that is reported as gone"
+    PERSON_ON_DISK = "a file has content of a tag that was erased as the manual says"
+    ERASURE_NOT_REPEATED = "the listed erasures, repeated after a restore, leave content"
+    # Limits hold.
+    STORED_TWICE = "the log has an event that no acknowledged append or schedule accounts for"
+    READ_TWICE = "a reader got an event again, or out of order"
+    NOT_ITS_EVENT = "a group or a reader got an event that its key doesn't cover"
+    FIRED_EARLY = "a schedule has fired before it was due"
+    DELIVERED_TOO_OFTEN = "an event was delivered beyond the group's limit"
+    DELIVERED_AFTER_ACK = "an acknowledged event was delivered again"
+    # It ends.
+    NEVER_FIRES = "a schedule that is due doesn't fire"
+    NEVER_DRAINS = "a group doesn't get all its events"
+    GROUP_IS_FULL = "a group refuses reads although it has few unfinished events"
+    NEVER_GONE = "an erasure doesn't leave the disks"
+    REFUSED = "a valid request is refused, or gets no reply"
+    CRASHED = "a process has crashed, or its files are corrupt"
+
+
+# Faults of the product that aren't fixed yet, each with a text of its failure's message. An example that meets one ends
+# there, and doesn't fail.
+KNOWN: list[tuple[Fault, str]] = []
+
+
+class Broken(AssertionError):
+    def __init__(self, fault: Fault, detail: str) -> None:
+        super().__init__(f"{fault.value}: {detail}")
+        self.fault = fault
+
+    @property
+    def is_known(self) -> bool:
+        return any(fault is self.fault and text in str(self) for fault, text in KNOWN)
+
+
+def expect(holds: object, fault: Fault, detail: object) -> None:
+    if not holds:
+        raise Broken(fault, str(detail))

@@ -1,0 +1,170 @@
+"""Trims and erasures, and whether erased content has left the disks."""
+
+import contextlib
+import os
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+from support.resp import Error
+
+from . import writers
+from .broken import Fault, expect
+from .history import World, catch_up, judge_removal, observe, observe_all
+from .model import HOUR_S, Draft, Event, Trim
+
+
+def trim(world: World, ref: str, how: Trim) -> None:
+    world.store.ask("XTRIM", ref, *how.words(), is_write=True)
+    observe(world, world.model.stream(ref), how)
+
+
+def retain(world: World, ref: str, how: Trim | None) -> None:
+    reply = world.store.ask("XCFGSET", ref, *(how.words() if how else ["PERSIST"]), may_fail=("ERR",), may_repeat=False)
+    stream = world.model.stream(ref)
+    observe(world, stream, *([how] if how else []))
+    if isinstance(reply, Error):
+        expect(stream.first == len(stream.events), Fault.REFUSED, f"XCFGSET {ref}: {reply!r}")
+    else:
+        stream.retention = how
+
+
+def delete(world: World, command: str, refs: Sequence[str]) -> None:
+    """DEL or UNLINK."""
+    world.store.ask(command, *refs, is_write=True)
+    for stream in map(world.model.stream, refs):
+        catch_up(world, stream.partition)
+        for event in stream.events:
+            event.is_erased = True
+        observe(world, stream)
+        expect(stream.first == len(stream.events), Fault.ERASED_IS_READ, f"{stream.ref} has events after {command}")
+        stream.retention = None
+
+
+def erase(world: World, ref: str, versions: Sequence[int]) -> None:
+    stream = world.model.stream(ref)
+    observe(world, stream)
+    known = len(stream.events)
+    world.store.ask("XDEL", ref, *(f"{version}-1" for version in versions), is_write=True)
+    catch_up(world, stream.partition)
+    for event in (stream.events[version] for version in versions if version < len(stream.events)):
+        mark_erased(event, is_certain=event.version < known)  # a copy may have come before the request, or after it
+
+
+def mark_erased(event: Event, is_certain: bool = True) -> None:
+    """A schedule and its copy go together, unless one of them may have been trimmed."""
+    if twin := event.twin:
+        twin.is_erased |= is_certain and event.is_promised and twin.is_promised and not event.stream.retentions()
+        twin.may_be_erased = True
+    event.is_erased |= is_certain
+    event.may_be_erased = True
+
+
+def erase_jobs(world: World, ref: str, versions: Sequence[int], acked: bool, group_name: str | None = None) -> None:
+    """XDELEX, or XACKDEL for a group."""
+    command = ["XACKDEL", ref, group_name] if group_name else ["XDELEX", ref]
+    stream, group = world.model.stream(ref), world.model.groups.get((ref, group_name))
+    codes = world.store.ask(*command, *["ACKED"] * acked, "IDS", len(versions), *(f"{v}-1" for v in versions),
+                            may_repeat=False)
+    catch_up(world, stream.partition)
+    outcomes = [(stream.events[version], code) for version, code in zip(versions, codes, strict=True)
+                if code != -1 and version < len(stream.events)]
+    for event, _ in outcomes if group else []:
+        group.finished.add(event)
+        group.acked.add(event)
+    for event in (event for event, code in outcomes if code == 1):
+        for taken in filter(None, [event, event.is_there and event.twin]):
+            judge_removal(world, taken, Trim(min_id=taken.version + 1, acked=acked))
+        mark_erased(event)
+    for event in stream.events[:-1]:
+        event.may_be_erased |= event.is_schedule  # those that have ended may go along
+    observe(world, stream)
+
+
+def erase_below(world: World, ref: str, version: int) -> None:
+    stream = world.model.stream(ref)
+    catch_up(world, stream.partition)
+    known = len(stream.events)
+    world.store.ask("XDELEX", ref, "IDS", "BELOW", version, is_write=True)
+    catch_up(world, stream.partition)
+    for event in stream.events[:version]:
+        event.is_erased |= event.version < known
+        event.may_be_erased = True
+    observe(world, stream)
+
+
+def erase_person(world: World, tag: str) -> None:
+    """docs/guides/deletion.md, "Erasing by tag", and what that page says of the copies of trimmed events."""
+    world.store.wait_whole()
+    for node in range(len(world.store.nodes)):
+        world.store.use(node)
+        while found := list(tagged(world, tag)):
+            for event in found:
+                expect(not event.is_erased, Fault.ERASED_IS_READ, f"{event}, by $tag-{tag}")
+            for ref in {event.stream.ref for event in found}:
+                erase(world, ref, [event.version for event in found if event.stream.ref == ref])
+    observe_all(world)
+    events = [event for event in world.model.events() if tag in event.draft.tags]
+    expect(not any(event.is_promised for event in events), Fault.NOT_READ, f"$tag-{tag}")
+    for partition in {event.stream.partition for event in events if not event.is_erased}:
+        marker = writers.mark(world, partition)
+        erase(world, marker.stream.ref, [marker.version])
+    wait_gone(world)
+    expect_absent(world, events, Fault.PERSON_ON_DISK)
+
+
+def tagged(world: World, tag: str) -> Iterator[Event]:
+    page = {"has_more": True, "next": "-"}
+    while page["has_more"]:
+        page = world.store.ask("ESCAN", f"$tag-{tag}", page["next"], "+", "FIELDS", 2, "partition_id",
+                               "partition_sequence")
+        for partition, sequence in page["events"]:
+            if sequence >= len(world.model.logs[partition]):
+                catch_up(world, partition)
+            yield world.model.logs[partition][sequence]
+
+
+def check_gone(world: World) -> None:
+    if erased := [event for event in world.model.events() if event.is_erased]:
+        wait_gone(world)
+        observe_all(world)
+        kept = {event.draft for event in world.model.events() if not event.is_erased}
+        expect_absent(world, [event for event in erased if event.draft not in kept], Fault.ERASED_ON_DISK)
+
+
+def wait_gone(world: World) -> None:
+    store = world.store
+
+    def waiting() -> list[object]:
+        rows = [row for row in store.lines("deletions") if row["on_disk"] not in (None, "gone")]
+        if any("generation" in row.get("archive", "") for row in rows):
+            remove_generations(world)
+        return rows[:1]
+
+    store.eventually(Fault.NEVER_GONE, waiting)
+    for stream in world.model.streams.values():
+        store.ask("EERASED", stream.ref)
+
+
+def remove_generations(world: World) -> None:
+    """Those from before a restore. One that was written in the last hour would be refused."""
+    world.store.set_clocks(0)
+    world.store.let_pass(HOUR_S + 60)
+    for generation in world.store.lines("archive", "list"):
+        if not generation["own"]:
+            world.store.attempt("archive", "remove", generation["generation"])
+
+
+def expect_absent(world: World, events: Iterable[Event], fault: Fault) -> None:
+    drafts = {event.draft: event for event in events}
+    world.store.site.happened["erased events sought on disk"] += len(drafts)
+    for path, draft in on_disk(world, drafts):
+        expect(False, fault, f"{drafts[draft]} in {path.relative_to(world.store.folder)}")
+
+
+def on_disk(world: World, drafts: Iterable[Draft]) -> Iterator[tuple[Path, Draft]]:
+    """In the data directories and the archive."""
+    for top in filter(None, [*(node.dir for node in world.store.nodes), world.store.archive]):
+        for path in (Path(folder, name) for folder, _, names in os.walk(top) for name in names):
+            with contextlib.suppress(FileNotFoundError):
+                content = path.read_bytes() if path.is_file() else b""
+                yield from ((path, draft) for draft in drafts if draft.secret in content)

@@ -1,0 +1,172 @@
+"""Backups, the archive, restores and copies, by the steps of docs/operate."""
+
+import contextlib
+import copy
+import itertools
+import os
+import shlex
+import shutil
+import subprocess
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+
+from support.archive import wait_archived
+from support.node import Node, build_dir
+from support.timing import DEADLINE_S
+
+from . import deleters, writers
+from .broken import Fault, expect
+from .history import World, content_of, judge_content, observe_all
+from .model import PARTITIONS, Model, Trim
+
+KINDS = ("backup", "archive", "position")
+# A restore takes time. Positions can be up to a second ahead of the clock.
+DISASTER_S = 2
+
+
+@dataclass
+class Saved:
+    """A moment to go back to. source: a backup, or a copy of the archive; None: `--until` the position."""
+
+    model: Model
+    position: int
+    source: Path | None
+    generation: str | None = None  # in the archive
+
+
+def save(world: World, kind: str) -> Saved:
+    """Each bucket gets an event first, so that a cut at the last position has all that its groups have done."""
+    store = world.store
+    store.wait_whole()
+    for bucket in range(int(store.config["bucket.count"])):
+        writers.mark(world, bucket)
+    observe_all(world)
+    model, position = copy.deepcopy(world.model), int(store.ask("EPOSITION"))
+    if kind == "position":
+        return Saved(model, position, None)
+    if kind == "backup" or store.archive is None:
+        return Saved(model, position, back_up(world))
+    wait_archived(store.node)
+    generation, = (each["generation"] for each in store.lines("archive", "list") if each["own"])
+    return Saved(model, position, copy_archive(store.archive, store.folder / "saved"), generation)
+
+
+def back_up(world: World) -> Path:
+    shutil.rmtree(world.store.folder / "saved", ignore_errors=True)
+    done, = world.store.lines("backup", world.store.folder / "saved", "--rate", 0)
+    return Path(done["path"])
+
+
+def copy_archive(archive: Path, to: Path) -> Path:
+    """As it is at one moment: objects never change, but they come and go."""
+
+    def names(folder: Path) -> list[Path]:
+        return sorted(Path(at, name).relative_to(folder) for at, _, files in os.walk(folder) for name in files)
+
+    while True:
+        shutil.rmtree(to, ignore_errors=True)
+        before = names(archive)
+        with contextlib.suppress(OSError):
+            shutil.copytree(archive, to)
+            if before == names(to) == names(archive):
+                return to
+
+
+def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool) -> None:
+    """All disks are lost. while_running: by `archive restore`, on empty nodes."""
+    store, lost = world.store, world.model
+    store.ambush = None
+    store.wait_whole()
+    source, options = saved.source or back_up(world), ["--until", saved.position] * (saved.source is None)
+    observe_all(world)
+    erasures = listed_erasures(world)
+    store.stop(store.nodes, kills=True)
+    store.let_pass(DISASTER_S)
+    for folder in filter(None, [*(node.dir for node in store.nodes), store.archive]):
+        shutil.rmtree(folder, ignore_errors=True)
+    if more_buckets and int(store.config["bucket.count"]) < PARTITIONS // 2:
+        store.config["bucket.count"] = int(store.config["bucket.count"]) * 2
+        options += ["--buckets", store.config["bucket.count"]]
+        for node in store.nodes:
+            node.config["bucket.count"] = store.config["bucket.count"]
+    if saved.generation:
+        source = source.rename(store.archive) / saved.generation
+    if while_running or store.is_cluster:
+        store.start()
+        store.operate("archive", "restore", saved.generation or source, *options)
+        if not saved.generation:
+            store.wait_whole()  # until then, the other nodes serve an empty store
+    else:
+        store.operate("restore", source, *options)
+        store.start()
+    store.site.happened["restores"] += 1
+    world.model = saved.model
+    go_back(world, lost, to_position=saved.source is None)
+    repeat(world, erasures, lost)
+
+
+def go_back(world: World, lost: Model, to_position: bool) -> None:
+    """What the manual tells applications to expect, and to do."""
+    later = {event.position: event for event in lost.events()}
+    for event in world.model.events():
+        event.may_be_erased |= to_position and not later[event.position].is_promised  # compaction may have had it
+    kept = {event.position for log in world.model.logs for event in log}
+    for name, reader in list(world.readers.items()):
+        reader.unsubscribe()
+        if reader.positions - kept and (world.store.clock_was_wrong or not reader.of.is_ordered):
+            del world.readers[name]
+
+
+def listed_erasures(world: World) -> list[tuple[str, str]]:
+    """The time and the command of each, from `sierradb deletions`."""
+    header, *rows = world.store.operate("deletions").splitlines() or [""]
+    if "COMMAND" not in header:
+        return []
+    on_disk, command = header.index("ON DISK"), header.index("COMMAND")
+    return [(row[:header.index("USER")], row[command:]) for row in rows if row[on_disk] != "-"]
+
+
+def repeat(world: World, erasures: list[tuple[str, str]], lost: Model) -> None:
+    missing = Counter(erasures) - Counter(listed_erasures(world))
+    for _, line in missing:
+        lexer = shlex.shlex(line, posix=True, punctuation_chars=";")
+        lexer.whitespace_split, lexer.commenters = True, ""
+        for is_separator, words in itertools.groupby(lexer, lambda word: word == ";"):
+            if not is_separator:
+                perform(world, *words)
+    erased = {event.position for event in lost.events() if event.is_erased}
+    left = [event for event in world.model.events() if event.position in erased and not event.is_erased]
+    expect(not left, Fault.ERASURE_NOT_REPEATED, f"{left[:3]}, after {[line[:80] for _, line in missing]}")
+
+
+def perform(world: World, command: str, ref: str, *words: str) -> None:
+    versions = [int(word.removesuffix("-1")) for word in words if word.endswith("-1")]
+    if command == "XTRIM":
+        deleters.trim(world, ref, Trim(min_id=int(words[1])))
+    elif command == "XDEL":
+        deleters.erase(world, ref, versions)
+    elif command == "XDELEX":
+        deleters.erase_below(world, ref, int(words[2]))
+    else:
+        expect(command == "DEL", Fault.ERASURE_NOT_REPEATED, f"the manual doesn't explain {command}")
+        deleters.delete(world, command, [ref])
+
+
+def check_copy(world: World) -> None:
+    """`tail` and `append`, into an empty store."""
+    store, folder = world.store, world.store.folder / "copy"
+    store.wait_whole()
+    wanted = list(world.model.events())
+    lines = store.operate("tail", "--all", "--from", "start", "--no-follow", "--json")
+    config = {"partition.count": PARTITIONS, "bucket.count": 1, "segment.size_bytes": "4MiB"}
+    with Node(folder, store.site.port + 4, config, build=build_dir()) as node, node.client() as client:
+        done = subprocess.run([node.binary, "-d", folder, "append"], input=lines, capture_output=True, text=True,
+                              env=node.environment(), timeout=DEADLINE_S, check=False)
+        expect(done.returncode == 0, Fault.NOT_COPIED, done.stdout + done.stderr)
+        copied = {ref: client.ok("XRANGE", ref, "-", "+") for ref in world.model.streams}
+    shutil.rmtree(folder)
+    observe_all(world)
+    for event in wanted:
+        expect(event.version < len(copied[event.stream.ref]), Fault.NOT_COPIED, event)
+        judge_content(event, *content_of(copied[event.stream.ref][event.version][1]), "a copy")

@@ -1,0 +1,368 @@
+"""A state machine that draws from all features at once, and checks four promises (broken.py) on real nodes.
+
+No rule is written for a particular fault. What a rule draws never depends on the store, whose timing varies: it draws
+numbers, which pick from the streams, groups and requests that there are. So a failure can be replayed and shrunk."""
+
+import functools
+import re
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
+
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
+
+from . import deleters, disasters, readers, workers, writers
+from .broken import Fault, expect
+from .history import World, observe_all
+from .model import DAY_S, HOUR_S, Draft, Event, Selection, Stream, Trim
+from .store import Site, Store
+
+T = TypeVar("T")
+UUID = "0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11"
+STREAMS = ("job-1", "job:2", "job-mail:3", "job", "jobs-4", "bill-{job-1}", "{job:2}note", "{" + UUID + "}job-1",
+           'job:"ü" [*]', "job-" + "x" * 251, "newest-1", "aged-1")
+TYPES, TAGS, CONSUMERS = ("Sent", "Paid"), ("person:1", "person:2", "é"), ("ann", "bob", "cat")
+
+
+def one_of(*values: T) -> st.SearchStrategy[T]:
+    """A value that is there twice is drawn twice as often. Shrinking prefers the first."""
+    return st.sampled_from(range(len(values))).map(values.__getitem__)
+
+
+def settings_of(**choices: st.SearchStrategy[Any]) -> st.SearchStrategy[dict[str, Any]]:
+    return st.fixed_dictionaries({}, optional=choices)
+
+
+numbers, flags = one_of(*range(12)), st.booleans()
+whens = one_of("now", "now", "now", "now", "twice", "late")
+trims = (st.builds(Trim, max_len=one_of(0, 1, 3), acked=flags, is_approximate=flags)
+         | st.builds(Trim, min_id=one_of(1, 4, 30), acked=flags))
+retentions = st.builds(Trim, max_len=one_of(None, 1, 4), max_age_s=one_of(1, HOUR_S, None), acked=flags)
+drafts = st.tuples(numbers, one_of(*TYPES, *TYPES, "$entry"), one_of((), TAGS[:1], TAGS[1:2], TAGS),
+                   one_of(0, 0, 500, 9000), one_of(None, None, None, None, 0, 100, 1000, HOUR_S * 1000))
+appends = st.tuples(drafts, one_of(*writers.Append.FORMS, "XADD IDMP"), one_of(None, None, None, 0, -1),
+                    one_of(False, False, False, True), trims)
+selections = st.tuples(one_of("stream", "stream", "stream", "$ce", "$ce", "$all", "$partition", "$et", "$tag"), numbers,
+                       numbers, one_of(None, None, None, "match", "type", "tag"))
+group_settings = settings_of(LEASE=one_of([100], [0]), MAXDELIVERIES=one_of([1], [2], [0]), BACKOFF=one_of([50, 200]))
+starts = one_of("0", "0", "0", "$", 0, 3)
+configs = st.fixed_dictionaries({
+    "bucket.count": one_of(1, 2), "segment.compression": flags, "runs.content": one_of("events", "events", "addresses"),
+    "groups.max_pending": one_of(1000, 6), "cache.capacity_bytes": one_of("16MiB", "1MiB")})
+
+
+def pick(things: Sequence[T], number: int) -> T:
+    return things[number % len(things)]
+
+
+def step(function: Callable[..., None]) -> Callable[..., None]:
+    """Counts it. After a known failure, the example does nothing more."""
+
+    @functools.wraps(function)
+    def run(self: "Product", **drawn: Any) -> None:
+        if self.has_ended:
+            return
+        self.has_ended = True
+        self.site.steps += 1
+        try:
+            function(self, **drawn)
+            self.has_ended = False
+        except Exception as error:
+            self.on_failure(error)
+
+    return run
+
+
+class Product(RuleBasedStateMachine):
+    def __init__(self, site: Site, on_failure: Callable[[Exception], None]) -> None:
+        """on_failure: raises it again, unless the run is to go on."""
+        super().__init__()
+        self.site, self.on_failure, self.has_ended = site, on_failure, False
+        self.world: World = None
+        self.refs: list[str] = []
+        self.saved: disasters.Saved | None = None
+
+    @initialize(config=configs, has_archive=flags, refs=st.lists(one_of(*STREAMS), min_size=2, max_size=4, unique=True),
+                groups=st.lists(st.tuples(selections, group_settings), min_size=1, max_size=3))
+    @step
+    def begin(self, config, has_archive, refs, groups):
+        self.world, self.refs = World(Store(self.site, config, has_archive)), refs
+        self.world.store.start()
+        for selection, settings in groups:
+            workers.create(self.world, self.selection(*selection), "a", "0", settings)
+        writers.burst(self.world, [self.draft(number, TYPES[0], TAGS[:1], 0, None) for number in range(8)])
+
+    # From numbers to things.
+
+    def stream(self, number: int) -> Stream:
+        return self.world.model.stream(pick(self.refs, number))
+
+    def draft(self, number: int, *content: Any) -> Draft:
+        return Draft(self.stream(number).ref, next(self.world.marks), *content)
+
+    def append_of(self, draft, form, lag, has_trim, trim) -> writers.Append:
+        version = None if lag is None else max(len(self.stream(draft[0]).events) + lag, 0)
+        return writers.Append(self.draft(*draft), form, version, trim if has_trim else None).fitted()
+
+    def selection(self, kind: str, number: int, other: int, filter: str | None) -> Selection:
+        stream = self.stream(number)
+        categories = [stream.name[:end.start()] for end in re.finditer("[-:]", stream.name)] or [stream.name]
+        key = {"stream": stream.ref, "$all": "$all", "$partition": f"$partition-{stream.partition}",
+               "$ce": f"$ce-{pick(categories, other)}", "$et": f"$et-{pick(TYPES, other)}",
+               "$tag": f"$tag-{pick(TAGS, other)}"}[kind]
+        if filter is None or kind not in ("$all", "$partition"):
+            return Selection(key)
+        values = {"match": ("job-*", "*:*", "job"), "type": TYPES, "tag": TAGS}[filter]
+        return Selection(key, **{filter: pick(values, other)})
+
+    def start(self, of: Selection, start: int | str) -> Event | str:
+        events = self.world.model.selected(of)
+        return start if isinstance(start, str) else pick(events, start) if events else "0"
+
+    def group(self, number: int) -> workers.Name:
+        return pick([*self.world.model.groups] or [(self.refs[0], "a")], number)
+
+    def versions(self, stream: Stream, picks: list[int]) -> list[int]:
+        """Even numbers count from the stream's start, odd ones from its end."""
+        end = max(len(stream.events), 1)
+        return sorted({(end - 1 - number // 2 if number % 2 else stream.first + number // 2) % end for number in picks})
+
+    def send(self, when: str, action: Callable[..., object], *arguments: object) -> None:
+        """Any request may come again in a later step. A late one comes only then."""
+        request = functools.partial(action, self.world, *arguments)
+        self.world.requests.append(request)
+        for _ in range({"now": 1, "twice": 2, "late": 0}[when]):
+            request()
+
+    # Writers.
+
+    @rule(drawn=st.lists(appends, min_size=1, max_size=3), when=whens)
+    @step
+    def append(self, drawn, when):
+        for one in (self.append_of(*each) for each in drawn):
+            if one.form == "XADD":
+                writers.append(self.world, one)
+            else:
+                self.send(when, writers.append, one)
+
+    @rule(draft=drafts, count=one_of(4, 12, 30), spread=one_of(1, 4), size=one_of(0, 9000, 28000))
+    @step
+    def burst(self, draft, count, spread, size):
+        number, type, tags, *_ = draft
+        writers.burst(self.world, [self.draft(number + i % spread, type, tags, size, None) for i in range(count)])
+
+    @rule(drawn=st.lists(appends, min_size=1, max_size=3), watched=st.lists(numbers, max_size=2),
+          unless=st.none() | st.tuples(numbers, one_of(*TAGS), flags), when=whens)
+    @step
+    def transact(self, drawn, watched, unless, when):
+        all, conditions = [self.append_of(*each) for each in drawn], []
+        if unless is not None:
+            stream, tag, is_current = self.stream(unless[0]), *unless[1:]
+            after = self.world.store.ask("EQUERY", stream.key, "COUNT", 1000, "FIELDS", 1, "position", "TAGS", tag)
+            conditions.append(["EUNLESS", stream.key, "AFTER", after["position"] if is_current else 0, "TAGS", tag])
+        arguments = all, [self.stream(number).ref for number in watched], conditions
+        if any(one.form == "XADD" for one in all):
+            writers.transact(self.world, *arguments)
+        else:
+            self.send(when, writers.transact, *arguments)
+
+    @rule(numbers=st.lists(one_of(*range(30)), min_size=1, max_size=3))
+    @step
+    def late(self, numbers):
+        for number in numbers if self.world.requests else []:
+            pick(self.world.requests, -1 - number)()
+
+    # Groups.
+
+    @rule(selection=selections, name=one_of("a", "b"), start=starts, settings=group_settings, by_stream=flags)
+    @step
+    def create_group(self, selection, name, start, settings, by_stream):
+        of = self.selection(*selection)
+        order = {"ORDER": ["STREAM"]} if by_stream and not of.is_stream else {}
+        workers.create(self.world, of, name, self.start(of, start), {**settings, **order})
+
+    @rule(group=numbers, what=one_of("configure", "configure", "rewind", "consumer", "destroy"), start=starts,
+          settings=group_settings, consumer=one_of(*CONSUMERS), creates=flags, when=whens)
+    @step
+    def manage_group(self, group, what, start, settings, consumer, creates, when):
+        name = self.group(group)
+        if what == "configure":
+            self.send(when, workers.configure, name, settings)
+        elif what == "rewind":
+            workers.rewind(self.world, name, self.start(Selection(name[0]), start))
+        elif what == "consumer":
+            self.send(when, workers.manage_consumer, name, consumer, creates)
+        else:
+            workers.destroy(self.world, name)
+
+    rounds = st.lists(st.tuples(
+        one_of(*workers.WAYS, "new", "new", "new"), one_of(*CONSUMERS), one_of(1, 3, 100),
+        one_of("nothing", "nothing", "XACK", "XACK", "MULTI", "XACKDEL", "FAIL", "FAIL", "DELAY", "SILENT", "FATAL"),
+        whens, one_of(0, 0, 0.25)), min_size=1, max_size=5)
+
+    @rule(group=numbers, rounds=rounds, other=numbers)
+    @step
+    def work(self, group, rounds, other):
+        name = self.group(group)
+        for way, consumer, count, outcome, when, seconds in rounds:
+            ids = workers.take(self.world, name, way, consumer, count)
+            if seconds:
+                self.world.store.let_pass(seconds)
+            if ids and outcome != "nothing":
+                self.send(when, *self.outcome(name, ids, outcome, other))
+
+    def outcome(self, name: workers.Name, ids: list[str], what: str, other: int) -> tuple[Any, ...]:
+        if what == "XACKDEL" and Selection(name[0]).is_stream:
+            return deleters.erase_jobs, name[0], [int(id.partition("-")[0]) for id in ids], other % 2 == 0, name[1]
+        if what in ("XACK", "XACKDEL"):
+            return workers.acknowledge, name, ids
+        if what == "MULTI":
+            return workers.acknowledge, name, ids, writers.Append(self.draft(other, TYPES[1]))
+        return (workers.release, name, ids, "FAIL", 150) if what == "DELAY" else (workers.release, name, ids, what)
+
+    # Deletion.
+
+    @rule(stream=numbers, how=trims, when=whens)
+    @step
+    def trim(self, stream, how, when):
+        self.send(when, deleters.trim, self.stream(stream).ref, how)
+
+    @rule(stream=numbers, how=retentions, when=whens)
+    @step
+    def retain(self, stream, how, when):
+        self.send(when, deleters.retain, self.stream(stream).ref, how if how.max_len or how.max_age_s else None)
+
+    @rule(stream=numbers, command=one_of("XDEL", "XDEL", "XDELEX", "XDELEX", "XDELEX", "BELOW", "DEL", "UNLINK"),
+          picks=st.lists(numbers, min_size=1, max_size=3), acked=flags, when=whens)
+    @step
+    def erase(self, stream, command, picks, acked, when):
+        stream = self.stream(stream)
+        if command == "XDEL":
+            self.send(when, deleters.erase, stream.ref, self.versions(stream, picks))
+        elif command == "XDELEX":
+            self.send(when, deleters.erase_jobs, stream.ref, self.versions(stream, picks), acked)
+        elif command == "BELOW":
+            self.send(when, deleters.erase_below, stream.ref, self.versions(stream, picks)[0] + 1)
+        else:
+            self.send(when, deleters.delete, command, sorted({stream.ref, self.stream(picks[0]).ref}))
+
+    # Readers.
+
+    @rule(selection=selections, way=one_of(*readers.WAYS), has_checkpoint=flags)
+    @step
+    def read(self, selection, way, has_checkpoint):
+        of = self.selection(*selection)
+        reader = self.world.readers.setdefault(of, readers.Reader(of)) if has_checkpoint else readers.Reader(of)
+        readers.read_on(self.world, reader, way)
+        if not has_checkpoint:
+            reader.unsubscribe()
+
+    @rule(stream=numbers, way=one_of(*readers.LOOKUPS, "browse"), tag=one_of(None, *TAGS))
+    @step
+    def look_up(self, stream, way, tag):
+        if way == "browse":
+            readers.browse(self.world, self.stream(stream))
+        else:
+            readers.look_up(self.world, self.stream(stream), way, tag)
+
+    # The world around the store.
+
+    @rule(seconds=one_of(0.25, 0.25, 1.5, 1.5, 1.5, DAY_S + HOUR_S), node=numbers)
+    @step
+    def time_passes(self, seconds, node):
+        if seconds > DAY_S:  # a clock that is wrong for a day is believed
+            self.world.store.set_clocks(0)
+        self.world.store.let_pass(seconds)
+        self.world.store.use(node)
+        observe_all(self.world)
+
+    @rule(what=one_of("process", "process", "node", "stop", "all", "clock", "clock"), number=numbers, node=numbers,
+          error_s=one_of(None, None, 0, 0, 2 * HOUR_S, -2 * HOUR_S, 3 * DAY_S), in_flight=flags)
+    @step
+    def disturb(self, what, number, node, error_s, in_flight):
+        """A clock may be set while the node is down. in_flight: it waits for the next request."""
+        store = self.world.store
+        nodes = store.nodes if what == "all" else [pick(store.nodes, node)]
+
+        def act() -> None:
+            if what == "process":
+                store.kill_child(nodes[0], number)
+                return
+            if what != "clock":
+                store.stop(nodes, kills=what != "stop")
+            if error_s is not None:
+                store.set_clocks(error_s, only_first=store.is_cluster and number % 2 == 1)
+            for each in nodes if what != "clock" else []:
+                each.start(wait=False)
+
+        if in_flight and what != "clock":
+            store.ambush = act
+        else:
+            act()
+
+    @rule(what=one_of("person", "gone", "save", "save", "restore", "restore", "copy"), kind=one_of(*disasters.KINDS),
+          tag=one_of(*TAGS), more_buckets=one_of(False, False, True), while_running=flags)
+    @step
+    def operate(self, what, kind, tag, more_buckets, while_running):
+        if what == "person":
+            deleters.erase_person(self.world, tag)
+        elif what == "gone":
+            deleters.check_gone(self.world)
+        elif what == "copy":
+            disasters.check_copy(self.world)
+        elif self.saved is None:
+            self.saved = disasters.save(self.world, kind)
+        elif what == "restore":
+            disasters.restore(self.world, self.saved, more_buckets, while_running)
+            self.saved = None
+
+    # The end.
+
+    @step
+    def end(self):
+        """The faults stop."""
+        world, store = self.world, self.world.store
+        store.ambush = None
+        store.set_clocks(0)
+        self.drain()
+        waiting = [schedule.due_ms for stream in world.model.streams.values() if (schedule := stream.schedule())]
+        store.let_pass(max(0, max(waiting, default=0) - store.clock_ms()) / 1000)
+        store.eventually(Fault.NEVER_FIRES, self.schedules)
+        self.drain()
+        for reader in [*world.readers.values(), readers.Reader(Selection("$all"))]:
+            readers.read_on(world, reader, "scan" if reader.subscriber is None else "subscription")
+        for ref in self.refs:
+            readers.read_on(world, readers.Reader(Selection(ref)), "XRANGE")
+        deleters.check_gone(world)
+        self.check_files()
+
+    def drain(self) -> None:
+        for name in self.world.model.groups:
+            workers.drain(self.world, name)
+
+    def schedules(self) -> list[Event]:
+        observe_all(self.world)
+        return [one for stream in self.world.model.streams.values() if (one := stream.schedule()) and one.is_promised]
+
+    def check_files(self) -> None:
+        """Also that a search of the files finds what is there, or it would prove nothing of erased content."""
+        store = self.world.store
+        store.wait_whole()
+        store.stop(store.nodes, kills=True)
+        store.check_processes()
+        for node in store.nodes:
+            done = store.attempt("verify", node=node)
+            expect(done.returncode == 0, Fault.CRASHED, done.stdout + done.stderr)
+        lasting = [event for event in self.world.model.events() if event.is_promised and not event.stream.retentions()]
+        for event in lasting[-1:]:
+            expect(any(deleters.on_disk(self.world, [event.draft])), Fault.NOT_STORED, f"no file has {event}")
+
+    def teardown(self) -> None:
+        if self.world is None:
+            return
+        try:
+            self.end()
+        finally:
+            for reader in self.world.readers.values():
+                reader.unsubscribe()
+            self.world.store.close()

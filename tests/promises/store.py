@@ -1,0 +1,241 @@
+"""The real store of one example: one node or three, their clocks, and a client that retries as the manual says."""
+
+import json
+import math
+import os
+import re
+import shutil
+import signal
+import subprocess
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from support.clocks import Clocks
+from support.loopback import LoopbackCluster, Ports
+from support.node import Node, wait_for
+from support.resp import Client, Closed, Error, encode
+from support.timing import DEADLINE_S
+
+from .broken import Fault, expect
+from .model import MAX_DELIVERIES, PARTITIONS, RULES
+
+Command = Sequence[object]
+NOT_STORED = ("TRYAGAIN", "LOADING", "CLUSTERDOWN", "READONLY")
+SETTINGS = {
+    "partition.count": PARTITIONS, "segment.size_bytes": "128KiB", "http.address": "",
+    "deletion.streams": "*", "deletion.rules": " ".join(RULES), "deletion.within_ms": 100,
+    "groups.lease_ms": 200, "groups.max_deliveries": MAX_DELIVERIES, "network.linearizable_reads": True,
+    "archive.interval_ms": 50, "archive.undo_ms": 0, "heartbeat.interval_ms": 100,
+}
+
+
+@dataclass
+class Site:
+    """What all examples of a run share. clocks: one for each node. patience_s: what takes longer has hung."""
+
+    folder: Path
+    port: int
+    clocks: list[Clocks]
+    patience_s: float
+    steps: int = 0
+    sent: Counter[str] = field(default_factory=Counter)  # by command
+    happened: Counter[str] = field(default_factory=Counter)  # what else a run has covered
+
+
+class Moment(NamedTuple):
+    true_s: float
+    clock_ms: int
+
+
+class Store:
+    def __init__(self, site: Site, config: dict[str, object], has_archive: bool) -> None:
+        self.site, self.folder = site, site.folder / "example"
+        self.archive = self.folder / "archive" if has_archive else None
+        self.config = {**SETTINGS, **config, **({"archive.url": self.archive} if has_archive else {})}
+        shutil.rmtree(self.folder, ignore_errors=True)
+        self.folder.mkdir()
+        self.journal = (self.folder / "journal").open("w", encoding="utf-8")
+        if len(site.clocks) == 1:
+            self.nodes = [Node(self.folder / "node", site.port, self.config, wait=None)]
+        else:
+            ports = Ports(*range(site.port, site.port + 4))
+            self.nodes = LoopbackCluster(self.folder, ports, len(site.clocks), self.config).nodes
+        for node, clocks in zip(self.nodes, site.clocks, strict=True):
+            node.build = clocks.build
+            clocks.set(0, 0)
+        self.node = self.nodes[0]  # the one that clients use
+        self.client: Client | None = None
+        self.ambush: Callable[[], None] | None = None  # runs while the next request that may be repeated is in flight
+        self.passed_s = 0.0
+        self.clock_changes: list[Moment] = []  # when each was made, and what the clock had reached
+        self.clock_was_wrong = False
+
+    @property
+    def is_cluster(self) -> bool:
+        return len(self.nodes) > 1
+
+    def note(self, *words: object) -> None:
+        print(f"{self.now_s() % 1e6:.3f}", *(f"{word!r:.300}" for word in words), file=self.journal)
+
+    def eventually(self, fault: Fault, lacking: Callable[[], object]) -> None:
+        """Until nothing is lacking."""
+        deadline = time.monotonic() + self.site.patience_s
+        while what := lacking():
+            expect(time.monotonic() < deadline, fault, f"not within {self.site.patience_s:g} s: {what}")
+            time.sleep(0.02)
+
+    # Time.
+
+    def now_s(self) -> float:
+        """The true time, whatever the clocks show."""
+        return time.monotonic() + self.passed_s
+
+    def clock_ms(self) -> int:
+        """That of the majority."""
+        return self.site.clocks[-1].now_ms()
+
+    def moment(self) -> Moment:
+        return Moment(self.now_s(), self.clock_ms())
+
+    def let_pass(self, seconds: float) -> None:
+        self.note("time passes", seconds)
+        self.passed_s += seconds
+        for clocks in self.site.clocks:
+            clocks.advance(seconds)
+
+    def set_clocks(self, error_s: float, only_first: bool = False) -> None:
+        self.note("clock error", error_s, only_first)
+        before = self.moment()
+        self.site.happened["wrong clocks"] += error_s != 0
+        self.clock_was_wrong |= error_s != 0
+        for clocks in self.site.clocks[:1] if only_first else self.site.clocks:
+            clocks.set(wall_s=self.passed_s + error_s)
+        now_s = self.now_s()
+        self.clock_changes.append(Moment(now_s, before.clock_ms + math.ceil((now_s - before.true_s) * 1000)))
+
+    def highest_clock_ms(self, since_s: float) -> int:
+        return max([self.clock_ms(), *(change.clock_ms for change in self.clock_changes if change.true_s >= since_s)])
+
+    # Requests.
+
+    def connect(self) -> Client:
+        def attempt() -> Client | None:
+            expect(self.node.process.poll() is None, Fault.CRASHED, self.node.log_tail(5))
+            try:
+                return self.node.client()
+            except (OSError, Closed):
+                return None
+
+        return wait_for("a connection", attempt)
+
+    def disconnect(self) -> None:
+        if self.client is not None:
+            self.client.close()
+        self.client = None
+
+    def use(self, index: int) -> None:
+        self.note("clients move to node", index % len(self.nodes))
+        self.disconnect()
+        self.node = self.nodes[index % len(self.nodes)]
+
+    def pipeline(self, commands: Sequence[Command], may_repeat: bool = True, is_write: bool = False) -> list[Any]:
+        """The replies, none of which is a temporary error. may_repeat: also when the outcome is unknown."""
+        deadline, temporary = time.monotonic() + DEADLINE_S, NOT_STORED + ("TIMEOUT",) * may_repeat
+        self.site.sent.update(str(command[0]) for command in commands)
+        while True:
+            if not may_repeat:
+                self.pipeline([["PING"]])
+            self.client = self.client or self.connect()
+            try:
+                replies = self.exchange(self.client, commands, may_repeat and is_write)
+                if not any(isinstance(reply, Error) and reply.code in temporary for reply in replies):
+                    return replies
+            except (OSError, Closed) as error:
+                expect(may_repeat, Fault.REFUSED, f"{commands[0][:2]}: {error!r}")
+                replies = [error]
+            expect(time.monotonic() < deadline, Fault.REFUSED, f"{commands[0][:2]}: {replies}")
+            self.disconnect()
+            time.sleep(0.01)
+
+    def exchange(self, client: Client, commands: Sequence[Command], may_ambush: bool) -> list[Any]:
+        for command in commands:
+            self.note(*(b"..." if isinstance(word, bytes) and not word.isascii() else word for word in command))
+        client.send_raw(b"".join(encode(*command) for command in commands))
+        if may_ambush and (ambush := self.ambush):
+            self.ambush = None
+            ambush()
+        replies = [client.reply() for _ in commands]
+        self.note("->", *replies)
+        return replies
+
+    def ask(self, *command: object, may_fail: tuple[str, ...] = (), **options: bool) -> Any:
+        """may_fail: the codes of the errors that the caller expects."""
+        reply, = self.pipeline([command], **options)
+        expect(not isinstance(reply, Error) or reply.code in may_fail, Fault.REFUSED, f"{command[:6]}: {reply!r:.200}")
+        return reply
+
+    def attempt(self, *words: object, node: Node | None = None) -> subprocess.CompletedProcess[str]:
+        """The command line."""
+        node = node or self.node
+        done = node.cli("-d", node.dir, *map(str, words), check=False)
+        self.note("sierradb", *words, done.returncode, done.stdout, done.stderr)
+        return done
+
+    def operate(self, *words: object, node: Node | None = None) -> str:
+        """An operator tries again while a node is starting."""
+        deadline = time.monotonic() + self.site.patience_s
+        while (done := self.attempt(*words, node=node)).returncode != 0:
+            expect(time.monotonic() < deadline, Fault.REFUSED, f"sierradb {words}: {done.stdout}{done.stderr}")
+            time.sleep(0.05)
+        return done.stdout
+
+    def lines(self, *words: object) -> list[dict[str, Any]]:
+        return [json.loads(line) for line in self.operate(*words, "--json").splitlines()]
+
+    # Processes.
+
+    def start(self) -> None:
+        for node in self.nodes:
+            if node.process is None:
+                node.start(wait=False)
+        self.ask("PING")
+
+    def wait_whole(self) -> None:
+        for node in self.nodes:
+            wait_for("nothing is wrong", lambda node=node: "nothing is wrong" in self.attempt(
+                "cluster", "status", node=node).stdout, every=0.05)
+
+    def stop(self, nodes: Sequence[Node], kills: bool) -> None:
+        self.note("kill" if kills else "stop", *(node.listen for node in nodes))
+        self.site.happened["restarts"] += 1
+        for node in nodes:
+            if kills:
+                node.kill()
+            elif node.process is not None:
+                self.operate("status", node=node)  # a node that is starting may not have its handler of signals yet
+                node.stop()
+
+    def kill_child(self, node: Node, index: int) -> None:
+        children = sorted(node.children().items(), key=str)
+        for name, pid in children[index % max(len(children), 1):][:1]:
+            self.note("kill", node.listen, name)
+            os.kill(pid, signal.SIGKILL)
+
+    def check_processes(self) -> None:
+        """The supervisor hides crashes from clients. Those of the example's own making are by SIGKILL."""
+        for node in self.nodes:
+            log = node.log_text()
+            self.site.happened["compacted segments"] += log.count("event=segment.emptied")
+            self.site.happened["sorted runs at the end"] += len(list(Path(node.dir).glob("buckets/*/*/runs/*.run")))
+            crash = re.search(r'(assert\.failed|Sanitizer|process\.ended.* how="signal (?!9 |15 )).*', log)
+            expect(crash is None, Fault.CRASHED, crash and crash[0])
+
+    def close(self) -> None:
+        self.disconnect()
+        for node in self.nodes:
+            node.kill()
+        self.journal.close()

@@ -1,0 +1,131 @@
+"""Appends and transactions."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from support import ids
+from support.resp import Error
+
+from .broken import Fault, expect
+from .history import CLOCK_ERROR_MS, World, catch_up, observe
+from .model import PARTITIONS, Draft, Event, Stream, Trim
+from .store import Command, Moment
+
+
+@dataclass(frozen=True)
+class Append:
+    """form: the command, and what makes it idempotent. version: the one that it must get."""
+
+    draft: Draft
+    form: str = "XADD IDMP"
+    version: int | None = None
+    trim: Trim | None = None
+
+    FORMS = ("XADD IDMP", "XADD", "EAPPEND IDEMPOTENCY_KEY", "EAPPEND EVENT_ID", "EMAPPEND IDEMPOTENCY_KEY")
+
+    def fitted(self) -> "Append":
+        """Without what its form can't say."""
+        draft = self.draft if self.form.startswith("XADD") else replace(self.draft, delay_ms=None)
+        if draft.type == "$entry":
+            draft = replace(draft, tags=(), delay_ms=None, type="$entry" if self.form.startswith("XADD") else "Noted")
+        if self.form.startswith("EMAPPEND"):
+            draft = replace(draft, tags=())
+        return replace(self, draft=draft, trim=self.trim if self.form.startswith("XADD") else None)
+
+    def command(self, stream: Stream) -> Command:
+        draft, (name, _, key) = self.draft, self.form.partition(" ")
+        if name == "XADD":
+            trim = self.trim.words() if self.trim else []
+            fields = {"event_name": draft.type, "payload": draft.payload, "tags": ",".join(draft.tags) or None,
+                      "delay": draft.delay_ms} if draft.type != "$entry" else {"value": draft.payload}
+            return ["XADD", stream.ref, *(["IDMP", "app", draft.mark] if key else []), *trim,
+                    "*" if self.version is None else f"{self.version}-1", *words_of(fields)]
+        options = {key: draft.mark if key == "IDEMPOTENCY_KEY" else ids.event_id(stream.key, draft.mark + 1),
+                   "EXPECTED_VERSION": None if self.version is None else self.version - 1 if self.version else "empty",
+                   "PAYLOAD": draft.payload, "TAGS": ",".join(draft.tags) or None}
+        if name == "EMAPPEND":
+            return ["EMAPPEND", stream.key, stream.name, draft.type, *words_of(options)]
+        return ["EAPPEND", stream.name, draft.type, "PARTITION_KEY", stream.key, *words_of(options)]
+
+    def version_in(self, reply: Any) -> int:
+        if self.form.startswith("XADD"):
+            return int(reply.partition(b"-")[0])
+        return (reply["events"][0] if self.form.startswith("EMAPPEND") else reply)["stream_version"]
+
+
+def words_of(options: dict[str, object]) -> list[object]:
+    return [word for pair in options.items() if pair[1] is not None for word in pair]
+
+
+def append(world: World, one: Append) -> None:
+    sent = world.store.moment()
+    reply = world.store.ask(*one.command(world.model.stream(one.draft.stream)), may_repeat=one.form != "XADD",
+                            is_write=True, may_fail=("WRONGVER",) * (one.version is not None))
+    stored(world, [one], None if isinstance(reply, Error) else [reply], sent)
+
+
+def mark(world: World, partition: int) -> Event:
+    """Appends something to this partition, in a stream that is there for the purpose."""
+    draft = Draft(ids.stream_in_partition("marker", partition, PARTITIONS), next(world.marks), "Noted")
+    append(world, Append(draft))
+    return world.model.stream(draft.stream).events[-1]
+
+
+def burst(world: World, drafts: Sequence[Draft]) -> None:
+    """Pipelined."""
+    appends, sent = [Append(draft).fitted() for draft in drafts], world.store.moment()
+    replies = world.store.pipeline([one.command(world.model.stream(one.draft.stream)) for one in appends],
+                                   is_write=True)
+    expect(not any(isinstance(reply, Error) for reply in replies), Fault.REFUSED, replies)
+    stored(world, appends, replies, sent)
+
+
+def transact(world: World, appends: Sequence[Append], watched: Sequence[str] = (),
+             conditions: Sequence[Command] = ()) -> bool:
+    """Whether it is stored. conditions: further commands that can make it fail."""
+    commands = [one.command(world.model.stream(one.draft.stream)) for one in appends]
+    sent = world.store.moment()
+    *queued, reply = world.store.pipeline(
+        [*([["WATCH", *watched]] if watched else []), ["MULTI"], *commands, *conditions, ["EXEC"]],
+        may_repeat=all(one.form != "XADD" for one in appends), is_write=True)
+    if isinstance(reply, Error):
+        may_fail = ("WRONGVER",) * any(one.version is not None for one in appends) + ("NOGROUP",) * bool(conditions)
+        expect(reply.code in may_fail, Fault.REFUSED, f"EXEC: {reply!r}, after {queued}")
+        world.store.ask("UNWATCH")
+    expect(reply is not None or watched or conditions, Fault.REFUSED, "EXEC without a condition gives null")
+    is_stored = isinstance(reply, list)
+    stored(world, appends, reply[:len(appends)] if is_stored else None, sent)
+    return is_stored
+
+
+def stored(world: World, appends: Sequence[Append], replies: Sequence[Any] | None, sent: Moment) -> None:
+    """replies: None if the appends were refused. The log then must not have them."""
+    model = world.model
+    streams = {one.draft.stream: model.stream(one.draft.stream) for one in appends}
+    before = {event.draft.mark: event.version for stream in streams.values() for event in stream.events
+              if not event.is_copy}
+    new = {}
+    for one, reply in zip(appends, replies or [None] * len(appends), strict=True):
+        version = None if reply is None else one.version_in(reply)
+        expect(before.get(one.draft.mark, version) == version, Fault.STORED_TWICE,
+               f"a retry of {one.draft.stream} {before.get(one.draft.mark)}-1 gives {reply}")
+        if one.draft.mark not in before and version is not None:
+            new[one.draft.stream, version] = one.draft
+    for partition in {stream.partition for stream in streams.values()}:
+        catch_up(world, partition, new, sent.true_s)
+    for (ref, version), draft in new.items():
+        expect([event.draft for event in streams[ref].events[version:version + 1]] == [draft], Fault.NOT_STORED,
+               f"{ref} {version}-1")
+        check_due(world, streams[ref].events[version], sent)
+    for ref, stream in streams.items():
+        if asked := [one.trim for one in appends if one.trim and one.draft.stream == ref and new]:
+            observe(world, stream, *asked)
+
+
+def check_due(world: World, event: Event, sent: Moment) -> None:
+    """A cluster takes some heartbeats to agree on a clock that was set."""
+    store = world.store
+    if event.due_ms and not any(store.is_cluster or change.true_s >= sent.true_s for change in store.clock_changes):
+        early_ms = sent.clock_ms + event.draft.delay_ms - event.due_ms - CLOCK_ERROR_MS * store.is_cluster
+        expect(early_ms <= 0, Fault.FIRED_EARLY, f"{event} is due {early_ms} ms too soon")
