@@ -36,20 +36,25 @@ class Saved:
 
 
 def save(world: World, kind: str) -> Saved:
-    """Each bucket gets an event first, so that a cut at the last position has all that its groups have done."""
+    """What groups do has no position. So events in each bucket say what is before the moment, and what is after."""
     store = world.store
     store.wait_whole()
-    for bucket in range(int(store.config["bucket.count"])):
-        writers.mark(world, bucket)
+    mark_buckets(world)
     observe_all(world)
     model, position = copy.deepcopy(world.model), int(store.ask("EPOSITION"))
     if kind == "position":
+        mark_buckets(world)
         return Saved(model, position, None)
     if kind == "backup" or store.archive is None:
         return Saved(model, position, back_up(world))
     wait_archived(store.node)
     generation, = (each["generation"] for each in store.lines("archive", "list") if each["own"])
     return Saved(model, position, copy_archive(store.archive, store.folder / "saved"), generation)
+
+
+def mark_buckets(world: World) -> None:
+    for bucket in range(int(world.store.config["bucket.count"])):
+        writers.mark(world, bucket)
 
 
 def back_up(world: World) -> Path:

@@ -26,7 +26,8 @@ class Shown(NamedTuple):
 
 @dataclass
 class Reader:
-    """An application with a checkpoint: the version, sequence or position to go on from."""
+    """An application with a checkpoint: the version, sequence or position to go on from. positions: of the events
+    that it has got, or has rightly missed."""
 
     of: Selection
     next: int = 0
@@ -127,6 +128,7 @@ def read_on(world: World, reader: Reader, way: str) -> None:
         return missing and detail
 
     world.store.eventually(Fault.NOT_READ, lacking)
+    reader.positions.update(event.position for event in wanted)  # a restore may bring back those that were removed
 
 
 def judged(world: World, shown: list[Shown], how: str, of: Selection | None = None,
