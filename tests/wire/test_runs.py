@@ -77,7 +77,8 @@ def test_a_new_store_copies_its_events_and_erases_them_there_too(start):
 
 @pytest.mark.slow
 def test_the_key_chooses_what_runs_hold(start):
-    node = start(SMALL | {"runs.content": "addresses"})
+    # The first compaction after a start seals a segment, and so causes a merge.
+    node = start(SMALL | {"runs.content": "addresses", "deletion.within_ms": 86_400_000})
     marks = filled(node)
     assert node.data_format() < RUNS_FORMAT and not on_disk(folder_of(node))
     address_bytes = node.total("run_bytes")
