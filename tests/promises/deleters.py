@@ -94,22 +94,32 @@ def erase_below(world: World, ref: str, version: int) -> None:
 
 def erase_person(world: World, tag: str) -> None:
     """docs/guides/deletion.md, "Erasing by tag", and what that page says of the copies of trimmed events."""
-    world.store.wait_whole()
-    for node in range(len(world.store.nodes)):
-        world.store.use(node)
-        while found := list(tagged(world, tag)):
-            for event in found:
-                expect(not event.is_erased, Fault.ERASED_IS_READ, f"{event}, by $tag-{tag}")
-            for ref in {event.stream.ref for event in found}:
-                erase(world, ref, [event.version for event in found if event.stream.ref == ref])
+    while erase_tagged(world, tag):
+        pass
     observe_all(world)
     events = [event for event in world.model.events() if tag in event.draft.tags]
     expect(not any(event.is_promised for event in events), Fault.NOT_READ, f"$tag-{tag}")
     for partition in {event.stream.partition for event in events if not event.is_erased}:
         marker = writers.mark(world, partition)
         erase(world, marker.stream.ref, [marker.version])
-    wait_gone(world)
+    is_found = True
+    while is_found:
+        wait_gone(world)
+        is_found = False
+        for node in range(len(world.store.nodes)):
+            world.store.use(node)
+            is_found |= erase_tagged(world, tag)
     expect_absent(world, events, Fault.PERSON_ON_DISK)
+
+
+def erase_tagged(world: World, tag: str) -> bool:
+    """False: this node finds no event with the tag."""
+    found = list(tagged(world, tag))
+    for event in found:
+        expect(not event.is_erased, Fault.ERASED_IS_READ, f"{event}, by $tag-{tag}")
+    for ref in sorted({event.stream.ref for event in found}):
+        erase(world, ref, [event.version for event in found if event.stream.ref == ref])
+    return bool(found)
 
 
 def tagged(world: World, tag: str) -> Iterator[Event]:
