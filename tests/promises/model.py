@@ -177,7 +177,8 @@ class Selection:
 
 @dataclass(eq=False)
 class Group:
-    """finished: it may never get these. acked: it must not get them again. deliveries: those that count."""
+    """finished: it may never get these. acked: it must not get them again. deliveries: those that count.
+    rewound: a stream group may have these pending, and yet comes to them once more."""
 
     of: Selection
     name: str
@@ -185,6 +186,7 @@ class Group:
     finished: set[Event] = field(default_factory=set)
     acked: set[Event] = field(default_factory=set)
     deliveries: Counter[Event] = field(default_factory=Counter)
+    rewound: set[Event] = field(default_factory=set)
 
     def limit(self, is_claim: bool) -> int | None:
         """is_claim: or a read of the consumer's history. Only the group's own setting limits these."""

@@ -41,7 +41,9 @@ def configure(world: World, name: Name, settings: dict[str, Sequence[object]]) -
 def rewind(world: World, name: Name, start: Event | str) -> None:
     if ask(world, name, "XGROUP", "SETID", *name, start_of(Selection(name[0]), start)):
         observe_all(world)
-        begin(world, world.model.groups[name], start)
+        group = world.model.groups[name]
+        begin(world, group, start)
+        group.rewound = set(world.model.stream(name[0]).events) if group.of.is_stream else set()
 
 
 def destroy(world: World, name: Name) -> None:
@@ -129,6 +131,10 @@ def delivered(world: World, group: Group, id: str, fields: list[bytes] | None, w
     else:
         expect(group.covers(event) and not event.is_schedule, Fault.NOT_ITS_EVENT, f"{event}, for {group}")
     judge_content(event, type, content, f"{way} of {group}")
+    if event in group.rewound and (event in group.acked or 0 < group.max_deliveries <= group.deliveries[event]):
+        group.rewound.remove(event)
+        group.acked.discard(event)
+        del group.deliveries[event]
     expect(event not in group.acked, Fault.DELIVERED_AFTER_ACK, f"{event}, by {way} of {group}")
     if limit := group.limit(is_claim=way not in ("new", "NOACK")):
         group.deliveries[event] += 1
