@@ -91,12 +91,19 @@ def transact(world: World, appends: Sequence[Append], watched: Sequence[str] = (
         may_repeat=all(one.form != "XADD" for one in appends), is_write=True)
     if isinstance(reply, Error):
         may_fail = ("WRONGVER",) * any(one.version is not None for one in appends) + ("NOGROUP",) * bool(conditions)
+        may_fail += ("INVALIDARG",) * any(is_from_lost_history(world, condition) for condition in conditions)
         expect(reply.code in may_fail, Fault.REFUSED, f"EXEC: {reply!r}, after {queued}")
         world.store.ask("UNWATCH")
     expect(reply is not None or watched or conditions, Fault.REFUSED, "EXEC without a condition gives null")
     is_stored = isinstance(reply, list)
     stored(world, appends, reply[:len(appends)] if is_stored else None, sent)
     return is_stored
+
+
+def is_from_lost_history(world: World, condition: Command) -> bool:
+    """It was read before a restore."""
+    positions = {0, *(event.position for log in world.model.logs for event in log)}
+    return condition[0] == "EUNLESS" and int(condition[3]) not in positions
 
 
 def stored(world: World, appends: Sequence[Append], replies: Sequence[Any] | None, sent: Moment) -> None:
