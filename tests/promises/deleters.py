@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import uuid
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
@@ -51,10 +52,14 @@ def erase(world: World, ref: str, versions: Sequence[int]) -> None:
 
 
 def mark_erased(event: Event, is_certain: bool = True) -> None:
-    """A schedule and its copy go together, unless one of them may have been trimmed."""
+    """A schedule and its copy go together, unless one of them may have been trimmed. When the request is repeated,
+    an event with an id from the server can be taken for the copy of a schedule that it has cancelled."""
     if twin := event.twin:
         twin.is_erased |= is_certain and event.is_promised and twin.is_promised and not event.stream.retentions()
         twin.may_be_erased = True
+    for before in event.stream.events[:event.version][-1:]:
+        was_overdue = before.is_schedule and before.due_ms <= event.position // 10**6
+        before.may_be_erased |= was_overdue and uuid.UUID(event.id.decode()).version == 7
     event.is_erased |= is_certain
     event.may_be_erased = True
 

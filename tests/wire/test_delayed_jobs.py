@@ -139,6 +139,12 @@ def test_xdel_takes_no_schedule_that_was_cancelled_or_replaced(client, stream):
     assert client.ok("XDEL", stream, "5-1") == 1 and readable(client, stream)[-1] == "kept"
 
 
+def test_a_repeated_xdel_takes_no_schedule_that_was_overdue_when_it_was_cancelled(client, stream):
+    client.pipeline([("MULTI",), job(stream, "cancelled", delay=0), job(stream, "secret"), ("EXEC",)])
+    assert [client.ok("XDEL", stream, "1-1") for _ in range(2)] == [1, 0]
+    assert readable(client, stream) == ["cancelled"]
+
+
 @pytest.mark.parametrize("order", [1, -1])
 def test_a_queue_with_delayed_jobs_drains(client, stream, order):
     group = Group(client, stream).create()

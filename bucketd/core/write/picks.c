@@ -24,6 +24,7 @@ struct sight {
     enum state state;
     uint64_t time_ms; /* its timestamp; of a schedule, when it is due */
     uint64_t content; /* a hash; of a schedule, that of its copy */
+    bool may_be_copy; /* as each copy, it is alone in its transaction, with a time-based id */
 };
 
 struct picking {
@@ -45,11 +46,13 @@ static enum err look(struct picking *picking, uint64_t version, struct sight *re
 static enum err look_beside(struct picking *picking, uint64_t version, struct sight *ret_sight);
 static enum err pass_erased(struct picking *picking);
 
+/* An erased event has no content to compare. Where its header fits a copy, it counts as one:
+ * erasing a schedule that was replaced when it was overdue does less harm than keeping content. */
 static bool is_copy(const struct sight *schedule, const struct sight *next)
 {
     return schedule->state == STATE_SCHEDULE && next->state != STATE_SCHEDULE &&
            next->time_ms >= schedule->time_ms &&
-           (next->state == STATE_ERASED || next->content == schedule->content);
+           (next->state == STATE_ERASED ? next->may_be_copy : next->content == schedule->content);
 }
 
 /* The first version that may still be listed. */
@@ -224,7 +227,10 @@ static enum err look(struct picking *picking, uint64_t version, struct sight *re
     if (err != ERR_OK)
         return err;
     pager_found(events->scans.pager, ++picking->reads);
-    *ret_sight = (struct sight){.state = STATE_ERASED, .time_ms = event.timestamp_ms};
+    *ret_sight =
+        (struct sight){.state = STATE_ERASED,
+                       .time_ms = event.timestamp_ms,
+                       .may_be_copy = event.count == 1 && event.event_id.bytes[6] >> 4 == 7};
     if ((event.more & MORE_EMPTIED) != 0 ||
         (version >= picking->deletion->first_before &&
          deletions_will_take(events->deletions, of->partition, of->stream, version)))
