@@ -34,7 +34,8 @@ def is_played(snippet):
 def appends(snippet):
     """At port 9090. `sierradb -d DIR` finds the node itself, and has tests of its own below."""
     lines = [line for line in snippet.body.splitlines() if "sierradb " not in line]
-    return is_played(snippet) and any(APPEND.search(line) or "bank.py" in line for line in lines)
+    uses_library = snippet.place.startswith("docs/guides/") and "NewEvent(" in snippet.body
+    return is_played(snippet) and (uses_library or any(APPEND.search(line) or "bank.py" in line for line in lines))
 
 
 def events_of(node):

@@ -49,7 +49,7 @@ def test_programs_run_with_the_recommended_permissions(start: Callable[..., Node
     users.write_text("user default on nopass ~* +@all -@admin -@dangerous\n")
     users.chmod(0o600)
     node = start({"network.users_file": str(users), "deletion.streams": "person-*"})
-    programs = [snippet.body.replace("port=9090", f"port={node.port}")
+    programs = [snippet.body.replace(":9090", f":{node.port}")
                 for snippet in doc_tables.snippets("docs/guides/modelling.md") if '"$all"' in snippet.body]
     assert len(programs) == 1
     for words in *(["-c", program] for program in programs), \
@@ -63,10 +63,10 @@ def test_the_process_manager_with_any_partition_key(start: Callable[..., Node]) 
     node, key = start(), "{0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11}"
     invoices = {"order-17": "invoice-order-17", "order-{cart-9}": "invoice-order-{cart-9}",
                 "{acme}order-18": "invoice-{acme}order-18", f"{key}order-19": f"invoice-{key}order-19"}
-    [program] = [snippet.body for snippet in doc_tables.snippets("docs/guides/groups.md")
+    [program] = [snippet.body.replace(", follow=False", "") for snippet in doc_tables.snippets("docs/guides/groups.md")
                  if "InvoiceSent" in snippet.body]
     with node.client() as client, \
-            subprocess.Popen([sys.executable, "-c", program.replace("port=9090", f"port={node.port}")]) as worker:
+            subprocess.Popen([sys.executable, "-c", program.replace(":9090", f":{node.port}")]) as worker:
         try:
             for order in invoices:
                 client.ok("XADD", order, "*", "event_name", "OrderPaid", "payload", "12.50")
