@@ -42,6 +42,7 @@ bucket_core_sources = [
   'core/scan/candidates.c', 'core/scan/match.c', 'core/scan/positions.c',
   'core/scan/old.c', 'core/scan/ordered.c', 'core/scan/seek.c', 'core/scan/share.c',
   'core/runs/bundle.c', 'core/runs/directory.c', 'core/runs/erase.c', 'core/runs/file.c', 'core/runs/merge.c',
+  'core/runs/pace.c',
   'core/runs/runs.c', 'core/runs/sorter.c', 'core/runs/upkeep.c', 'core/runs/writer.c',
   'core/raft/catchup.c', 'core/raft/changes.c', 'core/raft/election.c', 'core/raft/follow.c', 'core/raft/lead.c',
   'core/raft/members.c', 'core/raft/peers.c', 'core/raft/raft.c', 'core/raft/roles.c', 'core/raft/state.c',

@@ -34,6 +34,7 @@ struct bucket {
     struct pager pager;
     struct segments segments;
     struct runs runs;
+    struct merge_pace merge_pace;
     struct upkeep upkeep;
     uint64_t checked_round; /* of the scrubber, behind which the runs were checked */
     struct timers timers;

@@ -9,15 +9,17 @@ static void on_room(void *ctx);
 void merging_init(struct bucket *bucket)
 {
     const struct bucket_config *config = &bucket->config;
-    const struct upkeep_config upkeep = {
-        .runs = &bucket->runs,
-        .content = config->run_content,
-        .file_bytes = or_default(config->run_file_bytes, FILE_BYTES_DEFAULT),
-        .bytes_per_s = or_default(config->merge_bytes_per_s, BYTES_PER_S_DEFAULT),
-        .check_bytes_per_s = config->scrub_bytes_per_s,
-        .ctx = bucket,
-        .on_damage = repair_on_damage,
-        .on_room = on_room};
+    const struct upkeep_config upkeep = {.runs = &bucket->runs,
+                                         .pace = &bucket->merge_pace,
+                                         .content = config->run_content,
+                                         .file_bytes =
+                                             or_default(config->run_file_bytes, FILE_BYTES_DEFAULT),
+                                         .check_bytes_per_s = config->scrub_bytes_per_s,
+                                         .ctx = bucket,
+                                         .on_damage = repair_on_damage,
+                                         .on_room = on_room};
+    merge_pace_init(&bucket->merge_pace,
+                    or_default(config->merge_bytes_per_s, BYTES_PER_S_DEFAULT));
     runs_init(&bucket->runs, &bucket->segments);
     upkeep_init(&bucket->upkeep, &upkeep);
 }
@@ -38,7 +40,8 @@ uint64_t merging_turn(struct bucket *bucket, uint64_t now)
     if (bucket->scrub.counts.rounds != bucket->checked_round)
         upkeep_check(&bucket->upkeep);
     bucket->checked_round = bucket->scrub.counts.rounds;
-    return upkeep_turn(&bucket->upkeep, now, state);
+    const uint64_t next = merge_pace_turn(&bucket->merge_pace, now, wal_written_bytes(bucket->wal));
+    return min_u64(next, upkeep_turn(&bucket->upkeep, now, state));
 }
 
 bool merging_make_room(void *ctx)

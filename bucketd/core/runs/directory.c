@@ -7,7 +7,7 @@
 struct found {
     struct runs *runs;
     bool are_wanted, has_copies;
-    size_t names;         /* in the directory */
+    size_t names;         /* of runs' files in the directory */
     struct buf pieces;    /* struct run: files of one run that follow each other */
     struct run_id summed; /* the last run whose segments were asked for their lineages */
     uint32_t lineages;
@@ -48,7 +48,7 @@ static void on_name(void *ctx, const char *name)
     struct env *env = found->runs->segments->config.env;
     struct run_file *file = NULL;
     char path[RUN_PATH_LEN];
-    found->names++;
+    found->names += run_file_is_name(name);
     if (!found->are_wanted || !run_file_path_of_name(name, path))
         return;
     const enum err err = run_file_open(env->disk, path, &file);
@@ -175,7 +175,8 @@ static void note_leftover(void *ctx, const char *name)
     const size_t before = leftovers->paths.len;
     buf_printf(&leftovers->paths, RUNS_DIR "/%s", name);
     buf_append_zeros(&leftovers->paths, 1);
-    if (is_listed(leftovers->runs, (const char *)leftovers->paths.ptr + before))
+    if (!run_file_is_name(name) ||
+        is_listed(leftovers->runs, (const char *)leftovers->paths.ptr + before))
         leftovers->paths.len = before;
 }
 

@@ -51,6 +51,12 @@ void run_file_path(const struct run_header *header, char path[static RUN_PATH_LE
              (uint32_t)header->id.from, (uint32_t)header->id.to, (uint32_t)header->hash_from);
 }
 
+bool run_file_is_name(const char *name)
+{
+    char path[RUN_PATH_LEN];
+    return run_file_path_of_name(name, path) || strcmp(name, RUN_NEW_NAME) == 0;
+}
+
 bool run_file_path_of_name(const char *name, char path[static RUN_PATH_LEN])
 {
     const int len = snprintf(path, RUN_PATH_LEN, RUNS_DIR "/%s", name);

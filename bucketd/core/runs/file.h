@@ -22,6 +22,8 @@ struct run_slot {
 
 uint32_t run_hash(const struct format_salt *salt, uint32_t partition, struct span stream);
 void run_file_path(const struct run_header *header, char path[static RUN_PATH_LEN]);
+/* Tells whether a name in RUNS_DIR belongs to the runs. Other files there have other owners. */
+bool run_file_is_name(const char *name);
 /* For a name in RUNS_DIR. False if no file of a run can be called so. */
 bool run_file_path_of_name(const char *name, char path[static RUN_PATH_LEN]) MUST_CHECK;
 /* The sum of run_lineage over the segments from..to - 1. One without a header counts as 0. */

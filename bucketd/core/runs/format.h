@@ -26,6 +26,7 @@
 #define RUN_VERSION 1U
 /* With the segments: it goes where they go. */
 #define RUNS_DIR     "segments/runs"
+#define RUN_NEW_NAME "new" /* A file has this name until it is complete. */
 #define RUN_PATH_LEN 64U
 #define RUN_HASH_END (UINT64_C(1) << 32)
 

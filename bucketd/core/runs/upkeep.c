@@ -21,9 +21,6 @@
 #define MEMORY_PART      16U
 #define MEMORY_BYTES_MIN (4U << 10)
 #define MEMORY_BYTES_MAX (8U << 20)
-/* For so long after an append, merges run at this part of their rate. */
-#define BUSY_NS   (NS_PER_S / 10)
-#define BUSY_PART 4U
 /* Other buckets and programs fill the disk, too, and tell nobody. */
 #define LOOK_NS      NS_PER_S
 #define PAUSE_NS_MIN (100 * NS_PER_MS)
@@ -72,11 +69,11 @@ static uint64_t room_of(const struct upkeep *upkeep)
     return disk->ops->room(disk);
 }
 
-/* When the job that has ended has paid for these bytes. */
-static uint64_t paced_until(const struct upkeep *upkeep, uint64_t bytes)
+static struct merge_backlog backlog_of(const struct upkeep *upkeep)
 {
-    const uint64_t part = upkeep->began_ns < upkeep->busy_until_ns ? BUSY_PART : 1;
-    return upkeep->began_ns + part * (bytes * NS_PER_S / upkeep->config.bytes_per_s);
+    if (upkeep->config.content == RUN_CONTENT_NONE)
+        return (struct merge_backlog){0};
+    return (struct merge_backlog){.uncovered = upkeep_uncovered(upkeep)};
 }
 
 void upkeep_init(struct upkeep *upkeep, const struct upkeep_config *config)
@@ -87,7 +84,6 @@ void upkeep_init(struct upkeep *upkeep, const struct upkeep_config *config)
 void upkeep_open(struct upkeep *upkeep)
 {
     const enum run_content content = upkeep->config.content;
-    upkeep->log_bytes = wal_written_bytes(segments_of(upkeep)->config.wal);
     upkeep->has_leftovers =
         runs_open(upkeep->config.runs, content != RUN_CONTENT_NONE, content == RUN_CONTENT_EVENTS);
 }
@@ -159,10 +155,7 @@ uint64_t upkeep_turn(struct upkeep *upkeep, uint64_t now, struct upkeep_state st
 {
     const struct runs *runs = upkeep->config.runs;
     const bool takes_room = runs_have_files(runs) || upkeep->merge != NULL;
-    const uint64_t log_bytes = wal_written_bytes(runs->segments->config.wal);
-    if (log_bytes > upkeep->log_bytes)
-        upkeep->busy_until_ns = now + BUSY_NS;
-    upkeep->log_bytes = log_bytes;
+    merge_pace_set_backlog(upkeep->config.pace, MERGE_RUNS, backlog_of(upkeep));
     if (takes_room && (now >= upkeep->look_ns || state.is_full))
         look_at_room(upkeep, now, state.is_full);
     const bool may_merge = state.may_merge && !state.is_full && !upkeep->owes_room &&
@@ -212,13 +205,14 @@ static uint64_t start_next(struct upkeep *upkeep, uint64_t now, bool may_merge)
 {
     const bool erases = upkeep->erasures != NULL;
     const bool sweeps = upkeep->has_leftovers && now >= upkeep->sweep_ns;
+    const uint64_t merge_ns =
+        max_u64(upkeep->not_before_ns, merge_pace_due_ns(upkeep->config.pace, MERGE_RUNS));
     if (!erases && sweeps) {
         start(upkeep, UPKEEP_SWEEP, now);
     } else if (erases && (now >= upkeep->erase_ns || upkeep->owes_room)) {
         upkeep->ends_erasure = !fill_batch(upkeep);
         start(upkeep, upkeep->ends_erasure ? UPKEEP_SWEEP : UPKEEP_ERASE, now);
-    } else if (may_merge && now >= upkeep->not_before_ns && !upkeep->has_leftovers &&
-               plan_merge(upkeep)) {
+    } else if (may_merge && now >= merge_ns && !upkeep->has_leftovers && plan_merge(upkeep)) {
         start(upkeep, UPKEEP_MERGE, now);
     } else if (may_merge && now >= upkeep->check_ns && find_checked(upkeep)) {
         start(upkeep, UPKEEP_CHECK, now);
@@ -226,8 +220,9 @@ static uint64_t start_next(struct upkeep *upkeep, uint64_t now, bool may_merge)
         uint64_t next = upkeep->has_leftovers && !erases ? upkeep->sweep_ns : UINT64_MAX;
         if (erases)
             next = min_u64(next, upkeep->erase_ns);
-        if (may_merge && now < upkeep->not_before_ns)
-            next = min_u64(next, upkeep->not_before_ns);
+        const uint64_t retry_ns = max_u64(merge_ns, upkeep->not_before_ns);
+        if (may_merge && now < retry_ns)
+            next = min_u64(next, retry_ns);
         if (may_merge && upkeep->check_from != UINT64_MAX)
             next = min_u64(next, upkeep->check_ns);
         return upkeep->config.runs->void_from != UINT64_MAX ? now : next;
@@ -489,7 +484,7 @@ static void on_merged(struct upkeep *upkeep)
     }
     upkeep->merged_bytes += merge->read_bytes;
     upkeep->merged_hash = merge->hash;
-    upkeep->not_before_ns = paced_until(upkeep, merge->read_bytes);
+    merge_pace_charge(upkeep->config.pace, MERGE_RUNS, upkeep->began_ns, merge->read_bytes);
     if (upkeep->err != ERR_OK && !merge->is_cancelled)
         on_merge_failed(upkeep);
     if (merge->file != NULL) {

@@ -11,13 +11,15 @@
 
 #include "bucketd/core/runs/erase.h"
 #include "bucketd/core/runs/merge.h"
+#include "bucketd/core/runs/pace.h"
 #include "common/run_content.h"
 
 struct upkeep_config {
     struct runs *runs;
+    struct merge_pace *pace;
     enum run_content content; /* not RUN_CONTENT_AUTO */
     uint64_t file_bytes;      /* twice as many are left free on the disk */
-    uint64_t bytes_per_s, check_bytes_per_s;
+    uint64_t check_bytes_per_s;
     void *ctx;
     /* Events of this segment can't be read. */
     void (*on_damage)(void *ctx, uint64_t segment);
@@ -33,10 +35,8 @@ struct upkeep {
     enum upkeep_work work; /* of the job that runs */
     enum err err;          /* its result */
     uint64_t began_ns;
-    uint64_t not_before_ns; /* the next piece of a merge */
+    uint64_t not_before_ns; /* A merge has failed or found no room, and waits until then. */
     uint64_t pause_ns;      /* after the last failure; 0: there was none since a success */
-    uint64_t log_bytes;     /* at the last turn */
-    uint64_t busy_until_ns; /* the log has grown lately */
 
     struct run_merge *merge; /* of the file at hand */
     uint64_t merged_hash;    /* up to which it has come */

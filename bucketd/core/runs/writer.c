@@ -3,7 +3,7 @@
 
 #include "bucketd/core/log/decode.h"
 
-#define NEW_PATH RUNS_DIR "/new"
+#define NEW_PATH RUNS_DIR "/" RUN_NEW_NAME
 /* Its directory is in memory until the file ends. */
 #define SLOTS_MAX (1U << 19)
 

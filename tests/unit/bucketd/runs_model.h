@@ -146,7 +146,7 @@ static inline void model_check(struct model *model)
         model_check_range(model, i, 0, false, MODEL_VERSIONS);
 }
 
-/* What lies in the directory of the runs, whether the bucket knows it or not. */
+/* The files of runs on the disk, whether the bucket knows them or not. */
 struct run_dir {
     struct mem_disk *mem;
     struct span sought;
@@ -158,6 +158,8 @@ static inline void run_dir_add(void *ctx, const char *name)
 {
     struct run_dir *dir = ctx;
     char path[RUN_PATH_LEN];
+    if (!run_file_is_name(name))
+        return;
     snprintf(path, sizeof path, RUNS_DIR "/%s", name);
     const struct buf *bytes = mem_disk_bytes(dir->mem, path);
     dir->files++;

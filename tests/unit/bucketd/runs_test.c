@@ -124,6 +124,23 @@ START_TEST(runs_of_other_content_are_replaced)
 }
 END_TEST
 
+START_TEST(a_sweep_leaves_the_files_of_others)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    struct disk *disk = &model->run->mem->disk;
+    struct file *file;
+    model_fill(model, 3);
+    let_pass(model->run, QUIET_NS);
+    ck_assert_int_eq(disk->ops->open(disk, RUNS_DIR "/other", OPEN_CREATE, &file), ERR_OK);
+    disk->ops->close(disk, file);
+    model_restart(model, RUN_CONTENT_NONE);
+    let_pass(model->run, QUIET_NS);
+    ck_assert_uint_eq(run_dir_of(model->run->mem, (struct span){0}).files, 0);
+    ck_assert_ptr_nonnull(mem_disk_bytes(model->run->mem, RUNS_DIR "/other"));
+    model_free(model);
+}
+END_TEST
+
 static int compare_numbers(const void *a, const void *b)
 {
     return (*(const uint64_t *)a > *(const uint64_t *)b) -
@@ -254,6 +271,7 @@ int main(void)
     tcase_add_loop_test(tcase, the_check_of_a_version_reads_no_covered_index, 0, 2);
     tcase_add_test(tcase, a_log_without_runs_gets_them_at_the_configured_rate);
     tcase_add_test(tcase, runs_of_other_content_are_replaced);
+    tcase_add_test(tcase, a_sweep_leaves_the_files_of_others);
     tcase_add_test(tcase, streams_of_one_hash_stay_apart);
     tcase_add_test(tcase, an_erasure_rewrites_only_its_bundles);
     tcase_add_test(tcase, runs_shrink_with_the_log);

@@ -1,0 +1,77 @@
+/* Computes the rate of merges, and when the next piece of each class is due (pace.h). */
+#include "bucketd/core/runs/pace.h"
+
+#include "bucketd/core/env.h"
+
+#define NS_PER_S 1000000000ULL
+/* For this long after an append, the rate is divided by BUSY_PART. */
+#define BUSY_NS   (NS_PER_S / 10)
+#define BUSY_PART 4U
+/* Merges read about ten bytes for each byte of a large log. They need a margin to catch up. */
+#define READ_PER_APPENDED_MAX 32U
+/* The rate of appends is measured over this time. */
+#define WINDOW_NS NS_PER_S
+/* A bucket keeps its share through pauses of this length. */
+#define LINGER_NS NS_PER_S
+
+static struct merge_share even_share(const struct merge_pace *pace)
+{
+    return (struct merge_share){.bytes_per_s = pace->even_bytes_per_s, .is_limit = true};
+}
+
+void merge_pace_init(struct merge_pace *pace, uint64_t even_bytes_per_s)
+{
+    *pace = (struct merge_pace){.even_bytes_per_s = even_bytes_per_s, .log_bytes = UINT64_MAX};
+    pace->share = even_share(pace);
+}
+
+uint64_t merge_pace_turn(struct merge_pace *pace, uint64_t now_ns, uint64_t log_bytes)
+{
+    if (log_bytes > pace->log_bytes) {
+        pace->busy_until_ns = now_ns + BUSY_NS;
+        pace->window_bytes += log_bytes - pace->log_bytes;
+    }
+    pace->log_bytes = log_bytes;
+    if (now_ns - pace->window_ns >= WINDOW_NS) {
+        const uint64_t window_ms = (now_ns - pace->window_ns) / NS_PER_MS;
+        pace->append_bytes_per_s = pace->window_bytes * 1000 / window_ms;
+        pace->window_ns = now_ns;
+        pace->window_bytes = 0;
+    }
+    if (merge_pace_is_active(pace) && now_ns >= pace->active_until_ns) {
+        pace->active_until_ns = 0;
+        pace->share = even_share(pace);
+    }
+    return merge_pace_is_active(pace) ? pace->active_until_ns : UINT64_MAX;
+}
+
+void merge_pace_charge(struct merge_pace *pace, enum merge_class which, uint64_t began_ns,
+                       uint64_t read_bytes)
+{
+    const uint64_t cost_ns = read_bytes * NS_PER_S / merge_pace_rate(pace, began_ns);
+    for (uint32_t later = which; later < MERGE_CLASSES; later++)
+        pace->due_ns[later] = max_u64(pace->due_ns[later], began_ns) + cost_ns;
+    pace->active_until_ns = pace->due_ns[MERGE_CLASSES - 1] + LINGER_NS;
+}
+
+uint64_t merge_pace_rate(const struct merge_pace *pace, uint64_t now_ns)
+{
+    const uint64_t part = now_ns < pace->busy_until_ns ? BUSY_PART : 1;
+    uint64_t ceiling =
+        max_u64(pace->share.bytes_per_s / part, READ_PER_APPENDED_MAX * pace->append_bytes_per_s);
+    if (pace->share.is_limit)
+        ceiling = min_u64(ceiling, pace->share.bytes_per_s);
+    uint64_t backlog = 0;
+    for (uint32_t i = 0; i < MERGE_CLASSES; i++)
+        backlog = max_u64(backlog, max_u64(pace->backlogs[i].uncovered, pace->backlogs[i].overdue));
+    uint64_t rate = max_u64(pace->even_bytes_per_s / part, 1);
+    for (; backlog > MERGE_BACKLOG_USUAL && rate < ceiling; backlog--)
+        rate *= 2;
+    return max_u64(min_u64(rate, ceiling), 1);
+}
+
+void merge_pace_set_share(struct merge_pace *pace, struct merge_share share)
+{
+    if (merge_pace_is_active(pace))
+        pace->share = share;
+}
