@@ -1,4 +1,5 @@
-/* Each change remembers the saved form of what it has replaced, until it is committed. */
+/* The table of timers; table.h states its algorithm and invariants. Snapshots and undo logs hold a
+ * timer in the same saved form, so `replace` installs timers from the log and from an undo log. */
 #include "bucketd/core/timers/table.h"
 
 #include <stdlib.h>
@@ -10,7 +11,7 @@
 #include "common/assert.h"
 #include "common/xxhash_inline.h"
 
-/* A stream's place in one of the two sets. It is the head of an item that undoes a change. */
+/* A slot is a stream's place in one of the two sets. Each item of an undo log begins with one. */
 struct slot {
     uint64_t hash[2];
     uint64_t is_retention;
@@ -29,6 +30,7 @@ static void add_schedule(struct timer_table *table, const struct stored_schedule
 static bool add_retention(struct timer_table *table, struct span *saved);
 static void save_one(const struct stream_timer *timer, bool is_retention, struct buf *out);
 static void clear_set(struct timer_set *set);
+static size_t check_set(const struct timer_set *set);
 
 static struct slot slot_of_stream(const struct timer_table *table, uint32_t partition,
                                   struct span stream, bool is_retention)
@@ -52,7 +54,7 @@ static struct stream_timer *find(const struct timer_table *table, const struct s
     return entry != NULL ? timer_of(entry) : NULL;
 }
 
-/* The leader is to look at the age of its stream's events. */
+/* Makes a setting due at once, so that the leader looks at the age of the stream's events. */
 static void arm(struct timer_table *table, struct stream_timer *retention)
 {
     if (((struct retention_timer *)retention)->stored.max_age_s > 0)
@@ -65,6 +67,17 @@ void timer_table_clear(struct timer_table *table)
     clear_set(&table->retentions);
     buf_release(&table->backlog);
     table->applied = table->commit_idx = 0;
+}
+
+void timer_table_check_invariants(const struct timer_table *table)
+{
+    const struct deferred_change *backlog = BUF_ITEMS(struct deferred_change, &table->backlog);
+    const size_t deferred = BUF_COUNT(struct deferred_change, &table->backlog);
+    ASSERT(check_set(&table->schedules) == table->schedules.by_stream.count);
+    (void)check_set(&table->retentions);
+    ASSERT(table->applied <= deferred);
+    for (size_t i = table->applied + 1; i < deferred; i++)
+        ASSERT(backlog[i - 1].idx <= backlog[i].idx);
 }
 
 struct schedule_timer *timer_table_schedule(const struct timer_table *table, uint32_t partition,
@@ -112,7 +125,7 @@ static void end_schedule(struct timer_table *table, uint64_t idx, const struct s
                         idx, {.hash = {slot->hash[0], slot->hash[1]}, .due_ms = UINT64_MAX}});
 }
 
-/* The stream has a new event. */
+/* A new event may become too old, so the setting of its stream needs a timer. */
 static void watch_age(struct timer_table *table, struct slot slot)
 {
     slot.is_retention = true;
@@ -248,7 +261,7 @@ void timer_table_on_clock_jump(struct timer_table *table)
     }
 }
 
-/* After the start, each change takes two out of the backlog, which so ends under any load. */
+/* After the start, each change takes two out of the backlog, so that it drains under any load. */
 static void change_schedule(struct timer_table *table, const struct deferred_change *changed)
 {
     const bool defers = table->defers_from > 0;
@@ -269,7 +282,7 @@ static void apply(struct timer_table *table, const struct deferred_change *chang
            span_of(stored, stored->due_ms != UINT64_MAX ? sizeof *stored : 0));
 }
 
-/* saved: what the slot has afterwards; empty: nothing. */
+/* Puts the timer in `saved` into the slot, and logs how to undo that. No bytes empty the slot. */
 static void change(struct timer_table *table, uint64_t idx, const struct slot *slot,
                    struct span saved)
 {
@@ -307,8 +320,8 @@ static void replace(struct timer_table *table, const struct slot *slot, struct s
     }
 }
 
-/* Within a millisecond they mostly fire in the order of their events, which are then read in one
- * sweep. */
+/* The schedules of one millisecond mostly fire in the order of their events, which makes the reads
+ * of these events sequential. */
 static void add_schedule(struct timer_table *table, const struct stored_schedule *stored)
 {
     struct schedule_timer *schedule = malloc(sizeof *schedule);
@@ -322,7 +335,7 @@ static void add_schedule(struct timer_table *table, const struct stored_schedule
                (stored->due_ms * NS_PER_MS) + ((uint64_t)stored->sequence % NS_PER_MS));
 }
 
-/* Takes it off `saved`. False: it is cut short. */
+/* Takes one setting off `saved`, and adds it. Returns false if the bytes end too early. */
 static bool add_retention(struct timer_table *table, struct span *saved)
 {
     struct stored_retention stored;
@@ -347,7 +360,7 @@ static bool add_retention(struct timer_table *table, struct span *saved)
 
 /* --- snapshots --- */
 
-/* Schedules stand in the order of their heap, which then builds without a move. */
+/* Schedules are saved in the order of their heap, so that a load builds it without a move. */
 void timer_table_save(struct timer_table *table, struct buf *out)
 {
     timer_table_catch_up(table, UINT64_MAX);
@@ -415,4 +428,26 @@ static void clear_set(struct timer_set *set)
     hash_index_release(&set->by_stream);
     timers_release(&set->by_time);
     uncommitted_release(&set->undo);
+}
+
+/* Returns how many timers of the set are in its heap. */
+static size_t check_set(const struct timer_set *set)
+{
+    const struct timer *const *heap = BUF_ITEMS(const struct timer *, &set->by_time.heap);
+    size_t armed = 0;
+    for (struct hash_entry *entry = NULL;
+         (entry = hash_index_each(&set->by_stream, entry)) != NULL;) {
+        const struct timer *timer = &timer_of(entry)->timer;
+        if (timer->place == 0)
+            continue;
+        armed++;
+        ASSERT(heap[timer->place - 1] == timer);
+        ASSERT(timer->place == 1 || heap[(timer->place / 2) - 1]->at_ns <= timer->at_ns);
+    }
+    ASSERT(armed == BUF_COUNT(struct timer *, &set->by_time.heap));
+    struct uncommitted_item item;
+    uint64_t idx = 0;
+    for (size_t at = 0; uncommitted_next(&set->undo, &at, &item); idx = item.idx)
+        ASSERT(item.idx >= idx && item.head.len == sizeof(struct slot));
+    return armed;
 }

@@ -1,13 +1,24 @@
-/* What a bucket's streams wait for: schedules, and the retention that XCFGSET has set. A stream has
- * at most one of each. Pure.
+/* The table of a bucket's timers: the schedules that wait, and the retention settings of XCFGSET.
+ * A stream has at most one of each. The module is pure.
  *
- * The table follows the end of the log on every replica, uncommitted entries included, and a cut
- * undoes their effects. A schedule is in it exactly while its event is the last of its stream, and
- * isn't deleted. So the copy that a leader appends ends it, and none fires twice.
+ * 1. Every replica applies each entry to the table as it reaches the end of the log, committed or
+ *    not. Only the leader acts on the timers (write/firing.c).
+ * 2. Until its entry is committed, each change keeps the value that it has replaced in an undo log.
+ *    A truncation (`cut`) restores these values, newest first.
+ * 3. A snapshot stores the table as it was at the end of a sealed segment. A start loads the newest
+ *    snapshot, and replays the entries after it.
+ * 4. A start doesn't wait for many schedules: it queues their changes in a backlog, which is
+ *    applied between requests.
  *
- * A schedule knows its stream only by a hash of 128 bits, so that a million of them are small and
- * load quickly. A start doesn't wait even for that: changes of many schedules are put into a
- * backlog, which is worked off between requests. */
+ * Invariants, of which timer_table_check_invariants asserts those that need no log:
+ * - With an empty backlog, a schedule is in the table exactly while its event is the last one of
+ *   its stream and isn't deleted. The leader's copy therefore ends it, and none fires twice.
+ * - Every schedule is in the heap of its set. A setting is there only while the leader has to look
+ *   at its stream.
+ * - The undo logs and the backlog are in the order of the log.
+ *
+ * A schedule knows its stream only by a 128-bit hash, so that a million of them are small and load
+ * quickly. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
@@ -17,19 +28,19 @@
 #include "proto/extensions.h"
 
 struct stream_timer {
-    struct timer timer;      /* in nanoseconds since 1970: when the leader looks at it next */
-    struct hash_entry entry; /* its key is one half of the hash ... */
-    uint64_t check;          /* ... and this the other */
+    struct timer timer;      /* The leader looks at the stream then, in nanoseconds since 1970. */
+    struct hash_entry entry; /* The key is the low half of the stream's hash. */
+    uint64_t check;          /* This is the high half. */
 };
 
 struct schedule_timer {
     struct stream_timer base;
     uint64_t due_ms;
-    uint64_t sequence : 48; /* of its event */
+    uint64_t sequence : 48; /* The scheduled event has this sequence. */
     uint64_t partition : 16;
 };
 
-/* Its timer isn't set while the leader knows that no event can become too old. */
+/* A setting's timer isn't set while the leader knows that no event can become too old. */
 struct retention_timer {
     struct stream_timer base;
     struct stored_retention stored;
@@ -38,7 +49,7 @@ struct retention_timer {
 
 struct deferred_change {
     uint64_t idx;
-    struct stored_schedule schedule; /* with the time UINT64_MAX: its stream has none */
+    struct stored_schedule schedule; /* A `due_ms` of UINT64_MAX ends the schedule. */
 };
 
 struct timer_set {
@@ -47,40 +58,44 @@ struct timer_set {
     struct uncommitted undo;
 };
 
-/* Zeroed but for the first three fields, it is empty. */
+/* A table is empty if all but its first three fields are zero. */
 struct timer_table {
-    uint64_t seed; /* timer_table_seed */
-    int planted;   /* enum planted */
-    /* While it has so many schedules, further changes go into the backlog. 0: none does. */
+    uint64_t seed; /* The hashes of streams start from timer_table_seed. */
+    int planted;   /* This is an enum planted. */
+    /* Once the table has this many schedules, further changes go into the backlog. 0 turns that
+     * off. */
     uint64_t defers_from;
     struct timer_set schedules, retentions;
-    struct buf backlog; /* struct deferred_change, in the order of the log ... */
-    size_t applied;     /* ... of which so many are done */
+    struct buf backlog; /* The items are struct deferred_change. */
+    size_t applied;     /* This many of them have been applied. */
     uint64_t commit_idx;
 };
 
-/* Snapshots have hashes, so it is the same at each start. */
+/* Snapshots store hashes, so the seed must be the same at each start. */
 static inline uint64_t timer_table_seed(const struct uuid *cluster_id)
 {
     return load_u64(cluster_id->bytes) ^ load_u64(cluster_id->bytes + sizeof(uint64_t));
 }
 
-/* Leaves it empty. */
+/* Frees all timers, and leaves the table empty. */
 void timer_table_clear(struct timer_table *table);
+/* Asserts the invariants above. It takes linear time, so only tests and simulators call it. */
+void timer_table_check_invariants(const struct timer_table *table);
 
-/* The log has an entry more. */
+/* Applies the entry that the log has just got. */
 void timer_table_on_entry(struct timer_table *table, const struct wal_entry *entry);
-/* The same for an event without extensions that deletes nothing. */
+/* Does the same without decoding, for an event that has no extensions and deletes nothing. */
 void timer_table_on_append(struct timer_table *table, uint64_t idx, uint32_t partition,
                            struct span stream);
 void timer_table_on_cut(struct timer_table *table, uint64_t from_idx);
 void timer_table_on_commit(struct timer_table *table, uint64_t idx);
-/* What the leader has found out about ages may rest on entries that will be cut. */
+/* Makes every setting due, because the leader's findings may rest on entries that will be cut. */
 void timer_table_on_deposed(struct timer_table *table);
-/* What the leader has put off by a wrong clock is due at its own time again. */
+/* Resets the timers that the leader has postponed by a clock that was wrong. */
 void timer_table_on_clock_jump(struct timer_table *table);
 
-/* Applies at most so many changes of the backlog. Until it is empty, `schedules` is out of date. */
+/* Applies at most `count` changes of the backlog. Until that is empty, `schedules` is out of date.
+ */
 void timer_table_catch_up(struct timer_table *table, uint64_t count);
 
 static inline uint64_t timer_table_backlog(const struct timer_table *table)
@@ -94,27 +109,28 @@ static inline bool timer_table_awaits_commit(const struct timer_table *table)
            0;
 }
 
-/* As log/format.h says. An empty table has no bytes. */
+/* Appends the table in the layout of log/format.h. An empty table has no bytes. */
 void timer_table_save(struct timer_table *table, struct buf *out);
-/* Into an empty table. False: these aren't such bytes, and only some were taken. */
+/* Loads a snapshot into an empty table. Returns false if the bytes are malformed, and the table
+ * then holds only a part of them. */
 bool timer_table_load(struct timer_table *table, struct span bytes) MUST_CHECK;
 
-/* With a backlog, an upper bound. */
+/* While there is a backlog, the count is an upper bound. */
 static inline uint64_t timer_table_count(const struct timer_table *table)
 {
     return table->schedules.by_stream.count + table->retentions.by_stream.count +
            timer_table_backlog(table);
 }
 
-/* The schedules that are due by then. It looks at all. */
+/* Counts the schedules that are due by that time. It takes linear time. */
 uint64_t timer_table_count_due(const struct timer_table *table, uint64_t time_ms);
 
-/* These return NULL where there is none. */
+/* The lookups return NULL if there is no such timer. */
 struct schedule_timer *timer_table_schedule(const struct timer_table *table, uint32_t partition,
                                             struct span stream);
 struct retention_timer *timer_table_retention(const struct timer_table *table, uint32_t partition,
                                               const struct uuid *key, struct span stream);
-/* The one that the leader looks at next. */
+/* Returns the schedule that the leader looks at next. */
 static inline struct schedule_timer *timer_table_next_schedule(const struct timer_table *table)
 {
     return (struct schedule_timer *)timers_first(&table->schedules.by_time);

@@ -152,7 +152,7 @@ static void stamp(struct writer *writer)
     trust->stamp_ns = UINT64_MAX;
 }
 
-/* By how much a clock has jumped since it was last read; 0: by too little to count. */
+/* Returns how far a clock has jumped since it was last read, or 0 if that is too little. */
 static int64_t jump_ms(uint64_t *last_ms, uint64_t now_ms, uint64_t passed_ms)
 {
     const uint64_t due_ms = *last_ms + passed_ms;
@@ -192,7 +192,7 @@ uint64_t trust_probation_ms(const struct writer *writer, uint64_t age_ms)
     return probation_ms - min_u64(probation_ms, running_ms);
 }
 
-/* The time of a new header among those that aren't later than this; 0: there is none. */
+/* Returns the time of a recent segment header that isn't later than `until_ms`, or 0. */
 static uint64_t header_until(struct writer *writer, uint64_t until_ms)
 {
     struct trust *trust = &writer->trust;

@@ -37,7 +37,7 @@ uint64_t schedules_turn(struct writer *writer)
     return firing->rest_until_ns;
 }
 
-/* The stream may have got another schedule meanwhile, or none. */
+/* While the write waited, the stream's schedule may have been replaced or cancelled. */
 enum err schedules_resume(struct writer *writer, const struct own_write *write)
 {
     struct events *events = writer->events;
@@ -68,7 +68,7 @@ static enum err fire(struct writer *writer, struct pager_wait *wait, struct time
     if (err != ERR_OK)
         return err == ERR_AGAIN ? ERR_AGAIN : ERR_OK;
     const uint64_t bound = wal_entry_bound(events->append.events, 1);
-    if (bound > wal_entry_max(events->wal)) { /* segments were made smaller */
+    if (bound > wal_entry_max(events->wal)) { /* The segments were made smaller. */
         firing_put_off(writer, &writer->schedules, timers, timer, time_ms);
         return ERR_OK;
     }
@@ -81,7 +81,7 @@ static enum err fire(struct writer *writer, struct pager_wait *wait, struct time
     return err;
 }
 
-/* Into the scratch. ERR_HELD: it must wait for its key. */
+/* Builds the copy in the scratch memory of appends. Returns ERR_HELD if its key is locked. */
 static enum err prepare_copy(struct writer *writer, const struct schedule_timer *schedule,
                              uint64_t time_ms, struct msg_append_req *ret_req)
 {
