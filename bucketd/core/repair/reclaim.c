@@ -16,8 +16,11 @@
 #define REST_NS     1000000U
 /* For trimmed events alone, a segment isn't left before it has this part of its size. */
 #define LEFT_PART 16U
+/* A checkpoint comes after so many events of `$deletions`. */
+#define CHECKPOINT_EVENTS 8192U
 
 static void begin_round(struct reclaim *reclaim);
+static void begin_checkpoint(struct reclaim *reclaim);
 static void end_round(struct reclaim *reclaim, uint64_t now, enum err err);
 static void step(struct reclaim *reclaim, uint64_t now);
 static void keep_open_prepares(struct reclaim *reclaim);
@@ -81,7 +84,8 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
     reclaim->changes = deletions->changes;
     /* Before deletions are refused, and before a start has too many of them to read. */
     if (deletions->newer > 0 &&
-        (deletions_fullness(deletions) >= 50 || deletions->newer >= deletions->erasures_max / 2))
+        (deletions_fullness(deletions) >= 50 ||
+         reclaim->checkpointed + deletions->newer >= deletions->erasures_max / 2))
         reclaim->due_ns = 0;
     if (reclaim->running || reclaim->wait.pending)
         return UINT64_MAX;
@@ -92,6 +96,12 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
     }
     if (reclaim->phase == RECLAIM_IDLE && now >= max_u64(reclaim->due_ns, reclaim->not_before_ns))
         begin_round(reclaim);
+    if (reclaim->phase == RECLAIM_IDLE && now >= reclaim->not_before_ns &&
+        deletions->newer >= CHECKPOINT_EVENTS && erasures_count(&deletions->waiting) == 0 &&
+        !deletions->incomplete) {
+        begin_checkpoint(reclaim);
+        return UINT64_MAX;
+    }
     if (reclaim->phase != RECLAIM_IDLE && now >= reclaim->not_before_ns)
         step(reclaim, now);
     if (reclaim->phase == RECLAIM_IDLE)
@@ -108,6 +118,7 @@ static void begin_round(struct reclaim *reclaim)
     struct wal *wal = reclaim->config.wal;
     deletions_begin_round(deletions, &reclaim->goal);
     reclaim->due_ns = UINT64_MAX;
+    reclaim->checkpointed = 0;
     reclaim->goal_rises = deletions->rises;
     reclaim->erases = erasures_count(&deletions->waiting) > 0;
     reclaim->trims = deletions->rises != reclaim->rises;
@@ -121,6 +132,20 @@ static void begin_round(struct reclaim *reclaim)
         reclaim->goal.uncut = reclaim->end;
     reclaim->back_end = reclaim->clear = 0;
     reclaim->phase = RECLAIM_LEAVE;
+}
+
+/* The next full round stays due when it was, and still finds the trims. The entry that is reported
+ * as erased stays too, because the archive checks its objects whenever that rises. */
+static void begin_checkpoint(struct reclaim *reclaim)
+{
+    struct deletions *deletions = reclaim->config.deletions;
+    reclaim->checkpointed += deletions->newer;
+    deletions_begin_round(deletions, &reclaim->goal);
+    reclaim->goal.idx = deletions->done.idx;
+    reclaim->goal_rises = reclaim->rises;
+    reclaim->erases = reclaim->trims = false;
+    reclaim->disk_id = wal_disk_id(reclaim->config.wal);
+    start(reclaim, RECLAIM_NOTE);
 }
 
 static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)

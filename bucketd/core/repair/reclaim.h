@@ -13,7 +13,10 @@
  *   4. With erasures, the logs that were set aside are removed.
  *   5. segments/erased says so (deletion/erased.h), and other replicas get older entries only from
  *      the files from now on.
- * A crash, a repair or a full disk only makes the round come again. */
+ * A crash, a repair or a full disk only makes the round come again.
+ *
+ * A start reads all of `$deletions` after the last round. So while no erasure waits, a checkpoint
+ * comes between the rounds: a round that has only step 5. */
 #pragma once
 
 #include "bucketd/core/deletion/deletions.h"
@@ -60,6 +63,7 @@ struct reclaim {
     uint64_t not_before_ns;         /* the next step */
     uint64_t changes;               /* of the deletions, in the last turn */
     uint64_t rises;                 /* when the last round began that came to its end */
+    uint64_t checkpointed;          /* events of `$deletions` since the last full round */
     uint64_t segments, freed_bytes; /* counts what was written anew */
     bool lacks_room;
 
