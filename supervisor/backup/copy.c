@@ -25,12 +25,14 @@ struct bucket_copy {
     struct wal_config wal;
     bool refuses_damage; /* the node can repair it: a backup is made afterwards */
     bool behind_damage;  /* the segment before is corrupt or missing */
+    bool lacks_snapshot; /* of the groups, since the last corrupt segment */
     bool ends_early;     /* as the last backup does: no data follows up to the point */
     struct copied done;  /* so far */
     struct unsettled unsettled;
 };
 
 static bool copy_log(struct bucket_copy *bucket);
+static bool copy_snapshot(struct bucket_copy *bucket, uint64_t segment);
 static void follow_prepares(struct bucket_copy *bucket, uint64_t segment, uint64_t copied_before);
 static void on_segment_name(void *ctx, const char *name);
 static bool begins_behind_point(const struct bucket_copy *bucket, uint64_t segment);
@@ -157,7 +159,27 @@ static bool copy_log(struct bucket_copy *bucket)
                                                        : salvage_newest(bucket, segment)))
             return false;
         follow_prepares(bucket, segment, copied_before);
+        if (bucket->lacks_snapshot && segment + 1 < listing.count &&
+            !copy_snapshot(bucket, segment))
+            return false;
     }
+    return true;
+}
+
+/* A restored node can't replay its groups and timers across a corrupt segment, and not every
+ * segment has a snapshot. So the backup takes the first one at or after it. */
+static bool copy_snapshot(struct bucket_copy *bucket, uint64_t segment)
+{
+    struct copy *copy = bucket->copy;
+    const struct layout_name name = layout_segment_file(bucket->point->bucket, segment,
+                                                        segment_files[SEGMENT_FILE_GROUPS].name);
+    bool unreadable = false;
+    if (!store_has(&copy->to, name.text) &&
+        access(layout_path(copy->from, name.text).text, F_OK) == 0 &&
+        !(store_put(&copy->to, name.text, copy->from, &copy->pace, &unreadable) &&
+          note_copied(copy, name.text)))
+        return false;
+    bucket->lacks_snapshot = !store_has(&copy->to, name.text);
     return true;
 }
 
@@ -369,7 +391,7 @@ static bool keep_corrupt(struct bucket_copy *bucket, uint64_t segment)
     }
     if (bucket->done.corrupt++ == 0)
         bucket->done.first_corrupt = segment;
-    bucket->behind_damage = true;
+    bucket->behind_damage = bucket->lacks_snapshot = true;
     bool kept = !there || note_copied(copy, name.text), unreadable = false;
     for (unsigned i = 0; kept && i < COPY_DERIVED_FILES; i++) {
         name = layout_segment_file(bucket->point->bucket, segment, copy_derived_file(i));

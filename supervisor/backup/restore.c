@@ -517,7 +517,6 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket)
 static bool restore_files(struct restore *restore, uint32_t bucket)
 {
     const struct choice *choice = &restore->buckets[bucket];
-    const struct span sums = buf_span(&choice->source->store.sums);
     if (choice->source->is_unpacked) /* so the space is needed only once */
         return store_move_log(&choice->source->store, bucket, restore->copies);
     bool copied = true;
@@ -525,8 +524,7 @@ static bool restore_files(struct restore *restore, uint32_t bucket)
         const struct layout_name dir = layout_segment_file(bucket, segment, "");
         copied = tree_make(layout_path(restore->copies, dir.text).text) &&
                  restore_file(restore, bucket, segment, LAYOUT_LOG_FILE);
-        if (!choice->corrupt || restore->truncates[bucket] ||
-            !copy_is_corrupt(sums, bucket, segment))
+        if (!choice->corrupt || restore->truncates[bucket])
             continue;
         for (unsigned i = 0; copied && i < COPY_DERIVED_FILES; i++)
             copied = restore_file(restore, bucket, segment, copy_derived_file(i));

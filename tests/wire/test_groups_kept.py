@@ -163,6 +163,21 @@ def test_a_backup_has_the_groups(used: Used, start: Callable[..., Node], tmp_pat
 
 
 @pytest.mark.slow
+def test_a_backup_has_a_snapshot_after_a_corrupt_segment_without_one(
+        used: Used, start: Callable[..., Node], tmp_path: Path) -> None:
+    with used.copy() as node, start(CONFIG, wait=None) as restored:
+        for file in groups_files(node)[:-2]:  # as pruning leaves large ones
+            file.unlink()
+        flip_a_bit(Path(node.segments()[0][1]))
+        node.start()
+        node.cli("backup", str(tmp_path), "-d", node.dir, "--rate", "0", check=False)
+        [path] = (entry for entry in tmp_path.iterdir() if entry.is_dir())
+        node.cli("restore", str(path), "-d", restored.dir, check=False)
+        with restored.start().client() as client:
+            assert sorted(overview(client)) == used.state["groups"]
+
+
+@pytest.mark.slow
 def test_no_event_is_lost_with_the_answer_of_a_killed_bucket(start: Callable[..., Node]) -> None:
     """The client stays connected, so it gets every event without a claim, and none twice."""
     with start(CONFIG) as node, node.client() as client:

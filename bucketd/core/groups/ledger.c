@@ -10,6 +10,12 @@
 
 /* Of a segment that can't be read. */
 #define SCAN_TRIES 3u
+/* A large snapshot is due once the log has grown by this multiple of its size, or by this many
+ * segments. The first bounds what snapshots add to the writes, and both bound a start's replay. */
+#define SNAPSHOT_DUE_RATIO    2u
+#define SNAPSHOT_DUE_SEGMENTS 16u
+/* A large snapshot becomes needless with the second one after it. */
+#define PRUNINGS_AFTER_LARGE 3u
 
 /* The head of an item in the queue, whose body are the saved timers. All other items have none,
  * and changes as their body. */
@@ -22,7 +28,10 @@ static uint64_t read_last_file(struct ledger *ledger, uint64_t below, struct wal
 static enum err replay_segment(struct ledger *ledger, uint64_t segment, struct wal_point *end);
 static void replay_entry(void *ctx, const struct wal_entry *entry);
 static void replay_cut(void *ctx, uint64_t from_idx);
+static void end_replayed(struct ledger *ledger, uint64_t segment, const struct wal_point *end,
+                         bool is_last);
 static void write_now(struct ledger *ledger, uint64_t segment, const struct wal_point *end);
+static void submit(struct ledger *ledger, uint64_t segment, struct buf *bytes);
 static void push(struct ledger *ledger, struct uncommitted_item item);
 static void lose(struct ledger *ledger, const char *why);
 static struct buf snapshot(const struct ledger *ledger, uint64_t segment,
@@ -31,6 +40,18 @@ static struct buf snapshot(const struct ledger *ledger, uint64_t segment,
 static bool is_same_end(const struct wal_point *a, const struct wal_point *b)
 {
     return a->idx == b->idx && a->chain == b->chain;
+}
+
+static bool log_outweighs_snapshot(const struct ledger *ledger, uint64_t ratio)
+{
+    const uint64_t bytes = timer_table_saved_bytes(&ledger->timers);
+    return !snapshot_is_large(bytes) || ledger->unsaved_bytes / ratio >= bytes;
+}
+
+static bool snapshot_is_due(const struct ledger *ledger)
+{
+    return log_outweighs_snapshot(ledger, SNAPSHOT_DUE_RATIO) ||
+           ledger->unsaved_segments >= SNAPSHOT_DUE_SEGMENTS;
 }
 
 void ledger_init(struct ledger *ledger, struct env *env, const struct wal *wal,
@@ -43,6 +64,7 @@ void ledger_init(struct ledger *ledger, struct env *env, const struct wal *wal,
     *ledger = (struct ledger){.env = env,
                               .wal = wal,
                               .may_have_groups = may_have_groups,
+                              .prunings_left = 1,
                               .committed = none,
                               .newest = none,
                               .timers.seed = timer_table_seed(&config->cluster_id)};
@@ -89,6 +111,11 @@ void ledger_open(struct ledger *ledger, bool damaged)
         lose(ledger, "the newest segment is damaged");
     ledger->timers.defers_from = 0;
     ledger_on_commit(ledger, wal_commit_idx(ledger->wal));
+    const uint64_t newest = wal_segment(ledger->wal);
+    if (newest > 0 && snapshot_is_large(timer_table_saved_bytes(&ledger->timers))) {
+        ledger->prunings_left = PRUNINGS_AFTER_LARGE;
+        submit(ledger, newest - 1, &(struct buf){0});
+    }
 }
 
 static void rebuild(struct ledger *ledger, uint64_t newest, const struct wal_point *before)
@@ -100,7 +127,8 @@ static void rebuild(struct ledger *ledger, uint64_t newest, const struct wal_poi
                  segment, newest - segment);
         enum err err = replay_segment(ledger, segment, &end);
         if (err == ERR_OK && (segment + 1 < newest || is_same_end(&end, before))) {
-            write_now(ledger, segment++, &end);
+            end_replayed(ledger, segment, &end, segment + 1 == newest);
+            segment++;
         } else if (err == ERR_IO && tries++ < SCAN_TRIES) {
             segment = read_last_file(ledger, segment, &end);
         } else if (err == ERR_INVALID && segment > 0 && tries++ < SCAN_TRIES) {
@@ -122,6 +150,7 @@ static uint64_t read_last_file(struct ledger *ledger, uint64_t below, struct wal
     timer_table_clear(&ledger->timers);
     uncommitted_release(&ledger->queue);
     ledger->lost = false;
+    ledger->unsaved_segments = ledger->unsaved_bytes = 0;
     *ret_end = (struct wal_point){0};
     for (; below > 0; below--) {
         struct format_salt salt = wal_salt(wal_settings(ledger->wal), below - 1);
@@ -144,6 +173,8 @@ static enum err replay_segment(struct ledger *ledger, uint64_t segment, struct w
     if (err != ERR_OK)
         return err;
     ledger_on_commit(ledger, result.last_idx);
+    ledger->unsaved_segments++;
+    ledger->unsaved_bytes += result.data_end;
     *end = (struct wal_point){.idx = result.last_idx, .chain = result.last_chain};
     return ledger->lost ? ERR_CORRUPT : ERR_OK;
 }
@@ -158,8 +189,23 @@ static void replay_cut(void *ctx, uint64_t from_idx)
     ledger_on_cut(ctx, from_idx);
 }
 
+/* A long replay writes only the snapshots that pruning would keep. A file that a replayed segment
+ * already has can't be used, so it is replaced or removed. */
+static void end_replayed(struct ledger *ledger, uint64_t segment, const struct wal_point *end,
+                         bool is_last)
+{
+    if (is_last ? snapshot_is_due(ledger) : log_outweighs_snapshot(ledger, SNAPSHOT_KEPT_RATIO)) {
+        write_now(ledger, segment, end);
+        return;
+    }
+    snapshot_remove(ledger->env->disk, GROUPS_FILE, segment);
+    if (timer_table_backlog(&ledger->timers) > 2ull * TIMERS_MAX)
+        timer_table_catch_up(&ledger->timers, UINT64_MAX);
+}
+
 static void write_now(struct ledger *ledger, uint64_t segment, const struct wal_point *end)
 {
+    ledger->unsaved_segments = ledger->unsaved_bytes = 0;
     struct buf timers = {0};
     timer_table_save(&ledger->timers, &timers);
     struct buf bytes = snapshot(ledger, segment, end, buf_span(&timers));
@@ -207,7 +253,7 @@ void ledger_on_commit(struct ledger *ledger, uint64_t idx)
             memcpy(&head, item.head.ptr, sizeof head);
             struct wal_point end = {.idx = item.idx, .chain = head.chain};
             struct buf bytes = snapshot(ledger, head.segment, &end, item.body);
-            segment_file_submit(ledger->env, SEGMENT_FILE_GROUPS, head.segment, &bytes);
+            submit(ledger, head.segment, &bytes);
         } else if (!groups_apply(&ledger->committed, item.body, 0)) {
             lose(ledger, "an entry doesn't fit those before it");
         }
@@ -219,6 +265,11 @@ void ledger_on_roll(struct ledger *ledger, uint64_t segment)
     const struct wal *wal = ledger->wal;
     struct segment_end end = {.segment = segment, .chain = wal_last_chain(wal)};
     struct buf timers = {0};
+    ledger->unsaved_segments++;
+    ledger->unsaved_bytes += wal_durable_end(wal, segment);
+    if (!snapshot_is_due(ledger))
+        return;
+    ledger->unsaved_segments = ledger->unsaved_bytes = 0;
     timer_table_save(&ledger->timers, &timers);
     push(ledger, (struct uncommitted_item){wal_last_idx(wal), span_of(&end, sizeof end),
                                            buf_span(&timers)});
@@ -255,6 +306,19 @@ struct groups *ledger_newest(struct ledger *ledger, uint64_t now_ns)
             lose(ledger, "an entry doesn't fit those before it");
     }
     return ledger->lost ? NULL : &ledger->newest;
+}
+
+/* Pruning looks at every segment, so it runs only where it may find something. */
+static void submit(struct ledger *ledger, uint64_t segment, struct buf *bytes)
+{
+    if (snapshot_is_large(bytes->len))
+        ledger->prunings_left = PRUNINGS_AFTER_LARGE;
+    if (ledger->prunings_left == 0) {
+        segment_file_submit(ledger->env, SEGMENT_FILE_GROUPS, segment, bytes);
+        return;
+    }
+    ledger->prunings_left--;
+    segment_file_supersede(ledger->env, SEGMENT_FILE_GROUPS, segment, bytes);
 }
 
 static void push(struct ledger *ledger, struct uncommitted_item item)

@@ -6,9 +6,9 @@
  * nothing is undone when entries are cut. The timers (timers/table.h) have one view only.
  *
  * When the last entry of a segment is committed, `committed` is written beside that segment, with
- * the timers as they were at its end. A start reads the last of these files, and then meets the
- * newest segment's entries anyway. A file that is missing or damaged is made again from its segment
- * and the file before it. */
+ * the timers as they were at its end. A snapshot of many timers is skipped until the log has grown
+ * by twice its size, and old snapshots are pruned (log/snapshot.h). A start reads the last intact
+ * one, and replays the segments after it. */
 #pragma once
 
 #include "bucketd/core/groups/state.h"
@@ -27,6 +27,8 @@ struct ledger {
     bool has_newest;
     struct timer_table timers;
     struct uncommitted queue;
+    uint64_t unsaved_segments, unsaved_bytes; /* These were sealed since the last snapshot. */
+    unsigned prunings_left;                   /* This many further snapshots prune older ones. */
     /* Some changes couldn't be read: nobody here knows the groups and the timers, until a start
      * finds all. */
     bool lost;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "bucketd/core/log/segment.h"
+#include "bucketd/core/log/snapshot.h"
 #include "common/assert.h"
 
 const struct segment_file segment_files[SEGMENT_FILES] = {
@@ -19,6 +20,7 @@ struct snapshot_job {
     struct env *env;
     enum segment_file_kind kind;
     struct buf bytes;
+    bool prunes;
     enum err err;
 };
 
@@ -32,6 +34,14 @@ void segment_file_submit(struct env *env, enum segment_file_kind kind, uint64_t 
                          struct buf *bytes)
 {
     env_start_job(env, job_new(env, kind, segment, bytes));
+}
+
+void segment_file_supersede(struct env *env, enum segment_file_kind kind, uint64_t segment,
+                            struct buf *bytes)
+{
+    struct job *job = job_new(env, kind, segment, bytes);
+    ((struct snapshot_job *)job)->prunes = true;
+    env_start_job(env, job);
 }
 
 void segment_file_write(struct env *env, enum segment_file_kind kind, uint64_t segment,
@@ -69,11 +79,15 @@ static struct job *job_new(struct env *env, enum segment_file_kind kind, uint64_
 static void job_work(struct job *base, struct disk *disk)
 {
     struct snapshot_job *job = (struct snapshot_job *)base;
+    const char *name = segment_files[job->kind].name;
     char dir[32];
     wal_segment_dir(base->segment, dir);
-    job->err = wal_file_write(disk, dir, segment_files[job->kind].name, buf_span(&job->bytes));
+    if (job->bytes.len > 0)
+        job->err = wal_file_write(disk, dir, name, buf_span(&job->bytes));
     if (job->err == ERR_OK)
         job->err = disk->ops->sync_dir(disk, dir);
+    if (job->err == ERR_OK && job->prunes)
+        snapshot_prune(disk, name, base->segment + 1);
 }
 
 static void job_done(struct job *base)

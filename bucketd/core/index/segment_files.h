@@ -24,5 +24,9 @@ void segment_file_submit(struct env *env, enum segment_file_kind kind, uint64_t 
                          struct buf *bytes);
 void segment_file_write(struct env *env, enum segment_file_kind kind, uint64_t segment,
                         struct buf *bytes);
+/* As segment_file_submit, and then removes needless older snapshots (log/snapshot.h). Without
+ * bytes, it only removes. */
+void segment_file_supersede(struct env *env, enum segment_file_kind kind, uint64_t segment,
+                            struct buf *bytes);
 void segment_file_warn(const struct env *env, enum segment_file_kind kind, uint64_t segment,
                        enum err err);

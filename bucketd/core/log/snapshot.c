@@ -1,9 +1,12 @@
-/* Frames, reads and replays for all kinds of snapshots. */
+/* Frames, reads, prunes and replays all kinds of snapshots. */
 #include "bucketd/core/log/snapshot.h"
 
 #include <stdio.h>
 
 #include "bucketd/core/log/segment.h"
+
+#define PATH_LEN_MAX 48U
+#define NEWEST_KEPT  2U
 
 struct progress {
     const struct snapshot_replay *replay;
@@ -20,6 +23,24 @@ static uint32_t crc_of(const struct format_salt *salt, struct span bytes)
                           offsetof(struct snapshot_header, crc));
 }
 
+static const char *path_of(uint64_t segment, const char *name, char path[static PATH_LEN_MAX])
+{
+    char dir[32];
+    (void)snprintf(path, PATH_LEN_MAX, "%s/%s", wal_segment_dir(segment, dir), name);
+    return path;
+}
+
+/* Returns 0 for a file that is missing or can't be opened. */
+static uint64_t size_of(struct disk *disk, const char *path)
+{
+    struct wal_reader reader;
+    if (wal_reader_open(&reader, disk, path) != ERR_OK)
+        return 0;
+    const uint64_t size = reader.size;
+    wal_reader_close(&reader);
+    return size;
+}
+
 void snapshot_begin(struct buf *out, const struct snapshot_header *header)
 {
     buf_append(out, header, sizeof *header);
@@ -34,13 +55,11 @@ enum err snapshot_read(struct disk *disk, const struct format_salt *salt,
                        const struct snapshot_kind *kind, snapshot_loader *load, void *ctx,
                        struct wal_point *ret_end)
 {
-    char dir[32];
-    char path[48];
+    char path[PATH_LEN_MAX];
     struct wal_reader reader;
     struct snapshot_header header;
     const uint8_t *bytes = NULL;
-    (void)snprintf(path, sizeof path, "%s/%s", wal_segment_dir(salt->segment, dir), kind->name);
-    enum err err = wal_reader_open(&reader, disk, path);
+    enum err err = wal_reader_open(&reader, disk, path_of(salt->segment, kind->name, path));
     if (err != ERR_OK)
         return err;
     const size_t len = reader.size;
@@ -56,6 +75,32 @@ enum err snapshot_read(struct disk *disk, const struct format_salt *salt,
     }
     wal_reader_close(&reader);
     return err == ERR_TRUNCATED ? ERR_CORRUPT : err;
+}
+
+void snapshot_prune(struct disk *disk, const char *name, uint64_t end)
+{
+    char path[PATH_LEN_MAX];
+    for (unsigned kept = 0; end > 0 && kept < NEWEST_KEPT;)
+        kept += size_of(disk, path_of(--end, name, path)) > 0;
+    uint64_t log_bytes = 0;
+    for (uint64_t segment = 0; segment < end; segment++) {
+        wal_data_path(segment, false, path);
+        log_bytes += size_of(disk, path);
+        const uint64_t bytes = size_of(disk, path_of(segment, name, path));
+        if (!snapshot_is_large(bytes))
+            continue;
+        if (log_bytes / SNAPSHOT_KEPT_RATIO >= bytes)
+            log_bytes = 0;
+        else
+            snapshot_remove(disk, name, segment);
+    }
+}
+
+void snapshot_remove(struct disk *disk, const char *name, uint64_t segment)
+{
+    char path[PATH_LEN_MAX];
+    const enum err err = disk->ops->unlink(disk, path_of(segment, name, path));
+    (void)err; /* The disk has logged it, and only space is lost. */
 }
 
 enum err snapshot_replay(struct disk *disk, const struct wal_config *config, uint64_t segment,

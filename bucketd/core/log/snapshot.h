@@ -1,8 +1,21 @@
-/* State that follows the log, as it was at the end of a sealed segment (format.h): the frame of its
- * file, and the replay that makes it again where that is missing. */
+/* Snapshots of state that follows the log, taken at the end of a sealed segment (format.h): the
+ * frame of their files, the replay that rebuilds a missing one, and the removal of old ones.
+ *
+ * A start needs only the newest snapshot. The one before it is kept in case that is corrupt. Older
+ * ones let a replay begin after a corrupt segment, so they are kept where they are cheap: a small
+ * one always, and a large one if the log since the last large one is SNAPSHOT_KEPT_RATIO times its
+ * size. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
+
+#define SNAPSHOT_KEPT_RATIO 32U
+
+/* A snapshot that fits one block of the disk isn't worth skipping or removing. */
+static inline bool snapshot_is_large(uint64_t bytes)
+{
+    return bytes > FORMAT_BLOCK;
+}
 
 struct snapshot_kind {
     const char *name; /* of the file */
@@ -20,6 +33,12 @@ typedef bool snapshot_loader(void *ctx, const struct snapshot_header *header, st
 enum err snapshot_read(struct disk *disk, const struct format_salt *salt,
                        const struct snapshot_kind *kind, snapshot_loader *load, void *ctx,
                        struct wal_point *ret_end) MUST_CHECK;
+
+/* Removes the files with this name that aren't to be kept, in the segments below `end`. The newest
+ * of them must be intact. A file that can't be removed stays until the next call. */
+void snapshot_prune(struct disk *disk, const char *name, uint64_t end);
+/* Removes one segment's file, if it has one. */
+void snapshot_remove(struct disk *disk, const char *name, uint64_t segment);
 
 struct snapshot_replay {
     void *ctx;

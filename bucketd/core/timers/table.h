@@ -111,6 +111,13 @@ static inline bool timer_table_awaits_commit(const struct timer_table *table)
 
 /* Appends the table in the layout of log/format.h. An empty table has no bytes. */
 void timer_table_save(struct timer_table *table, struct buf *out);
+/* Returns about how many bytes that appends: names aren't counted, and all of a backlog is. */
+static inline uint64_t timer_table_saved_bytes(const struct timer_table *table)
+{
+    return ((table->schedules.by_stream.count + timer_table_backlog(table)) *
+            sizeof(struct stored_schedule)) +
+           (table->retentions.by_stream.count * sizeof(struct stored_retention));
+}
 /* Loads a snapshot into an empty table. Returns false if the bytes are malformed, and the table
  * then holds only a part of them. */
 bool timer_table_load(struct timer_table *table, struct span bytes) MUST_CHECK;

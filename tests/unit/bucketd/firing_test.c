@@ -1,6 +1,6 @@
 /* Schedules and MAXAGE in virtual time: to the millisecond, at the limit of timers, on a full disk,
  * and with a clock that is set. */
-#include "bucketd/core/timers/table.h"
+#include "bucketd/core/bucket_internal.h"
 #include "common/xxhash_inline.h"
 #include "tests/sim/prng.h"
 #include "tests/unit/bucketd/deletion_run.h"
@@ -259,6 +259,103 @@ START_TEST(a_jump_of_the_clusters_time_pauses_trims)
 }
 END_TEST
 
+/* A start reads the events of `$deletions` that the file `erased` doesn't cover. */
+START_TEST(trims_are_checkpointed_long_before_a_compaction)
+{
+    struct bucket_run *run = open_run("other=1d");
+    bucket_run_close(run);
+    run->config.segment_bytes = 4U << 20;
+    bucket_run_open(run);
+    append(run, "s");
+    for (unsigned i = 0; i < 8200; i++)
+        set_max_age(run, "s", 86400 + i);
+    ck_assert_uint_eq(erased_version(&run->bucket->deletions.done, 0), 8192);
+    ck_assert_uint_eq(run->bucket->deletions.done.idx, 0);
+    ck_assert_uint_ne(run->bucket->reclaim.due_ns, UINT64_MAX);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* --- snapshots --- */
+
+static void schedule_many(struct bucket_run *run, unsigned count)
+{
+    char name[16];
+    for (unsigned i = 0; i < count; i++) {
+        snprintf(name, sizeof name, "s%u", i);
+        ck_assert_int_eq(schedule(run, name, RETENTION_DAY_MS).tag, TAG_append_reply);
+    }
+}
+
+static void fill_segments(struct bucket_run *run, unsigned count)
+{
+    for (const uint64_t end = bucket_run_segments(run) + count; bucket_run_segments(run) < end;)
+        append(run, "filler");
+}
+
+static struct buf *file_in(struct bucket_run *run, uint64_t segment, const char *name)
+{
+    char path[48];
+    snprintf(path, sizeof path, "segments/%010lu/%s", segment, name);
+    return mem_disk_bytes(run->mem, path);
+}
+
+static uint64_t large_snapshots(struct bucket_run *run)
+{
+    uint64_t count = 0;
+    for (uint64_t segment = 0; segment < bucket_run_segments(run); segment++) {
+        const struct buf *bytes = file_in(run, segment, "groups");
+        count += bytes != NULL && bytes->len > 4096;
+    }
+    return count;
+}
+
+static void corrupt_newest_snapshots(struct bucket_run *run, unsigned count)
+{
+    for (uint64_t segment = bucket_run_segments(run); count > 0 && segment-- > 0;) {
+        struct buf *bytes = file_in(run, segment, "groups");
+        if (bytes != NULL) {
+            bytes->ptr[bytes->len - 1] ^= 1;
+            count--;
+        }
+    }
+}
+
+/* A snapshot of 300 schedules is over half as large as a segment. */
+START_TEST(old_snapshots_go_and_corrupt_ones_are_replaced)
+{
+    struct bucket_run *run = open_run("");
+    run->config.may_have_groups = true;
+    schedule_many(run, 300);
+    fill_segments(run, 60);
+    ck_assert_uint_ge(large_snapshots(run), 3);
+    ck_assert_uint_le(large_snapshots(run), 6);
+    corrupt_newest_snapshots(run, (unsigned[]){0, 1, 100}[_i]);
+    restart(run);
+    ck_assert_uint_eq(stats_of(run).timers, 300);
+    ck_assert_uint_le(large_snapshots(run), 6);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_large_snapshot_waits_until_the_log_has_outgrown_it)
+{
+    struct bucket_run *run = open_run("");
+    run->config.may_have_groups = true;
+    schedule_many(run, 800);
+    uint64_t written = 0;
+    for (unsigned i = 0; i < 12; i++) {
+        fill_segments(run, 1);
+        written += file_in(run, bucket_run_segments(run) - 2, "groups") != NULL;
+        restart(run);
+        ck_assert_uint_eq(stats_of(run).timers, 800);
+    }
+    ck_assert_uint_ge(written, 1);
+    ck_assert_uint_le(written, 4);
+    bucket_run_free(run);
+}
+END_TEST
+
 /* A stream's name is one byte. */
 static void load_all_streams(struct timer_table *table)
 {
@@ -320,6 +417,9 @@ int main(void)
     tcase_add_test(tcase, a_short_age_is_believed_after_that_age);
     tcase_add_loop_test(tcase, the_clusters_time_corrects_a_clock_that_stays_ahead, 0, 2);
     tcase_add_loop_test(tcase, a_jump_of_the_clusters_time_pauses_trims, 0, 2);
+    SLOW(tcase_add_test(tcase, trims_are_checkpointed_long_before_a_compaction));
+    tcase_add_loop_test(tcase, old_snapshots_go_and_corrupt_ones_are_replaced, 0, 3);
+    tcase_add_test(tcase, a_large_snapshot_waits_until_the_log_has_outgrown_it);
     tcase_add_loop_test(tcase, appends_and_cuts_count_while_the_table_is_loading, 0, 10);
     return run_case(tcase);
 }
