@@ -423,7 +423,8 @@ static enum err run_get(struct events *events, struct query *query)
 {
     const struct source *source = &query->reader.source;
     struct event_view event;
-    const enum err err = reader_find(&events->scans, &query->reader, &query->event_id, 1, &event);
+    const enum err err =
+        reader_find(&events->scans, &query->reader, &query->event_id, 0, 1, &event);
     if (err == ERR_OK && event.partition == source->partition && event.sequence < source->watermark)
         add_record(query, &event);
     return err == ERR_OK ? ERR_NOTFOUND : err;

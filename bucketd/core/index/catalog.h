@@ -27,7 +27,6 @@ struct segment {
     bool untagged;       /* its index is in files, and known to have no terms */
     uint32_t begun;      /* streams that begin in it, where its index is in files */
     uint64_t used;       /* clock of the last use, for the bound on index_bytes */
-    uint64_t begins_at;  /* its checkpoint's `reached` + 1; 0: that wasn't read yet */
     uint64_t ends_at;    /* no event up to its end has a higher position; 0: unknown */
     uint64_t edition;    /* as in its header, if has_edition */
     bool has_edition;
@@ -178,17 +177,19 @@ enum err segments_below_sequence(struct segments *segments, uint32_t partition, 
 /* The partition's next sequence when the segment began, likewise unchecked. */
 enum err segments_start(struct segments *segments, uint64_t segment, uint32_t partition,
                         uint64_t *ret_next_seq) MUST_CHECK;
-/* The part that has the first event at or above a position, likewise unchecked. ERR_AGAIN. */
+/* The part that has the first event at or above a position, or an earlier one. ERR_AGAIN. */
 enum err segments_guess_position(struct segments *segments, uint64_t position,
                                  uint32_t *ret_i) MUST_CHECK;
 /* Of the i-th part's file (struct segment_header). Errors as of wal_header_peek; ERR_AGAIN. */
 enum err segments_edition(struct segments *segments, uint32_t i, uint64_t *ret_edition) MUST_CHECK;
-/* How many parts, from the oldest on, are known to have no event above a position. It reads
- * nothing, and knows only the rolls since the start and the last one before it. */
-uint32_t segments_count_up_to(const struct segments *segments, uint64_t position);
-/* The next candidate for an event id, newest part first; begin with `left` = all parts, else 0.
- * Errors as above, when all whole parts have been searched. */
+/* How many parts, from the oldest on, are proven to have no event above a position. It bisects the
+ * segments' checkpoints, and reads each of them once at most. ERR_AGAIN. */
+enum err segments_count_up_to(struct segments *segments, uint64_t position,
+                              uint32_t *ret_count) MUST_CHECK;
+/* The next candidate for an event id, newest part first; begin with `left` = all parts, and the
+ * later fields 0. Errors as above, when all whole parts have been searched. */
 struct event_search {
+    uint32_t from; /* the parts before this one are known not to have the id */
     uint32_t left; /* parts not done */
     uint32_t skip; /* candidates seen in the part at hand */
     bool holed;    /* met a damaged stretch */

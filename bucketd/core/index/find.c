@@ -6,6 +6,7 @@
 #include "common/assert.h"
 
 static uint32_t pick_part(const struct version_range *range, uint64_t version, unsigned step);
+static enum err read_end(struct segments *segments, struct segment *part);
 static enum err next_part(struct segments *segments, enum err err, uint32_t *left, bool *holed,
                           bool *waits);
 
@@ -138,30 +139,7 @@ enum err segments_start(struct segments *segments, uint64_t segment, uint32_t pa
 
 enum err segments_guess_position(struct segments *segments, uint64_t position, uint32_t *ret_i)
 {
-    uint32_t from = 0, below = segments->count;
-    if (position > wal_checkpoint_reached(segments->config.wal))
-        from = below - 1;
-    else
-        below -= below > 1;
-    while (below - from > 1) {
-        const uint32_t middle = from + (below - from) / 2;
-        struct segment *segment = &segments->list[middle];
-        if (segment->begins_at == 0) {
-            uint64_t reached;
-            enum err err =
-                wal_peek_reached(&segments->config.pager->disk, segment->number, &reached);
-            if (err == ERR_AGAIN)
-                return err;
-            segment->begins_at = err == ERR_OK ? min_u64(reached, POSITION_MAX) + 1 : UINT64_MAX;
-            pager_progress(segments->config.pager);
-        }
-        if (segment->begins_at <= position)
-            from = middle;
-        else
-            below = middle;
-    }
-    *ret_i = from;
-    return ERR_OK;
+    return segments_count_up_to(segments, max_u64(position, POSITION_FLOOR) - 1, ret_i);
 }
 
 enum err segments_edition(struct segments *segments, uint32_t i, uint64_t *ret_edition)
@@ -181,20 +159,44 @@ enum err segments_edition(struct segments *segments, uint32_t i, uint64_t *ret_e
     return ERR_OK;
 }
 
-uint32_t segments_count_up_to(const struct segments *segments, uint64_t position)
+/* Most positions that are asked for lie in the open segment, so the bisection begins there. */
+enum err segments_count_up_to(struct segments *segments, uint64_t position, uint32_t *ret_count)
 {
+    uint64_t from = 0, below = segments->list[segments->count - 1].number + 1;
     uint32_t count = 0;
-    for (uint32_t from = 0, below = segments->count; from + 1 < below;) {
-        const uint32_t middle = from + (below - from) / 2;
-        const uint64_t ends_at = segments->list[middle - 1].ends_at;
-        if (ends_at > position) {
+    for (uint64_t middle = below - 1; from < middle; middle = from + (below - from) / 2) {
+        uint32_t first = segments->count - 1;
+        if (segments->list[first - 1].number >= middle)
+            (void)segments_find_part(segments, middle, &first);
+        struct segment *before = &segments->list[first - 1];
+        if (before->ends_at == 0 && read_end(segments, before) == ERR_AGAIN)
+            return ERR_AGAIN;
+        if (before->ends_at > position) {
             below = middle;
         } else {
             from = middle;
-            count = ends_at != 0 ? middle : count;
+            count = first;
         }
     }
-    return count;
+    *ret_count = count;
+    return ERR_OK;
+}
+
+/* Sets ends_at of a sealed segment's last part from the next segment's checkpoint. If that can't be
+ * read, any position may lie in it. */
+static enum err read_end(struct segments *segments, struct segment *part)
+{
+    const struct wal *wal = segments->config.wal;
+    uint64_t reached = wal_checkpoint_reached(wal);
+    enum err err = ERR_OK;
+    if (part->number + 1 != wal_segment(wal))
+        err = wal_read_reached(&segments->config.pager->disk, wal_settings(wal), part->number + 1,
+                               &reached);
+    if (err == ERR_AGAIN)
+        return err;
+    part->ends_at = err == ERR_OK ? max_u64(reached, POSITION_OLD_END) : UINT64_MAX;
+    pager_progress(segments->config.pager);
+    return ERR_OK;
 }
 
 enum err segments_find_event(struct segments *segments, const struct uuid *event_id,
@@ -202,7 +204,7 @@ enum err segments_find_event(struct segments *segments, const struct uuid *event
                              uint32_t *ret_position)
 {
     bool waits = false;
-    while (search->left > 0) {
+    while (search->left > search->from) {
         if (search->skip == 0 && summaries_skip_event(segments, event_id, &search->left, &waits))
             continue;
         uint32_t i = search->left - 1;

@@ -226,6 +226,29 @@ enum err wal_header_peek(struct disk *disk, const struct format_salt *salt,
     return err;
 }
 
+enum err wal_read_reached(struct disk *disk, const struct wal_config *config, uint64_t segment,
+                          uint64_t *ret_reached)
+{
+    char path[48];
+    const struct format_salt salt = wal_salt(config, segment);
+    struct wal_front front = {.header = wal_header_make(config, segment, 0)};
+    struct wal_reader reader;
+    struct buf what = {0};
+    uint64_t *next_seq = NULL;
+    wal_data_path(segment, false, path);
+    enum err err = wal_reader_open(&reader, disk, path);
+    if (err != ERR_OK)
+        return err;
+    reader.size = min_u64(reader.size, front.header.data_start); /* nothing is read ahead */
+    err = checkpoint_read(&reader, wal_salt_base(&salt), &front, &next_seq, &what);
+    if (err == ERR_OK)
+        *ret_reached = wal_checkpoint_stamps(&front.checkpoint).reached;
+    free(next_seq);
+    buf_release(&what);
+    wal_reader_close(&reader);
+    return err;
+}
+
 /* Bytes of the checkpoint's first copy. */
 static enum err peek_checkpoint(struct disk *disk, uint64_t segment, uint64_t offset, void *to,
                                 size_t len)
@@ -252,15 +275,6 @@ enum err wal_peek_next_seq(struct disk *disk, uint64_t segment, uint32_t partiti
     if (err == ERR_OK && state.partition != partition)
         return ERR_CORRUPT;
     *ret_next_seq = state.next_seq;
-    return err;
-}
-
-enum err wal_peek_reached(struct disk *disk, uint64_t segment, uint64_t *ret_reached)
-{
-    struct checkpoint checkpoint;
-    enum err err = peek_checkpoint(disk, segment, 0, &checkpoint, sizeof checkpoint);
-    if (err == ERR_OK)
-        *ret_reached = wal_checkpoint_stamps(&checkpoint).reached;
     return err;
 }
 

@@ -459,10 +459,12 @@ enum err wal_newest_read(struct disk *disk, const struct format_salt *salt,
  * few bytes are read and their CRC isn't checked: good for a guess that something else proves. */
 enum err wal_peek_next_seq(struct disk *disk, uint64_t segment, uint32_t partition,
                            uint32_t bucket_count, uint64_t *ret_next_seq) MUST_CHECK;
-/* The same for wal_reached. */
-enum err wal_peek_reached(struct disk *disk, uint64_t segment, uint64_t *ret_reached) MUST_CHECK;
 /* The same for the chain. */
 enum err wal_peek_chain(struct disk *disk, uint64_t segment, uint64_t *ret_chain) MUST_CHECK;
+/* What wal_reached was when a segment began, from an intact copy of its checkpoint. ERR_NOTFOUND,
+ * ERR_CORRUPT, ERR_IO. */
+enum err wal_read_reached(struct disk *disk, const struct wal_config *config, uint64_t segment,
+                          uint64_t *ret_reached) MUST_CHECK;
 /* The header of the salt's segment. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO. */
 enum err wal_header_peek(struct disk *disk, const struct format_salt *salt,
                          struct segment_header *ret_header) MUST_CHECK;

@@ -79,10 +79,14 @@ static enum err find(struct match *match, uint64_t *ret_sequence)
         return err == ERR_OK ? ERR_NOTFOUND : err;
     if (match->cost >= match->cost_max)
         return ERR_FAR;
+    if (match->first == 0 || match->scans->segments->moves != moves) {
+        match->floor = (struct log_place){0};
+        if (request->after >= POSITION_OLD_END)
+            err = segments_count_up_to(match->scans->segments, request->after, &match->floor.part);
+        if (err != ERR_OK)
+            return err;
+    }
     begin(match, match->end - 1, match->first, match->cost_max - match->cost);
-    if (match->first == 0 || match->scans->segments->moves != moves)
-        match->floor =
-            (struct log_place){segments_count_up_to(match->scans->segments, request->after), 0};
     candidates_set_bound(&match->reader->candidates, match->floor);
     err = take_next(match, ret_sequence);
     match->cost += match->reader->cost + match->reader->owed;

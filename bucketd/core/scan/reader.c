@@ -368,11 +368,13 @@ enum err reader_read(struct scans *scans, struct reader *reader, struct event_vi
 }
 
 enum err reader_find(struct scans *scans, struct reader *reader, const struct uuid *event_id,
-                     uint64_t count, struct event_view *ret_event)
+                     uint64_t after, uint64_t count, struct event_view *ret_event)
 {
     struct event_search search = {.left = scans->segments->count};
     struct event_address place;
-    enum err err;
+    enum err err = after != 0 ? segments_count_up_to(scans->segments, after, &search.from) : ERR_OK;
+    if (err != ERR_OK)
+        return err;
     while ((err = segments_find_event(scans->segments, event_id, &search, &place.segment,
                                       &place.position)) == ERR_OK) {
         err = fetch_alone(scans, &reader->fetcher, place, count, ret_event);

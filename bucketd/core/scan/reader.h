@@ -81,9 +81,10 @@ enum err reader_next(struct scans *scans, struct reader *reader,
 /* The one at the source's number. ERR_NOTFOUND. */
 enum err reader_read(struct scans *scans, struct reader *reader,
                      struct event_view *ret_event) MUST_CHECK;
-/* The one with this id. count: so many may be wanted from it on, as they stand in the log. */
+/* The one with this id. after: a position that it lies above if it is stored; 0: none is known.
+ * count: so many may be wanted from it on, as they stand in the log. */
 enum err reader_find(struct scans *scans, struct reader *reader, const struct uuid *event_id,
-                     uint64_t count, struct event_view *ret_event) MUST_CHECK;
+                     uint64_t after, uint64_t count, struct event_view *ret_event) MUST_CHECK;
 /* The first or the last one of a segment; ERR_NOTFOUND: it has none. */
 enum segment_edge { EDGE_FIRST, EDGE_LAST };
 enum err reader_read_edge(struct scans *scans, struct reader *reader, uint64_t segment,

@@ -48,7 +48,7 @@ static enum err find_commit(struct events *events, const struct msg_outcome_req 
 {
     struct event_view event;
     const enum err err =
-        reader_find(&events->scans, &events->append.reader, &req->commit_event, 1, &event);
+        reader_find(&events->scans, &events->append.reader, &req->commit_event, 0, 1, &event);
     if (err != ERR_OK)
         return err;
     if ((!uuid_equal(&event.transaction_id, &req->transaction_id) &&

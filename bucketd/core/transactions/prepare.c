@@ -20,7 +20,8 @@ static struct msg_append_req part_of(const struct msg_append_req *req)
                                    .transaction_id = req->transaction_id,
                                    .origin = req->origin,
                                    .epoch = req->epoch,
-                                   .events_in_all = req->events_in_all};
+                                   .events_in_all = req->events_in_all,
+                                   .drawn_after = req->drawn_after};
 }
 
 bool prepare_check(struct transactions *transactions, uint32_t link,

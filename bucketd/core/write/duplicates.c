@@ -1,5 +1,9 @@
 /* Whether a request's events are stored already. They are looked up by their ids before any
- * condition is checked, so a repeated request gets its first answer, whatever came since. */
+ * condition is checked, so a repeated request gets its first answer, whatever came since.
+ *
+ * An id that netd drew at random can only have been stored by a copy of the same request. Such a
+ * request names a position that the bucket had committed before the first copy was sent, and only
+ * the segments with later events are searched. Any other id is looked up in the whole log. */
 #include "bucketd/core/write/write.h"
 
 #include "bucketd/core/log/event.h"
@@ -12,12 +16,14 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
                          struct duplicate *found)
 {
     struct append_scratch *scratch = &events->append;
+    const bool are_random = (req->flags & (APPEND_GIVEN_ID | APPEND_LOOKS_UP)) == 0;
+    const uint64_t after = are_random ? req->drawn_after : 0;
     bool same = true;
     *found = (struct duplicate){0};
     for (uint32_t i = 0; i < req->count; i++) {
         struct event_view stored;
         enum err err = reader_find(&events->scans, &scratch->reader, &scratch->records[i].event_id,
-                                   req->count - i, &stored);
+                                   after, req->count - i, &stored);
         if (err == ERR_NOTFOUND || (PLANTED(events->config, PLANT_RETRY_UNERASES) &&
                                     err == ERR_OK && (stored.more & MORE_EMPTIED) != 0)) {
             same = false;

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "bucketd/core/log/format.h"
 #include "common/assert.h"
 
 #define KEY_SHIFT 46u /* bits 61..46 of a key are the partition's number */
@@ -77,9 +78,11 @@ static void run_close(struct disk *disk, struct file *file)
 }
 
 /* Counts it. False: it fails. */
-static bool note_read(struct bucket_run *run, const struct file *file, size_t len)
+static bool note_read(struct bucket_run *run, const struct file *file, uint64_t offset, size_t len)
 {
-    run->data_reads += len >= MEM_SECTOR && find_file(&run->data_files, file) != NULL;
+    const bool is_checkpoint = offset == FORMAT_BLOCK;
+    run->data_reads +=
+        len >= MEM_SECTOR && !is_checkpoint && find_file(&run->data_files, file) != NULL;
     return !run->index_unreadable || find_file(&run->index_files, file) == NULL;
 }
 
@@ -87,15 +90,17 @@ static enum err run_pread(struct disk *disk, struct file *file, uint64_t offset,
                           size_t len, size_t *ret_len)
 {
     struct bucket_run *run = run_of_disk(disk);
-    return note_read(run, file, len) ? run->inner->pread(disk, file, offset, to, len, ret_len)
-                                     : ERR_IO;
+    return note_read(run, file, offset, len)
+               ? run->inner->pread(disk, file, offset, to, len, ret_len)
+               : ERR_IO;
 }
 
 static size_t run_pread_cached(struct disk *disk, struct file *file, uint64_t offset, void *to,
                                size_t len)
 {
     struct bucket_run *run = run_of_disk(disk);
-    return note_read(run, file, len) ? run->inner->pread_cached(disk, file, offset, to, len) : 0;
+    return note_read(run, file, offset, len) ? run->inner->pread_cached(disk, file, offset, to, len)
+                                             : 0;
 }
 
 static enum err run_pwrite(struct disk *disk, struct file *file, uint64_t offset, const void *from,

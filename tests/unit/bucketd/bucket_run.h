@@ -23,7 +23,7 @@ struct bucket_run {
     uint64_t index_opens;    /* of index files and summaries, to read them */
     struct buf index_files;  /* struct file *: those that are open */
     struct buf data_files;   /* the same for data.evts */
-    uint64_t data_reads;     /* of a sector or more of these */
+    uint64_t data_reads;     /* of a sector or more of these, except their checkpoints */
     bool index_unreadable;   /* reads of index files fail */
     bool no_room;            /* writes find none, wherever they go, after the first half */
     const char *no_room_in;  /* nor do new files whose paths begin so; NULL: none */
