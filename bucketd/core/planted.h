@@ -89,6 +89,8 @@ enum planted {
     PLANT_NO_CLOCK,           /* readers close up to the time */
     PLANT_REACH_LAST,         /* a promise is used with a replica that lacks `last` */
     PLANT_GAP_AT_HUB,         /* history ends one position before the live hub begins */
+    PLANT_DRAWN_AFTER_CLOCK,  /* random ids are searched for only above netd's clock */
+    PLANT_DRAWN_AFTER_ANEW,   /* ... or above what the bucket had told before the last copy */
     PLANT_RETRY_UNMARKED,     /* an append that is sent again isn't marked as such */
     PLANT_ORDER_LOST,         /* ... changes places with the next one */
     PLANT_ANSWERED_TWICE,     /* an append's answer is given to another one, too */

@@ -384,6 +384,7 @@ void append_send(struct request *request, const struct append_demands *demands,
                  void (*done)(struct request *request, const struct msg *reply))
 {
     struct services *services = request->services;
+    const uint32_t bucket = bucket_of(request->append.partition, services->config->bucket.count);
     request->writing = true;
     request->append.done = done != NULL ? done : answer;
     request->call.done = on_append;
@@ -407,10 +408,9 @@ void append_send(struct request *request, const struct append_demands *demands,
         .acks = demands->acks,
         .deletes = buf_span(&request->trims),
         .connection = request->replies->client->id,
+        .drawn_after = request->append.given_id ? 0 : router_reached(services->router, bucket),
     };
-    router_submit(services->router,
-                  bucket_of(request->append.partition, services->config->bucket.count),
-                  &request->call);
+    router_submit(services->router, bucket, &request->call);
 }
 
 bool append_end(struct request *request, bool is_new)

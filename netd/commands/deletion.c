@@ -262,6 +262,7 @@ static void prepare(struct lookup *lookup, const struct deletion *deletion, cons
         .events = span_of(body->ptr, event_len),
         .deletes = span_of(body->ptr + event_len, body->len - event_len),
         .connection = lookup->request->replies->client->id,
+        .drawn_after = router_reached(services->router, lookup->bucket),
     };
 }
 

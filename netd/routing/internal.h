@@ -67,6 +67,7 @@ struct route {
     struct target *follow;        /* whom its partitions are followed at; NULL: nobody is up */
     bool follows_bucket;          /* it was asked for FOLLOW_BUCKET, which older programs lack */
     bool told;                    /* the local process has told its `reached` */
+    uint64_t reached;             /* the highest that any replica has told */
     struct lane lane;
     uint64_t leader, leader_term; /* node + 1; 0: not known */
     uint64_t confirmed_leader, confirmed_ms; /* by a follower */

@@ -87,6 +87,8 @@ void route_on_message(struct target *target, const struct msg *msg)
     case TAG_reached:
         node_clock_learn(&router->clock, msg->u.reached.position);
         target->route->told |= target->local;
+        if (msg->u.reached.position <= POSITION_MAX)
+            target->route->reached = max_u64(target->route->reached, msg->u.reached.position);
         break;
     default:
         log_warn(router->log, "message.unexpected", "bucket=%u message=%s", target->route->bucket,
@@ -412,6 +414,10 @@ void route_send_frame(struct route *route, struct target *target)
         route->queued_appends--;
         if (call->sent)
             req->flags |= APPEND_RETRY;
+        if (PLANTED(router, PLANT_DRAWN_AFTER_CLOCK) && !call->sent && req->drawn_after != 0)
+            req->drawn_after = router->clock.position;
+        if (PLANTED(router, PLANT_DRAWN_AFTER_ANEW))
+            req->drawn_after = route->reached;
         if (router->origin != 0) {
             req->origin = router->origin;
             req->epoch = route->epoch;

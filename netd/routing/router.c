@@ -307,6 +307,11 @@ uint64_t router_next_position(struct router *router)
                    POSITION_FLOOR);
 }
 
+uint64_t router_reached(const struct router *router, uint32_t bucket)
+{
+    return router->proposes ? router->routes[bucket].reached : 0;
+}
+
 uint64_t router_erasures(const struct router *router)
 {
     return router->erasures;

@@ -135,6 +135,13 @@ bool router_awaits_restore(const struct router *router);
 #define ROUTER_AWAITS_RESTORE "this node is empty and waits for a restore; see sierradb status"
 /* Above the time, and above all positions that were proposed or learned. */
 uint64_t router_next_position(struct router *router);
+/* The highest committed position that the bucket has told; 0: none, or positions are off. Whatever
+ * is submitted from now on is stored above it. That holds even if the bucket's log is replaced by a
+ * shorter one, because the clock has learned the position, and all later proposals are higher.
+ *
+ * Whoever draws event ids at random asks once, before they are first submitted, and sends the
+ * result as `drawn_after` with every copy of them. */
+uint64_t router_reached(const struct router *router, uint32_t bucket);
 /* The loop time of the last flush or tick. */
 uint64_t router_now_ms(const struct router *router);
 

@@ -16,6 +16,7 @@ static bool only_commits(const struct plan *plan, const struct plan_prepare *pre
 static void pack_keys(struct plan *plan, struct plan_prepare *prepare);
 static void read_record(struct span *list, struct rec_prepared_key *ret_record);
 static void shuffle(struct plan *plan, const struct coordinator_config *config);
+static void note_reached(struct plan *plan, const struct router *router);
 
 void plan_init(struct plan *plan, const struct coordinator_config *config,
                const struct transaction_request *request)
@@ -47,6 +48,7 @@ void plan_init(struct plan *plan, const struct coordinator_config *config,
         pack_keys(plan, &plan->prepares[i]);
     if (PLANTED(config, PLANT_ASCENDING))
         shuffle(plan, config);
+    note_reached(plan, config->router);
 }
 
 void plan_revise(struct plan_key *key, struct buf *conditions)
@@ -183,4 +185,17 @@ static void shuffle(struct plan *plan, const struct coordinator_config *config)
         plan->prepares[i] = *other;
         *other = own;
     }
+}
+
+/* All tries send the same ids, so they name the same positions. If a client chose any of the ids,
+ * all buckets search their whole logs. */
+static void note_reached(struct plan *plan, const struct router *router)
+{
+    for (uint32_t i = 0; i < plan->key_count; i++) {
+        if ((plan->keys[i].record.flags & APPEND_GIVEN_ID) != 0)
+            return;
+    }
+    plan->commit_drawn_after = router_reached(router, plan->commit_key->bucket);
+    for (uint32_t i = 0; i < plan->prepare_count; i++)
+        plan->prepares[i].drawn_after = router_reached(router, plan->prepares[i].bucket);
 }

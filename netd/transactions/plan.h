@@ -17,6 +17,7 @@ struct plan_prepare {
     uint32_t first, count; /* in the plan's keys */
     struct buf keys;       /* prepared_key records; the commit key's has no events */
     struct buf acks;       /* group_acks records */
+    uint64_t drawn_after;  /* as in append_req */
 };
 
 struct plan {
@@ -25,6 +26,7 @@ struct plan {
     const struct plan_key *commit_key;
     struct buf commit_record;
     struct uuid commit_event;
+    uint64_t commit_drawn_after;   /* as in append_req */
     struct plan_prepare *prepares; /* in the order of sending */
     uint32_t prepare_count;
     uint64_t events_in_all;

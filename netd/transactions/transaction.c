@@ -163,7 +163,8 @@ static void send_prepare(struct tx *tx)
                                             .events_in_all = tx->plan.events_in_all,
                                             .keys = buf_span(&prepare->keys),
                                             .commit_event = tx->plan.commit_event,
-                                            .allowance_ms = tx->allowance_ms}});
+                                            .allowance_ms = tx->allowance_ms,
+                                            .drawn_after = prepare->drawn_after}});
 }
 
 static void on_prepared(struct coordinator_job *job, uint32_t index, const struct msg *reply)
@@ -502,6 +503,7 @@ static void send_part(struct tx *tx, const struct plan_key *key, bool looks_up)
         req.conditions = record->conditions;
         req.connection = tx->request.connection;
         req.deadline = tx->deadline;
+        req.drawn_after = tx->plan.commit_drawn_after;
     }
     job_call(&tx->job, key->bucket, (uint32_t)(key - tx->plan.keys),
              &(struct msg){.tag = TAG_append_req, .u.append_req = req});

@@ -164,6 +164,10 @@ static void submit(struct cl_request *request)
         tx->causes = positions_causes(client);
     if (tx != NULL && tx->condition_count > 0) /* later ones overtake it while its netd reads */
         tx->causes.number = 0;
+    /* It is also sent with given ids, for which the bucket must ignore it. */
+    if (request->tx != NO_TX)
+        request->call.msg.u.append_req.drawn_after =
+            router_reached(client->netd.router, client->netd.bucket);
     request->asked_ns = client_now(client);
     request->call.done = on_answer;
     request->call.deadline_ms = netd_now_ms(client) + client->workload->patience_ns / MS;

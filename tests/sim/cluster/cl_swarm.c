@@ -354,6 +354,8 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
     swarm->faults[CL_TAGS] =
         plant >= PLANT_CONDITION_ON_COMMITTED && plant <= PLANT_DELETED_MATCHES;
     swarm->faults[CL_NETD] |= plant == PLANT_START_KNOWS_ALL;
+    if (plant == PLANT_DRAWN_AFTER_CLOCK || plant == PLANT_DRAWN_AFTER_ANEW)
+        swarm->faults[CL_ORDER] = swarm->faults[CL_LINK] = swarm->faults[CL_KILL] = true;
     if (plant == PLANT_ERASED_SENT_AGAIN) {
         swarm->faults[CL_GROW] = true; /* it brings new disks */
         swarm->faults[CL_GONE] = false;

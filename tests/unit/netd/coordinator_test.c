@@ -74,6 +74,12 @@ uint64_t router_next_position(struct router *router)
     return world.clock.position + 1;
 }
 
+uint64_t router_reached(const struct router *router, uint32_t bucket)
+{
+    (void)router;
+    return world.clock.position - bucket;
+}
+
 uint64_t router_now_ms(const struct router *router)
 {
     (void)router;
@@ -463,6 +469,27 @@ START_TEST(far_conditions_are_read_while_nothing_is_held)
 }
 END_TEST
 
+static uint64_t next_drawn_after(void)
+{
+    return world.calls[world.taken]->msg.u.append_req.drawn_after;
+}
+
+START_TEST(each_try_names_the_positions_from_before_the_first_unless_an_id_is_given)
+{
+    add_key(0, true, 0);
+    add_key(3, true, _i ? APPEND_GIVEN_ID : 0);
+    submit();
+    const struct uuid late = prepare(0);
+    refuse(next_append(0, 3), (struct msg_fail_reply){.error = ERR_LATE});
+    settle(0, late, false);
+    ck_assert_uint_eq(next_drawn_after(), _i ? 0 : BEGIN_POSITION);
+    const struct uuid id = prepare(0);
+    ck_assert_uint_eq(next_drawn_after(), _i ? 0 : BEGIN_POSITION - 3);
+    commit_transfer(id);
+    ck_done(ERR_OK);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("coordinator");
@@ -480,5 +507,7 @@ int main(void)
                         OUTCOMES);
     tcase_add_loop_test(tcase, far_conditions_are_read_while_nothing_is_held, 0, 2);
     tcase_add_test(tcase, an_overdue_commit_gets_no_positions_before_the_time_is_known);
+    tcase_add_loop_test(
+        tcase, each_try_names_the_positions_from_before_the_first_unless_an_id_is_given, 0, 2);
     return run_case(tcase);
 }

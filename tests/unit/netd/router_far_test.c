@@ -35,6 +35,7 @@ static const struct sent *send_with_conditions(struct test_call *append, unsigne
     world_submit(append, TAG_append_req, 5);
     router_cancel(world.router, &append->call);
     append->call.msg.u.append_req.conditions = buf_span(&conditions);
+    append->call.msg.u.append_req.drawn_after = AFTER;
     router_submit(world.router, 0, &append->call);
     return next_of(TAG_append_req);
 }
@@ -137,9 +138,13 @@ static const struct sent *send_twice(struct test_call *append)
 START_TEST(a_retry_stays_one)
 {
     struct test_call append;
-    refuse_as_far(send_twice(&append));
+    const struct sent *second = send_twice(&append);
+    world_answer(second->node, &(struct msg){.tag = TAG_reached, .u.reached.position = AFTER + 5});
+    ck_assert_uint_eq(router_reached(world.router, 0), AFTER + 5);
+    refuse_as_far(second);
     answer_read(next_read(), AFTER, (struct msg_events_reply){0});
     const struct sent *again = next_of(TAG_append_req);
+    ck_assert_uint_eq(again->msg.u.append_req.drawn_after, AFTER);
     ck_assert_uint_eq(again->msg.u.append_req.flags, APPEND_RETRY);
     world_refuse(again, ERR_HELD, 0, 0);
     ck_failed(&append, ERR_TIMEOUT);
