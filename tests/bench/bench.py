@@ -58,15 +58,19 @@ class Bench:
     def say(self, text):
         print(f"  {text}", file=sys.stderr, flush=True)
 
-    def open(self, store, **options):
-        """A server in a new folder; of those that run at a time, each has a port of its own."""
+    def open(self, store, as_kind=None, **options):
+        """A server in a new folder; of those that run at a time, each has ports of its own. as_kind: a subclass of
+        SierraDB, which takes this one's name and build."""
         self.opened += 1
         if store is Before:
             options["node_build"] = self.options.before_build
         if issubclass(store, SierraDB):
             options["config"] = {**dict(self.options.set), **options.get("config", {})}
-        return store(os.path.join(self.folder, f"{store.name}-{self.opened}"), self.options.port + self.opened % 8,
-                     self.commands, self.options.build, **options)
+        port = self.options.port + self.opened % 8
+        if as_kind:
+            port, options["name"] = self.options.port + 8 + 6 * (self.opened % 2), store.name
+        return (as_kind or store)(os.path.join(self.folder, f"{store.name}-{self.opened}"), port, self.commands,
+                                  self.options.build, **options)
 
     def record(self, row, unit, store, result):
         stores = self.rows.setdefault(row, {"unit": unit, "stores": {}})["stores"]
@@ -151,7 +155,7 @@ def arguments():
     parser.add_argument("--build", default=os.path.join(ROOT, "build"), help="build directory (default: build)")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", type=lambda text: text.split("=", 1),
                         help="a setting of the SierraDB nodes, as in bucket.count=1; may be repeated")
-    parser.add_argument("--port", type=int, default=9180, help="first of 8 ports; default 9180")
+    parser.add_argument("--port", type=int, default=9180, help="first of 20 ports; default 9180")
     return parser.parse_args()
 
 

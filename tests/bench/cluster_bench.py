@@ -4,6 +4,7 @@ medians of several rounds.
 All run on this machine, client included, so three nodes share the processors and the disk that one has for itself.
 The appends are those of tests/bench/run, sent to one node of the three: what others lead goes there first. Each node
 has its turn at that, so it doesn't matter where the leaders are.
+So are the cycles, in fewer streams.
 Bytes on peer links are those that the nodes have counted themselves, heartbeats included.
 Reads are XRANGE of cached streams of ten events, with each consistency; writers beside them append to other streams
 through the same node. Of an older build only default reads are measured, and both kinds are compared with these."""
@@ -24,16 +25,30 @@ sys.path[:0] = [ROOT, os.path.join(ROOT, "tests"), os.path.join(ROOT, "tests", "
 from network import Loopback  # noqa: E402
 from nodes import Cluster  # noqa: E402
 from support.node import build_dir, first_port  # noqa: E402
+
 from tests.bench.report import paired, print_table  # noqa: E402
-from tests.bench.stores import READ_EVENTS, READ_STREAMS, Commands, as_time, bench_load, other_build  # noqa: E402
+from tests.bench.stores import (  # noqa: E402
+    KEYED_CYCLE,
+    READ_EVENTS,
+    READ_STREAMS,
+    Commands,
+    SierraDB,
+    as_time,
+    bench_load,
+    new_seed,
+    other_build,
+)
 
 # name: connections, in flight on each
 APPENDS = {"1 connection": (1, 1), "50 connections": (50, 1), "50 connections, 16 in flight each": (50, 16),
            "500 connections": (500, 1)}
+# name: what bench-load appends, unless it is its own XADD
+CYCLES = {"cycle, 16 clients": (), f"{KEYED_CYCLE}, 16 clients": (SierraDB.keyed_append,)}
 # name: connections, in flight on each, writers beside them
 READS = {"cached reads, 1 connection": (1, 1, 0), "cached reads, 16 connections": (16, 1, 0),
          "cached reads, 16 connections, 16 in flight each": (16, 16, 0),
          "cached reads, 16 connections, beside 16 writers": (16, 1, 16)}
+CASES = APPENDS | CYCLES | READS
 CONFIG = {"segment.size_bytes": 256 << 20}
 
 
@@ -44,7 +59,7 @@ class Size:
         self.options, self.folder, self.commands = options, folder, commands
         self.name, self.count, self.build = name, count, build
         self.config = CONFIG | ({"network.linearizable_reads": True} if linearizable else {}) | dict(options.set)
-        self.results = {case: [] for case in chosen(options, READS if linearizable else APPENDS | READS)}
+        self.results = {case: [] for case in chosen(options, READS if linearizable else CASES)}
         self.cluster = None
 
     @contextlib.contextmanager
@@ -64,10 +79,14 @@ class Size:
         for node in self.cluster.nodes:
             bench_load(self.options.build, "requests", node.port, self.commands.streams, 4, 16, READ_STREAMS)
 
+    def fill_orders(self):
+        bench_load(self.options.build, "streams", self.cluster.nodes[0].port, "fill", 8, READ_STREAMS, READ_EVENTS, 1)
+        self.cluster.wait_settled(lag_max=0)
+
     def measure(self, part, case):
         before = sent_bytes(self.cluster)
-        work, shape = (self.append, APPENDS[case]) if case in APPENDS else (self.read, READS[case])
-        result = work(part, *shape, self.options.seconds / self.options.slices)
+        work = self.append if case in APPENDS else self.cycle if case in CYCLES else self.read
+        result = work(part, *CASES[case], seconds=self.options.seconds / self.options.slices)
         result["peer_bytes"] = (sent_bytes(self.cluster) - before) / result["done"]
         self.results[case].append(result)
         print(f"  {self.name}, {case}: {result['rate']:,.0f}/s, p99 {result['p99_ms']:.2f} ms",
@@ -76,6 +95,10 @@ class Size:
     def append(self, part, connections, in_flight, seconds):
         return bench_load(self.options.build, "requests", self.cluster.nodes[part % self.count].port,
                           self.commands.append, connections, in_flight, as_time(seconds))
+
+    def cycle(self, part, *append, seconds):
+        return bench_load(self.options.build, "streams", self.cluster.nodes[part % self.count].port, "cycle", 16,
+                          READ_STREAMS, as_time(seconds), new_seed(), *append)
 
     def read(self, part, connections, in_flight, writers, seconds):
         with ThreadPoolExecutor() as pool:
@@ -103,10 +126,10 @@ def run_round(number, sizes, port, slices):
     with contextlib.ExitStack() as stack:
         for place, size in enumerate(sizes):
             stack.enter_context(size.running(port + 2 * max(size.count for size in sizes) * place))
-        for cases in APPENDS, READS:
+        for cases, fill in (APPENDS, None), (CYCLES, Size.fill_orders), (READS, Size.fill):
             rows = chosen(sizes[0].options, cases)
-            for size in sizes if rows and cases is READS else ():
-                size.fill()
+            for size in sizes if rows and fill else ():
+                fill(size)
             for case in rows:
                 for part in range(slices):
                     for size in sizes if part % 2 else sizes[::-1]:
@@ -150,7 +173,7 @@ def main():
         one, many, *before = sizes = [Size(options, folder, commands, *kind) for kind in kinds]
         strict = Size(options, folder, commands, "linearizable", options.nodes, options.build, linearizable=True)
         if not one.results:
-            parser.error(f"--only matches none of: {'; '.join(APPENDS | READS)}")
+            parser.error(f"--only matches none of: {'; '.join(CASES)}")
         for number in range(1, options.rounds + 1):
             run_round(number, sizes + ([strict] if strict.results else []), options.port, options.slices)
     show(append_table(options, one, many, before))
@@ -164,7 +187,7 @@ def latencies(size, case):
 def append_table(options, one, many, before):
     table = [["appends/s", one.name, many.name, f"{many.name}: p50 / p99", "bytes between nodes for each event",
               *(["× before"] if before else [])]]
-    for case in chosen(options, APPENDS):
+    for case in chosen(options, APPENDS | CYCLES):
         table.append([case, *(f"{size.median(case, 'rate'):,.0f}" for size in (one, many)), latencies(many, case),
                       f"{many.median(case, 'peer_bytes'):,.0f}", *(f"{many.times(size, case):.2f}" for size in before)])
     return table

@@ -7,10 +7,15 @@
  *       and its next command, like a client that thinks or is far away.
  *   load batches ...
  *       The same, but each PIPELINE counts as one request: MULTI, its commands and EXEC.
- *   load streams PORT fill|load|cycle CONNECTIONS STREAMS COUNT SEED
+ *   load once ...
+ *       As batches, but it ends with the last line of FILE at the latest.
+ *   load streams PORT fill|load|cycle CONNECTIONS STREAMS COUNT SEED [APPEND [RATE]]
  *       What an event-sourced service does. fill: COUNT events, one to each stream in turn. load:
  *       XRANGE of a random stream. cycle: the same, then XADD with the version that it has seen; if
- *       another connection was faster, the cycle begins again. The SEED picks the streams.
+ *       another connection was faster, the cycle begins again. The SEED picks the streams; fill
+ *       begins with the event of that number, counted from 1. APPEND replaces the XADD. In it, `#`
+ *       stands for the stream's number, `^` for the event's version, `&` for its payload, and `%`
+ *       for a number that doesn't repeat. RATE: at most so many events a second.
  *   load orders STREAMS COUNT
  *       Prints what fill stores, as rows for PostgreSQL's COPY.
  *   load decide PORT NUMBERS CONNECTIONS COUNT READ CONDITION APPEND
@@ -52,6 +57,7 @@
 #define FILL_PIPELINE     100u
 #define STEP_BYTES_MAX    1024u
 #define LOAD              UINT64_MAX
+#define ORDER_APPEND      "XADD order-# ^-1 event_name ItemAdded payload &"
 
 struct connection {
     int fd;
@@ -82,13 +88,20 @@ struct run {
     enum work work;
     struct commands commands;
     uint64_t streams;
-    const char *read, *condition, *append; /* of a decision; NULL: none */
+    const char *read, *condition, *append; /* templates; NULL: none */
     struct prng prng;
+    uint64_t unique; /* the last value of `%` */
     unsigned pipeline;
     bool as_batches;
     uint64_t issued, done, total, end_ns;
     uint64_t think_ns;
+    uint64_t pace_ns, paced_ns; /* from one batch to the next; when the last one is due */
     struct thinkers thinkers; /* in the order of their time */
+};
+
+/* What the marks in a template stand for. */
+struct blanks {
+    uint64_t stream, version, position, unique;
 };
 
 /* One figure for each request, in microseconds. */
@@ -104,16 +117,18 @@ static void print_orders(char **argv);
 static void run_requests(struct run run, char **argv);
 static void run_fanout(const char *port_text, const char *subscribers_text, const char *count_text,
                        const char *subscription, const char *think_text);
-static void print_result(const struct samples *samples, uint64_t ns, uint64_t done,
-                         uint64_t events);
+static void print_result(const struct samples *samples, uint64_t ns, uint64_t done, uint64_t events,
+                         uint64_t nulls);
 
 int main(int argc, char **argv)
 {
     const char *mode = argc >= 2 ? argv[1] : "";
+    const bool has_file =
+        strcmp(mode, "requests") == 0 || strcmp(mode, "batches") == 0 || strcmp(mode, "once") == 0;
 
-    if ((strcmp(mode, "requests") == 0 || strcmp(mode, "batches") == 0) && argc >= 7 && argc <= 8) {
+    if (has_file && argc >= 7 && argc <= 8) {
         run_requests(prepare_file(argv), argv);
-    } else if (strcmp(mode, "streams") == 0 && argc == 8) {
+    } else if (strcmp(mode, "streams") == 0 && argc >= 8 && argc <= 10) {
         run_requests(prepare_streams(argv), argv);
     } else if (strcmp(mode, "orders") == 0 && argc == 4) {
         print_orders(argv);
@@ -124,13 +139,13 @@ int main(int argc, char **argv)
     } else if (strcmp(mode, "fanout") == 0 && argc == 5) {
         run_fanout(argv[2], argv[3], argv[4], NULL, NULL);
     } else {
-        fprintf(stderr, "usage: load requests PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]\n"
-                        "       load batches PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]\n"
-                        "       load streams PORT WORK CONNECTIONS STREAMS COUNT SEED\n"
-                        "       load orders STREAMS COUNT\n"
-                        "       load decide PORT NUMBERS CONNECTIONS COUNT READ CONDITION APPEND\n"
-                        "       load live PORT COUNT [SUBSCRIPTION [THINK_US]]\n"
-                        "       load fanout PORT SUBSCRIBERS COUNT\n");
+        fputs("usage: load requests|batches|once PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]\n"
+              "       load streams PORT WORK CONNECTIONS STREAMS COUNT SEED [APPEND [RATE]]\n"
+              "       load orders STREAMS COUNT\n"
+              "       load decide PORT NUMBERS CONNECTIONS COUNT READ CONDITION APPEND\n"
+              "       load live PORT COUNT [SUBSCRIPTION [THINK_US]]\n"
+              "       load fanout PORT SUBSCRIBERS COUNT\n",
+              stderr);
         return 2;
     }
     fflush(stdout);
@@ -337,26 +352,45 @@ static struct commands load_commands(const char *path)
     return commands;
 }
 
-/* One command about a stream: an append of this version, or with LOAD a load. Returns its length.
- */
-static size_t encode_for_stream(uint64_t stream, uint64_t version, char *out)
+/* One command from a template. Returns the end of what it wrote. */
+static char *encode_template(char *out, const char *text, struct blanks blanks)
 {
-    char line[512], payload[ORDER_BYTES + 1];
-    if (version == LOAD) {
-        snprintf(line, sizeof line, "XRANGE order-%lu - +", stream);
-    } else {
-        order_write(payload, stream, version);
-        snprintf(line, sizeof line, "XADD order-%lu %lu-1 event_name ItemAdded payload %s", stream,
-                 version, payload);
+    char line[STEP_BYTES_MAX + ORDER_BYTES + 1], *to = line;
+    for (; *text != '\0'; text++) {
+        if (to >= line + STEP_BYTES_MAX)
+            fail("a command of more than %u bytes", STEP_BYTES_MAX);
+        const uint64_t *number = *text == '#'   ? &blanks.stream
+                                 : *text == '^' ? &blanks.version
+                                 : *text == '@' ? &blanks.position
+                                 : *text == '%' ? &blanks.unique
+                                                : NULL;
+        if (number != NULL) {
+            to += snprintf(to, 32, "%lu", *number);
+        } else if (*text == '&') {
+            order_write(to, blanks.stream, blanks.version);
+            to += ORDER_BYTES;
+        } else {
+            *to++ = *text;
+        }
     }
-    return (size_t)(encode_line(out, line) - out);
+    *to = '\0';
+    return encode_line(out, line);
 }
 
-static void send_for_stream(struct connection *connection, uint64_t version)
+/* One command about a stream: an append of this version, or with LOAD a load. Returns its length.
+ */
+static size_t encode_for_stream(struct run *run, uint64_t stream, uint64_t version, char *out)
 {
-    char command[1024];
+    const struct blanks blanks = {.stream = stream, .version = version, .unique = ++run->unique};
+    const char *text = version == LOAD ? "XRANGE order-# - +" : run->append;
+    return (size_t)(encode_template(out, text, blanks) - out);
+}
+
+static void send_for_stream(struct run *run, struct connection *connection, uint64_t version)
+{
+    char command[8 * STEP_BYTES_MAX];
     connection->appends = version != LOAD;
-    send_all(connection->fd, command, encode_for_stream(connection->stream, version, command));
+    send_all(connection->fd, command, encode_for_stream(run, connection->stream, version, command));
 }
 
 /* A reply has come. False: the cycle goes on. */
@@ -367,7 +401,7 @@ static bool cycle_is_over(struct run *run, struct connection *connection)
         fail("order-%lu has no events", connection->stream);
     if (run->work == WORK_LOAD || (connection->appends && counter->errors == 0))
         return true;
-    send_for_stream(connection, counter->errors == 0 ? counter->length : LOAD);
+    send_for_stream(run, connection, counter->errors == 0 ? counter->length : LOAD);
     counter->errors = 0;
     counter->error[0] = '\0';
     return false;
@@ -376,19 +410,10 @@ static bool cycle_is_over(struct run *run, struct connection *connection)
 /* One command of a decision, with its numbers filled in. Returns the end of what it wrote. */
 static char *encode_step(struct connection *connection, const char *text, char *out)
 {
-    char line[STEP_BYTES_MAX + 32], *to = line;
-    for (; *text != '\0'; text++) {
-        if (to >= line + STEP_BYTES_MAX)
-            fail("a command of more than %u bytes", STEP_BYTES_MAX);
-        const uint64_t number = *text == '#' ? connection->stream : connection->counter.position;
-        if (*text == '#' || *text == '@')
-            to += snprintf(to, 32, "%lu", number);
-        else
-            *to++ = *text;
-    }
-    *to = '\0';
     connection->owed++;
-    return encode_line(out, line);
+    return encode_template(
+        out, text,
+        (struct blanks){.stream = connection->stream, .position = connection->counter.position});
 }
 
 static void send_decision(const struct run *run, struct connection *connection, bool has_read)
@@ -439,12 +464,12 @@ static void send_batch(struct run *run, struct connection *connection)
         if (run->work == WORK_DECIDE)
             send_decision(run, connection, false);
         else
-            send_for_stream(connection, LOAD);
+            send_for_stream(run, connection, LOAD);
         return;
     }
     for (unsigned i = 0; i < connection->outstanding && run->work == WORK_FILL; i++) {
         const uint64_t number = commands->next++;
-        len += encode_for_stream(number % run->streams, number / run->streams, batch + len);
+        len += encode_for_stream(run, number % run->streams, number / run->streams, batch + len);
     }
     for (unsigned i = 0; i < connection->outstanding && run->work == WORK_FILE; i++) {
         size_t start = commands->starts[commands->next];
@@ -481,9 +506,11 @@ static void set_count(struct run *run, char *count)
 static struct run prepare_file(char **argv)
 {
     struct run run = {.commands = load_commands(argv[3]),
-                      .as_batches = strcmp(argv[1], "batches") == 0,
+                      .as_batches = strcmp(argv[1], "requests") != 0,
                       .pipeline = (unsigned)parse_number(argv[5], "pipeline", PIPELINE_MAX)};
     set_count(&run, argv[6]);
+    if (strcmp(argv[1], "once") == 0 && run.total > run.commands.count)
+        run.total = run.commands.count;
     if (argv[7])
         run.think_ns = parse_number(argv[7], "time to think", THINK_US_MAX) * 1000;
     return run;
@@ -495,12 +522,17 @@ static struct run prepare_streams(char **argv)
         [WORK_FILL] = "fill", [WORK_LOAD] = "load", [WORK_CYCLE] = "cycle"};
     struct run run = {.work = WORK_FILL,
                       .streams = parse_number(argv[5], "streams", REQUESTS_MAX),
-                      .prng = {.state = parse_number(argv[7], "seed", UINT64_MAX)}};
+                      .append = argv[8] != NULL ? argv[8] : ORDER_APPEND,
+                      .prng = {.state = parse_number(argv[7], "seed", UINT64_MAX)},
+                      .unique = now_ns()};
     for (; strcmp(argv[3], names[run.work]) != 0; run.work++) {
         if (run.work == WORK_CYCLE)
             fail("fill, load or cycle, not '%s'", argv[3]);
     }
     run.pipeline = run.work == WORK_FILL ? FILL_PIPELINE : 1;
+    run.commands.next = run.prng.state - 1;
+    if (argv[8] != NULL && argv[9] != NULL)
+        run.pace_ns = run.pipeline * 1000000000ull / parse_number(argv[9], "rate", REQUESTS_MAX);
     set_count(&run, argv[6]);
     return run;
 }
@@ -542,11 +574,12 @@ static uint64_t take_replies(struct run *run, struct connection *connection)
 /* Its replies are there. */
 static void go_on(struct run *run, struct connection *connection)
 {
-    if (run->think_ns == 0) {
+    if (run->think_ns == 0 && run->pace_ns == 0) {
         send_batch(run, connection);
         return;
     }
-    connection->due_ns = now_ns() + run->think_ns;
+    run->paced_ns += run->pace_ns;
+    connection->due_ns = run->pace_ns != 0 ? run->paced_ns : now_ns() + run->think_ns;
     STAILQ_INSERT_TAIL(&run->thinkers, connection, next);
 }
 
@@ -573,12 +606,12 @@ static void run_requests(struct run run, char **argv)
     unsigned long count = parse_number(argv[4], "connections", CONNECTIONS_MAX);
     struct samples samples = {allocate(run.total, sizeof(uint32_t)), 0, run.total};
     struct epoll_event ready[64];
-    uint64_t events = 0;
+    uint64_t events = 0, nulls = 0;
     int epoll;
     struct connection *connections = connect_all(port, count, &epoll);
 
     STAILQ_INIT(&run.thinkers);
-    uint64_t start = now_ns();
+    uint64_t start = run.paced_ns = now_ns();
     if (run.end_ns != UINT64_MAX)
         run.end_ns += start;
     for (unsigned long i = 0; i < count && run.issued < run.total; i++)
@@ -600,9 +633,11 @@ static void run_requests(struct run run, char **argv)
         }
     }
     uint64_t took = now_ns() - start;
-    for (unsigned long i = 0; i < count; i++)
+    for (unsigned long i = 0; i < count; i++) {
         events += connections[i].counter.events;
-    print_result(&samples, took, run.as_batches ? samples.count : run.done, events);
+        nulls += connections[i].counter.nulls;
+    }
+    print_result(&samples, took, run.as_batches ? samples.count : run.done, events, nulls);
 }
 
 /* --- live and fan-out ------------------------------------------------------------------------- */
@@ -661,7 +696,7 @@ static void run_fanout(const char *port_text, const char *subscribers_text, cons
         if (think_us > 0)
             usleep((useconds_t)think_us);
     }
-    print_result(&samples, now_ns() - start, count, got);
+    print_result(&samples, now_ns() - start, count, got, 0);
 }
 
 /* --- result ----------------------------------------------------------------------------------- */
@@ -677,7 +712,8 @@ static uint32_t percentile(const struct samples *samples, unsigned per_thousand)
     return samples->us[(samples->count - 1) * per_thousand / 1000];
 }
 
-static void print_result(const struct samples *samples, uint64_t ns, uint64_t done, uint64_t events)
+static void print_result(const struct samples *samples, uint64_t ns, uint64_t done, uint64_t events,
+                         uint64_t nulls)
 {
     double seconds = (double)ns / 1e9;
     uint64_t sum_us = 0;
@@ -686,8 +722,9 @@ static void print_result(const struct samples *samples, uint64_t ns, uint64_t do
     qsort(samples->us, samples->count, sizeof *samples->us, compare_us);
     printf("{\"done\": %lu, \"events\": %lu, \"seconds\": %.6f, \"per_second\": %.1f, "
            "\"events_per_second\": %.1f, \"p50_us\": %u, \"p99_us\": %u, \"p999_us\": %u, "
-           "\"max_us\": %u, \"mean_us\": %lu}\n",
+           "\"max_us\": %u, \"mean_us\": %lu, \"nulls\": %lu}\n",
            (unsigned long)done, (unsigned long)events, seconds, (double)done / seconds,
            (double)events / seconds, percentile(samples, 500), percentile(samples, 990),
-           percentile(samples, 999), samples->us[samples->count - 1], sum_us / samples->count);
+           percentile(samples, 999), samples->us[samples->count - 1], sum_us / samples->count,
+           nulls);
 }

@@ -8,8 +8,8 @@ import shutil
 import subprocess
 import sys
 
-from tests.bench.stores import (CHUNK, READ_EVENTS, READ_STREAMS, STREAM_EVENTS, Store, default_cache_bytes, orders,
-                                times)
+from tests.bench.stores import (CHUNK, KEYED_CYCLE, READ_EVENTS, READ_STREAMS, STREAM_EVENTS, Store,
+                                default_cache_bytes, orders, times)
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
@@ -45,6 +45,13 @@ SELECT version, name, payload FROM orders WHERE stream = 'order-' || :n ORDER BY
 CYCLE = LOAD + """\
 INSERT INTO orders VALUES ('order-' || :n, :version + 1, 'ItemAdded', :payload) ON CONFLICT DO NOTHING;
 """
+# Every event has an id, as in SierraDB. The table is a copy, so that the other rows don't pay for its second index.
+KEYED_ORDERS = """
+CREATE TABLE keyed_orders AS SELECT *, gen_random_uuid() AS id FROM orders;
+CREATE UNIQUE INDEX ON keyed_orders (stream, version);
+CREATE UNIQUE INDEX ON keyed_orders (id);
+"""
+CYCLE_WITH_ID = CYCLE.replace("orders", "keyed_orders").replace(":payload)", ":payload, gen_random_uuid())")
 
 
 class PostgreSQL(Store):
@@ -140,14 +147,31 @@ class PostgreSQL(Store):
         self.sql("VACUUM ANALYZE orders")
         self.sql("CHECKPOINT")
         # COPY goes around its buffers, which single inserts would have filled.
-        self.sql("CREATE EXTENSION pg_prewarm; SELECT pg_prewarm('orders'), pg_prewarm('orders_stream_version_idx')")
+        self.sql("CREATE EXTENSION pg_prewarm")
+        self.prewarm("orders")
+
+    def add_keys(self):
+        self.sql(KEYED_ORDERS)
+        self.sql("VACUUM ANALYZE keyed_orders")
+        self.sql("CHECKPOINT")
+        self.prewarm("keyed_orders")
+
+    def drop_keys(self):
+        self.sql("DROP TABLE keyed_orders")
+        self.sql("CHECKPOINT")
+        self.prewarm("orders")
+
+    def prewarm(self, table):
+        """With its indexes."""
+        self.sql(f"SELECT pg_prewarm('{table}'); "
+                 f"SELECT pg_prewarm(indexrelid) FROM pg_index WHERE indrelid = '{table}'::regclass")
 
     def read_files(self):
         return [path for path in self.files() if "/data/base/" in path]
 
     def serve(self, work, clients, streams, seconds=None, count=None, seed=None):
-        return self.pgbench({"load": LOAD, "cycle": CYCLE}[work], clients, count or self.expected(clients) * seconds,
-                            streams=streams)
+        script = {"load": LOAD, "cycle": CYCLE, KEYED_CYCLE: CYCLE_WITH_ID}[work]
+        return self.pgbench(script, clients, count or self.expected(clients) * seconds, streams=streams)
 
     def read_streams(self, readers, seconds):
         return times(self.pgbench(STREAM, readers, self.expected(readers) * seconds), STREAM_EVENTS)

@@ -1,8 +1,8 @@
 """What an event-sourced service does. Nothing is read ahead.
 
-A load reads all events of a random stream. A cycle is a load, and an append with the version that it has seen. Streams
-have ten events, which lie far apart, as if they had been written over days. All servers do the same number of cycles,
-so that their streams stay equally long."""
+A load reads all events of a random stream. A cycle is a load, and an append with the version that it has seen. With an
+idempotency key, the server also looks that up. Streams have ten events, which lie far apart, as if they had been
+written over days. All servers do the same number of cycles, so that their streams stay equally long."""
 
 import contextlib
 import functools
@@ -15,11 +15,11 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.bench import consumers
 from tests.bench.stores import (
     CHUNK,
+    KEYED_CYCLE,
     Redis,
     RespStore,
     SierraDB,
     as_time,
-    cpu_seconds,
     disk_reads,
     new_seed,
     orders,
@@ -27,6 +27,7 @@ from tests.bench.stores import (
     times,
 )
 from tests.bench.threads import merge_threads, standing_still
+from tests.bench.three_nodes import ThreeNodes
 from tests.support.groups import Group
 from tests.support.node import process_rss, wait_for
 
@@ -42,6 +43,29 @@ MANY_SEGMENTS = {"segment.size_bytes": 3 << 20}  # 1,000 of them, with the large
 SCALE_MODEL = MANY_SEGMENTS | {"cache.capacity_bytes": 32 << 20, "cache.index_capacity_bytes": 51 << 20}
 ROW_PREFIXES = (f"{SMALL:,} streams", f"{LARGE:,} streams", "1,000 segments", "streams of", "beside saturating",
                 "scale model")
+# The manual's rows (tests/bench/publish). The README has those with True, and all that another store wins.
+PUBLISHED = {
+    "100,000 streams: load, 1 client": False,
+    "100,000 streams: load, 16 clients": False,
+    "100,000 streams: cycle, 1 client": True,
+    "100,000 streams: cycle, 4 clients": False,
+    "100,000 streams: cycle, 16 clients": True,
+    "100,000 streams: cycle, 64 clients": True,
+    f"100,000 streams: {KEYED_CYCLE}, 16 clients": True,
+    "100,000 streams, three nodes: cycle, 16 clients": False,
+    f"100,000 streams, three nodes: {KEYED_CYCLE}, 16 clients": False,
+    "streams of 1,000 events, written in one go: load": False,
+    "streams of 100,000 events, written in one go: load": False,
+    "1,000,000 streams: load, 1 client": False,
+    "1,000,000 streams: load, 16 clients": False,
+    "1,000,000 streams: cycle, 16 clients": True,
+    f"1,000,000 streams: {KEYED_CYCLE}, 16 clients": False,
+    "1,000,000 streams: disk space": False,
+    "1,000,000 streams, cache of 256 MiB: load, 16 clients": False,
+    "1,000,000 streams, cache of 256 MiB: cycle, 16 clients": False,
+    "1,000,000 streams from the disk: load, 16 clients": False,
+    "1,000,000 streams from the disk: cycle, 16 clients": True,
+}
 
 
 def clients_text(count: int) -> str:
@@ -52,9 +76,11 @@ def measure(bench, kinds) -> None:
     """Each part fills stores of its own, if any of its rows is wanted."""
     nodes = [kind for kind in kinds if issubclass(kind, SierraDB)]
     parts = [
-        (kinds, SMALL, {}, [*in_memory(SMALL, (1, 16), (1, 4, 16, 64)), *long_streams()]),
-        (kinds, LARGE, {}, [*in_memory(LARGE, (1, 16), (16,)), *against_fewer_streams(), *with_small_cache(),
-                            *single_events(), *from_disk(), *writers_beside_merges(), *filtered_readers()]),
+        (kinds, SMALL, {}, [*in_memory(SMALL, (1, 16), (1, 4, 16, 64)), *with_keys(SMALL), *long_streams()]),
+        (nodes, SMALL, {"as_kind": ThreeNodes}, list(on_three_nodes())),
+        (kinds, LARGE, {}, [*in_memory(LARGE, (1, 16), (16,)), *with_keys(LARGE), *against_fewer_streams(),
+                            *with_small_cache(), *single_events(), *from_disk(), *writers_beside_merges(),
+                            *filtered_readers()]),
         (nodes, LARGE, {"config": MANY_SEGMENTS}, list(writers_beside_readers("1,000 segments"))),
     ]
     for taking_part, streams, options, rows in parts:
@@ -108,9 +134,9 @@ def in_turn(bench, stores, run):
 
 def serve(store, work, clients, streams, **amount):
     """With what it has cost the server."""
-    cpu_before, reads_before = cpu_seconds(store.pid), disk_reads(store.folder)
+    cpu_before, reads_before = store.cpu_seconds(), disk_reads(store.folder)
     result = store.serve(work, clients, streams, **amount)
-    return result | {"cpu_s": cpu_seconds(store.pid) - cpu_before, "reads": disk_reads(store.folder) - reads_before}
+    return result | {"cpu_s": store.cpu_seconds() - cpu_before, "reads": disk_reads(store.folder) - reads_before}
 
 
 def record_costs(bench, name, store, results) -> None:
@@ -122,13 +148,14 @@ def record_costs(bench, name, store, results) -> None:
 
 def serve_in_turn(streams, work, clients, bench, stores, name) -> None:
     def run(store, seconds, seed):
-        count = max(clients, round(CYCLES[clients] * seconds)) if work == "cycle" else None
+        count = max(clients, round(CYCLES[clients] * seconds)) if work != "load" else None
         return serve(store, work, clients, streams, seconds=seconds, count=count, seed=seed)
 
+    stores = [store for store in stores if store.can(work)]
     with in_page_cache(stores):
         results = list(in_turn(bench, stores, run))
     for store, result in results:
-        bench.record(name, f"{work}s/s", store, result)
+        bench.record(name, "loads/s" if work == "load" else "cycles/s", store, result)
     for store in stores if (work, clients) == ("load", 16) else ():
         record_costs(bench, name, store, [result for other, result in results if other is store])
 
@@ -165,6 +192,22 @@ def in_memory(streams, loaders, cyclers):
     if streams == LARGE:
         yield f"{streams:,} streams: memory of all processes", memory
         yield f"{streams:,} streams: disk space", disk_space
+
+
+def with_keys(streams):
+    def run(bench, stores, name):
+        for store in stores:
+            store.add_keys()
+        serve_in_turn(streams, KEYED_CYCLE, 16, bench, stores, name)
+        for store in stores:
+            store.drop_keys()
+
+    yield f"{streams:,} streams: {KEYED_CYCLE}, 16 clients", run
+
+
+def on_three_nodes():
+    for work in "cycle", KEYED_CYCLE:
+        yield f"{SMALL:,} streams, three nodes: {work}, 16 clients", functools.partial(serve_in_turn, SMALL, work, 16)
 
 
 def memory(bench, stores, name):

@@ -27,6 +27,7 @@ READ_STREAMS = 20000      # those that are read
 STREAM_EVENTS = 10        # in each of them
 READ_EVENTS = READ_STREAMS * STREAM_EVENTS
 CHUNK = 1000              # events for a request where everything is read
+KEYED_CYCLE = "cycle with an idempotency key"
 
 
 class Commands:
@@ -161,17 +162,17 @@ def log_bytes(node, bucket=None):
 def settle(store):
     """Waits until the server has done what it does behind its clients' backs."""
     def idle():
-        before = cpu_seconds(store.pid)
+        before = store.cpu_seconds()
         time.sleep(0.5)
-        return cpu_seconds(store.pid) - before < 0.02
-    wait_for(f"{store.name} has merged its runs", lambda: not store.is_merging(), 900.0, 0.5)
-    wait_for(f"{store.name} is idle", idle, 60.0)
+        return store.cpu_seconds() - before < 0.02 * store.machines
+    wait_for(f"{store.name} has merged its runs and is idle", lambda: not store.is_merging() and idle(), 3600.0, 0.5)
 
 
 class Store:
     """A server that runs while it is a context."""
 
     name = None
+    machines = 1  # that it would run on
 
     def __init__(self, folder, port, commands, build):
         self.folder, self.port, self.commands, self.build = folder, port, commands, build
@@ -198,7 +199,7 @@ class Store:
             self.process = None
 
     def __enter__(self):
-        os.makedirs(self.folder)
+        os.makedirs(self.folder, exist_ok=True)
         self.start()
         return self
 
@@ -209,6 +210,9 @@ class Store:
     @property
     def pid(self):
         return self.process.pid
+
+    def cpu_seconds(self):
+        return cpu_seconds(self.pid)
 
     def disk_bytes(self):
         """What the server's folder takes of the disk."""
@@ -240,8 +244,17 @@ class Store:
         raise NotImplementedError
 
     def serve(self, work, clients, streams, seconds=None, count=None, seed=None):
-        """`load` or `cycle` of random ones of these streams, for so long or so often."""
+        """`load`, `cycle` or KEYED_CYCLE of random ones of these streams, for so long or so often."""
         raise NotImplementedError
+
+    def can(self, work):
+        return True
+
+    def add_keys(self):
+        """Before KEYED_CYCLE: what it needs to look up idempotency keys. drop_keys spares the other rows that."""
+
+    def drop_keys(self):
+        pass
 
     def version(self):
         return self.name
@@ -280,15 +293,20 @@ class Store:
     def restart_cold(self):
         """With empty caches, and none of its files in the page cache."""
         self.stop()
+        self.leave_page_cache()
+        self.start()
+
+    def leave_page_cache(self):
         os.sync()
         for path in self.files():
             with open(path, "rb") as file:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-        self.start()
 
 
 class RespStore(Store):
     """A server that speaks Redis's protocol."""
+
+    keyed_append = "XADD order-# IDMP service % ^-1 event_name ItemAdded payload &"
 
     def requests(self, path, connections, pipeline, count):
         return bench_load(self.build, "requests", self.port, path, connections, pipeline, count)
@@ -315,12 +333,14 @@ class RespStore(Store):
         bench_load(self.build, "streams", self.port, "fill", 8, streams, streams * STREAM_EVENTS, 1)
 
     def serve(self, work, clients, streams, seconds=None, count=None, seed=None):
+        work, *append = ("cycle", self.keyed_append) if work == KEYED_CYCLE else (work,)
         return bench_load(self.build, "streams", self.port, work, clients, streams, count or as_time(seconds),
-                          seed or new_seed())
+                          seed or new_seed(), *append)
 
 
 class Redis(RespStore):
     name = "Redis"
+    keyed_append = RespStore.keyed_append.replace("^-1", "*")  # it takes no id beside IDMP
 
     @staticmethod
     def newest():
@@ -339,6 +359,10 @@ class Redis(RespStore):
     def version(self):
         version, name, _ = self.newest()
         return f"{name} {'.'.join(map(str, version))}"
+
+    def can(self, work):
+        version, name, _ = self.newest()
+        return work != KEYED_CYCLE or (name == "Redis" and version >= (8, 6))
 
     def start(self):
         program = os.path.join(self.folder, "redis-server")
@@ -376,13 +400,23 @@ class SierraDB(RespStore):
     def version(self):
         return self.name + " " + self.node.cli("--version").stdout.split()[1]
 
+    @property
+    def nodes(self):
+        return [self.node]
+
+    def cpu_seconds(self):
+        return sum(cpu_seconds(node.pid) for node in self.nodes)
+
     def is_merging(self):
-        return self.node.is_merging()
+        return any(node.is_merging() for node in self.nodes)
+
+    def restart_with(self, config):
+        self.stop()
+        self.config = config
+        self.start()
 
     def restart_with_runs(self, content):
-        self.stop()
-        self.config = self.config | {"runs.content": content}
-        self.start()
+        self.restart_with(self.config | {"runs.content": content})
 
     def __exit__(self, *args):
         try:
