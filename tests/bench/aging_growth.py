@@ -1,0 +1,177 @@
+"""The parts of tests/bench/aging that watch a node over time: its backlog of merges, and what expired things leave."""
+
+import collections
+import itertools
+import statistics
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, wait
+from functools import partial
+from pathlib import Path
+
+from tests.bench.aging_model import (
+    MIB,
+    OLD,
+    SEGMENT_BYTES,
+    UNPACED,
+    Model,
+    append_events,
+    append_template,
+    bucket_stats,
+    copy_data,
+    say,
+    start_ms,
+    usage,
+)
+from tests.bench.stores import STREAM_EVENTS, SierraDB, bench_load, settle
+from tests.support.clocks import Clocks
+from tests.support.node import process_rss, wait_for
+
+WITHOUT_IDS = "segments_without_ids"
+WITHOUT_IDS_MAX = 8
+# What has levelled off is at most so many times what it was. Steady growth would give 1.67.
+LEVEL_TIMES_MAX = 1.2
+# A backlog rises and falls by the segments that start a merge, and an idle node's CPU time has this much noise.
+BACKLOG_NOISE, IDLE_PERCENT_NOISE = 2, 0.1
+STEADY_SECONDS, STEP_SECONDS = 600, 5
+
+ROUNDS, LEVEL_ROUND, EXPIRING = 10, 3, 200_000
+GROUPS = 100
+IDLE_SECONDS = 3
+HOUR_S, DAY_S = 3600, 86_400
+# What docs/operate/production.md says that a stream with one event, a schedule and a consumer leave.
+REMAINS_BYTES = {"stream": 500, "schedule": 600, "consumer": 100}
+
+
+# --- Merges under steady appends ---
+
+
+def steady_rate(model: Model) -> int:
+    """Half of the highest rate of pipelined appends, of the build before if there is one."""
+    if not model.options.rate:
+        with model.open(None, {}, programs=model.programs(model.options.before)) as store:
+            highest = max(store.append(4, 250, model.options.seconds)["rate"] for _ in range(model.rounds))
+        model.options.rate = round(highest / 2)
+    return model.options.rate
+
+
+def watch_backlog(model: Model, what: str, store: SierraDB, streams: int, is_over: Callable[[int], bool]) -> None:
+    """Appends to so many new streams in turn, until is_over(events appended)."""
+    rate, template = steady_rate(model), append_template("steady-#")
+    step = min(rate * STEP_SECONDS, streams)
+
+    def append_steadily() -> float:
+        done, began = 0, time.monotonic()
+        while not is_over(done):
+            bench_load(model.build, "streams", store.port, "fill", 4, streams, step, done + 1, template, rate)
+            done += step
+        return done / (time.monotonic() - began)
+
+    with ThreadPoolExecutor(1) as pool:
+        appends, samples = pool.submit(append_steadily), [bucket_stats(store)]
+        while not wait([appends], timeout=0.5).done:
+            samples.append(bucket_stats(store))
+    model.at_least(f"{what}: appends", appends.result(), rate, "events/s")
+    uncovered = [max(bucket["uncovered_segments"] for bucket in sample) for sample in samples]
+    say(f"{what}: uncovered segments {uncovered[:: max(1, len(uncovered) // 20)]}")
+    third = max(1, len(uncovered) // 3)
+    middle, last = statistics.mean(uncovered[third:-third] or uncovered), statistics.mean(uncovered[-third:])
+    most = middle * LEVEL_TIMES_MAX + BACKLOG_NOISE
+    model.at_most(f"{what}: mean backlog in the last third, after {middle:.1f} in the second", last, most, "segments")
+    without_ids = max(bucket.get(WITHOUT_IDS, bucket["segments"] - 1) for sample in samples for bucket in sample)
+    model.at_most(f"{what}: most segments of a bucket without a table of ids", without_ids, WITHOUT_IDS_MAX, "segments")
+
+
+def steady(model: Model) -> None:
+    events = round(steady_rate(model) * STEADY_SECONDS * model.options.fraction)
+    with model.open(None, {}) as store:
+        watch_backlog(model, "default sizes", store, events // STREAM_EVENTS, lambda done: done >= events)
+
+
+def largest_runs(store: SierraDB) -> set[Path]:
+    """The files of each bucket's oldest run. Their names begin with its first segment."""
+    return set(Path(store.node.dir).glob("buckets/*/segments/runs/0000000000-*.run"))
+
+
+def largest(model: Model) -> None:
+    """Such a merge is due before a store has grown by half. It has until the store has doubled."""
+    age = model.age(OLD)
+    steady_rate(model)
+    with model.aged(age) as store:
+        files, events = largest_runs(store), age.streams * STREAM_EVENTS
+        assert files, "the store has no runs"
+
+        def left() -> int:
+            return len({path.parent for path in files if path.exists()})
+
+        watch_backlog(model, "a billion", store, age.streams // 2, lambda done: not left() or done >= events)
+        model.at_most("a billion: buckets whose largest run wasn't merged meanwhile", left(), 0, "buckets")
+
+
+# --- Streams, schedules and consumers that expire ---
+
+
+def add_expiring(store: SierraDB, number: int, count: int) -> None:
+    """The schedules fire after an hour. Streams and consumers expire after a day."""
+    for stream, more in (f"session-{number}-#", ""), (f"reminder-{number}-#", f"delay {HOUR_S * 1000} "):
+        append_events(store, count, count, append_template(stream, more))
+        append_events(store, count, count, f"XCFGSET {stream} MAXAGE {DAY_S}")
+    reads = (f"XREADGROUP GROUP workers worker-{number}-{n} STREAMS jobs-{n % GROUPS} >" for n in range(count))
+    store.requests(store.commands.write("consumers", reads), 16, 100, count)
+
+
+def let_expire(store: SierraDB, clocks: Clocks, number: int, count: int) -> None:
+    """The third day is for the deadline of compaction."""
+
+    def last_reminders_have(length: int) -> bool:
+        with store.node.client() as client:
+            return set(client.pipeline([("XLEN", f"reminder-{number}-{n}") for n in range(count)[-100:]])) == {length}
+
+    for seconds, length in (HOUR_S, 2), (DAY_S + HOUR_S, 0), (DAY_S + HOUR_S, 0):
+        clocks.advance(seconds)
+        wait_for(f"reminders of {length} events", partial(last_reminders_have, length), 900, 0.2)
+        settle(store)
+
+
+def idle_percent(store: SierraDB) -> float:
+    before = usage(store).cpu_us
+    time.sleep(IDLE_SECONDS)
+    return (usage(store).cpu_us - before) / 1e6 / IDLE_SECONDS * 100
+
+
+def expiry(model: Model) -> None:
+    """The node runs through all rounds, so that a leak shows. Its start is compared with that of an earlier copy.
+    Segments have their real size. Caches are the model's, so that they are full early."""
+    count = max(1, round(EXPIRING * model.options.fraction))
+    clocks, earlier = Clocks(model.folder / "clocks", model.programs()), model.folder / "earlier"
+    config = model.caches | UNPACED | {"deletion.streams": "session-* reminder-*"}
+    if model.options.fraction < 1:
+        config["segment.size_bytes"] = max(128 << 10, round(SEGMENT_BYTES * model.options.fraction))
+    found: dict[str, list[float]] = collections.defaultdict(list)
+    with model.open(None, config, programs=clocks.build) as store:
+        with store.node.client() as client:
+            client.pipeline([("XGROUP", "CREATE", f"jobs-{n}", "workers", 0, "MKSTREAM") for n in range(GROUPS)])
+        for number in range(1, ROUNDS + 1):
+            try:
+                add_expiring(store, number, count)
+            except RuntimeError as error:
+                model.tell(f"round {number} of what expires", str(error).strip(), "no refusal", False)
+                return
+            let_expire(store, clocks, number, count)
+            memory = sum(process_rss(pid, "RssAnon") for pid in store.node.children().values())
+            found["memory, MiB"].append(memory / MIB)
+            found["idle CPU, %"].append(idle_percent(store))
+            found["disk, MiB"].append(store.disk_bytes() / MIB)
+            say(f"round {number}: " + "; ".join(f"{what} {values[-1]:.2f}" for what, values in found.items()))
+            if number == LEVEL_ROUND:
+                copy_data(store.node.dir, earlier)
+        with model.open(earlier, config, programs=clocks.build) as other:
+            starts = model.in_turns(lambda: start_ms(store), lambda: start_ms(other))
+    model.at_most_times(f"a start after round {ROUNDS} against round {LEVEL_ROUND}", starts, LEVEL_TIMES_MAX, "ms")
+    for what, noise in ("memory, MiB", 0), ("idle CPU, %", IDLE_PERCENT_NOISE):
+        name, unit = what.split(", ")
+        was, now = statistics.median(found[what][LEVEL_ROUND - 1 :][:3]), statistics.median(found[what][-3:])
+        model.at_most(f"{name} in the last rounds, after {was:.2f}", now, was * LEVEL_TIMES_MAX + noise, unit)
+    disk = found["disk, MiB"][LEVEL_ROUND - 1 :]
+    growth = statistics.mean(now - was for was, now in itertools.pairwise(disk)) * MIB / count
+    model.at_most("what a stream, a schedule and a consumer leave", growth, sum(REMAINS_BYTES.values()), "bytes")
