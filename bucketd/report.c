@@ -48,6 +48,11 @@ static void report_runs(const struct bucket_stats *s, struct buf *out)
                "merging_lacks_room %d\n",
                s->runs, s->run_bytes, s->uncovered_segments, s->runs_damaged, s->merges,
                s->merged_bytes, s->merging_segments, s->merging_percent, s->merging_lacks_room);
+    buf_printf(out,
+               "tables %lu\ntable_bytes %lu\ntables_damaged %lu\nsegments_without_ids %lu\n"
+               "tables_merging %d\n",
+               s->tables, s->table_bytes, s->tables_damaged, s->segments_without_ids,
+               s->tables_merging);
 }
 
 void report_stats(struct bucket *bucket, bool replicated, struct buf *out)

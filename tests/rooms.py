@@ -40,8 +40,9 @@ ROOMS = {
     "bucketd/core/pager": "bucketd/core/env.h",
     "bucketd/core/index": "bucketd/core/env.h bucketd/core/log bucketd/core/pager",
     "bucketd/core/runs": "bucketd/core/env.h bucketd/core/deletion bucketd/core/index bucketd/core/log",
+    "bucketd/core/tables": "bucketd/core/env.h bucketd/core/index bucketd/core/log bucketd/core/runs/pace.h",
     "bucketd/core/scan": "bucketd/core/deletion bucketd/core/index bucketd/core/log bucketd/core/pager"
-                         " bucketd/core/runs",
+                         " bucketd/core/runs bucketd/core/tables",
     "bucketd/core/raft": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log",
     "bucketd/core/deletion": "bucketd/core/index bucketd/core/log",
     "bucketd/core/repair": "bucketd/core/env.h bucketd/core/deletion bucketd/core/holds bucketd/core/index"
@@ -64,12 +65,13 @@ ROOMS = {
     # It keeps its place among the events, but drives the folders that build on them.
     "bucketd/core/events/append.h": "bucketd/core/transactions/transactions.h",
     "bucketd/core": "bucketd/core/search bucketd/core/events bucketd/core/raft bucketd/core/repair bucketd/core/groups"
-                    " bucketd/core/scan bucketd/core/index bucketd/core/log bucketd/core/holds",
+                    " bucketd/core/scan bucketd/core/index bucketd/core/log bucketd/core/holds bucketd/core/tables",
     "bucketd": "bucketd/core",
 
     "supervisor/node": "bucketd/core/log/format.h",
     "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log"
-                        " bucketd/core/holds/file.h bucketd/core/runs/file.h bucketd/core/runs/format.h",
+                        " bucketd/core/holds/file.h bucketd/core/runs/file.h bucketd/core/runs/format.h"
+                        " bucketd/core/tables/file.h bucketd/core/tables/format.h bucketd/core/tables/load.h",
     "supervisor/operator": "supervisor/node supervisor/files proto/client",
     "supervisor/client": "supervisor/operator proto/client",
     "supervisor/backup": "supervisor/node supervisor/files supervisor/operator bucketd/core/env.h bucketd/core/log"

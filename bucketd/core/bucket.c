@@ -156,6 +156,7 @@ static void init_events(struct bucket *bucket)
                   .wal = wal,
                   .segments = &bucket->segments,
                   .runs = &bucket->runs,
+                  .ids = &bucket->ids,
                   .pager = &bucket->pager,
                   .has_replicas = !raft_is_alone(raft),
                   .pace = {.stored = &events->counts.stored},
@@ -289,8 +290,7 @@ void bucket_free(struct bucket *bucket)
     order_forget(&bucket->events.order);
     raft_free(bucket->raft);
     repair_release(bucket);
-    upkeep_release(&bucket->upkeep);
-    runs_release(&bucket->runs);
+    merging_release(bucket);
     segments_release(&bucket->segments);
     pager_release(&bucket->pager);
     wal_free(bucket->wal);
@@ -312,7 +312,7 @@ enum err bucket_open(struct bucket *bucket)
         err = derived_open(&bucket->derived, &recovery);
     if (err != ERR_OK)
         return err;
-    upkeep_open(&bucket->upkeep);
+    merging_open(bucket);
     commit_open(&bucket->events.partitions, recovery.damaged);
     bucket->events.damage =
         (struct lsn){.segment = recovery.segment, .offset = recovery.damage_offset};

@@ -98,6 +98,8 @@ struct bucket_stats {
         uint64_t ms;
     } own_wait;
     uint64_t runs, run_bytes, uncovered_segments, merges, merged_bytes, runs_damaged;
+    uint64_t tables, table_bytes, tables_damaged, segments_without_ids;
+    bool tables_merging;
     uint64_t merging_segments, merging_percent; /* of the run that is being written; 0: none is */
     bool merging_lacks_room;
     bool erasing_late, erasing_lacks_room;

@@ -9,6 +9,7 @@
 #include "bucketd/core/repair/scrub.h"
 #include "bucketd/core/search/search.h"
 #include "bucketd/core/stalls.h"
+#include "bucketd/core/tables/scheduler.h"
 
 /* Transactions that this replica has taken as leader and that aren't committed yet: those of a turn
  * together, with its time. */
@@ -36,6 +37,8 @@ struct bucket {
     struct runs runs;
     struct merge_pace merge_pace;
     struct upkeep upkeep;
+    struct tables ids;
+    struct table_scheduler id_scheduler;
     uint64_t checked_round; /* of the scrubber, behind which the runs were checked */
     struct timers timers;
     struct ledger ledger;
@@ -115,6 +118,9 @@ void repair_on_replaced(void *ctx, uint64_t segment, struct index *index);
 
 /* --- merging.c --- */
 void merging_init(struct bucket *bucket);
+/* After segments_open, and before segments_release. */
+void merging_open(struct bucket *bucket);
+void merging_release(struct bucket *bucket);
 /* Returns the next wanted time. */
 uint64_t merging_turn(struct bucket *bucket, uint64_t now);
 /* For the log's callback make_room. */

@@ -1,9 +1,12 @@
-/* Joins a bucket with runs/: when merges may run, and who needs the room that runs take. */
+/* Joins a bucket with runs/ and tables/: when merges may run, and who needs the room that their
+ * files take. */
 #include "bucketd/core/bucket_internal.h"
 
 #define FILE_BYTES_DEFAULT  (256ULL << 20)
 #define BYTES_PER_S_DEFAULT (32ULL << 20)
+#define TABLE_PIECE_BYTES   (256U << 10)
 
+static void init_ids(struct bucket *bucket, uint64_t file_bytes);
 static void on_room(void *ctx);
 
 void merging_init(struct bucket *bucket)
@@ -22,6 +25,37 @@ void merging_init(struct bucket *bucket)
                     or_default(config->merge_bytes_per_s, BYTES_PER_S_DEFAULT));
     runs_init(&bucket->runs, &bucket->segments);
     upkeep_init(&bucket->upkeep, &upkeep);
+    init_ids(bucket, upkeep.file_bytes);
+}
+
+/* The tables leave half as much room free as the runs do, so the runs go first. */
+static void init_ids(struct bucket *bucket, uint64_t file_bytes)
+{
+    const struct table_scheduler_config config = {
+        .tables = &bucket->ids,
+        .pace = &bucket->merge_pace,
+        .class = MERGE_IDS,
+        .reserve_bytes = file_bytes,
+        .piece_bytes = min_u64(TABLE_PIECE_BYTES, file_bytes / 2),
+        .check_bytes_per_s = bucket->config.scrub_bytes_per_s,
+        .ctx = bucket,
+        .on_room = on_room};
+    tables_init(&bucket->ids, &bucket->segments, TABLE_IDS);
+    table_scheduler_init(&bucket->id_scheduler, &config);
+}
+
+void merging_open(struct bucket *bucket)
+{
+    upkeep_open(&bucket->upkeep);
+    table_scheduler_open(&bucket->id_scheduler);
+}
+
+void merging_release(struct bucket *bucket)
+{
+    table_scheduler_release(&bucket->id_scheduler);
+    tables_release(&bucket->ids);
+    upkeep_release(&bucket->upkeep);
+    runs_release(&bucket->runs);
 }
 
 void bucket_set_run_content(struct bucket *bucket, enum run_content content)
@@ -29,25 +63,33 @@ void bucket_set_run_content(struct bucket *bucket, enum run_content content)
     upkeep_set_content(&bucket->upkeep, content);
 }
 
+/* A compaction keeps all ids, so their tables are merged during it. */
 uint64_t merging_turn(struct bucket *bucket, uint64_t now)
 {
     const bool compacts = bucket->reclaim.phase != RECLAIM_IDLE &&
                           !PLANTED(&bucket->wal_config, PLANT_MERGE_IN_ROUND);
+    const bool may_merge = !repair_waits(bucket) && !raft_is_damaged(bucket->raft) &&
+                           !bucket->stopping && bucket->copy == COPY_KEPT;
     const struct upkeep_state state = {
-        .may_merge = !compacts && !repair_waits(bucket) && !raft_is_damaged(bucket->raft) &&
-                     !bucket->stopping && bucket->copy == COPY_KEPT,
+        .may_merge = may_merge && !compacts,
         .is_full = wal_disk_full(bucket->wal) || bucket->reclaim.lacks_room};
-    if (bucket->scrub.counts.rounds != bucket->checked_round)
+    if (bucket->scrub.counts.rounds != bucket->checked_round) {
         upkeep_check(&bucket->upkeep);
+        table_scheduler_check(&bucket->id_scheduler);
+    }
     bucket->checked_round = bucket->scrub.counts.rounds;
-    const uint64_t next = merge_pace_turn(&bucket->merge_pace, now, wal_written_bytes(bucket->wal));
+    uint64_t next = merge_pace_turn(&bucket->merge_pace, now, wal_written_bytes(bucket->wal));
+    next = min_u64(next, table_scheduler_turn(&bucket->id_scheduler, now,
+                                              may_merge && !wal_disk_full(bucket->wal)));
     return min_u64(next, upkeep_turn(&bucket->upkeep, now, state));
 }
 
+/* The log asks again if the runs' room isn't enough. With one segment, there are no tables. */
 bool merging_make_room(void *ctx)
 {
     struct bucket *bucket = ctx;
-    return upkeep_make_room(&bucket->upkeep);
+    return upkeep_make_room(&bucket->upkeep) ||
+           (bucket->segments.count > 1 && table_scheduler_make_room(&bucket->id_scheduler));
 }
 
 static void on_room(void *ctx)

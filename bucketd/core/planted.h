@@ -167,6 +167,11 @@ enum planted {
     PLANT_TERM_BELIEVED,          /* a hit of the index isn't compared with the event */
     PLANT_KEY_IGNORED,            /* other keys of the partition match an item without tags */
     PLANT_DELETED_MATCHES,        /* an event whose erasure is pending still matches */
+    /* Of the tables of ids. */
+    PLANT_TABLE_DROPS_DELETED,      /* a table lacks the ids of deleted events */
+    PLANT_TABLE_STOPS_AT_COLLISION, /* a table's first hit is its last */
+    PLANT_TABLE_LOST_AS_NONE,       /* a corrupt table counts as one without the key */
+    PLANT_TABLE_STALE_BELIEVED,     /* a stale offset counts as a collision */
     /* Of what filtered scans remember. */
     PLANT_GAP_STAYS_OPEN, /* a new event that passes doesn't end the gap before it */
     PLANT_GAP_TOO_LONG,   /* the event that ends a gap is skipped with it */

@@ -25,6 +25,12 @@ static void get_run_stats(const struct bucket *bucket, struct bucket_stats *stat
     stats->merges = upkeep->merges;
     stats->merged_bytes = upkeep->merged_bytes;
     stats->runs_damaged = runs->damaged;
+    stats->tables = bucket->ids.count;
+    stats->table_bytes = bucket->ids.bytes;
+    stats->tables_damaged = bucket->ids.damaged;
+    stats->segments_without_ids = tables_uncovered(&bucket->ids);
+    stats->tables_merging =
+        table_scheduler_is_merging(&bucket->id_scheduler) && !wal_disk_full(bucket->wal);
     stats->merging_lacks_room = upkeep->lacks_room;
     stats->merging_segments = runs->next.to - runs->next.from;
     stats->merging_percent = 100 * max_u64(upkeep->merged_hash, run_hash_end(&runs->next)) >> 32;

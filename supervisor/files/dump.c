@@ -10,6 +10,7 @@
 
 #include "bucketd/core/index/index.h"
 #include "bucketd/core/runs/format.h"
+#include "bucketd/core/tables/format.h"
 #include "common/assert.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/dump_groups.h"
@@ -17,6 +18,7 @@
 #include "supervisor/files/dump_prepares.h"
 #include "supervisor/files/escaped.h"
 #include "supervisor/files/run_files.h"
+#include "supervisor/files/table_files.h"
 
 #define CHECKPOINT_AT FORMAT_BLOCK /* the first copy */
 
@@ -95,6 +97,8 @@ static int dump_file(struct dump *dump, const char *path)
         status = dump_segment(dump, path, disk, file, &header);
     else if (err == ERR_OK && header.magic == RUN_MAGIC)
         status = run_files_dump(path, dump->printer->form == DUMP_JSON);
+    else if (err == ERR_OK && header.magic == TABLE_MAGIC)
+        status = table_files_dump(path, dump->printer->form == DUMP_JSON);
     else if (err == ERR_OK)
         status = dump_whole(dump, path, disk, file, header.magic);
     disk->ops->close(disk, file);

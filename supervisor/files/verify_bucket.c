@@ -15,6 +15,7 @@
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/escaped.h"
 #include "supervisor/files/run_files.h"
+#include "supervisor/files/table_files.h"
 #include "supervisor/files/running.h"
 #include "supervisor/files/verify_bucket.h"
 #include "supervisor/files/verify_index.h"
@@ -75,6 +76,7 @@ static void check_event(struct walk *walk, const struct event_view *event, uint3
 static void check_stream(struct walk *walk, const struct event_view *event, uint64_t offset);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
 static void on_corrupt_run(void *ctx, const char *name);
+static void on_corrupt_table(void *ctx, const char *name);
 static void run_problem(struct walk *walk, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 static void problem(struct walk *walk, uint64_t offset, const char *format, ...)
@@ -110,8 +112,10 @@ enum err verify_bucket(struct verify_bucket *out)
     enum err err = walk.disk->ops->list(walk.disk, "segments", numbers_each, &numbers);
     if (err == ERR_OK || err == ERR_NOTFOUND)
         err = walk_segments(&walk, &numbers);
-    if (err == ERR_OK)
+    if (err == ERR_OK) {
         run_files_verify(walk.disk, on_corrupt_run, &walk);
+        table_files_verify(walk.disk, on_corrupt_table, &walk);
+    }
     if (walk.summary != NULL)
         index_summary_free(walk.summary);
     out->streams = verify_streams_count(walk.streams);
@@ -548,6 +552,14 @@ static void on_corrupt_run(void *ctx, const char *name)
     struct walk *walk = ctx;
     walk->segment = strtoull(name, NULL, 10);
     run_problem(walk, "the sorted run %s is corrupt; a read or scrubbing will rebuild it", name);
+}
+
+static void on_corrupt_table(void *ctx, const char *name)
+{
+    struct walk *walk = ctx;
+    walk->segment = strtoull(name + strcspn(name, "0123456789"), NULL, 10);
+    run_problem(walk, "the lookup table %s is corrupt; a lookup or scrubbing will rebuild it",
+                name);
 }
 
 static void run_problem(struct walk *walk, const char *format, ...)

@@ -252,8 +252,10 @@ class Node:
         return sum(map(int, re.findall(rf"^sierradb_{metric}(?:{{.*}})? (\d+)$", text, re.M)))
 
     def is_merging(self):
-        """Sorted runs are being merged, or will be at once."""
+        """Sorted runs or lookup tables are being merged, or will be at once."""
         stats = [process.get("stats", {}) for process in self.status()["processes"]]
+        if any(each.get("tables_merging") for each in stats):
+            return True
         return self.config.get("runs.content") != "none" and any(
             each.get("merging_segments") or (each.get("uncovered_segments", 0) >= 2 and not each["merging_lacks_room"])
             for each in stats)

@@ -2,6 +2,7 @@
 #include "bucketd/core/scan/reader.h"
 
 #include "bucketd/core/log/event.h"
+#include "bucketd/core/scan/by_id.h"
 #include "bucketd/core/scan/pace.h"
 #include "bucketd/core/scan/share.h"
 #include "common/partition_map.h"
@@ -370,18 +371,10 @@ enum err reader_read(struct scans *scans, struct reader *reader, struct event_vi
 enum err reader_find(struct scans *scans, struct reader *reader, const struct uuid *event_id,
                      uint64_t after, uint64_t count, struct event_view *ret_event)
 {
-    struct event_search search = {.left = scans->segments->count};
-    struct event_address place;
-    enum err err = after != 0 ? segments_count_up_to(scans->segments, after, &search.from) : ERR_OK;
-    if (err != ERR_OK)
-        return err;
-    while ((err = segments_find_event(scans->segments, event_id, &search, &place.segment,
-                                      &place.position)) == ERR_OK) {
-        err = fetch_alone(scans, &reader->fetcher, place, count, ret_event);
-        if (err != ERR_OK || uuid_equal(&ret_event->event_id, event_id))
-            return err;
-    }
-    return err;
+    struct id_query query = {.event_id = event_id, .count = count};
+    const enum err err =
+        after != 0 ? segments_count_up_to(scans->segments, after, &query.from) : ERR_OK;
+    return err == ERR_OK ? by_id_find(scans, &reader->fetcher, query, ret_event) : err;
 }
 
 enum err reader_read_edge(struct scans *scans, struct reader *reader, uint64_t segment,

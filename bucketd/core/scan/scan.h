@@ -7,6 +7,7 @@
  *   positions.c   a range of a partition that is given in positions
  *   candidates.c  where events may match a query, by the index of tags
  *   fetch.c       decodes one event, from the log's tail or the pager
+ *   by_id.c       finds an event by its id
  *   reader.c      turns a source into events: it filters them, and waits for the disk
  *   match.c       the search behind a condition, which runs at once
  *   pace.c        readers that find nothing rest while appends arrive
@@ -18,6 +19,7 @@
 #include "bucketd/core/index/catalog.h"
 #include "bucketd/core/pager/pager.h"
 #include "bucketd/core/runs/runs.h"
+#include "bucketd/core/tables/tables.h"
 
 struct pace {
     const uint64_t *stored; /* counts the bucket's events */
@@ -41,6 +43,7 @@ struct scans {
     struct wal *wal;
     struct segments *segments;
     struct runs *runs;
+    struct tables *ids;
     const struct deletions *deletions;
     struct pager *pager;
     uint64_t cache_bytes;    /* of the pager's block cache */

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "bucketd/core/log/batch.h"
+#include "bucketd/core/tables/format.h"
 #include "tests/sim/cluster/cl_internal.h"
 
 static void damage_index(struct cl_node *node, struct prng *prng);
@@ -88,6 +89,8 @@ static void damage_index(struct cl_node *node, struct prng *prng)
         kind = "tag.tidx";
     if (node->node.config.run_content != RUN_CONTENT_NONE && prng_chance(prng, 400000))
         kind = ".run";
+    if (prng_chance(prng, 300000))
+        kind = TABLE_SUFFIX;
     cl_files_find(node, kind, &files);
     if (files.count == 0)
         return;

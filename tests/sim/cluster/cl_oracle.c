@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "bucketd/core/bucket_internal.h"
 #include "common/assert.h"
 
 static void unfollow(struct oracle *oracle, struct oracle_link *link, uint32_t node,
@@ -154,7 +155,10 @@ void oracle_on_end(struct oracle *oracle, uint32_t node, enum node_end how)
 void oracle_after_step(struct oracle *oracle, uint32_t node)
 {
     struct oracle_node *self = &oracle->nodes[node];
+    const struct bucket *bucket = cluster_bucket(oracle->cluster, node);
     self->turns++;
+    if (bucket != NULL)
+        table_scheduler_check_invariants(&bucket->id_scheduler);
     if (!oracle_failed(oracle))
         oracle_log_step(oracle, node);
     if (!oracle_failed(oracle) && has_deletions(oracle) && self->runs)

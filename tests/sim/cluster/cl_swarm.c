@@ -1,5 +1,6 @@
 /* What a seed tries: every seed leaves out some faults and some kinds of work, so that none hides
  * another. */
+#include "bucketd/core/index/terms.h"
 #include "bucketd/core/planted.h"
 #include "common/placement.h"
 #include "tests/sim/cluster/cl_internal.h"
@@ -214,6 +215,10 @@ static void draw_runs(struct cl_swarm *swarm, int plant, struct prng *prng)
     config->merge_bytes_per_s = PICK(prng, 10, 100, 10000) * 1000;
     if (plant >= PLANT_RUN_NOT_ERASED && plant <= PLANT_RUN_UNTRIMMED)
         config->run_content = RUN_CONTENT_EVENTS;
+    /* Tables of ids have the narrow hashes of terms. Seeds with tags have drawn that already. */
+    if (!swarm->faults[CL_TAGS] &&
+        (prng_chance(prng, 250000) || plant == PLANT_TABLE_STOPS_AT_COLLISION))
+        term_space_narrow(&config->cluster_id);
 }
 
 static void draw_config(struct cl_swarm *swarm, struct prng *prng)
@@ -372,6 +377,10 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
         swarm->long_delay_ns_max = 500 * MS;
         swarm->reorder = 600000;
     }
+    swarm->faults[CL_DELETE] |=
+        plant == PLANT_TABLE_DROPS_DELETED || plant == PLANT_TABLE_STALE_BELIEVED;
+    if (plant == PLANT_TABLE_LOST_AS_NONE)
+        swarm->faults[CL_INDEX] = swarm->faults[CL_KILL] = true;
     if (plant == PLANT_TRUST_COMMITTED) {
         swarm->faults[CL_RESTORE] = true;
         swarm->faults[CL_GONE] = false; /* it goes without old copies */

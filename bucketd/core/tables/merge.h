@@ -1,0 +1,41 @@
+/* Writes one table, in pieces that run as jobs. Its inputs are either adjacent tables, which it
+ * streams, or a few segments, whose entries the first piece loads into memory.
+ *
+ * The inputs are sorted by hash and cover ascending segments. So the next group of the output is
+ * the first one of the input with the lowest hash, and of the oldest such input. The file gets its
+ * name only when it is complete and synced, and has as many entries as its segments should give. */
+#pragma once
+
+#include "bucketd/core/tables/file.h"
+#include "bucketd/core/tables/plan.h"
+
+struct table_input {
+    struct table_range range;
+    struct table_reader reader; /* its file is NULL if the input is a segment */
+    struct buf loaded;          /* the entries of a segment */
+    /* The entries at hand; there are none when the input has ended. */
+    const struct table_entry *at, *end;
+};
+
+/* The first group of fields is the caller's, and the rest begins as zeros. */
+struct table_merge {
+    struct table_id id; /* as planned */
+    /* No further segment is loaded once their entries take so much, so the table may end early. */
+    uint64_t memory_bytes;
+    uint64_t filter_bytes_max;
+    struct table_input inputs[TABLE_INPUTS_MAX]; /* `range` and `reader.file` */
+    uint32_t input_count;
+
+    struct table_file output;
+    char new_path[TABLE_PATH_LEN]; /* until it is complete; empty before the first piece */
+    struct buf pages;              /* struct table_page: those that aren't written yet */
+    uint64_t copied;               /* entries */
+    bool is_complete;
+    uint64_t piece_bytes;             /* what the last piece has read */
+    const struct table_input *failed; /* the one that couldn't be read, after an error */
+};
+
+/* Writes about so many bytes. After an error, or to give up, the caller releases the merge and
+ * removes its file. When it is complete, the caller may take `output`. */
+enum err table_merge_piece(struct table_merge *merge, struct disk *disk, uint64_t bytes) MUST_CHECK;
+void table_merge_release(struct table_merge *merge);
