@@ -15,15 +15,20 @@
 /* Where a version of cgroups says how much memory a group may have, and has. */
 struct cgroup_names {
     const char *controller, *limit, *usage;
+    const char *throttle; /* above this, the kernel slows the group down; NULL: there is none */
     const char *file_pages[2]; /* in memory.stat: the kernel takes these back when it needs them */
 };
 
-static const struct cgroup_names VERSION_1 = {"/memory",
-                                              "memory.limit_in_bytes",
-                                              "memory.usage_in_bytes",
-                                              {"total_active_file ", "total_inactive_file "}};
-static const struct cgroup_names VERSION_2 = {
-    "", "memory.max", "memory.current", {"active_file ", "inactive_file "}};
+static const struct cgroup_names VERSION_1 = {
+    .controller = "/memory",
+    .limit = "memory.limit_in_bytes",
+    .usage = "memory.usage_in_bytes",
+    .file_pages = {"total_active_file ", "total_inactive_file "}};
+static const struct cgroup_names VERSION_2 = {.controller = "",
+                                              .limit = "memory.max",
+                                              .usage = "memory.current",
+                                              .throttle = "memory.high",
+                                              .file_pages = {"active_file ", "inactive_file "}};
 
 static struct memory machine_memory(void);
 static void lower_by_groups(struct memory *memory, const char *mount,
@@ -90,7 +95,9 @@ static void lower_by_groups(struct memory *memory, const char *mount,
         *end = '\0';
         if (snprintf(dir, sizeof dir, "%s%s%s", mount, names->controller, group) >= PATH_MAX)
             continue;
-        const uint64_t limit = read_number(dir, names->limit, "", UINT64_MAX);
+        uint64_t limit = read_number(dir, names->limit, "", UINT64_MAX);
+        if (names->throttle != NULL)
+            limit = min_u64(limit, read_number(dir, names->throttle, "", UINT64_MAX));
         if (limit > INT64_MAX / 2) /* version 1 has a huge number for none */
             continue;
         uint64_t used = read_number(dir, names->usage, "", 0);

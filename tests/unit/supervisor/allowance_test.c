@@ -113,7 +113,7 @@ static void expect_memory(const char *membership, uint64_t total, uint64_t avail
 
 START_TEST(the_lowest_limit_of_the_cgroups_counts)
 {
-    static const char *const dirs[] = {"memory", "pod", "pod/node"};
+    static const char *const dirs[] = {"memory", "pod", "pod/node", "pod/slowed"};
     static const char *const files[][2] = {
         {"memory/memory.limit_in_bytes", "3000\n"},
         {"memory/memory.usage_in_bytes", "2900\n"},
@@ -122,21 +122,26 @@ START_TEST(the_lowest_limit_of_the_cgroups_counts)
         {"pod/memory.current", "1500\n"},
         {"pod/memory.stat", "file 900\nshmem 600\ninactive_file 100\nactive_file 200\n"},
         {"pod/node/memory.max", "max\n"},
+        {"pod/node/memory.high", "max\n"},
+        {"pod/slowed/memory.max", "1800\n"},
+        {"pod/slowed/memory.high", "1000\n"},
+        {"pod/slowed/memory.current", "700\n"},
         {"own", ""}};
     const unsigned count = sizeof files / sizeof *files;
     char dir[] = "/tmp/sierradb-cgroup-XXXXXX";
     ck_assert(mkdtemp(dir) != NULL && chdir(dir) == 0);
-    for (unsigned i = 0; i < 3; i++)
+    for (unsigned i = 0; i < 4; i++)
         ck_assert_int_eq(mkdir(dirs[i], 0700), 0);
     for (unsigned i = 0; i < count; i++)
         write_file(files[i][0], files[i][1]);
     expect_memory("", 9000, 8000);
     expect_memory("0::/elsewhere\n", 9000, 8000);
     expect_memory("0::/pod/node\n", 2000, 800);
+    expect_memory("0::/pod/slowed\n", 1000, 300);
     expect_memory("5:cpu:/pod\n4:memory:/docker/1234\n", 3000, 600);
     for (unsigned i = 0; i < count; i++)
         ck_assert_int_eq(unlink(files[i][0]), 0);
-    for (unsigned i = 3; i-- > 0;)
+    for (unsigned i = 4; i-- > 0;)
         ck_assert_int_eq(rmdir(dirs[i]), 0);
     ck_assert(chdir("/") == 0 && rmdir(dir) == 0);
 }
