@@ -35,7 +35,7 @@ segment:
   compression: true
 
 cache:
-  # By default 256MiB, plus a quarter of the memory above 2.5 GiB as long as the machine can spare it.
+  # By default 256MiB, plus 3/16 of the memory above 2.5 GiB as long as the machine can spare it.
   # capacity_bytes: 1GiB
   index_capacity_bytes: 512MiB
 

@@ -6,8 +6,11 @@
 
 /* The default sizes of the caches are meant for a node with so much memory. */
 #define USUAL_MEMORY_MIB 2048U
-/* Of the memory above this, a quarter is added to the cache of events. */
+/* Of the memory above this, a quarter is added to the caches. The index cache gets a quarter of
+ * that, and no more, because it doesn't give memory back when others need it. */
 #define AMPLE_MEMORY_MIB 2560U
+#define ADDED_PART       4U
+#define INDEX_PART       4U
 #define CACHE_MIB_MAX    (1U << 20)
 /* That addition leaves others so much, and this part of all memory. */
 #define RESERVE_BYTES (512ULL << 20)
@@ -41,15 +44,19 @@ uint64_t allowance_fit_caches(struct config *config, uint64_t memory_bytes, cons
     uint64_t *indexes = &config->cache.index_capacity_bytes;
     const uint64_t before = *blocks + *indexes;
     const bool is_set = config_where_of(config, "cache", "capacity_bytes") != NULL;
+    const bool is_index_set = config_where_of(config, "cache", "index_capacity_bytes") != NULL;
     if (memory_mib < USUAL_MEMORY_MIB && !is_set)
         *blocks = *blocks / USUAL_MEMORY_MIB * memory_mib;
-    const uint64_t assured = *blocks;
-    if (memory_mib > AMPLE_MEMORY_MIB && !is_set)
-        *blocks = min_u64((*blocks >> 20) + ((memory_mib - AMPLE_MEMORY_MIB) / 4), CACHE_MIB_MAX)
-                  << 20;
-    if (memory_mib < USUAL_MEMORY_MIB &&
-        config_where_of(config, "cache", "index_capacity_bytes") == NULL)
+    if (memory_mib < USUAL_MEMORY_MIB && !is_index_set)
         *indexes = *indexes / USUAL_MEMORY_MIB * memory_mib;
+    const uint64_t assured = *blocks;
+    if (memory_mib > AMPLE_MEMORY_MIB && !is_set) {
+        const uint64_t added_mib =
+            min_u64((memory_mib - AMPLE_MEMORY_MIB) / ADDED_PART, CACHE_MIB_MAX - (*blocks >> 20));
+        const uint64_t index_mib = is_index_set ? 0 : added_mib / INDEX_PART;
+        *blocks += (added_mib - index_mib) << 20;
+        *indexes += index_mib << 20;
+    }
     if (*blocks + *indexes != before)
         log_info(log, *blocks > assured ? "caches.enlarged" : "caches.limited",
                  "memory_mib=%lu cache_mib=%lu index_cache_mib=%lu", memory_mib, *blocks >> 20,

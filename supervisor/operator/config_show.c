@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "supervisor/node/allowance.h"
 #include "supervisor/operator/json_text.h"
 #include "supervisor/operator/table.h"
 #include "supervisor/operator/terminal.h"
@@ -42,6 +43,9 @@ int config_show_run(const struct options *options)
         config_release(&config);
         return EXIT_FAILURE;
     }
+    /* As a node would size them if it started here. Only a start warns. */
+    (void)allowance_fit_caches(&config, resources_memory().total_bytes,
+                               &(struct log){.level = LOG_ERROR});
     table_init(&table, titles, COLUMNS, (1u << COLUMNS) - 1);
     table.spare = spare;
     table.spare_count = sizeof spare;

@@ -81,7 +81,9 @@ def check_files(old: str, build: str, result: Result) -> None:
         for name, variables, words in examples:
             before, now = ([run(program, text + words, **variables) for text in ("config show", "--check-config")]
                            for program in programs)
-            gone = [row for row in shown(before[0].stdout) if row not in shown(now[0].stdout)]
+            # The size of a cache that nobody has set depends on the machine.
+            gone = [row for row in shown(before[0].stdout)
+                    if row not in shown(now[0].stdout) and not (row[0].startswith("cache.") and row[3] == "-")]
             result.expect(shown(before[0].stdout) and not gone, f"the released {name} means something else: {gone}")
             codes = [done.returncode for done in before], [done.returncode for done in now]
             result.expect(codes == ([0, 0], [0, 0]), f"the released {name} is refused: {codes} {now[1].stderr}")

@@ -406,7 +406,7 @@ def test_config_show(tmp_path):
                "bucket.count": ["8", "4", "environment variable SIERRADB_BUCKET_COUNT"]}
     assert rows("--changed") == changed
     everything = rows()
-    assert len(everything) > 40 and everything["cache.capacity_bytes"] == ["256MiB", "256MiB", "-"]
+    assert len(everything) > 40 and everything["cache.capacity_bytes"][1:] == ["256MiB", "-"]
     assert changed.items() <= everything.items()
 
 

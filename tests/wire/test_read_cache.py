@@ -168,9 +168,12 @@ def test_by_default_it_gives_way_to_other_programs(start):
         except OSError as error:
             pytest.skip(f"no cgroup can be made: {error}")
         node = stack.enter_context(start(prefix=group.prefix))
-        assert "cache_mib=640 " in node.log_text()
+        assert " cache_mib=544 index_cache_mib=608" in node.log_text()
+        shown = subprocess.run([*group.prefix, node.binary, "config", "show"], capture_output=True, text=True,
+                               check=True).stdout
+        assert re.findall(r"^cache\.\S+ +(\S+)", shown, re.M) == ["544MiB", "608MiB"]
         fill_large(node, 600)
-        assert 450 * MIB < group.shared_bytes() <= 512 * MIB
+        assert 360 * MIB < group.shared_bytes() <= 416 * MIB
         hog = [*group.prefix, sys.executable, "-c", "import sys; taken = b'x' * (3000 << 20); sys.stdin.read()"]
         with subprocess.Popen(hog, stdin=subprocess.PIPE):
             wait_for("it has given memory back", lambda: group.shared_bytes() < 150 * MIB, every=0.1)
@@ -180,5 +183,5 @@ def test_by_default_it_gives_way_to_other_programs(start):
                 fill(client, range(10))
             assert hits_of_loads(node, range(10)) == len(STREAMS)
         assert "memory is short" in node.log_text()
-        wait_for("it may grow again", lambda: node.total("read_cache_limit_bytes") > 500 * MIB, every=0.1)
+        wait_for("it may grow again", lambda: node.total("read_cache_limit_bytes") > 400 * MIB, every=0.1)
         assert group.kills() == 0

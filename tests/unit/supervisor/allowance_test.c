@@ -57,7 +57,7 @@ START_TEST(only_caches_that_nobody_has_set_follow_the_memory)
         const char *logged;
     } cases[] = {{NULL, 2048, 256, 256, 512, NULL},
                  {NULL, 2560, 256, 256, 512, NULL},
-                 {NULL, 8192, 1664, 256, 512, "caches.enlarged"},
+                 {NULL, 8192, 1312, 256, 864, "caches.enlarged"},
                  {"256MiB", 8192, 256, 256, 512, NULL},
                  {NULL, 512, 64, 64, 128, "caches.limited"},
                  {"256MiB", 512, 256, 256, 128, "caches.limited"},
@@ -72,6 +72,17 @@ START_TEST(only_caches_that_nobody_has_set_follow_the_memory)
     ck_assert_uint_eq(config.cache.index_capacity_bytes, cases[_i].indexes_mib * MIB);
     ck_assert(cases[_i].logged != NULL ? says(&lines, cases[_i].logged) : lines.len == 0);
     buf_release(&lines);
+    config_release(&config);
+}
+END_TEST
+
+START_TEST(an_index_cache_that_is_set_leaves_the_addition_to_the_other)
+{
+    struct config config;
+    configure(&config, "cache.index_capacity_bytes", "512MiB");
+    (void)allowance_fit_caches(&config, 8192 * MIB, &(struct log){.level = LOG_ERROR});
+    ck_assert_uint_eq(config.cache.capacity_bytes, 1664 * MIB);
+    ck_assert_uint_eq(config.cache.index_capacity_bytes, 512 * MIB);
     config_release(&config);
 }
 END_TEST
@@ -152,6 +163,7 @@ int main(void)
     TCase *tcase = tcase_create("allowance");
     tcase_add_loop_test(tcase, too_few_files_are_refused_with_the_number_that_is_needed, 0, 3);
     tcase_add_loop_test(tcase, only_caches_that_nobody_has_set_follow_the_memory, 0, 7);
+    tcase_add_test(tcase, an_index_cache_that_is_set_leaves_the_addition_to_the_other);
     tcase_add_test(tcase, caches_leave_the_machine_its_reserve);
     tcase_add_test(tcase, the_lowest_limit_of_the_cgroups_counts);
     return run_case(tcase);
