@@ -205,7 +205,9 @@ static _Atomic uint64_t *find(const struct shelf *shelf, uint64_t partition, str
 void shelf_clear(struct shelf *shelf)
 {
     /* Wherever the earlier process was: all its places lie before this. */
-    shelf->end = next_lap(shelf, next_lap(shelf, atomic_load(&shelf->head[HEAD_TAIL])));
+    const uint64_t tail = atomic_load(&shelf->head[HEAD_TAIL]);
+    shelf->end = next_lap(shelf, next_lap(shelf, tail));
+    shelf->left_end = tail != 0 ? shelf->end + shelf->events_bytes : 0;
     shelf->used = false;
     atomic_store(&shelf->head[HEAD_LEVEL], 0);
     atomic_store(&shelf->head[HEAD_TAIL], shelf->end);
@@ -231,8 +233,18 @@ void shelf_set_limit(struct shelf *shelf, uint64_t bytes)
     keep_limit(shelf);
 }
 
+/* From the ring's end towards the writer, who begins at its start. */
+static struct span take_left(struct shelf *shelf, uint64_t bytes)
+{
+    const uint64_t len = min_u64(bytes, shelf->left_end - align_up(shelf->end, PAGE));
+    shelf->left_end -= len;
+    return span_of((const void *)words_at(shelf, shelf->left_end), len);
+}
+
 struct span shelf_take_unused(struct shelf *shelf, uint64_t bytes)
 {
+    if (shelf->left_end > align_up(shelf->end, PAGE))
+        return take_left(shelf, bytes);
     /* What lies more than a lap back, the writer has reached again. */
     uint64_t from =
         max_u64(shelf->returned, align_up(before_end(shelf, shelf->events_bytes), PAGE));

@@ -26,6 +26,7 @@ struct shelf {
     uint64_t end;      /* where the next event goes */
     uint64_t limit;    /* the most bytes between the tail and the end */
     uint64_t returned; /* the memory before this place was given back */
+    uint64_t left_end; /* from `end` up to this place, an earlier process may have left events */
     bool used;         /* something was shown */
     struct buf record; /* an event on its way */
 };
@@ -58,8 +59,8 @@ void shelf_clear(struct shelf *shelf);
 void shelf_set_level(struct shelf *shelf, uint64_t until_ns);
 /* From now on it keeps as many events as a shelf of this length. The oldest ones go at once. */
 void shelf_set_limit(struct shelf *shelf, uint64_t bytes);
-/* The next piece of memory beyond that limit, of at most `bytes`, which may become zeros before
- * the writer goes on. Empty: there isn't that much. */
+/* The next piece of memory beyond that limit, or of what an earlier process has left. It has at
+ * most `bytes`, and may become zeros before the writer goes on. Empty: there isn't that much. */
 struct span shelf_take_unused(struct shelf *shelf, uint64_t bytes);
 /* Of the events that are there. */
 uint64_t shelf_bytes(const struct shelf *shelf);

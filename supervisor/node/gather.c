@@ -20,11 +20,20 @@ static bool all_answered(const struct node *node, uint64_t req_id);
 static void answer(struct node *node, const struct awaited_report *awaited);
 static void answer_archived(struct node *node, const struct awaited_report *awaited);
 static void tell_node(const struct node *node, uint64_t archived_ms, struct buf *text);
-static void tell_process(struct metrics_teller *teller, int pid, bool is_netd, bool up,
+static void tell_process(struct metrics_teller *teller, int pid, uint64_t bytes, bool up,
                          unsigned restarts);
 static void tell_child(const struct node *node, unsigned number, uint64_t req_id,
                        struct metrics_teller tellers[static 2]);
 static unsigned count_silent(const struct node *node, uint64_t req_id);
+
+uint64_t gather_memory_of(const struct node *node, unsigned number)
+{
+    const struct process *process = node->children[number].process;
+    const uint64_t own = process != NULL ? usage_unshared_bytes(process_pid(process)) : 0;
+    if (node->supervisor.children[number].kind == CHILD_NETD)
+        return own;
+    return own + shelves_bytes(&node->shelves, node_shelf_of(node, number));
+}
 
 void gather_ask(struct node *node, uint64_t now_ms)
 {
@@ -115,7 +124,7 @@ static void answer(struct node *node, const struct awaited_report *awaited)
     tellers[2].source = METRICS_ARCHIVE;
     tell_node(node, archive_print_stats(node, &tellers[2].text), &tellers[0].text);
     snprintf(tellers[1].label, sizeof tellers[1].label, "supervisor");
-    tell_process(&tellers[1], getpid(), false, true, 0);
+    tell_process(&tellers[1], getpid(), usage_unshared_bytes(getpid()), true, 0);
     for (unsigned i = 0; i < node->supervisor.count; i++) {
         if (!node->supervisor.children[i].released)
             tell_child(node, i, awaited->req_id, &tellers[3 + 2 * i]);
@@ -126,7 +135,8 @@ static void answer(struct node *node, const struct awaited_report *awaited)
         if (!helper_state(node->helpers[i], &helper))
             continue;
         snprintf(teller->label, sizeof teller->label, "%s", helper.name);
-        tell_process(teller, helper.pid, false, helper.pid != 0 && !helper.silent, helper.restarts);
+        tell_process(teller, helper.pid, usage_unshared_bytes(helper.pid),
+                     helper.pid != 0 && !helper.silent, helper.restarts);
     }
     struct buf text = {0}, reply = {0};
     metrics_print(tellers, count, &text);
@@ -169,15 +179,15 @@ static void tell_node(const struct node *node, uint64_t archived_ms, struct buf 
                 archived_ms * 1000));
 }
 
-static void tell_process(struct metrics_teller *teller, int pid, bool is_netd, bool up,
+static void tell_process(struct metrics_teller *teller, int pid, uint64_t bytes, bool up,
                          unsigned restarts)
 {
     teller->source = METRICS_PROCESS;
     buf_printf(&teller->text, "up %d\nrestarts %u\n", up, restarts);
     if (pid == 0)
         return;
-    struct usage usage = is_netd ? usage_of_netd(pid) : usage_of(pid);
-    buf_printf(&teller->text, "rss_bytes %lu\nopen_fds %lu\ncpu_us %lu\n", usage.rss_bytes,
+    struct usage usage = usage_of(pid);
+    buf_printf(&teller->text, "rss_bytes %lu\nopen_fds %lu\ncpu_us %lu\n", bytes,
                usage.open_fds, usage.cpu_us);
 }
 
@@ -190,7 +200,7 @@ static void tell_child(const struct node *node, unsigned number, uint64_t req_id
     bool up = child->stats.answered_id >= req_id;
     supervised_name(c, tellers[0].label);
     tell_process(&tellers[0], child->process != NULL ? process_pid(child->process) : 0,
-                 c->kind == CHILD_NETD, up, c->restarts);
+                 gather_memory_of(node, number), up, c->restarts);
     tellers[1].source = c->kind == CHILD_NETD ? METRICS_NETD : METRICS_BUCKET;
     snprintf(tellers[1].label, sizeof tellers[1].label, "%u", c->index);
     if (up)

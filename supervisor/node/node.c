@@ -335,8 +335,8 @@ static bool start_child(void *ctx, unsigned number, uint64_t boot)
         spec.ports = (struct process_fds){node->ports.fds, node->ports.count};
         spec.opens = opener_paths_of(node->config, true);
     } else if (node->shelves.count > 0) {
-        unsigned shelf = node->config->bucket.ids_count > 0 ? number - 1 : c->index;
-        spec.shelves = (struct process_fds){&node->shelves.writable[shelf], 1};
+        spec.shelves =
+            (struct process_fds){&node->shelves.writable[node_shelf_of(node, number)], 1};
     }
     child->alone = !netd && !meta->listed && meta->replication_factor == 1;
     child->process = process_start(&node->loop, &spec, on_child_exit, child, &node->log);
@@ -450,10 +450,11 @@ static void on_child_exit(void *ctx, const char *how, bool again)
     child->process = NULL;
     drop_link(child);
     report_forget(child);
-    if (c->released) {
+    if (c->released)
         grow_on_released(node, c->index);
-        shelves_empty(&node->shelves, c->index);
-    }
+    /* Otherwise its next process frees the memory, in small steps. */
+    if (c->kind == CHILD_BUCKETD && (c->released || c->failures > 0))
+        shelves_empty(&node->shelves, node_shelf_of(node, child->number));
     if (c->kind == CHILD_NETD)
         requests_expire(node, UINT64_MAX); /* it won't answer any more */
     supervisor_on_exit(&node->supervisor, child->number, how, again, node_now_ms());

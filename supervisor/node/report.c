@@ -267,7 +267,7 @@ static void pack_process(const struct node *node, unsigned number, struct buf *o
         int pid = process_pid(child->process);
         r.pid = (uint64_t)pid;
         r.uptime_ms = node_now_ms() - c->started_ms;
-        r.rss_bytes = (c->kind == CHILD_NETD ? usage_of_netd(pid) : usage_of(pid)).rss_bytes;
+        r.rss_bytes = gather_memory_of(node, number);
     }
     rec_pack_status_process(out, &r);
 }

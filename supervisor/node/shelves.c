@@ -101,10 +101,18 @@ bool shelves_fit(struct shelves *shelves, unsigned sharers, const struct log *lo
     return allow(shelves, bytes, sharers);
 }
 
-void shelves_empty(const struct shelves *shelves, uint32_t bucket)
+uint64_t shelves_bytes(const struct shelves *shelves, unsigned i)
 {
-    if (bucket < shelves->count)
-        (void)fallocate(shelves->writable[bucket], FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+    struct stat stat;
+    if (i >= shelves->count || fstat(shelves->writable[i], &stat) != 0)
+        return 0;
+    return (uint64_t)stat.st_blocks * S_BLKSIZE;
+}
+
+void shelves_empty(const struct shelves *shelves, unsigned i)
+{
+    if (i < shelves->count)
+        (void)fallocate(shelves->writable[i], FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
                         (off_t)shelves->head_len, (off_t)(shelves->len - shelves->head_len));
 }
 
@@ -119,10 +127,7 @@ static bool allow(struct shelves *shelves, uint64_t bytes, unsigned sharers)
 static uint64_t used_bytes(const struct shelves *shelves)
 {
     uint64_t bytes = 0;
-    for (unsigned i = 0; i < shelves->count; i++) {
-        struct stat stat;
-        if (fstat(shelves->writable[i], &stat) == 0)
-            bytes += (uint64_t)stat.st_blocks * S_BLKSIZE;
-    }
+    for (unsigned i = 0; i < shelves->count; i++)
+        bytes += shelves_bytes(shelves, i);
     return bytes;
 }

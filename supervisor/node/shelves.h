@@ -27,5 +27,7 @@ void shelves_make(struct shelves *shelves, const struct config *config, uint64_t
                   unsigned sharers, const struct log *log);
 /* Each second. True: limit_bytes has changed. */
 bool shelves_fit(struct shelves *shelves, unsigned sharers, const struct log *log);
-/* A bucket of a cluster has left this node, and its process has ended. */
-void shelves_empty(const struct shelves *shelves, uint32_t bucket);
+/* The memory that the i-th one takes, whichever process has filled it. */
+uint64_t shelves_bytes(const struct shelves *shelves, unsigned i);
+/* Frees it. No process of its bucket runs, and none will soon. */
+void shelves_empty(const struct shelves *shelves, unsigned i);

@@ -28,20 +28,19 @@ struct usage usage_of(int pid)
     return usage;
 }
 
-struct usage usage_of_netd(int pid)
+uint64_t usage_unshared_bytes(int pid)
 {
-    struct usage usage = usage_of(pid);
-    uint64_t shared_kib = 0;
+    uint64_t resident_kib = 0, shared_kib = 0;
     FILE *file = open_proc(pid, "status");
     if (file == NULL)
-        return usage;
+        return 0;
     for (char line[256]; fgets(line, sizeof line, file) != NULL;) {
+        (void)sscanf(line, "VmRSS: %lu", &resident_kib);
         if (sscanf(line, "RssShmem: %lu", &shared_kib) == 1)
             break;
     }
     fclose(file);
-    usage.rss_bytes -= min_u64(shared_kib << 10, usage.rss_bytes);
-    return usage;
+    return (resident_kib - min_u64(shared_kib, resident_kib)) << 10;
 }
 
 static void read_stat(int pid, struct usage *usage)

@@ -10,8 +10,8 @@ struct usage {
 
 /* All 0 where it has ended. */
 struct usage usage_of(int pid);
-/* Without the read caches, which count for their buckets. */
-struct usage usage_of_netd(int pid);
+/* Its resident memory, without the read caches that it has mapped. */
+uint64_t usage_unshared_bytes(int pid);
 
 /* What all threads of a process have done since its start, and what they do now. */
 struct activity {

@@ -335,6 +335,20 @@ START_TEST(its_memory_follows_the_limit)
 }
 END_TEST
 
+START_TEST(a_new_process_returns_what_the_last_one_has_left)
+{
+    for (uint64_t version = 0; version < 2000; version++)
+        store(0, version, true);
+    ck_assert_uint_gt(bytes_in_use(), BUDGET / 2);
+    shelf_clear(&shelf);
+    shelf_set_level(&shelf, UINT64_MAX);
+    store(1, 0, true);
+    return_memory();
+    ck_assert_uint_le(bytes_in_use(), PAGE);
+    ck_assert(shelf_has(&shelf, 0, span_str(names[1]), 0));
+}
+END_TEST
+
 /* --- Threads --- */
 
 static _Atomic uint64_t stored[STREAMS]; /* events that readers must see */
@@ -400,6 +414,7 @@ int main(void)
     tcase_set_timeout(tcase, 120); /* sanitizers, and others on the machine */
     tcase_add_loop_test(tcase, it_answers_like_a_bucket, 0, 20);
     tcase_add_test(tcase, it_answers_only_what_it_may);
+    tcase_add_test(tcase, a_new_process_returns_what_the_last_one_has_left);
     tcase_add_test(tcase, a_transaction_is_answered_whole);
     tcase_add_test(tcase, an_event_too_large_hides_its_stream);
     tcase_add_test(tcase, a_trimmed_stream_begins_at_its_first_version);
