@@ -55,6 +55,12 @@ static void on_stop(void *ctx, uint64_t deadline_ms)
     netd_stop(ctx, deadline_ms);
 }
 
+static void on_node_memory(void *ctx, uint64_t bytes)
+{
+    struct netd *netd = ctx;
+    netd->services.node_bytes = bytes;
+}
+
 static void on_stats(void *ctx, struct buf *out)
 {
     struct netd_loop *running = ctx;
@@ -102,6 +108,7 @@ int main(int argc, char **argv)
         .on_growth = netd_on_growth,
         .on_archive = netd_on_archive,
         .on_inquiry_reply = on_inquiry_reply,
+        .on_node_memory = on_node_memory,
         .on_report = on_report,
         .on_stop = on_stop,
         .on_stats = on_stats,

@@ -55,6 +55,7 @@ struct services {
     struct doubts_told told_of_doubts;
     struct blocked blocked;
     struct inquiry inquiries[2];     /* by of_cluster */
+    uint64_t node_bytes;             /* the memory of all its processes, as of some seconds ago */
     uint64_t wide_bytes;             /* see lookups_have_room */
     struct contact contact;          /* as of the last tick */
     bool told_of_time, told_of_trim; /* the log has said why an XADD with ~ trims nothing */

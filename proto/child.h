@@ -28,6 +28,7 @@ struct child_callbacks {
     void (*on_inquiry_reply)(void *ctx, const struct msg_inquiry_reply *reply);
     void (*on_bucket_ended)(void *ctx, uint64_t bucket, uint64_t boot);
     void (*on_format_raised)(void *ctx, uint64_t format);
+    void (*on_node_memory)(void *ctx, uint64_t bytes);
     /* bucketd; may be NULL */
     void (*on_damage_found)(void *ctx, uint64_t segment);
     void (*on_shelf_limit)(void *ctx, uint64_t bytes);

@@ -159,7 +159,8 @@ static void render_text(struct request *request)
     if ((request->info_sections & SECTION_CLIENTS) != 0)
         print_clients(services, &text);
     if ((request->info_sections & SECTION_MEMORY) != 0) {
-        uint64_t bytes = services->env->ops->memory_bytes(services->env);
+        const uint64_t bytes =
+            max_u64(services->node_bytes, services->env->ops->memory_bytes(services->env));
         buf_printf(&text, "# Memory\r\nused_memory:%lu\r\nused_memory_rss:%lu\r\n\r\n", bytes,
                    bytes);
     }

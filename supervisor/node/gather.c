@@ -16,6 +16,7 @@
 /* Who asks for figures gets them without those of processes that are silent for so long. */
 #define SILENT_MS_MAX 500
 
+static uint64_t node_memory(const struct node *node);
 static bool all_answered(const struct node *node, uint64_t req_id);
 static void answer(struct node *node, const struct awaited_report *awaited);
 static void answer_archived(struct node *node, const struct awaited_report *awaited);
@@ -25,15 +26,6 @@ static void tell_process(struct metrics_teller *teller, int pid, uint64_t bytes,
 static void tell_child(const struct node *node, unsigned number, uint64_t req_id,
                        struct metrics_teller tellers[static 2]);
 static unsigned count_silent(const struct node *node, uint64_t req_id);
-
-uint64_t gather_memory_of(const struct node *node, unsigned number)
-{
-    const struct process *process = node->children[number].process;
-    const uint64_t own = process != NULL ? usage_unshared_bytes(process_pid(process)) : 0;
-    if (node->supervisor.children[number].kind == CHILD_NETD)
-        return own;
-    return own + shelves_bytes(&node->shelves, node_shelf_of(node, number));
-}
 
 void gather_ask(struct node *node, uint64_t now_ms)
 {
@@ -51,9 +43,23 @@ void gather_ask_child(struct node *node, unsigned number)
     if (c->state != CHILD_UP || !child->link_up || c->silent)
         return;
     child->stats.asked_id = node->stats_req_id;
-    msg_pack_stats_req(link_outbox(child->link),
-                       &(struct msg_stats_req){.req_id = node->stats_req_id});
+    const struct msg_stats_req req = {.req_id = node->stats_req_id,
+                                      .node_bytes = c->kind == CHILD_NETD ? node_memory(node) : 0};
+    msg_pack_stats_req(link_outbox(child->link), &req);
     supervisor_on_asked(&node->supervisor, number);
+}
+
+static uint64_t node_memory(const struct node *node)
+{
+    uint64_t bytes = usage_unshared_bytes(getpid());
+    for (unsigned i = 0; i < node->supervisor.count; i++)
+        bytes += report_memory_of(node, i);
+    for (unsigned i = 0; i < HELPER_KINDS; i++) {
+        struct helper_state helper;
+        if (helper_state(node->helpers[i], &helper) && helper.pid != 0)
+            bytes += usage_unshared_bytes(helper.pid);
+    }
+    return bytes;
 }
 
 void gather_look(struct node *node)
@@ -187,8 +193,8 @@ static void tell_process(struct metrics_teller *teller, int pid, uint64_t bytes,
     if (pid == 0)
         return;
     struct usage usage = usage_of(pid);
-    buf_printf(&teller->text, "rss_bytes %lu\nopen_fds %lu\ncpu_us %lu\n", bytes,
-               usage.open_fds, usage.cpu_us);
+    buf_printf(&teller->text, "rss_bytes %lu\nopen_fds %lu\ncpu_us %lu\n", bytes, usage.open_fds,
+               usage.cpu_us);
 }
 
 /* What the kernel knows of it, and what it says itself. */
@@ -200,7 +206,7 @@ static void tell_child(const struct node *node, unsigned number, uint64_t req_id
     bool up = child->stats.answered_id >= req_id;
     supervised_name(c, tellers[0].label);
     tell_process(&tellers[0], child->process != NULL ? process_pid(child->process) : 0,
-                 gather_memory_of(node, number), up, c->restarts);
+                 report_memory_of(node, number), up, c->restarts);
     tellers[1].source = c->kind == CHILD_NETD ? METRICS_NETD : METRICS_BUCKET;
     snprintf(tellers[1].label, sizeof tellers[1].label, "%u", c->index);
     if (up)

@@ -160,6 +160,8 @@ void report_status(const struct node *node, struct buf *answer);
 bool report_is_ready(const struct node *node);
 /* Appends report_problem records of what netd can't see, and returns their number. */
 unsigned report_hidden_faults(const struct node *node, struct buf *problems);
+/* The memory of a child. A bucket's includes its read cache, and netd's includes none. */
+uint64_t report_memory_of(const struct node *node, unsigned number);
 
 /* Which of the node's read caches belongs to this child, a bucket. */
 static inline unsigned node_shelf_of(const struct node *node, unsigned number)
@@ -169,8 +171,6 @@ static inline unsigned node_shelf_of(const struct node *node, unsigned number)
 }
 
 /* --- gather.c --- */
-/* The memory of a child. A bucket's includes its read cache, and netd's includes none. */
-uint64_t gather_memory_of(const struct node *node, unsigned number);
 /* Asks all processes that do their work for their counters. */
 void gather_ask(struct node *node, uint64_t now_ms);
 /* The same for one of them. */

@@ -241,6 +241,15 @@ static const char *pack_processes(const struct node *node, struct buf *out)
     return s->children[0].state != CHILD_UP && s->stopping == STOP_NONE ? "starting" : state;
 }
 
+uint64_t report_memory_of(const struct node *node, unsigned number)
+{
+    const struct process *process = node->children[number].process;
+    const uint64_t own = process != NULL ? usage_unshared_bytes(process_pid(process)) : 0;
+    if (node->supervisor.children[number].kind == CHILD_NETD)
+        return own;
+    return own + shelves_bytes(&node->shelves, node_shelf_of(node, number));
+}
+
 static void pack_process(const struct node *node, unsigned number, struct buf *out)
 {
     const struct supervised *c = &node->supervisor.children[number];
@@ -267,7 +276,7 @@ static void pack_process(const struct node *node, unsigned number, struct buf *o
         int pid = process_pid(child->process);
         r.pid = (uint64_t)pid;
         r.uptime_ms = node_now_ms() - c->started_ms;
-        r.rss_bytes = gather_memory_of(node, number);
+        r.rss_bytes = report_memory_of(node, number);
     }
     rec_pack_status_process(out, &r);
 }

@@ -161,6 +161,22 @@ def test_status_counts_it_once(start):
 
 @pytest.mark.slow
 @pytest.mark.without_sanitizers  # their own memory hides the node's
+def test_info_counts_it_until_its_bucket_is_killed(start):
+    node = start({"cache.capacity_bytes": "256MiB", "bucket.count": 1})
+    with node.client() as client:
+        def used():
+            return int(re.search(rb"used_memory:(\d+)", client.ok("INFO", "memory"))[1])
+
+        for number in range(1000):
+            client.ok("XADD", f"s-{number}", "*", "n", "x" * 65536)
+        wait_for("INFO counts the read cache", lambda: used() > process_rss(node.child("netd"), "RssAnon") + 60 * MIB,
+                 every=0.1)
+        node.wait_child_replaced(0, node.kill_child(0))
+        wait_for("the new process has freed it", lambda: used() < 60 * MIB, every=0.1)
+
+
+@pytest.mark.slow
+@pytest.mark.without_sanitizers  # their own memory hides the node's
 def test_by_default_it_gives_way_to_other_programs(start):
     with contextlib.ExitStack() as stack:
         try:
