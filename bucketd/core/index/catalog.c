@@ -12,6 +12,8 @@
 /* While reads wait for the disk, indexes may hold so much beyond their bound. Otherwise a small
  * cache would lose the first pages of a lookup before its last one arrives. */
 #define WAITING_BYTES_MAX (1u << 20)
+/* In a full cache, the headers of open files may take one part in so many. */
+#define PINNED_PART 2u
 
 /* Writes one sealed segment's index files. */
 struct seal_job {
@@ -33,8 +35,8 @@ static void seal_work(struct job *job, struct disk *disk);
 static void seal_done(struct job *job);
 static void seal_at_once(struct segments *segments, struct segment *segment);
 static void sealed(struct segments *segments, struct segment *segment, enum err err);
-static void use_files(struct segments *segments, struct segment *segment, struct index *index);
-static bool close_least_used(struct segments *segments, const struct segment *keep);
+static struct index *attach_files(struct segments *segments, uint64_t number);
+static bool pick_to_close(struct segments *segments, const struct segment *keep);
 static struct format_salt segment_salt(const struct segments *segments, uint64_t number);
 
 void segments_init(struct segments *segments, const struct segments_config *config)
@@ -43,6 +45,7 @@ void segments_init(struct segments *segments, const struct segments_config *conf
     *segments = (struct segments){
         .config = *config,
         .salt = {.cluster_id = settings->cluster_id, .bucket = settings->bucket},
+        .cache.bytes_max = config->index_bytes_max,
     };
     segments->term_space = term_space_of(&segments->salt);
 }
@@ -54,6 +57,7 @@ void segments_release(struct segments *segments)
             index_free(segments->list[i].index);
     }
     summaries_release(segments);
+    index_cache_release(&segments->cache);
     buf_release(&segments->wanted);
     free(segments->list);
     free(segments->starts);
@@ -186,20 +190,9 @@ void segments_seal(struct segments *segments, uint64_t number)
 enum err segments_index(struct segments *segments, uint32_t i, struct index **ret_index)
 {
     struct segment *segment = &segments->list[i];
-    segment->used = ++segments->clock;
-    if (segment->index == NULL) {
-        char dir[32];
-        struct format_salt salt = segment_salt(segments, segment->number);
-        struct index *index = NULL;
-        enum err err = index_open(&segments->config.pager->disk,
-                                  wal_segment_dir(segment->number, dir), &salt, &index);
-        if (err == ERR_OK)
-            use_files(segments, segment, index);
-        else if (err == ERR_IO || err == ERR_AGAIN)
-            return err;
-        else
-            return ERR_CORRUPT;
-    }
+    segment->is_used = true;
+    if (segment->index == NULL)
+        segment->index = attach_files(segments, segment->number);
     if (segments_are_full(segments))
         segments_trim(segments, segment);
     *ret_index = segment->index;
@@ -210,9 +203,12 @@ void segments_trim(struct segments *segments, const struct segment *keep)
 {
     const struct pager *pager = segments->config.pager;
     const uint64_t more = pager->attempt != NULL || pager_busy(pager) ? WAITING_BYTES_MAX : 0;
-    while (segments->index_bytes > segments->config.index_bytes_max + more &&
-           close_least_used(segments, keep))
+    struct index_cache *cache = &segments->cache;
+    const uint64_t most = cache->bytes_max + more - min_u64(segments->index_bytes, cache->bytes_max);
+    while (cache->bytes > most && cache->pinned_bytes > most / PINNED_PART &&
+           pick_to_close(segments, keep))
         continue;
+    index_cache_evict(cache, most);
 }
 
 enum err segments_rebuild(struct segments *segments, uint32_t i, uint32_t *ret_i)
@@ -524,17 +520,16 @@ static void seal_at_once(struct segments *segments, struct segment *segment)
  * kept. */
 static void sealed(struct segments *segments, struct segment *segment, enum err err)
 {
-    struct index *written = NULL;
-    char dir[32];
-    uint64_t number = segment->number;
-    struct format_salt salt = segment_salt(segments, number);
+    const uint64_t number = segment->number;
+    struct index *written = attach_files(segments, number);
     segments_forget_files(segments, number);
     if (err == ERR_OK)
-        err = index_open(&segments->config.pager->disk, wal_segment_dir(number, dir), &salt,
-                         &written);
+        err = index_open_files(written);
     if (err == ERR_OK) {
         index_free(segment->index);
-        use_files(segments, segment, written);
+        segment->index = written;
+        segment->begun = index_begun(written);
+        segment->untagged = index_term_count(written) == 0;
         segments->sealed++;
         summaries_update(segments, number);
         building_want_all(segments, segment);
@@ -542,38 +537,38 @@ static void sealed(struct segments *segments, struct segment *segment, enum err 
     } else {
         /* Full disk: the index stays in memory; the next start builds the files. Anything else is
          * no reason to stop either: what is derived can be derived again. */
+        index_free(written);
         segment->kept = true;
         log_warn(segments->config.env->log, "index.not_written", "segment=%lu error=%s", number,
                  err_name(err));
     }
 }
 
-static void use_files(struct segments *segments, struct segment *segment, struct index *index)
+static struct index *attach_files(struct segments *segments, uint64_t number)
 {
-    segment->index = index;
-    segment->begun = index_begun(index);
-    segment->untagged = index_term_count(index) == 0;
-    index_count_in(index, &segments->index_bytes);
+    char dir[32];
+    const struct format_salt salt = segment_salt(segments, number);
+    return index_attach(&segments->config.pager->disk, wal_segment_dir(number, dir), &salt,
+                        &segments->cache);
 }
 
-/* Gives up the memory of the index in files, or the summary, that wasn't used for the longest time.
- * False: there is none. */
-static bool close_least_used(struct segments *segments, const struct segment *keep)
+/* Picks an index in files at random, as the cache picks a page, and frees it unless it was used
+ * since it was last picked. False: there is none. */
+static bool pick_to_close(struct segments *segments, const struct segment *keep)
 {
-    struct segment *least = NULL;
-    for (uint32_t i = 0; i + 1 < segments->count; i++) {
+    uint32_t i = index_cache_pick(&segments->cache, segments->count);
+    for (uint32_t passed = 0; passed < segments->count; passed++, i = (i + 1) % segments->count) {
         struct segment *segment = &segments->list[i];
-        if (segment != keep && segment->index != NULL && index_in_files(segment->index) &&
-            (least == NULL || segment->used < least->used))
-            least = segment;
-    }
-    if (summaries_forget(segments, least != NULL ? least->used : UINT64_MAX))
+        if (segment == keep || segment->index == NULL || !index_in_files(segment->index))
+            continue;
+        if (!segment->is_used) {
+            index_free(segment->index);
+            segment->index = NULL;
+        }
+        segment->is_used = false;
         return true;
-    if (least == NULL)
-        return false;
-    index_free(least->index);
-    least->index = NULL;
-    return true;
+    }
+    return false;
 }
 
 static struct format_salt segment_salt(const struct segments *segments, uint64_t number)

@@ -9,6 +9,7 @@
 #pragma once
 
 #include "bucketd/core/index/begun.h"
+#include "bucketd/core/index/cache.h"
 #include "bucketd/core/index/segment_files.h"
 #include "bucketd/core/index/terms.h"
 #include "bucketd/core/log/log.h"
@@ -25,8 +26,8 @@ struct segment {
     bool damaged;        /* a part: the segment's data isn't whole */
     bool hole_before;    /* entries between the part before and this one are damaged */
     bool untagged;       /* its index is in files, and known to have no terms */
+    bool is_used;        /* its index was, since segments_trim last picked it */
     uint32_t begun;      /* streams that begin in it, where its index is in files */
-    uint64_t used;       /* clock of the last use, for the bound on index_bytes */
     uint64_t ends_at;    /* no event up to its end has a higher position; 0: unknown */
     uint64_t edition;    /* as in its header, if has_edition */
     bool has_edition;
@@ -36,7 +37,6 @@ struct segment {
 /* The summary of INDEX_SUMMARY_SEGMENTS segments, by number / that. */
 struct summary {
     struct index_summary *index; /* NULL: there is none (yet) */
-    uint64_t used;               /* as a segment's; 0: it holds nothing that was read */
     bool building;
 };
 
@@ -53,7 +53,7 @@ struct segments_config {
     struct wal *wal;
     struct pager *pager;      /* reads the index files: in its attempts, lookups may be ERR_AGAIN */
     uint64_t hash_seed;       /* of the indexes in memory */
-    uint64_t index_bytes_max; /* memory that indexes in files and summaries may hold */
+    uint64_t index_bytes_max; /* the size of the index cache */
     void *ctx;                /* of the callbacks */
     /* This segment isn't whole. */
     void (*on_damage)(void *ctx, uint64_t segment);
@@ -70,11 +70,11 @@ struct segments {
     uint32_t sealing;      /* how many are being written */
     uint64_t sealed;       /* counts the indexes that went from memory into files */
     uint64_t moves;        /* counts replaced parts: their numbers and offsets are void then */
-    uint64_t index_bytes;  /* memory of the indexes in files, and of the summaries */
+    uint64_t index_bytes;  /* memory of the runs' directories, to which the cache gives way */
     uint64_t first_offset; /* of the first entry that recovery delivered, and of the last */
     uint64_t last_offset;
     uint64_t recovered_idx; /* last entry seen in recovery; 0 before any */
-    uint64_t clock;
+    struct index_cache cache;
     struct summary *summaries;
     uint32_t summaries_len;
     bool building;        /* a job of building.c runs */
@@ -122,15 +122,15 @@ enum err segments_open(struct segments *segments, const struct wal_recovery *rec
 void segments_roll(struct segments *segments, uint64_t number);
 /* Starts writing the indexes of the segments before this number: they are complete and durable. */
 void segments_seal(struct segments *segments, uint64_t number);
-/* The i-th part's index; opens its files where need be, and gives up the memory of others beyond
- * the configured bound. ERR_CORRUPT: its files are missing or damaged. */
+/* The i-th part's index. It reads nothing, and so returns ERR_OK: lookups open the files that they
+ * need. It trims the cache, so other parts' indexes and all cached pages may be gone afterwards. */
 enum err segments_index(struct segments *segments, uint32_t i, struct index **ret_index) MUST_CHECK;
-/* Indexes hold more memory than is configured. */
+/* The index cache holds more memory than is configured. */
 static inline bool segments_are_full(const struct segments *segments)
 {
-    return segments->index_bytes > segments->config.index_bytes_max;
+    return segments->cache.bytes + segments->index_bytes > segments->cache.bytes_max;
 }
-/* Gives up that memory, least recently used first. keep: in use, or NULL. */
+/* Gives up that memory. keep: its index stays, though perhaps without pages; or NULL. */
 void segments_trim(struct segments *segments, const struct segment *keep);
 /* A lookup met a bad page: closes the index and builds the index from the data. A damaged
  * segment may come out as several parts: *ret_i is then the last of them. */
@@ -269,6 +269,3 @@ bool summaries_skip_event(struct segments *segments, const struct uuid *event_id
 /* The summary that covers the i-th part, valid until the next call; NULL: none can be used. It
  * stands for INDEX_SUMMARY_SEGMENTS parts from *ret_first on, without damaged stretches. */
 struct index_summary *summaries_of_part(struct segments *segments, uint32_t i, uint32_t *ret_first);
-/* Gives up the memory of the summary that wasn't used for the longest time, if that was before
- * `used`. */
-bool summaries_forget(struct segments *segments, uint64_t used);

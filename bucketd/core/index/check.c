@@ -63,11 +63,11 @@ enum err index_files_check(struct index_files *files)
     /* Events of each partition: streams add, the partition takes off. */
     uint64_t *per_partition = calloc(PARTITION_COUNT_MAX + 1, sizeof *per_partition);
     ASSERT(per_partition != NULL);
-    enum err err = check_events(&files->file[INDEX_EVENTS], &events);
+    enum err err = check_events(files->file[INDEX_EVENTS], &events);
     if (err == ERR_OK)
-        err = check_streams(&files->file[INDEX_STREAMS], per_partition, &streams);
+        err = check_streams(files->file[INDEX_STREAMS], per_partition, &streams);
     if (err == ERR_OK)
-        err = check_partitions(&files->file[INDEX_PARTITIONS], per_partition, &partitions);
+        err = check_partitions(files->file[INDEX_PARTITIONS], per_partition, &partitions);
     for (uint32_t i = 0; err == ERR_OK && i <= PARTITION_COUNT_MAX; i++) {
         if (per_partition[i] != 0)
             err = ERR_CORRUPT;
@@ -80,11 +80,11 @@ enum err index_files_check(struct index_files *files)
                  events.fingerprint == partitions.fingerprint;
     if (!agree)
         return ERR_CORRUPT;
-    if (files->file[INDEX_EVENTS].header.terms == 0)
+    if (files->file[INDEX_EVENTS]->header.terms == 0)
         return ERR_OK;
-    err = index_files_try_terms(files);
+    err = index_files_open(files, INDEX_TERMS);
     if (err == ERR_OK)
-        err = check_terms(&files->terms);
+        err = check_terms(files->file[INDEX_TERMS]);
     return err == ERR_OK ? check_terms_lead_to_events(files) : err;
 }
 
@@ -338,18 +338,19 @@ static int compare_positions(const void *a, const void *b)
 /* Both files were checked. */
 static enum err check_terms_lead_to_events(struct index_files *files)
 {
-    const uint32_t count = files->file[INDEX_EVENTS].header.keys;
+    struct index_file *terms = files->file[INDEX_TERMS];
+    const uint32_t count = files->file[INDEX_EVENTS]->header.keys;
     uint32_t *positions = malloc((count + 1ull) * sizeof *positions);
     ASSERT(positions != NULL);
     for (uint32_t i = 0; i < count; i++)
-        positions[i] = event_entry(&files->file[INDEX_EVENTS], i).position;
+        positions[i] = event_entry(files->file[INDEX_EVENTS], i).position;
     index_sort_positions(positions, count);
     enum err err = ERR_OK;
-    for (uint32_t slot = 0; err == ERR_OK && slot < files->terms.header.keys; slot++) {
+    for (uint32_t slot = 0; err == ERR_OK && slot < terms->header.keys; slot++) {
         struct tidx_entry entry;
-        err = index_file_term(&files->terms, slot, &entry);
+        err = index_file_term(terms, slot, &entry);
         for (uint32_t i = 0, position; err == ERR_OK && i < entry.count; i++) {
-            err = index_file_position(&files->terms, entry.list, entry.count, i, &position);
+            err = index_file_position(terms, entry.list, entry.count, i, &position);
             if (err == ERR_OK &&
                 bsearch(&position, positions, count, sizeof position, compare_positions) == NULL)
                 err = ERR_CORRUPT;

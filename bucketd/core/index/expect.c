@@ -6,13 +6,18 @@
 
 void index_expect_term(const struct index *index, uint64_t term)
 {
-    if (index->files == NULL || !index->files->terms_open)
+    const struct index_file *file = index->files != NULL ? index->files->file[INDEX_TERMS] : NULL;
+    if (file == NULL || file->pages == NULL)
         return;
-    const struct index_file *file = &index->files->terms;
     const uint64_t offset =
         file->layout.bloom + bloom_line(file->layout.bloom_lines, term) * BLOOM_LINE_BYTES;
-    if (offset >= file->layout.page_crcs || !index_file_has(file, offset / INDEX_PAGE))
+    const struct cached_page *page =
+        offset < file->layout.page_crcs ? file->pages[offset / INDEX_PAGE] : NULL;
+    if (page == NULL)
         return;
-    __builtin_prefetch(file->bytes + offset);
+    /* A page isn't aligned, so a line of the filter lies in two of the CPU's. */
+    __builtin_prefetch(page);
+    __builtin_prefetch(page->bytes + offset % INDEX_PAGE);
+    __builtin_prefetch(page->bytes + offset % INDEX_PAGE + BLOOM_LINE_BYTES - 1);
     __asm__ volatile("" : : "r"(offset)); /* GCC drops calls that do nothing but prefetch */
 }

@@ -1,8 +1,13 @@
-/* One index file. Its pages are read and checked when they are first wanted, and kept in memory
- * from then on: a page that was whole stays whole, and a disk that can't read one gives an error,
- * where a mapped file would give a signal. Only this folder includes it. */
+/* One index file. Its pages are read and checked when they are first wanted: a page in memory stays
+ * whole, and a disk that can't read one gives an error, where a mapped file would give a signal.
+ *
+ * For the bucket's lookups, the pages lie in the index cache, which evicts them one by one. For
+ * jobs and tools, they lie side by side in memory of the file's own, until it is released.
+ *
+ * Only this folder includes it. */
 #pragma once
 
+#include "bucketd/core/index/cache.h"
 #include "bucketd/core/index/format.h"
 #include "bucketd/core/index/internal.h"
 
@@ -10,38 +15,49 @@
 
 struct index_file {
     enum index_kind kind;
-    const uint8_t *bytes; /* the file up to its table of CRCs, as far as pages were checked */
-    struct disk *disk;    /* where pages are read from, into `memory`; NULL: all are there */
-    uint8_t *memory;
-    char path[INDEX_PATH_LEN_MAX];
-    uint64_t held;         /* bytes of memory */
-    uint64_t *held_by_all; /* a sum that `held` is part of; NULL: none */
-    struct format_salt salt;
-    struct index_header header;
+    bool waits;                 /* see index_file_outcome */
+    struct cached_page **pages; /* a slot for each; NULL: the next three fields have the pages */
+    const uint8_t *bytes;       /* the file up to its table of CRCs, as far as pages were checked */
+    uint8_t *memory;            /* the same, if they are read from `disk` */
+    uint8_t *checked;           /* one bit per page */
     struct index_layout layout;
+    struct index_header header;
     uint32_t *page_crcs;
-    uint8_t *checked; /* one bit per page */
-    bool waits;       /* see index_file_outcome */
+    struct disk *disk; /* NULL: all pages are in `bytes` */
+    char path[INDEX_PATH_LEN_MAX];
+    struct format_salt salt;
+    uint64_t held;             /* bytes of memory, without the pages in the cache */
+    struct index_cache *cache; /* in which `held` is pinned; NULL: none */
 };
 
+/* The index files of one segment. */
 struct index_files {
-    struct index_file file[INDEX_FILES]; /* by enum index_kind */
-    struct index_file names, terms;      /* opened when they are first wanted */
-    bool names_open, terms_open;
-    uint64_t *held_by_all; /* see index_count_in */
+    struct index_file *file[INDEX_KINDS]; /* NULL: it isn't open */
+    struct disk *disk;
+    struct index_cache *cache; /* NULL: each file keeps its pages */
+    struct format_salt salt;
+    char dir[32];
 };
 
-/* Of a segment that has terms. ERR_CORRUPT, also where the file is missing; ERR_AGAIN. */
-enum err index_files_open_terms(struct index_files *files) MUST_CHECK;
-/* The same, but a missing file is ERR_NOTFOUND. */
-enum err index_files_try_terms(struct index_files *files) MUST_CHECK;
+/* Opens one of the files, unless it is open. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO, ERR_AGAIN. */
+enum err index_files_open(struct index_files *files, enum index_kind kind) MUST_CHECK;
+void index_files_close(struct index_files *files, enum index_kind kind);
+/* The same for a file that the segment must have: ERR_CORRUPT also where it is missing. */
+static inline enum err index_files_need(struct index_files *files, enum index_kind kind)
+{
+    const enum err err = files->file[kind] != NULL ? ERR_OK : index_files_open(files, kind);
+    return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
+}
 
 /* Reads and checks header, size and table of page CRCs. On error nothing is held. */
 enum err index_file_open(struct index_file *file, enum index_kind kind, struct disk *disk,
                          const char *path, const struct format_salt *salt) MUST_CHECK;
-/* The same for who needs only the header: no page can be read. */
+/* The same, but no page can be read until index_file_use_cache. */
 enum err index_file_peek(struct index_file *file, enum index_kind kind, struct disk *disk,
                          const char *path, const struct format_salt *salt) MUST_CHECK;
+/* What the file holds counts in the cache from now on. After index_file_peek, the cache will also
+ * have its pages. */
+void index_file_use_cache(struct index_file *file, struct index_cache *cache);
 /* The same of a whole file in memory, which stays its owner's; the salt is what the header says. */
 enum err index_file_init(struct index_file *file, enum index_kind kind,
                          struct span bytes) MUST_CHECK;
@@ -49,17 +65,11 @@ void index_file_release(struct index_file *file);
 /* Of a segment's file with this name. Returns `path`. */
 const char *index_file_path(uint64_t segment, const char *name,
                             char path[static INDEX_PATH_LEN_MAX]);
-/* This page is in memory, and was checked. */
-static inline bool index_file_has(const struct index_file *file, uint64_t page)
-{
-    return (file->checked[page / 8] >> page % 8 & 1) != 0;
-}
-/* Forgets all pages. */
+/* Forgets all pages of a file that keeps them itself. */
 void index_file_forget(struct index_file *file);
-/* Adds what it holds, now and from now on, to a sum. */
-void index_file_count_in(struct index_file *file, uint64_t *held_by_all);
-/* `len` bytes at `offset`, once their pages were read and found whole, valid until the file is
- * released or its pages are forgotten; NULL where one isn't whole, or they lie beyond the data. */
+/* `len` bytes at `offset`, once their pages were read and found whole; NULL where one isn't whole,
+ * or they lie beyond the data. If the file keeps its pages, they are valid until it is released or
+ * forgets them. Otherwise they are valid until the next look at any file in the cache. */
 const uint8_t *index_file_at(struct index_file *file, uint64_t offset, uint64_t len);
 /* Where a read has returned ERR_AGAIN (pager.h), the page looks damaged to the lookup, which ends
  * at once. This tells the two apart in its result. */

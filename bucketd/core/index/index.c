@@ -9,7 +9,7 @@
 
 static enum err outcome(struct index *index, enum index_kind kind, enum err err)
 {
-    return index_file_outcome(&index->files->file[kind], err);
+    return index_file_outcome(index->files->file[kind], err);
 }
 
 struct index *index_new(uint64_t hash_seed, const struct format_salt *salt)
@@ -77,7 +77,7 @@ uint32_t index_event_count(const struct index *index)
 uint32_t index_begun(const struct index *index)
 {
     return index->memory != NULL ? index_memory_begun(index->memory)
-                                 : index->files->file[INDEX_STREAMS].header.begun;
+                                 : index->files->file[INDEX_STREAMS]->header.begun;
 }
 
 void index_list_begun(const struct index *index, uint64_t below, struct begun_list *list)
@@ -98,11 +98,9 @@ bool index_in_files(const struct index *index)
     return index->files != NULL;
 }
 
-void index_count_in(struct index *index, uint64_t *held_by_all)
+bool index_has_partitions_open(const struct index *index)
 {
-    index->files->held_by_all = held_by_all;
-    for (enum index_kind kind = INDEX_EVENTS; kind < INDEX_FILES; kind++)
-        index_file_count_in(&index->files->file[kind], held_by_all);
+    return index->files == NULL || index->files->file[INDEX_PARTITIONS] != NULL;
 }
 
 enum err index_check_all(struct index *index)
@@ -115,6 +113,9 @@ enum err index_find_event(struct index *index, const struct uuid *event_id, uint
 {
     if (index->memory != NULL)
         return index_memory_find_event(index->memory, event_id, skip, ret_position);
+    const enum err err = index_files_need(index->files, INDEX_EVENTS);
+    if (err != ERR_OK)
+        return err;
     return outcome(index, INDEX_EVENTS,
                    index_files_find_event(index->files, event_id, skip, ret_position));
 }
@@ -124,6 +125,9 @@ enum err index_find_stream(struct index *index, uint32_t partition, struct span 
 {
     if (index->memory != NULL)
         return index_memory_find_stream(index->memory, partition, stream, ret_stream);
+    const enum err err = index_files_need(index->files, INDEX_STREAMS);
+    if (err != ERR_OK)
+        return err;
     return outcome(index, INDEX_STREAMS,
                    index_files_find_stream(index->files, partition, stream, ret_stream));
 }
@@ -133,6 +137,9 @@ enum err index_find_partition(struct index *index, uint32_t partition,
 {
     if (index->memory != NULL)
         return index_memory_find_partition(index->memory, partition, ret_partition);
+    const enum err err = index_files_need(index->files, INDEX_PARTITIONS);
+    if (err != ERR_OK)
+        return err;
     return outcome(index, INDEX_PARTITIONS,
                    index_files_find_partition(index->files, partition, ret_partition));
 }
@@ -140,21 +147,29 @@ enum err index_find_partition(struct index *index, uint32_t partition,
 enum err index_stream_position(struct index *index, const struct index_stream *stream, uint32_t i,
                                uint32_t *ret_position)
 {
-    if (index->files != NULL)
-        return outcome(index, INDEX_STREAMS,
-                       index_files_stream_position(index->files, stream, i, ret_position));
-    *ret_position = index_memory_stream_position(index->memory, stream->slot, i);
-    return ERR_OK;
+    if (index->memory != NULL) {
+        *ret_position = index_memory_stream_position(index->memory, stream->slot, i);
+        return ERR_OK;
+    }
+    const enum err err = index_files_need(index->files, INDEX_STREAMS);
+    if (err != ERR_OK)
+        return err;
+    return outcome(index, INDEX_STREAMS,
+                   index_files_stream_position(index->files, stream, i, ret_position));
 }
 
 enum err index_partition_position(struct index *index, const struct index_partition *partition,
                                   uint32_t i, uint32_t *ret_position)
 {
-    if (index->files != NULL)
-        return outcome(index, INDEX_PARTITIONS,
-                       index_files_partition_position(index->files, partition, i, ret_position));
-    *ret_position = index_memory_partition_position(index->memory, partition->slot, i);
-    return ERR_OK;
+    if (index->memory != NULL) {
+        *ret_position = index_memory_partition_position(index->memory, partition->slot, i);
+        return ERR_OK;
+    }
+    const enum err err = index_files_need(index->files, INDEX_PARTITIONS);
+    if (err != ERR_OK)
+        return err;
+    return outcome(index, INDEX_PARTITIONS,
+                   index_files_partition_position(index->files, partition, i, ret_position));
 }
 
 enum err index_next_stream(struct index *index, struct stream_cursor *cursor)
@@ -164,8 +179,10 @@ enum err index_next_stream(struct index *index, struct stream_cursor *cursor)
         cursor->at = 0;
     cursor->in_files = index_in_files(index);
     if (cursor->in_files) {
-        enum err err =
-            outcome(index, INDEX_STREAMS, index_files_next_stream(index->files, cursor, &name));
+        enum err err = index_files_need(index->files, INDEX_STREAMS);
+        if (err == ERR_OK)
+            err =
+                outcome(index, INDEX_STREAMS, index_files_next_stream(index->files, cursor, &name));
         if (err != ERR_OK)
             return err;
     } else {

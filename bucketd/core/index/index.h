@@ -12,9 +12,9 @@
  * trimmed knows it even without any of its events: then first_version is its next one.
  *
  * Files: header, bloom filter, tables; a CRC32C per 4 KiB page in a table at the end, itself CRC'd.
- * A page is read and checked when it is first wanted, and kept in memory from then on, so that
- * opening costs little and damage is never believed: a lookup that meets a bad page returns
- * ERR_CORRUPT, and the owner rebuilds the file from data.evts. */
+ * A page is read and checked when it is wanted and not in memory, so that opening costs little and
+ * damage is never believed: a lookup that meets a bad page returns ERR_CORRUPT, and the owner
+ * rebuilds the file from data.evts. */
 #pragma once
 
 #include "bucketd/core/env.h"
@@ -22,6 +22,7 @@
 #include "bucketd/core/log/format.h"
 
 struct index;
+struct index_cache;
 struct index_file;
 struct begun_list;
 
@@ -75,7 +76,7 @@ uint32_t index_event_count(const struct index *index);
  * data.evts.
  */
 void index_list_begun(const struct index *index, uint64_t below, struct begun_list *list);
-/* Bytes of memory held. */
+/* Bytes of memory held, without pages in the index cache. */
 size_t index_memory(const struct index *index);
 
 /* --- in files --- */
@@ -89,8 +90,15 @@ extern const char
  * change meanwhile (lookups may go on). `salt` names the segment (where is ignored). */
 enum err index_write(const struct index *index, struct disk *disk, const char *dir,
                      const struct format_salt *salt) MUST_CHECK;
-/* Reads the heads of the three files. ERR_NOTFOUND: one is missing; ERR_CORRUPT: a header or size
- * is wrong, or the salt is another's; ERR_IO. */
+/* The index whose files are in `dir`. Nothing is read yet: each lookup opens the file that it needs,
+ * and returns ERR_CORRUPT if that is missing. The cache gets the pages, unless it is NULL. */
+struct index *index_attach(struct disk *disk, const char *dir, const struct format_salt *salt,
+                           struct index_cache *cache);
+/* Reads the heads of the three files. The counts of an index in files are known only afterwards.
+ * ERR_NOTFOUND: one is missing; ERR_CORRUPT: a header or size is wrong, or the salt is another's;
+ * ERR_IO. */
+enum err index_open_files(struct index *index) MUST_CHECK;
+/* Both, without a cache. */
 enum err index_open(struct disk *disk, const char *dir, const struct format_salt *salt,
                     struct index **ret_index) MUST_CHECK;
 /* What a start needs of a segment's index: it reads the head of one file. Errors as above. */
@@ -100,10 +108,10 @@ struct index_counts {
 enum err index_peek(struct disk *disk, const struct format_salt *salt,
                     struct index_counts *ret_counts) MUST_CHECK;
 bool index_in_files(const struct index *index);
+/* False: lookups of partitions all wait for the head of their file. */
+bool index_has_partitions_open(const struct index *index);
 /* How many streams begin in the segment; both forms. */
 uint32_t index_begun(const struct index *index);
-/* Adds the memory that an index in files holds, now and from now on, to a sum. */
-void index_count_in(struct index *index, uint64_t *held_by_all);
 /* Walks every page: ERR_CORRUPT where one is damaged or the tables contradict each other;
  * ERR_NOTFOUND: tag.tidx is missing. For `verify`. */
 enum err index_check_all(struct index *index) MUST_CHECK;
@@ -221,21 +229,20 @@ void index_summary_path(uint64_t first, uint64_t disk_id, char path[static INDEX
  * index file. */
 enum err index_summary_write(struct disk *disk, const struct format_salt *salt,
                              uint64_t disk_id) MUST_CHECK;
-/* ERR_NOTFOUND, ERR_CORRUPT, ERR_IO. */
+/* As index_attach: the first lookup opens the file. */
+struct index_summary *index_summary_attach(struct disk *disk, const struct format_salt *salt,
+                                           uint64_t disk_id, struct index_cache *cache);
+/* Opens it at once, without a cache. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO. */
 enum err index_summary_open(struct disk *disk, const struct format_salt *salt, uint64_t disk_id,
                             struct index_summary **ret_summary) MUST_CHECK;
 void index_summary_free(struct index_summary *summary);
-/* ERR_NOTFOUND: in none of the segments; ERR_AGAIN. ERR_OK also where the filter is damaged. */
+/* ERR_NOTFOUND: in none of the segments; ERR_AGAIN. ERR_OK also after a fault. */
 enum err index_summary_find_event(struct index_summary *summary,
                                   const struct uuid *event_id) MUST_CHECK;
 enum err index_summary_find_stream(struct index_summary *summary, uint32_t partition,
                                    struct span stream) MUST_CHECK;
-/* A look met a bad page: it should be made anew. */
-bool index_summary_damaged(const struct index_summary *summary);
-/* As index_count_in. */
-void index_summary_count_in(struct index_summary *summary, uint64_t *held_by_all);
-/* Gives up the memory of what was read; it is read again when it is wanted. */
-void index_summary_forget(struct index_summary *summary);
+/* Not ERR_OK: a look met a bad page or no file, so it should be made anew. */
+enum err index_summary_fault(const struct index_summary *summary);
 
 #define INDEX_LINE_FIELDS_MAX 9u
 

@@ -66,7 +66,7 @@ bool index_memory_next_stream(const struct index_memory *memory,
                               struct index_memory_stream *stream);
 struct index_memory_partition index_memory_partition(const struct index_memory *memory, uint32_t i);
 
-/* --- read.c, check.c --- */
+/* --- read.c, check.c: the file that a lookup reads is open --- */
 void index_files_free(struct index_files *files);
 uint32_t index_files_events(const struct index_files *files);
 size_t index_files_memory(const struct index_files *files);

@@ -299,7 +299,7 @@ enum err index_find_names(struct index *index, const struct span *names, uint32_
     enum err err = open_names(index->files);
     if (err != ERR_OK)
         return err;
-    struct index_file *file = &index->files->names;
+    struct index_file *file = index->files->file[INDEX_NAMES];
     if (file->header.keys == 0 && file->header.events > 0) {
         *ret_stretches = (struct stretches){0};
         return ERR_OK;
@@ -321,7 +321,7 @@ enum err index_list_names(struct index *index, struct index_names *ret_names)
     enum err err = index->files != NULL ? open_names(index->files) : ERR_NOTFOUND;
     if (err != ERR_OK)
         return err;
-    struct index_file *file = &index->files->names;
+    struct index_file *file = index->files->file[INDEX_NAMES];
     struct index_names all = {file, 0, file->header.keys, file->header.stretch_bytes}, tried = all;
     struct index_name name;
     while (index_names_next(&tried, &name))
@@ -361,35 +361,20 @@ uint64_t stretches_next(const struct stretches *stretches, uint32_t position, bo
 
 void index_renew_names(struct index *index)
 {
-    if (index->files == NULL || !index->files->names_open)
-        return;
-    index_file_release(&index->files->names);
-    index->files->names_open = false;
+    if (index->files != NULL)
+        index_files_close(index->files, INDEX_NAMES);
 }
 
 /* Its few pages are read at once. */
 static enum err open_names(struct index_files *files)
 {
-    if (files->names_open)
-        return ERR_OK;
-    const struct index_file *events = &files->file[INDEX_EVENTS];
-    struct index_file *file = &files->names;
-    char dir[32], path[INDEX_PATH_LEN_MAX];
-    snprintf(path, sizeof path, "%s/" INDEX_NAMES_FILE, wal_segment_dir(events->salt.segment, dir));
-    enum err err = index_file_open(file, INDEX_NAMES, events->disk, path, &events->salt);
+    const enum err err = index_files_open(files, INDEX_NAMES);
     if (err != ERR_OK)
         return err;
-    uint64_t data = file->layout.page_crcs - INDEX_PAGE;
-    if (file->header.made_for != events->header.pages_crc ||
-        file->header.events != events->header.events ||
-        (data > 0 && index_file_at(file, INDEX_PAGE, data) == NULL)) {
-        err = index_file_outcome(file, ERR_CORRUPT);
-        index_file_release(file);
-        return err;
-    }
-    if (files->held_by_all != NULL)
-        index_file_count_in(file, files->held_by_all);
-    files->names_open = true;
+    struct index_file *file = files->file[INDEX_NAMES];
+    const uint64_t data = file->layout.page_crcs - INDEX_PAGE;
+    if (data > 0 && index_file_at(file, INDEX_PAGE, data) == NULL)
+        return index_file_outcome(file, ERR_CORRUPT);
     return ERR_OK;
 }
 

@@ -16,7 +16,8 @@ struct summary_job {
 };
 
 static bool skip(enum err found, uint32_t *left, bool *waits);
-static enum err open_summary(struct segments *segments, uint32_t number);
+static bool has_file(const struct segments *segments, uint32_t number);
+static void attach(struct segments *segments, uint32_t number);
 static struct summary *summary_at(struct segments *segments, uint32_t left);
 static bool is_complete(const struct segments *segments, uint32_t number);
 static struct format_salt summary_salt(const struct segments *segments, uint32_t number);
@@ -49,20 +50,28 @@ void summaries_update(struct segments *segments, uint64_t segment)
     struct summary *summary = &segments->summaries[number];
     if (summary->index != NULL || summary->building)
         return;
-    if (open_summary(segments, number) != ERR_OK)
+    if (has_file(segments, number))
+        attach(segments, number);
+    else
         start_job(segments, number);
 }
 
-static enum err open_summary(struct segments *segments, uint32_t number)
+static bool has_file(const struct segments *segments, uint32_t number)
 {
-    struct summary *summary = &segments->summaries[number];
     struct format_salt salt = summary_salt(segments, number);
-    pager_forget(segments->config.pager, INDEX_SUMMARY_DIR);
-    enum err err = index_summary_open(&segments->config.pager->disk, &salt,
-                                      wal_disk_id(segments->config.wal), &summary->index);
-    if (err == ERR_OK)
-        index_summary_count_in(summary->index, &segments->index_bytes);
-    return err;
+    struct index_summary *summary;
+    if (index_summary_open(segments->config.env->disk, &salt, wal_disk_id(segments->config.wal),
+                           &summary) != ERR_OK)
+        return false;
+    index_summary_free(summary);
+    return true;
+}
+
+static void attach(struct segments *segments, uint32_t number)
+{
+    const struct format_salt salt = summary_salt(segments, number);
+    segments->summaries[number].index = index_summary_attach(
+        &segments->config.pager->disk, &salt, wal_disk_id(segments->config.wal), &segments->cache);
 }
 
 void summaries_release(struct segments *segments)
@@ -112,23 +121,6 @@ static bool skip(enum err found, uint32_t *left, bool *waits)
     return true;
 }
 
-bool summaries_forget(struct segments *segments, uint64_t used)
-{
-    struct summary *least = NULL;
-    for (uint32_t i = 0; i < segments->summaries_len; i++) {
-        struct summary *summary = &segments->summaries[i];
-        if (summary->index != NULL && summary->used != 0 && summary->used < used) {
-            least = summary;
-            used = summary->used;
-        }
-    }
-    if (least == NULL)
-        return false;
-    index_summary_forget(least->index);
-    least->used = 0;
-    return true;
-}
-
 /* The summary whose segments are exactly the last ones of the `left` parts; NULL where there is
  * none that can be used. */
 static struct summary *summary_at(struct segments *segments, uint32_t left)
@@ -141,7 +133,7 @@ static struct summary *summary_at(struct segments *segments, uint32_t left)
         number >= segments->summaries_len)
         return NULL;
     struct summary *summary = &segments->summaries[number];
-    if (summary->index != NULL && index_summary_damaged(summary->index)) {
+    if (summary->index != NULL && index_summary_fault(summary->index) != ERR_OK) {
         log_warn(segments->config.env->log, "summary.damaged", "summary=%lu", number);
         index_summary_free(summary->index);
         summary->index = NULL;
@@ -152,10 +144,7 @@ static struct summary *summary_at(struct segments *segments, uint32_t left)
      * memory: then this is no run of so many parts any more. */
     const struct segment *first = &segments->list[left - INDEX_SUMMARY_SEGMENTS];
     bool one_run = first->number == last - (INDEX_SUMMARY_SEGMENTS - 1) && !segments->holed;
-    if (summary->index == NULL || !one_run)
-        return NULL;
-    summary->used = ++segments->clock;
-    return summary;
+    return summary->index != NULL && one_run ? summary : NULL;
 }
 
 /* All its segments are there, each in one part, whose index is in files. */
@@ -213,10 +202,11 @@ static void job_done(struct job *base)
     struct segments *segments = job->segments;
     struct summary *summary = &segments->summaries[job->number];
     summary->building = false;
-    enum err err = job->err == ERR_OK ? open_summary(segments, job->number) : job->err;
-    if (err != ERR_OK) {
+    pager_forget(segments->config.pager, INDEX_SUMMARY_DIR);
+    if (job->err == ERR_OK)
+        attach(segments, job->number);
+    else
         log_warn(segments->config.env->log, "summary.not_written", "summary=%u error=%s",
-                 job->number, err_name(err));
-    }
+                 job->number, err_name(job->err));
     free(job);
 }

@@ -13,8 +13,12 @@
 #define TERMS_AT_ONCE 65536u
 
 struct index_summary {
-    struct index_file file;
-    bool damaged;
+    struct index_file file; /* zeros until it is open */
+    struct disk *disk;
+    struct index_cache *cache;
+    struct format_salt salt;
+    uint64_t disk_id;
+    enum err fault;
 };
 
 static enum err count_keys(struct disk *disk, const struct format_salt *salt,
@@ -24,7 +28,9 @@ static enum err open_segment(struct disk *disk, const struct format_salt *salt, 
 static enum err add_keys(struct index_file *file, bool tags_apart, uint8_t *bloom,
                          uint64_t bloom_lines);
 static enum err add_terms(struct index_files *files, uint8_t *bloom, uint64_t lines);
+static enum err open_file(struct index_summary *summary);
 static enum err find(struct index_summary *summary, uint64_t bloom, uint64_t lines, uint64_t hash);
+static enum err fail(struct index_summary *summary, enum err err);
 
 enum err index_summary_write(struct disk *disk, const struct format_salt *salt, uint64_t disk_id)
 {
@@ -37,11 +43,11 @@ enum err index_summary_write(struct disk *disk, const struct format_salt *salt, 
         struct index *index;
         if ((err = open_segment(disk, salt, i, &index)) != ERR_OK)
             break;
-        struct index_file *files = index->files->file;
-        err = add_keys(&files[INDEX_EVENTS], false, image.bytes + image.layout.bloom,
+        struct index_file **files = index->files->file;
+        err = add_keys(files[INDEX_EVENTS], false, image.bytes + image.layout.bloom,
                        image.layout.bloom_lines);
         if (err == ERR_OK)
-            err = add_keys(&files[INDEX_STREAMS], true, image.bytes + image.layout.streams_bloom,
+            err = add_keys(files[INDEX_STREAMS], true, image.bytes + image.layout.streams_bloom,
                            image.layout.streams_bloom_lines);
         if (err == ERR_OK && index_term_count(index) > 0)
             err = add_terms(index->files, image.bytes + image.layout.terms_bloom,
@@ -62,24 +68,26 @@ enum err index_summary_write(struct disk *disk, const struct format_salt *salt, 
     return err;
 }
 
+struct index_summary *index_summary_attach(struct disk *disk, const struct format_salt *salt,
+                                           uint64_t disk_id, struct index_cache *cache)
+{
+    struct index_summary *summary = malloc(sizeof *summary);
+    ASSERT(summary != NULL);
+    *summary =
+        (struct index_summary){.disk = disk, .cache = cache, .salt = *salt, .disk_id = disk_id};
+    return summary;
+}
+
 enum err index_summary_open(struct disk *disk, const struct format_salt *salt, uint64_t disk_id,
                             struct index_summary **ret_summary)
 {
-    char path[INDEX_SUMMARY_PATH];
-    index_summary_path(salt->segment, disk_id, path);
-    struct index_file file;
-    enum err err = index_file_open(&file, INDEX_SUMMARY, disk, path, salt);
-    if (err != ERR_OK)
-        return err;
-    if (file.header.hash_seed != index_file_seed(salt)) {
-        index_file_release(&file);
-        return ERR_CORRUPT;
-    }
-    struct index_summary *summary = calloc(1, sizeof *summary);
-    ASSERT(summary != NULL);
-    summary->file = file;
-    *ret_summary = summary;
-    return ERR_OK;
+    struct index_summary *summary = index_summary_attach(disk, salt, disk_id, NULL);
+    const enum err err = open_file(summary);
+    if (err == ERR_OK)
+        *ret_summary = summary;
+    else
+        index_summary_free(summary);
+    return err;
 }
 
 void index_summary_free(struct index_summary *summary)
@@ -88,19 +96,12 @@ void index_summary_free(struct index_summary *summary)
     free(summary);
 }
 
-void index_summary_count_in(struct index_summary *summary, uint64_t *held_by_all)
-{
-    index_file_count_in(&summary->file, held_by_all);
-}
-
-void index_summary_forget(struct index_summary *summary)
-{
-    index_file_forget(&summary->file);
-}
-
 enum err index_summary_find_event(struct index_summary *summary, const struct uuid *event_id)
 {
     const struct index_file *file = &summary->file;
+    const enum err err = file->disk != NULL ? ERR_OK : open_file(summary);
+    if (err != ERR_OK)
+        return fail(summary, err);
     return find(summary, file->layout.bloom, file->layout.bloom_lines,
                 index_summary_hash(index_hash_event(file->header.hash_seed, event_id)));
 }
@@ -109,6 +110,9 @@ enum err index_summary_find_stream(struct index_summary *summary, uint32_t parti
                                    struct span stream)
 {
     const struct index_file *file = &summary->file;
+    const enum err err = file->disk != NULL ? ERR_OK : open_file(summary);
+    if (err != ERR_OK)
+        return fail(summary, err);
     return find(summary, file->layout.streams_bloom, file->layout.streams_bloom_lines,
                 index_summary_hash(index_hash_stream(file->header.hash_seed, partition, stream)));
 }
@@ -116,14 +120,17 @@ enum err index_summary_find_stream(struct index_summary *summary, uint32_t parti
 enum err index_summary_find_term(struct index_summary *summary, uint64_t term)
 {
     const struct index_layout *layout = &summary->file.layout;
+    const enum err err = summary->file.disk != NULL ? ERR_OK : open_file(summary);
+    if (err != ERR_OK)
+        return fail(summary, err);
     if (layout->terms_bloom_lines == 0)
         return ERR_NOTFOUND;
     return find(summary, layout->terms_bloom, layout->terms_bloom_lines, term);
 }
 
-bool index_summary_damaged(const struct index_summary *summary)
+enum err index_summary_fault(const struct index_summary *summary)
 {
-    return summary->damaged;
+    return summary->fault;
 }
 
 /* Adds up the segments' keys. */
@@ -136,11 +143,11 @@ static enum err count_keys(struct disk *disk, const struct format_salt *salt,
         enum err err = open_segment(disk, salt, i, &index);
         if (err != ERR_OK)
             return err;
-        const struct index_file *files = index->files->file;
-        bool seeds = files[INDEX_EVENTS].header.hash_seed == header->hash_seed &&
-                     files[INDEX_STREAMS].header.hash_seed == header->hash_seed;
-        events += files[INDEX_EVENTS].header.keys;
-        streams += files[INDEX_STREAMS].header.keys;
+        struct index_file *const *files = index->files->file;
+        bool seeds = files[INDEX_EVENTS]->header.hash_seed == header->hash_seed &&
+                     files[INDEX_STREAMS]->header.hash_seed == header->hash_seed;
+        events += files[INDEX_EVENTS]->header.keys;
+        streams += files[INDEX_STREAMS]->header.keys;
         terms += index_term_count(index);
         index_free(index);
         if (!seeds)
@@ -193,10 +200,10 @@ static enum err add_keys(struct index_file *file, bool tags_apart, uint8_t *bloo
 static enum err add_terms(struct index_files *files, uint8_t *bloom, uint64_t lines)
 {
     /* No lines: the segment was replaced after the terms were counted. */
-    const enum err err = lines > 0 ? index_files_open_terms(files) : ERR_CORRUPT;
+    const enum err err = lines > 0 ? index_files_need(files, INDEX_TERMS) : ERR_CORRUPT;
     if (err != ERR_OK)
         return err;
-    struct index_file *file = &files->terms;
+    struct index_file *file = files->file[INDEX_TERMS];
     struct tidx_entry entry;
     for (uint64_t from = 0; from < file->header.keys; from += TERMS_AT_ONCE) {
         const uint64_t count = min_u64(TERMS_AT_ONCE, file->header.keys - from);
@@ -219,14 +226,40 @@ void index_summary_path(uint64_t first, uint64_t disk_id, char path[static INDEX
              (unsigned long long)first, (unsigned long long)disk_id);
 }
 
+static enum err open_file(struct index_summary *summary)
+{
+    struct index_file *file = &summary->file;
+    char path[INDEX_SUMMARY_PATH];
+    index_summary_path(summary->salt.segment, summary->disk_id, path);
+    const enum err err =
+        summary->cache != NULL
+            ? index_file_peek(file, INDEX_SUMMARY, summary->disk, path, &summary->salt)
+            : index_file_open(file, INDEX_SUMMARY, summary->disk, path, &summary->salt);
+    if (err != ERR_OK)
+        return err;
+    if (file->header.hash_seed != index_file_seed(&summary->salt)) {
+        index_file_release(file);
+        return ERR_CORRUPT;
+    }
+    if (summary->cache != NULL)
+        index_file_use_cache(file, summary->cache);
+    return ERR_OK;
+}
+
 static enum err find(struct index_summary *summary, uint64_t bloom, uint64_t lines, uint64_t hash)
 {
     const uint8_t *line = index_file_at(
         &summary->file, bloom + bloom_line(lines, hash) * BLOOM_LINE_BYTES, BLOOM_LINE_BYTES);
     if (line != NULL)
         return bloom_has(line, hash) ? ERR_OK : ERR_NOTFOUND;
-    if (index_file_outcome(&summary->file, ERR_CORRUPT) == ERR_AGAIN)
-        return ERR_AGAIN;
-    summary->damaged = true;
+    return fail(summary, index_file_outcome(&summary->file, ERR_CORRUPT));
+}
+
+/* The result of a lookup that couldn't read its filter: any of the segments may have the key. */
+static enum err fail(struct index_summary *summary, enum err err)
+{
+    if (err == ERR_AGAIN)
+        return err;
+    summary->fault = err;
     return ERR_OK;
 }

@@ -81,7 +81,7 @@ void index_add_term(struct index *index, uint64_t term, uint32_t position)
 uint32_t index_term_count(const struct index *index)
 {
     return index->memory != NULL ? term_table_count(index->terms)
-                                 : index->files->file[INDEX_EVENTS].header.terms;
+                                 : index->files->file[INDEX_EVENTS]->header.terms;
 }
 
 static struct term_list list_of(uint32_t count, uint32_t list)
@@ -98,11 +98,12 @@ enum err index_find_term(struct index *index, uint64_t term, struct term_list *r
         *ret_list = list_of(term_table_at(index->terms, number).count, number);
         return ERR_OK;
     }
-    if (index_term_count(index) == 0)
-        return ERR_NOTFOUND;
-    struct index_file *file = &index->files->terms;
+    enum err err = index_files_need(index->files, INDEX_EVENTS);
+    if (err == ERR_OK)
+        err = index_term_count(index) > 0 ? index_files_need(index->files, INDEX_TERMS)
+                                          : ERR_NOTFOUND;
+    struct index_file *file = index->files->file[INDEX_TERMS];
     struct tidx_entry entry;
-    enum err err = index_files_open_terms(index->files);
     if (err == ERR_OK)
         err = index_file_outcome(file, index_file_find_term(file, term, &entry));
     if (err == ERR_OK)
@@ -114,9 +115,9 @@ enum err index_term_at(struct index *index, uint32_t number, uint64_t *ret_term,
                        struct term_list *ret_list)
 {
     ASSERT(index->files != NULL);
-    struct index_file *file = &index->files->terms;
+    enum err err = index_files_need(index->files, INDEX_TERMS);
+    struct index_file *file = index->files->file[INDEX_TERMS];
     struct tidx_entry entry;
-    enum err err = index_files_open_terms(index->files);
     if (err == ERR_OK)
         err = index_file_outcome(file, index_file_term(file, number, &entry));
     if (err == ERR_OK) {
@@ -178,10 +179,10 @@ static enum err position_at(struct index *index, const struct term_list *list, u
         *ret_position = view.positions[i];
         return ERR_OK;
     }
-    struct index_file *file = &index->files->terms;
-    const enum err err = index_files_open_terms(index->files);
+    const enum err err = index_files_need(index->files, INDEX_TERMS);
     if (err != ERR_OK)
         return err;
+    struct index_file *file = index->files->file[INDEX_TERMS];
     return index_file_outcome(file,
                               index_file_position(file, list->list, list->count, i, ret_position));
 }

@@ -38,7 +38,8 @@ enum err merged_begin(struct scans *scans, uint32_t part, uint64_t offset, bool 
         if (err != ERR_AGAIN && !waits)
             return share_rebuilds(scans, part, err) ? ERR_CHANGED : err;
         waits = true;
-        if (scans->segments->list[part].index == NULL || pager_is_full(scans->pager))
+        if (!index_has_partitions_open(scans->segments->list[part].index) ||
+            pager_is_full(scans->pager))
             break;
     }
     return waits ? ERR_AGAIN : ERR_OK;

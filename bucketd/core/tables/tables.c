@@ -276,9 +276,9 @@ static void update_sums(struct tables *tables)
         tables->bytes += table_file_bytes(&file->header);
         tables->covered += table_width(&file->header.id);
     }
-    tables->segments->index_bytes -= tables->memory_bytes;
+    index_cache_unpin(&tables->segments->cache, tables->memory_bytes);
     tables->memory_bytes = memory_bytes + filter_bytes;
-    tables->segments->index_bytes += tables->memory_bytes;
+    index_cache_pin(&tables->segments->cache, tables->memory_bytes);
 }
 
 static void free_table(struct tables *tables, struct lookup_table *table)

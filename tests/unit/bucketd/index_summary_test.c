@@ -102,7 +102,7 @@ START_TEST(knows_every_key_and_few_others)
     ck_assert_uint_lt(terms, 500);
     ck_assert_uint_lt(events, 500);
     ck_assert_uint_lt(streams, 500);
-    ck_assert(!index_summary_damaged(summary));
+    ck_assert_int_eq(index_summary_fault(summary), ERR_OK);
     index_summary_free(summary);
     /* Another log on this disk isn't told by it. */
     ck_assert_int_eq(index_summary_open(&mem->disk, &salt, DISK_ID + 1, &summary), ERR_NOTFOUND);
@@ -122,7 +122,7 @@ START_TEST(every_flipped_byte_denies_nothing)
         enum err err = index_summary_open(&mem->disk, &salt, DISK_ID, &summary);
         if (err == ERR_OK) {
             check_all_present(summary);
-            ck_assert(index_summary_damaged(summary));
+            ck_assert_int_eq(index_summary_fault(summary), ERR_CORRUPT);
             index_summary_free(summary);
         } else {
             ck_assert_int_eq(err, ERR_CORRUPT);

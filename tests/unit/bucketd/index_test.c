@@ -172,15 +172,12 @@ START_TEST(memory_per_event)
     ck_assert_int_eq(index_write(index, &disk->disk, INDEX_DIR, &index_salt), ERR_OK);
     ck_assert_int_eq(index_open(&disk->disk, INDEX_DIR, &index_salt, &mapped), ERR_OK);
     ck_assert_uint_lt(index_memory(mapped), 8192);
-    /* A lookup reads what it needs; the sum knows of it. */
-    uint64_t sum = 0;
+    /* A lookup reads what it needs. */
     uint32_t position;
-    index_count_in(mapped, &sum);
     ck_assert_int_eq(index_find_event(mapped, &model.events[7].id, 0, &position), ERR_OK);
     ck_assert_uint_lt(index_memory(mapped), 8192 + 4 * INDEX_PAGE);
     ck_assert_int_eq(index_check_all(mapped), ERR_OK);
     ck_assert_uint_lt(index_memory(mapped), 200000u * 20);
-    ck_assert_uint_lt(index_memory(mapped) - sum, 64);
     index_free(mapped);
     index_free(index);
     model_release(&model);

@@ -145,7 +145,7 @@ START_TEST(a_read_ends_although_nothing_can_be_cached)
     load("s-7", _i == 1, VERSIONS);
     ck_assert_uint_eq(run->mem->reads.blocking, 0);
     bucket_turn(run->bucket);
-    ck_assert_uint_lt(run->bucket->segments.index_bytes, 4096); /* no page stays */
+    ck_assert_uint_lt(run->bucket->segments.cache.bytes, 4096); /* no page stays */
 }
 END_TEST
 
