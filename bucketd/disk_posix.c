@@ -8,11 +8,13 @@
 #include <fcntl.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
+#include <linux/openat2.h>
 #include <stdlib.h>
 #include <sys/file.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <sys/vfs.h>
 #include <unistd.h>
@@ -213,6 +215,16 @@ static void posix_close(struct disk *disk, struct file *file)
     direct_release(&file->direct);
     free(file->path);
     free(file);
+}
+
+/* Before Linux 5.12, and under some filters of system calls, the call always fails. */
+static bool posix_opens_at_once(struct disk *disk, const char *path)
+{
+    const struct open_how how = {.flags = O_PATH | O_CLOEXEC, .resolve = RESOLVE_CACHED};
+    const long fd = syscall(SYS_openat2, posix_of(disk)->dir, path, &how, sizeof how);
+    if (fd >= 0)
+        close((int)fd);
+    return fd >= 0;
 }
 
 static enum err posix_pread(struct disk *disk, struct file *file, uint64_t offset, void *to,
@@ -453,6 +465,7 @@ static int compare_names(const void *a, const void *b)
 static const struct disk_ops posix_ops = {
     .open = posix_open,
     .close = posix_close,
+    .opens_at_once = posix_opens_at_once,
     .pread = posix_pread,
     .pread_cached = posix_pread_cached,
     .prefetch = posix_prefetch,

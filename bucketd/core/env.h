@@ -38,6 +38,8 @@ struct disk {
 struct disk_ops {
     enum err (*open)(struct disk *, const char *path, enum open_mode, struct file **ret_file);
     void (*close)(struct disk *, struct file *);
+    /* The file exists, and opening it won't wait for the disk. False also where nobody knows. */
+    bool (*opens_at_once)(struct disk *, const char *path);
     /* Whole or error; short reads at the end of the file give *ret_len < len. */
     enum err (*pread)(struct disk *, struct file *, uint64_t offset, void *to, size_t len,
                       size_t *ret_len);

@@ -80,6 +80,11 @@ static void pass_close(struct disk *disk, struct file *file)
     real(disk)->ops->close(real(disk), file);
 }
 
+static bool pass_opens_at_once(struct disk *disk, const char *path)
+{
+    return real(disk)->ops->opens_at_once(real(disk), path);
+}
+
 static size_t pass_pread_cached(struct disk *disk, struct file *file, uint64_t offset, void *to,
                                 size_t len)
 {
@@ -163,6 +168,7 @@ static const struct disk_ops timed_ops = {
     .open = timed_open,
     .close = pass_close,
     .pread = timed_pread,
+    .opens_at_once = pass_opens_at_once,
     .pread_cached = pass_pread_cached,
     .prefetch = timed_prefetch,
     .pwrite = pass_pwrite,
@@ -180,4 +186,4 @@ static const struct disk_ops timed_ops = {
     .sync_dir = pass_sync_dir,
     .list = pass_list,
 };
-_Static_assert(sizeof timed_ops == 19 * sizeof timed_ops.open, "each operation is passed on");
+_Static_assert(sizeof timed_ops == 20 * sizeof timed_ops.open, "each operation is passed on");

@@ -129,6 +129,14 @@ static enum err disk_pread(struct disk *base, struct file *file, uint64_t offset
     return ERR_OK;
 }
 
+/* A path is cached as often as a byte is. */
+static bool disk_opens_at_once(struct disk *base, const char *path)
+{
+    struct sim_disk *disk = sim(base);
+    return tree_find(disk, path, NULL, NULL) != NO_INODE &&
+           (disk->hooks.cached == NULL || disk->hooks.cached(disk->hooks.ctx, 1) == 1);
+}
+
 static size_t disk_pread_cached(struct disk *base, struct file *file, uint64_t offset, void *to,
                                 size_t len)
 {
@@ -427,6 +435,7 @@ const struct disk_ops sim_disk_ops = {
     .open = disk_open,
     .close = disk_close,
     .pread = disk_pread,
+    .opens_at_once = disk_opens_at_once,
     .pread_cached = disk_pread_cached,
     .prefetch = disk_prefetch,
     .pwrite = disk_pwrite,

@@ -6,8 +6,8 @@
 
 #include "common/assert.h"
 
-/* Random reads of streams use two files of each segment. */
-#define SETS_MAX 64u
+/* Enough for the data and the runs of a bucket with a quarter of a billion events. */
+#define SETS_MAX 256u
 #define WAYS     8u
 
 static void close_file(struct pager *pager, struct paged_file *file);

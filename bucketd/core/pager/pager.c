@@ -198,14 +198,15 @@ static bool blocks(const struct pager *pager)
     return wait == NULL || wait->rounds >= ROUNDS_MAX || wait->rounds_before >= ROUNDS_MAX;
 }
 
-/* ERR_AGAIN: it isn't open, and that may take a read of its directory. */
+/* ERR_AGAIN: the file isn't open, and its directory may have to come from the disk. */
 static enum err open_now(struct pager *pager, struct paged_file *file)
 {
+    struct disk *disk = pager->env->disk;
     if (file->handle != NULL)
         return ERR_OK;
-    return blocks(pager) ? files_open(pager->env->disk, file->path, file->sequential, &file->handle,
-                                      &file->size)
-                         : ERR_AGAIN;
+    if (!blocks(pager) && !disk->ops->opens_at_once(disk, file->path))
+        return ERR_AGAIN;
+    return files_open(disk, file->path, file->sequential, &file->handle, &file->size);
 }
 
 static enum err read_now(struct pager *pager, struct paged_file *file,

@@ -6,7 +6,8 @@
  * the work is attempted again with those bytes at hand. Outside of attempts, reads block.
  *
  * The log's files are read through a cursor (cursor.h), which asks the block cache first. The
- * pager keeps a bounded number of files open. Who replaces a file must call pager_forget. */
+ * pager keeps a bounded number of files open. Opening another one is a miss only if the kernel
+ * would have to read its directory. Who replaces a file must call pager_forget. */
 #pragma once
 
 #include <sys/queue.h>

@@ -326,6 +326,11 @@ static enum err mem_pread(struct disk *disk, struct file *file, uint64_t offset,
     return ERR_OK;
 }
 
+static bool mem_opens_at_once(struct disk *disk, const char *path)
+{
+    return !mem_of(disk)->cold && mem_disk_bytes(mem_of(disk), path) != NULL;
+}
+
 static size_t mem_pread_cached(struct disk *disk, struct file *file, uint64_t offset, void *to,
                                size_t len)
 {
@@ -496,6 +501,7 @@ static const struct disk_ops mem_ops = {
     .open = mem_open,
     .close = mem_close,
     .pread = mem_pread,
+    .opens_at_once = mem_opens_at_once,
     .pread_cached = mem_pread_cached,
     .prefetch = mem_prefetch,
     .pwrite = mem_pwrite,

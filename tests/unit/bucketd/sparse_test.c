@@ -100,6 +100,8 @@ START_TEST(any_range_of_a_stream_in_many_segments)
 {
     const unsigned versions = 4000;
     fill(2, versions, 16u << 10);
+    run->config.read_files = 300;
+    restart();
     ck_assert_uint_gt(bucket_run_segments(run), 200);
     for (uint64_t from = 0; from < versions; from += 1 + from / 3) {
         run->mem->cold = from % 2 == 0;
@@ -107,7 +109,7 @@ START_TEST(any_range_of_a_stream_in_many_segments)
                           min_u64(700, versions - from));
         ck_assert_uint_eq(bucket_run_scan(run, 0, "s-0", from, true, 700).count,
                           min_u64(700, from + 1));
-        ck_assert_int_le(run->mem->files_open, 520);
+        ck_assert_int_le(run->mem->files_open, 208);
     }
     ck_assert_uint_eq(run->mem->reads.blocking, 0);
 }
