@@ -63,7 +63,7 @@ ROOMS = {
     "bucketd/core/write": "bucketd/core/consumers/consumers.h bucketd/core/events/needs.h bucketd/core/log",
     "bucketd/core/transactions": "bucketd/core/write/write.h bucketd/core/log",
     # It keeps its place among the events, but drives the folders that build on them.
-    "bucketd/core/events/append.h": "bucketd/core/transactions/transactions.h",
+    "bucketd/core/events/append.h": "bucketd/core/transactions/transactions.h bucketd/core/write/read_ahead.h",
     "bucketd/core": "bucketd/core/search bucketd/core/events bucketd/core/raft bucketd/core/repair bucketd/core/groups"
                     " bucketd/core/scan bucketd/core/index bucketd/core/log bucketd/core/holds bucketd/core/tables",
     "bucketd": "bucketd/core",

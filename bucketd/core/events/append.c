@@ -66,7 +66,7 @@ void append_on_request(struct appends *appends, uint32_t link, const struct msg 
     bool others_wait = appends->waiting.count > 0 || appends->transactions->stalled;
     if (!others_wait && append_now(appends, link, req) != ERR_AGAIN)
         return;
-    (void)request_queue_add(&appends->waiting, sizeof(struct queued_request), link, msg);
+    (void)request_queue_add(&appends->waiting, sizeof(struct waiting_append), link, msg);
 }
 
 void append_on_close(struct appends *appends, uint32_t link, const struct msg *msg)
@@ -77,7 +77,7 @@ void append_on_close(struct appends *appends, uint32_t link, const struct msg *m
         gate_fail_not_leader(&events->gate, link, req->req_id);
     else if (stamps_close(events, link, req) == ERR_AGAIN &&
              may_wait(appends, link, req->req_id, sizeof *req))
-        (void)request_queue_add(&appends->waiting, sizeof(struct queued_request), link, msg);
+        (void)request_queue_add(&appends->waiting, sizeof(struct waiting_append), link, msg);
 }
 
 /* False: the queue has no room for so many bytes, and the request is failed. */
@@ -189,6 +189,9 @@ static enum err append_now(struct appends *appends, uint32_t link, const struct 
     append_enter(events);
     const bool may = prepares ? prepare_check(appends->transactions, link, req)
                               : may_be_stored(appends, link, req);
+    if (scratch->waits)
+        read_ahead(events, req, &appends->waiting);
+    scratch->reader.wait.has_followers = appends->waiting.count > 1;
     if (!append_leave(events))
         return ERR_AGAIN;
     enum err err = ERR_OK;

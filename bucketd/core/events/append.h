@@ -6,6 +6,7 @@
 #pragma once
 
 #include "bucketd/core/transactions/transactions.h"
+#include "bucketd/core/write/read_ahead.h"
 
 /* Of requests that wait for room, at most; more get ERR_BUSY. */
 #define WAITING_BYTES_MAX (256ULL << 20)

@@ -115,6 +115,11 @@ static inline enum err events_find_room(struct events *events, uint64_t bound)
     return events_find_room_but(events, bound, events->holds->room);
 }
 
+/* A position that the request's events lie above if they are stored; 0: they may be anywhere. */
+static inline uint64_t append_ids_after(const struct msg_append_req *req)
+{
+    return (req->flags & (APPEND_GIVEN_ID | APPEND_LOOKS_UP)) == 0 ? req->drawn_after : 0;
+}
 /* For a check that has met an error. True: it is ERR_AGAIN, so the check leaves the request
  * unanswered, and is repeated when the disk has delivered. */
 static inline bool append_must_wait(struct events *events, enum err err)

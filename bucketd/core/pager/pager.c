@@ -41,6 +41,13 @@ struct extent {
     uint64_t size;
 };
 
+/* Which of a wait's extents stay for its next attempt. */
+enum kept_extents {
+    KEEP_NONE,
+    KEEP_USED,   /* the same work is attempted again; its misses stay, too */
+    KEEP_UNUSED, /* other work follows */
+};
+
 static const struct disk_ops paged_ops;
 
 static bool blocks(const struct pager *pager);
@@ -51,7 +58,7 @@ static struct extent *find_extent(const struct pager *pager, const struct paged_
 static bool is_missed(const struct pager_wait *wait, const struct extent *extent);
 static void add_miss(struct pager *pager, const struct paged_file *file,
                      const struct page_request *request);
-static void drop_extents(struct pager_wait *wait, bool keep_used);
+static void drop_extents(struct pager_wait *wait, enum kept_extents keep);
 static void drop_handle(struct pager *pager, struct extent *extent);
 static void start_jobs(struct pager *pager);
 static void start_job(struct pager *pager, struct pager_wait *wait);
@@ -90,7 +97,7 @@ void pager_release(struct pager *pager)
 
 void pager_wait_release(struct pager_wait *wait)
 {
-    drop_extents(wait, false);
+    drop_extents(wait, KEEP_NONE);
     buf_release(&wait->extents);
 }
 
@@ -113,7 +120,7 @@ void pager_enter(struct pager *pager, struct pager_wait *wait)
     pager->attempt = wait;
     pager->copied_bytes = 0;
     if (wait->extents.len > 0 && wait->epoch != pager->epoch)
-        drop_extents(wait, false);
+        drop_extents(wait, KEEP_NONE);
 }
 
 void pager_leave(struct pager *pager, bool waits)
@@ -121,7 +128,7 @@ void pager_leave(struct pager *pager, bool waits)
     struct pager_wait *wait = pager->attempt;
     pager->attempt = NULL;
     if (wait->extents.len > 0)
-        drop_extents(wait, waits);
+        drop_extents(wait, waits ? KEEP_USED : wait->has_followers ? KEEP_UNUSED : KEEP_NONE);
     wait->rounds = waits ? wait->rounds + 1 : 0;
     wait->found = waits ? wait->found : 0;
     if (!waits)
@@ -272,17 +279,18 @@ static void add_miss(struct pager *pager, const struct paged_file *file,
     wait->missed_bytes += extent.to - extent.from;
 }
 
-/* keep_used: the misses stay, and the small extents that the next attempt is likely to repeat. Not
- * every file system can tell what the page cache has. */
-static void drop_extents(struct pager_wait *wait, bool keep_used)
+/* Small extents that the next attempt is likely to need are kept, since not every file system can
+ * tell what the page cache has. */
+static void drop_extents(struct pager_wait *wait, enum kept_extents keep)
 {
     struct extent *all = BUF_ITEMS(struct extent, &wait->extents);
     const size_t count = BUF_COUNT(struct extent, &wait->extents);
     size_t kept = 0;
     for (size_t i = 0; i < count; i++) {
         struct extent *extent = &all[i];
-        if (keep_used &&
-            (is_missed(wait, extent) || (extent->used && !extent->sequential && kept < KEPT_MAX))) {
+        const bool is_needed = keep == (extent->used ? KEEP_USED : KEEP_UNUSED);
+        if (is_missed(wait, extent) ? keep == KEEP_USED
+                                    : is_needed && !extent->sequential && kept < KEPT_MAX) {
             extent->used = false;
             all[kept++] = *extent;
             continue;
@@ -291,7 +299,7 @@ static void drop_extents(struct pager_wait *wait, bool keep_used)
         drop_handle(wait->pager, extent);
     }
     wait->extents.len = kept * sizeof *all;
-    if (!keep_used)
+    if (keep != KEEP_USED)
         wait->missed_bytes = wait->misses = 0;
 }
 

@@ -25,6 +25,8 @@ struct pager_wait {
     void *ctx;
     uint32_t link;    /* where its reply goes: while much waits to leave there, nothing is read */
     bool for_appends; /* it never queues behind readers */
+    /* Further work follows, for which it has read ahead: what an attempt hasn't used is kept. */
+    bool has_followers;
     /* A large part of its reply that it keeps while it waits. It then goes before other readers. */
     uint64_t held_bytes;
 

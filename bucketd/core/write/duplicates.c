@@ -16,8 +16,7 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
                          struct duplicate *found)
 {
     struct append_scratch *scratch = &events->append;
-    const bool are_random = (req->flags & (APPEND_GIVEN_ID | APPEND_LOOKS_UP)) == 0;
-    const uint64_t after = are_random ? req->drawn_after : 0;
+    const uint64_t after = append_ids_after(req);
     bool same = true;
     *found = (struct duplicate){0};
     for (uint32_t i = 0; i < req->count; i++) {

@@ -1,0 +1,88 @@
+/* The lookups of queued appends, made only for their misses (read_ahead.h). The requests aren't
+ * validated yet, so nothing here may rely on more than their packing. */
+#include "bucketd/core/write/read_ahead.h"
+
+/* These bound the work of one attempt: it looks at so many appends, and at so many events and
+ * guards of each. */
+#define APPENDS_MAX 128U
+#define ITEMS_MAX   16U
+
+/* The lookups of one append. */
+struct lookups {
+    struct events *events;
+    uint32_t items;
+    struct span last_stream;
+    bool has_missed;
+};
+
+static bool look_up(struct events *events, const struct msg_append_req *req);
+static void look_up_key(struct lookups *lookups, const struct msg_append_req *req);
+static bool may_go_on(struct lookups *lookups);
+static void look_up_stream(struct lookups *lookups, uint64_t partition, struct span stream);
+
+void read_ahead(struct events *events, const struct msg_append_req *req,
+                struct request_queue *waiting)
+{
+    struct pager *pager = events->scans.pager;
+    uint32_t count = 0;
+    (void)pager_begin_repeated(pager);
+    (void)look_up(events, req);
+    REQUEST_QUEUE_EACH (waiting_append, queued, waiting) {
+        const struct msg *msg = &queued->request.msg;
+        if (count++ == APPENDS_MAX || pager_is_full(pager))
+            break;
+        if (!queued->is_read && msg->tag == TAG_append_req && &msg->u.append_req != req)
+            queued->is_read = look_up(events, &msg->u.append_req);
+    }
+    pager_end_repeated(pager);
+}
+
+/* An append has one partition key, and a prepare has a list of them. False: a page was missed. */
+static bool look_up(struct events *events, const struct msg_append_req *req)
+{
+    struct lookups lookups = {.events = events};
+    struct msg_append_req part = *req;
+    struct span keys = req->keys;
+    look_up_key(&lookups, req);
+    while (lookups.items < ITEMS_MAX && checks_next_key(events, &keys, &part))
+        look_up_key(&lookups, &part);
+    return !lookups.has_missed;
+}
+
+/* Looks up ids and streams as the checks do. */
+static void look_up_key(struct lookups *lookups, const struct msg_append_req *req)
+{
+    struct events *events = lookups->events;
+    struct span list = req->events;
+    struct rec_new_event event;
+    struct rec_guard guard;
+    struct event_view stored;
+    while (rec_next_new_event(&list, &event) == ERR_OK && may_go_on(lookups)) {
+        if (duplicates_are_possible(events, req))
+            lookups->has_missed |=
+                reader_find(&events->scans, &events->append.reader, &event.event_id,
+                            append_ids_after(req), 1, &stored) == ERR_AGAIN;
+        look_up_stream(lookups, req->partition, event.stream);
+    }
+    for (list = req->guards; rec_next_guard(&list, &guard) == ERR_OK && may_go_on(lookups);)
+        look_up_stream(lookups, req->partition, guard.stream);
+}
+
+/* Counts an item. One that the pager has no room for is looked up in a later attempt. */
+static bool may_go_on(struct lookups *lookups)
+{
+    const bool is_full = pager_is_full(lookups->events->scans.pager);
+    lookups->has_missed |= is_full;
+    return lookups->items++ < ITEMS_MAX && !is_full;
+}
+
+static void look_up_stream(struct lookups *lookups, uint64_t partition, struct span stream)
+{
+    struct index_stream found;
+    uint32_t part;
+    if (span_equal(stream, lookups->last_stream))
+        return;
+    lookups->last_stream = stream;
+    lookups->has_missed |= runs_find_stream(lookups->events->scans.runs, (uint32_t)partition,
+                                            stream, &part, &found, NULL) == ERR_AGAIN;
+}

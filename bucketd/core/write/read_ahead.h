@@ -1,0 +1,19 @@
+/* Appends are checked one after the other, in their order. If each waited for its own pages, a
+ * bucket would have one cold lookup at the disk at a time, with all other appends behind it.
+ *
+ * So when a check misses a page, its attempt (pager.h) goes on to make the lookups of the appends
+ * that are queued behind it. One job then reads the pages that all of them miss. The results of
+ * these lookups are dropped: each append is checked in its turn, against the log as it is then. */
+#pragma once
+
+#include "bucketd/core/write/write.h"
+
+/* A request in the queue of appends. */
+struct waiting_append {
+    struct queued_request request;
+    bool is_read; /* its lookups have once ended without a miss, and aren't made ahead again */
+};
+
+/* The attempt at hand has missed a page for `req`, which need not be in the queue. */
+void read_ahead(struct events *events, const struct msg_append_req *req,
+                struct request_queue *waiting);
