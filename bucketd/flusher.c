@@ -1,15 +1,26 @@
-/* See flusher.h. The semaphore hands the job to the thread, and the state hands it back. */
+/* See flusher.h. The semaphore hands the job to the thread, and the state hands it back.
+ *
+ * An eventfd wakes the loop. With uv_async_t, a loop that preempts the thread inside uv_async_send
+ * spins and then yields its CPU until that call has returned (libuv before 1.45). */
 #include "bucketd/flusher.h"
+
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 #include "common/assert.h"
 
 static void run(void *ctx);
+static void on_ended(uv_poll_t *poll, int status, int events);
 
 void flusher_init(struct flusher *flusher, uv_loop_t *loop, struct disk *disk)
 {
     *flusher = (struct flusher){.disk = disk};
+    flusher->wakeup = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    ASSERT(flusher->wakeup >= 0);
     ASSERT(uv_sem_init(&flusher->started, 0) == 0);
-    ASSERT(uv_async_init(loop, &flusher->ended, NULL) == 0);
+    ASSERT(uv_poll_init(loop, &flusher->ended, flusher->wakeup) == 0);
+    flusher->ended.data = flusher;
+    ASSERT(uv_poll_start(&flusher->ended, UV_READABLE, on_ended) == 0);
     uv_unref((uv_handle_t *)&flusher->ended);
     ASSERT(uv_thread_create(&flusher->thread, run, flusher) == 0);
 }
@@ -21,6 +32,7 @@ void flusher_release(struct flusher *flusher)
     ASSERT(uv_thread_join(&flusher->thread) == 0);
     uv_sem_destroy(&flusher->started);
     uv_close((uv_handle_t *)&flusher->ended, NULL);
+    close(flusher->wakeup);
 }
 
 void flusher_start(struct flusher *flusher, struct job *job)
@@ -52,6 +64,15 @@ static void run(void *ctx)
             return;
         flusher->job->work(flusher->job, flusher->disk);
         if (atomic_exchange(&flusher->state, FLUSHER_ENDED) == FLUSHER_AWAITED)
-            uv_async_send(&flusher->ended);
+            ASSERT(eventfd_write(flusher->wakeup, 1) == 0);
     }
+}
+
+/* The loop is awake now, and its next step takes the job. */
+static void on_ended(uv_poll_t *poll, int status, int events)
+{
+    const struct flusher *flusher = poll->data;
+    eventfd_t count;
+    ASSERT(status == 0 && events == UV_READABLE);
+    (void)eventfd_read(flusher->wakeup, &count);
 }

@@ -21,7 +21,8 @@ struct flusher {
     _Atomic enum flusher_state state;
     uv_thread_t thread;
     uv_sem_t started;
-    uv_async_t ended;
+    int wakeup; /* an eventfd */
+    uv_poll_t ended;
 };
 
 void flusher_init(struct flusher *flusher, uv_loop_t *loop, struct disk *disk);
