@@ -129,3 +129,17 @@ def test_an_existing_group_is_busy_with_any_id(client, name, key):
     assert client.cmd("XGROUP", "CREATE", key, name, "soon").code == "ERR"
     assert "future" in client.cmd("XGROUP", "CREATE", key, "other", now_ms() + HOUR_MS, "MKSTREAM").text
     assert client.ok("XGROUP", "DESTROY", key, name) == 1
+
+
+@pytest.mark.parametrize(("is_released", "options"), [
+    (False, ("CLAIM", 0)), (True, ("CLAIM", 0)), (True, ("NOACK",)), (True, ())])  # fmt: skip
+def test_a_rewound_group_has_each_event_once_in_a_reply(client, name, is_released, options):
+    group = Group(client, name).create()
+    client.pipeline([("XADD", name, "*", "a", "b")] * 3)
+    assert group.ids() == ["0-1", "1-1", "2-1"] and group.ack("0-1") == 1
+    if is_released:
+        group.nack("FAIL", "1-1", "2-1")
+    client.ok("XGROUP", "SETID", name, group.name, 0)
+    [[_, entries]] = client.ok(*group.reading("bob", *options))
+    assert sorted(entry[0] for entry in entries) == [b"0-1", b"1-1", b"2-1"]
+    assert group.ids("bob") == []

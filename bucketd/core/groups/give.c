@@ -2,7 +2,8 @@
  *
  * A read walks the pending events in their order, behind those that are known to be quiet. Each one
  * that it gives or drops is released: in an ordered group, an event waits unless the one before it
- * with its tag is.
+ * with its tag is. The group of a stream keeps its pending events when it is rewound, and meets
+ * them again among the new ones. There it passes over those that the same answer already has.
  *
  * An event can only be given when it was read. From the first one that wasn't, nothing more is
  * decided. The walk goes on as if it had been, and gathers wishes for all that it would need. */
@@ -44,6 +45,7 @@ static void give_idlest(struct giving *giving, const struct part *part, uint32_t
 static int compare_idle(const void *a, const void *b);
 static void give_free(struct giving *giving, uint32_t partition, const struct pending *event);
 static struct rec_group_idle idle_of(const struct giving *giving, const struct pending *event);
+static bool is_released(const struct decision *decision, struct group_place place);
 static bool waits_for(const struct decision *decision, uint32_t partition, uint64_t earlier);
 static void release(struct decision *decision, struct group_place place);
 static void give_new(struct giving *giving, const struct part *part, uint64_t end);
@@ -258,15 +260,20 @@ static uint64_t mark_of(uint32_t partition, uint64_t number)
     return ((uint64_t)partition << 48) + number + 1;
 }
 
+static bool is_released(const struct decision *decision, struct group_place place)
+{
+    return tags_have(&decision->tags, mark_of(place.partition, place.number));
+}
+
 static bool waits_for(const struct decision *decision, uint32_t partition, uint64_t earlier)
 {
-    return earlier != NO_PENDING && !tags_have(&decision->tags, mark_of(partition, earlier));
+    return earlier != NO_PENDING &&
+           !is_released(decision, (struct group_place){partition, earlier});
 }
 
 static void release(struct decision *decision, struct group_place place)
 {
-    if (group_is_ordered(decision->group))
-        tags_add(&decision->tags, mark_of(place.partition, place.number));
+    tags_add(&decision->tags, mark_of(place.partition, place.number));
 }
 
 /* Those that the group hasn't looked at. */
@@ -291,7 +298,7 @@ static void give_new(struct giving *giving, const struct part *part, uint64_t en
             break;
         }
         place.number = event->end;
-        if (event->len == 0)
+        if (event->len == 0 || is_released(decision, event->place))
             continue;
         uint64_t added = giving->added;
         add(giving, event);
