@@ -8,6 +8,9 @@
 
 /* Names may be long: the set is also full when it has so many bytes for each of its places. */
 #define BYTES_PER_ERASURE 64U
+/* While the queue doesn't get empty, its set is made anew when that has doubled, and grown by this.
+ */
+#define QUEUED_SLACK_BYTES (64U << 10)
 
 /* An event that deletes or trims, or a placeholder. In the queue it is the head; its deletions are
  * the body. */
@@ -18,11 +21,11 @@ struct queued {
 };
 
 static void push(struct deletions *deletions, uint64_t idx, const struct event_view *event);
+static void add_queued(struct deletions *deletions, const struct uncommitted_item *item);
+static void rebuild_queued(struct deletions *deletions);
 static void apply(struct deletions *deletions, const struct queued *head, struct span list);
 static void add_erasures(struct deletions *deletions, const struct queued *head,
                          const struct deletion *deletion);
-static bool find_queued(const struct deletions *deletions, uint32_t partition, struct span stream,
-                        size_t *at, struct deletion *ret_deletion);
 
 static bool is_listed(const struct event_view *event)
 {
@@ -40,6 +43,7 @@ static struct queued head_of(const struct event_view *event)
 void deletions_release(struct deletions *deletions)
 {
     uncommitted_release(&deletions->queue);
+    erasures_clear(&deletions->queued);
     buf_release(&deletions->scratch);
     buf_release(&deletions->lengths);
     erasures_clear(&deletions->waiting);
@@ -67,6 +71,7 @@ void deletions_on_entry(struct deletions *deletions, const struct wal_entry *ent
 void deletions_on_cut(struct deletions *deletions, uint64_t from_idx)
 {
     uncommitted_cut(&deletions->queue, from_idx);
+    rebuild_queued(deletions);
 }
 
 void deletions_on_commit(struct deletions *deletions, uint64_t idx)
@@ -75,9 +80,17 @@ void deletions_on_commit(struct deletions *deletions, uint64_t idx)
     while (uncommitted_take(&deletions->queue, idx, &item)) {
         struct queued head;
         memcpy(&head, item.head.ptr, sizeof head);
+        struct deletion deletion;
+        for (struct span list = item.body; deletion_next(&list, &deletion);)
+            erasures_drop_below(&deletions->queued, head.partition, deletion.stream,
+                                deletion.first);
         if (!deletions->recovering)
             apply(deletions, &head, item.body);
     }
+    const size_t bytes_max =
+        deletions_are_queued(deletions) ? (2 * deletions->queued_bytes) + QUEUED_SLACK_BYTES : 0;
+    if (deletions->queued.records.len > bytes_max)
+        rebuild_queued(deletions);
 }
 
 void deletions_take(struct deletions *deletions, const struct event_view *event)
@@ -107,6 +120,31 @@ static void push(struct deletions *deletions, uint64_t idx, const struct event_v
         item.body = buf_span(&deletions->scratch);
     }
     uncommitted_push(&deletions->queue, &item);
+    add_queued(deletions, &item);
+}
+
+static void add_queued(struct deletions *deletions, const struct uncommitted_item *item)
+{
+    struct queued head;
+    struct deletion deletion;
+    memcpy(&head, item->head.ptr, sizeof head);
+    for (struct span list = item->body; deletion_next(&list, &deletion);) {
+        if (deletion.first > deletion.first_before)
+            erasures_add_range(&deletions->queued, head.partition, deletion.stream,
+                               (struct erasure_range){deletion.first_before, deletion.first});
+        for (size_t i = 0; i < deletion_version_count(deletion.versions); i++)
+            erasures_add(&deletions->queued, head.partition, deletion.stream,
+                         deletion_version(deletion.versions, i));
+    }
+}
+
+static void rebuild_queued(struct deletions *deletions)
+{
+    struct uncommitted_item item;
+    erasures_clear(&deletions->queued);
+    for (size_t at = 0; uncommitted_next(&deletions->queue, &at, &item);)
+        add_queued(deletions, &item);
+    deletions->queued_bytes = deletions->queued.records.len;
 }
 
 static void apply(struct deletions *deletions, const struct queued *head, struct span list)
@@ -146,38 +184,16 @@ static void add_erasures(struct deletions *deletions, const struct queued *head,
 uint64_t deletions_first(const struct deletions *deletions, uint32_t partition, struct span stream,
                          uint64_t newest)
 {
-    struct deletion oldest;
-    size_t at = 0;
     if (newest == 0 || PLANTED(wal_settings(deletions->wal), PLANT_RISE_EARLY))
         return newest;
-    return find_queued(deletions, partition, stream, &at, &oldest) ? oldest.first_before : newest;
+    const struct erasure_range range = erasures_range(&deletions->queued, partition, stream);
+    return range.from < range.below ? range.from : newest;
 }
 
 bool deletions_will_take(const struct deletions *deletions, uint32_t partition, struct span stream,
                          uint64_t version)
 {
-    struct deletion deletion;
-    for (size_t at = 0; find_queued(deletions, partition, stream, &at, &deletion);) {
-        if (deletion_takes(&deletion, version))
-            return true;
-    }
-    return false;
-}
-
-/* The next deletion of a stream in the queue; *at moves behind its event. */
-static bool find_queued(const struct deletions *deletions, uint32_t partition, struct span stream,
-                        size_t *at, struct deletion *ret_deletion)
-{
-    struct uncommitted_item item;
-    while (uncommitted_next(&deletions->queue, at, &item)) {
-        struct queued head;
-        memcpy(&head, item.head.ptr, sizeof head);
-        while (head.partition == partition && deletion_next(&item.body, ret_deletion)) {
-            if (span_equal(ret_deletion->stream, stream))
-                return true;
-        }
-    }
-    return false;
+    return erasures_have(&deletions->queued, partition, stream, version);
 }
 
 void deletions_hide(const struct deletions *deletions, struct event_view *event)

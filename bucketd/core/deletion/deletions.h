@@ -1,8 +1,9 @@
 /* What was deleted in a bucket, in step with its log.
  *
  * The index knows where each stream begins at the end of the log. What isn't committed yet waits in
- * a queue, which tells readers where it began before. An erasure that is committed goes into a set,
- * and hides its events until their files are written anew (repair/reclaim.h). */
+ * a queue. A set of the events that the queue deletes tells readers where a stream began before,
+ * so no question walks the queue. An erasure that is committed goes into another set, and hides its
+ * events until their files are written anew (repair/reclaim.h). */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
@@ -20,6 +21,9 @@ struct deletions {
     bool recovering;       /* what is committed will be read from `$deletions` afterwards */
 
     struct uncommitted queue;
+    /* The events that the queue deletes. It may also have erasures that have left the queue. */
+    struct erasures queued;
+    size_t queued_bytes; /* of that set, when it was last made from the queue */
     struct buf scratch;
 
     /* Of those that are committed: */
@@ -53,7 +57,8 @@ void deletions_set_length(struct deletions *deletions, uint32_t partition, uint6
 /* Where a stream begins for readers. newest: what the index says. */
 uint64_t deletions_first(const struct deletions *deletions, uint32_t partition, struct span stream,
                          uint64_t newest);
-/* An entry that isn't committed yet erases or trims this event. */
+/* An entry that isn't committed yet erases or trims this event. It may be true of one that a
+ * committed entry has erased, too. */
 bool deletions_will_take(const struct deletions *deletions, uint32_t partition, struct span stream,
                          uint64_t version);
 /* An event whose erasure waits loses its content, as it will in its file. */

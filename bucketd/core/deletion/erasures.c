@@ -4,26 +4,36 @@
 
 #include "bucketd/core/index/format.h"
 
-/* In the place of a version: the record of all versions below `below`. */
+/* In the place of a version: the record of the stream's range. */
 #define WHOLE UINT64_MAX
 #define UNIT  8U
 
 struct record {
-    uint64_t version, below;
+    struct erasure_range range;
     uint32_t round;
     uint16_t partition;
+    bool is_single; /* its version is range.from */
     uint8_t name_len;
     uint8_t name[];
 };
 
-static struct record *take(struct erasures *erasures, uint32_t partition, struct span stream,
-                           uint64_t version);
+static void take(struct erasures *erasures, const struct erasure *erasure, uint64_t version);
 static struct record *find(const struct erasures *erasures, uint32_t partition, struct span stream,
                            uint64_t version);
 
 static size_t record_len(size_t name_len)
 {
     return align_up(sizeof(struct record) + name_len, UNIT);
+}
+
+static uint64_t version_of(const struct record *record)
+{
+    return record->is_single ? record->range.from : WHOLE;
+}
+
+static const struct record *record_at(const struct erasures *erasures, size_t at)
+{
+    return (const void *)(erasures->records.ptr + at);
 }
 
 static uint32_t tag_of(const struct erasures *erasures, uint32_t partition, struct span stream,
@@ -42,14 +52,27 @@ void erasures_clear(struct erasures *erasures)
 void erasures_add(struct erasures *erasures, uint32_t partition, struct span stream,
                   uint64_t version)
 {
-    (void)take(erasures, partition, stream, version);
+    take(erasures, &(struct erasure){partition, stream, {version, version + 1}}, version);
 }
 
 void erasures_add_below(struct erasures *erasures, uint32_t partition, struct span stream,
                         uint64_t below)
 {
-    struct record *record = take(erasures, partition, stream, WHOLE);
-    record->below = max_u64(record->below, below);
+    erasures_add_range(erasures, partition, stream, (struct erasure_range){0, below});
+}
+
+void erasures_add_range(struct erasures *erasures, uint32_t partition, struct span stream,
+                        struct erasure_range range)
+{
+    take(erasures, &(struct erasure){partition, stream, range}, WHOLE);
+}
+
+void erasures_drop_below(struct erasures *erasures, uint32_t partition, struct span stream,
+                         uint64_t below)
+{
+    struct record *record = find(erasures, partition, stream, WHOLE);
+    if (record != NULL)
+        record->range.from = min_u64(max_u64(record->range.from, below), record->range.below);
 }
 
 void erasures_add_all(struct erasures *erasures, const struct erasures *other)
@@ -63,36 +86,50 @@ void erasures_add_all(struct erasures *erasures, const struct erasures *other)
 bool erasures_copy_next(struct erasures *erasures, const struct erasures *other, size_t *at,
                         uint32_t *ret_partition, struct span *ret_stream)
 {
-    if (*at >= other->records.len)
+    const size_t before = *at;
+    struct erasure erasure;
+    if (!erasures_next(other, at, &erasure))
         return false;
-    const struct record *record = (const void *)(other->records.ptr + *at);
-    const struct span stream = span_of(record->name, record->name_len);
-    struct record *own = take(erasures, record->partition, stream, record->version);
-    own->below = max_u64(own->below, record->below);
-    *at += record_len(stream.len);
-    *ret_partition = record->partition;
-    *ret_stream = stream;
+    take(erasures, &erasure, version_of(record_at(other, before)));
+    *ret_partition = erasure.partition;
+    *ret_stream = erasure.stream;
+    return true;
+}
+
+bool erasures_next(const struct erasures *erasures, size_t *at, struct erasure *ret_erasure)
+{
+    if (*at >= erasures->records.len)
+        return false;
+    const struct record *record = record_at(erasures, *at);
+    *ret_erasure =
+        (struct erasure){record->partition, span_of(record->name, record->name_len), record->range};
+    *at += record_len(record->name_len);
     return true;
 }
 
 void erasures_drop_older(struct erasures *erasures)
 {
     struct erasures kept = {.seed = erasures->seed, .round = erasures->round};
-    for (size_t at = 0; at < erasures->records.len;) {
-        const struct record *record = (const void *)(erasures->records.ptr + at);
-        const struct span stream = span_of(record->name, record->name_len);
+    struct erasure erasure;
+    for (size_t before = 0, at = 0; erasures_next(erasures, &at, &erasure); before = at) {
+        const struct record *record = record_at(erasures, before);
         if (record->round == erasures->round)
-            take(&kept, record->partition, stream, record->version)->below = record->below;
-        at += record_len(stream.len);
+            take(&kept, &erasure, version_of(record));
     }
     erasures_clear(erasures);
     *erasures = kept;
 }
 
-uint64_t erasures_below(const struct erasures *erasures, uint32_t partition, struct span stream)
+struct erasure_range erasures_range(const struct erasures *erasures, uint32_t partition,
+                                    struct span stream)
 {
     const struct record *record = find(erasures, partition, stream, WHOLE);
-    return record != NULL ? record->below : 0;
+    return record != NULL ? record->range : (struct erasure_range){0};
+}
+
+uint64_t erasures_below(const struct erasures *erasures, uint32_t partition, struct span stream)
+{
+    return erasures_range(erasures, partition, stream).below;
 }
 
 bool erasures_have_single(const struct erasures *erasures, uint32_t partition, struct span stream,
@@ -104,14 +141,16 @@ bool erasures_have_single(const struct erasures *erasures, uint32_t partition, s
 bool erasures_have(const struct erasures *erasures, uint32_t partition, struct span stream,
                    uint64_t version)
 {
-    return version < erasures_below(erasures, partition, stream) ||
+    const struct erasure_range range = erasures_range(erasures, partition, stream);
+    return (range.from <= version && version < range.below) ||
            erasures_have_single(erasures, partition, stream, version);
 }
 
-/* Adds it where there is none. */
-static struct record *take(struct erasures *erasures, uint32_t partition, struct span stream,
-                           uint64_t version)
+/* Widens the record of this version, or adds one. */
+static void take(struct erasures *erasures, const struct erasure *erasure, uint64_t version)
 {
+    const uint32_t partition = erasure->partition;
+    const struct span stream = erasure->stream;
     struct record *record = find(erasures, partition, stream, version);
     if (record == NULL) {
         if (erasures->table.cells == NULL)
@@ -121,12 +160,15 @@ static struct record *take(struct erasures *erasures, uint32_t partition, struct
         table_put(&erasures->table, tag_of(erasures, partition, stream, version),
                   (uint32_t)(erasures->records.len / UNIT + 1));
         record = (void *)buf_extend(&erasures->records, record_len(stream.len));
-        *record = (struct record){
-            .version = version, .partition = (uint16_t)partition, .name_len = (uint8_t)stream.len};
+        *record = (struct record){.range = erasure->range,
+                                  .partition = (uint16_t)partition,
+                                  .is_single = version != WHOLE,
+                                  .name_len = (uint8_t)stream.len};
         memcpy(record->name, stream.ptr, stream.len);
     }
+    record->range.from = min_u64(record->range.from, erasure->range.from);
+    record->range.below = max_u64(record->range.below, erasure->range.below);
     record->round = erasures->round;
-    return record;
 }
 
 static struct record *find(const struct erasures *erasures, uint32_t partition, struct span stream,
@@ -142,7 +184,7 @@ static struct record *find(const struct erasures *erasures, uint32_t partition, 
             continue;
         struct record *record =
             (void *)(erasures->records.ptr + (size_t)(table->cells[cell].item - 1) * UNIT);
-        if (record->version == version && record->partition == partition &&
+        if (version_of(record) == version && record->partition == partition &&
             span_equal(span_of(record->name, record->name_len), stream))
             return record;
     }
