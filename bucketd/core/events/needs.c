@@ -1,5 +1,9 @@
 /* A group of the stream knows its events by version, and the others by sequence. Events are read to
- * get from one to the other. */
+ * get from one to the other.
+ *
+ * The chain of an ordered group mixes the pending events of all streams with one partition key. A
+ * walk reads them in turn, and leaps over long stretches of other streams. So its cost depends on
+ * the events of the stream at hand, and not on the backlog beside them. */
 #include "bucketd/core/events/needs.h"
 
 #include "bucketd/core/events/events.h"
@@ -7,14 +11,8 @@
 /* Pending events that one question reads. Further ones may be of the stream, and count as that. */
 #define READS_MAX 2000U
 
-/* All events from these on may be needed. */
-struct limits {
-    uint64_t version, sequence;
-    uint32_t reads;
-};
-
-static enum err limit_by_chain(struct events *events, const struct needs *needs,
-                               const struct chain *chain, uint64_t first, struct limits *limits);
+static enum err limit_by_chain(struct events *events, const struct chain *chain,
+                               struct bisection *unneeded, uint32_t *reads);
 
 static const struct chain *next_chain(const struct needs *needs, const struct chain *after)
 {
@@ -58,51 +56,79 @@ bool needs_schedule(struct events *events, uint32_t partition, struct span strea
 enum err needs_limit(struct events *events, const struct needs *needs, uint64_t first,
                      uint64_t stored, uint64_t *end)
 {
-    struct limits limits = {.version = min_u64(*end, needs->version), .sequence = needs->sequence};
+    const struct bisection all = {needs->partition, needs->key, needs->stream, first,
+                                  min_u64(*end, needs->version)};
+    struct bisection unneeded = all;
     enum err err = ERR_OK;
-    for (const struct chain *chain = NULL;
-         err == ERR_OK && first < limits.version && (chain = next_chain(needs, chain)) != NULL;) {
-        if (!PLANTED(events->config, PLANT_PENDING_NOT_NEEDED))
-            err = limit_by_chain(events, needs, chain, first, &limits);
+    if (needs->sequence != UINT64_MAX) {
+        struct bisection reached = all;
+        reached.high = min_u64(all.high, stored);
+        err = bisect_by_sequence(events, &reached, needs->sequence);
+        unneeded.high = reached.low;
     }
-    if (err == ERR_OK && limits.sequence != UINT64_MAX) {
-        struct bisection range = {needs->partition, needs->key, needs->stream, first,
-                                  min_u64(limits.version, stored)};
-        err = bisect_by_sequence(events, &range, limits.sequence);
-        limits.version = range.low;
+    uint32_t reads = 0;
+    for (const struct chain *chain = NULL;
+         err == ERR_OK && first < unneeded.high && (chain = next_chain(needs, chain)) != NULL;) {
+        if (!PLANTED(events->config, PLANT_PENDING_NOT_NEEDED))
+            err = limit_by_chain(events, chain, &unneeded, &reads);
     }
     if (err == ERR_OK)
-        *end = max_u64(min_u64(first, *end), min_u64(limits.version, *end));
+        *end = min_u64(*end, max_u64(first, unneeded.high));
     return err;
 }
 
-/* Events that were trimmed may still be pending, and hold nothing up. */
-static enum err limit_by_chain(struct events *events, const struct needs *needs,
-                               const struct chain *chain, uint64_t first, struct limits *limits)
+/* Lowers unneeded->high to the first of these versions that is pending in the chain. Events that
+ * were trimmed may still be pending, and hold nothing up. */
+static enum err limit_by_chain(struct events *events, const struct chain *chain,
+                               struct bisection *unneeded, uint32_t *reads)
 {
     if (!group_is_ordered(chain->group)) {
-        const uint32_t i = part_seek(chain->part, first);
+        const uint32_t i = part_seek(chain->part, unneeded->low);
         if (i < chain->part->count)
-            limits->version = min_u64(limits->version, chain->part->events[i].number);
+            unneeded->high = min_u64(unneeded->high, chain->part->events[i].number);
         return ERR_OK;
     }
-    if (!group_may_show(chain->group, needs->partition, needs->stream))
+    if (!group_may_show(chain->group, unneeded->partition, unneeded->stream))
         return ERR_OK;
-    for (const struct pending *pending = chain_next_event(chain, NULL);
-         pending != NULL && pending->number < limits->sequence;
-         pending = chain_next_event(chain, pending)) {
+    struct bisection left = *unneeded;
+    const struct pending *pending = chain_next_event(chain, NULL);
+    while (pending != NULL && *reads < READS_MAX) {
         struct event_view event;
-        if (limits->reads++ < READS_MAX) {
-            const enum err err = query_read(events, needs->partition, needs->key, (struct span){0},
-                                            pending->number, &event);
-            if (err != ERR_OK)
-                return err;
-            pager_found(events->scans.pager, limits->reads);
-            if (!span_equal(event.stream, needs->stream) || event.version < first)
-                continue;
+        enum err err =
+            query_read(events, left.partition, left.key, (struct span){0}, pending->number, &event);
+        if (err != ERR_OK)
+            return err;
+        pager_found(events->scans.pager, ++*reads);
+        if (span_equal(event.stream, left.stream) && event.version >= unneeded->low) {
+            unneeded->high = min_u64(unneeded->high, event.version);
+            return ERR_OK;
         }
-        limits->sequence = pending->number;
+        if (*reads % NEEDS_LEAP_AFTER == 0)
+            err = needs_leap(events, chain, &left, &pending);
+        else
+            pending = chain_next_event(chain, pending);
+        if (err != ERR_OK)
+            return err;
     }
+    if (pending == NULL)
+        return ERR_OK;
+    const enum err err = bisect_by_sequence(events, &left, pending->number);
+    unneeded->high = left.low;
+    return err;
+}
+
+enum err needs_leap(struct events *events, const struct chain *chain, struct bisection *versions,
+                    const struct pending **pending)
+{
+    struct bisection behind = *versions;
+    struct event_view event = {.sequence = NO_PENDING};
+    enum err err = bisect_by_sequence(events, &behind, (*pending)->number + 1);
+    if (err == ERR_OK && behind.low < versions->high)
+        err = query_read(events, behind.partition, behind.key, behind.stream, behind.low, &event);
+    if (err != ERR_OK)
+        return err;
+    versions->low = behind.low;
+    *pending = chain_seek(chain, event.sequence);
     return ERR_OK;
 }
 

@@ -6,7 +6,12 @@
 
 #include "bucketd/core/groups/chains.h"
 
+struct bisection;
 struct events;
+
+/* A walk through a chain leaps once in so many events that it doesn't want. A leap takes about as
+ * many reads, so it can't do much harm where streams alternate. */
+#define NEEDS_LEAP_AFTER 16U
 
 /* The first three fields are set before needs_begin. It is valid until a group changes. */
 struct needs {
@@ -35,3 +40,9 @@ enum err needs_limit(struct events *events, const struct needs *needs, uint64_t 
 enum err needs_event(struct events *events, const struct needs *needs, uint64_t version,
                      uint64_t stored, const struct group *acknowledging,
                      bool *ret_is_needed) MUST_CHECK;
+
+/* For a walk through the chain of an ordered group that wants only these versions of one stream.
+ * Raises versions->low to the first one behind *pending, and moves *pending on to where that would
+ * be in the chain; NULL: none of them can be pending any more. Errors as of query_read. */
+enum err needs_leap(struct events *events, const struct chain *chain, struct bisection *versions,
+                    const struct pending **pending) MUST_CHECK;

@@ -91,6 +91,18 @@ const struct pending *chain_next_event(const struct chain *chain, const struct p
     return i < part->count ? &part->events[i] : NULL;
 }
 
+const struct pending *chain_seek(const struct chain *chain, uint64_t number)
+{
+    const struct part *part = chain->part;
+    const struct pending *last = part_find(part, chain->last);
+    if (number > last->number)
+        return NULL;
+    const struct pending *event = &part->events[part_seek(part, max_u64(number, chain->first))];
+    while (event->tag != last->tag)
+        event++;
+    return event;
+}
+
 struct chain *chains_find(const struct groups *groups, const struct group *group,
                           uint32_t partition, uint32_t tag)
 {

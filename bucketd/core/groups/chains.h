@@ -41,6 +41,8 @@ struct chain *chains_of_stream(const struct groups *groups, uint32_t partition,
 const struct pending *chain_first_parked(const struct chain *chain);
 /* The pending event behind this one; behind NULL, the first one. NULL: there is no further one. */
 const struct pending *chain_next_event(const struct chain *chain, const struct pending *event);
+/* Of an ordered group: its first event whose number isn't below this one. NULL: there is none. */
+const struct pending *chain_seek(const struct chain *chain, uint64_t number);
 /* That of one ordered group. NULL: no event with this tag is pending there. */
 struct chain *chains_find(const struct groups *groups, const struct group *group,
                           uint32_t partition, uint32_t tag);

@@ -40,18 +40,23 @@ bool deletion_next(struct span *list, struct deletion *ret_deletion)
     return true;
 }
 
-bool deletion_takes(const struct deletion *deletion, uint64_t version)
+uint64_t deletion_next_taken(const struct deletion *deletion, uint64_t version)
 {
-    size_t low = 0, high = deletion_version_count(deletion->versions);
-    while (low < high) {
+    if (version < deletion->first)
+        return version;
+    const size_t count = deletion_version_count(deletion->versions);
+    size_t low = 0;
+    for (size_t high = count; low < high;) {
         const size_t middle = low + (high - low) / 2;
-        const uint64_t found = deletion_version(deletion->versions, middle);
-        if (found == version)
-            return true;
-        if (found < version)
+        if (deletion_version(deletion->versions, middle) < version)
             low = middle + 1;
         else
             high = middle;
     }
-    return version < deletion->first;
+    return low < count ? deletion_version(deletion->versions, low) : UINT64_MAX;
+}
+
+bool deletion_takes(const struct deletion *deletion, uint64_t version)
+{
+    return version != UINT64_MAX && deletion_next_taken(deletion, version) == version;
 }

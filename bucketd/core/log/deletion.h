@@ -40,3 +40,5 @@ static inline bool deletion_erases(const struct deletion *deletion)
 
 /* Whether this version of its stream is trimmed or erased afterwards. */
 bool deletion_takes(const struct deletion *deletion, uint64_t version);
+/* The first such version from this one on; UINT64_MAX: there is none. */
+uint64_t deletion_next_taken(const struct deletion *deletion, uint64_t version);

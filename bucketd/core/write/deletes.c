@@ -4,6 +4,7 @@
 
 #include <inttypes.h>
 
+#include "bucketd/core/events/needs.h"
 #include "bucketd/core/log/event.h"
 #include "common/json_quote.h"
 #include "common/partition_map.h"
@@ -31,6 +32,8 @@ static enum err resolve(struct writer *writer, uint32_t partition,
 static bool acknowledge(struct writer *writer, uint32_t partition, const struct deletion *deletion);
 static bool take_by_version(struct taking *taking, const struct chain *chain);
 static bool take_by_reading(struct taking *taking, const struct chain *chain);
+static const struct pending *pass_over(struct taking *taking, const struct chain *chain,
+                                       const struct pending *pending, struct bisection *versions);
 static bool take(struct taking *taking, const struct chain *chain, const struct pending *pending);
 static void describe_one(struct buf *text, const struct deletion *deletion);
 static bool is_lost(const struct events *events, enum err err);
@@ -221,16 +224,16 @@ static bool take_by_reading(struct taking *taking, const struct chain *chain)
     const size_t count = deletion_version_count(deletion->versions);
     const uint64_t end = max_u64(
         deletion->first, count > 0 ? deletion_version(deletion->versions, count - 1) + 1 : 0);
-    for (const struct pending *pending = chain_next_event(chain, NULL); pending != NULL;
-         pending = chain_next_event(chain, pending)) {
+    struct bisection versions = {chain->part->partition, &deletion->partition_key, deletion->stream,
+                                 0, end};
+    for (const struct pending *pending = chain_next_event(chain, NULL); pending != NULL;) {
         struct event_view event;
         if (taking->misses >= MISSES_MAX || taking->read_bytes >= READ_BYTES_MAX)
             return false;
-        const enum err err =
-            query_read(taking->events, chain->part->partition, &deletion->partition_key,
-                       (struct span){0}, pending->number, &event);
+        const enum err err = query_read(taking->events, versions.partition, versions.key,
+                                        (struct span){0}, pending->number, &event);
         if (append_must_wait(taking->events, err) || err != ERR_OK) {
-            taking->misses++;
+            pending = pass_over(taking, chain, pending, &versions);
             continue;
         }
         const bool is_own = span_equal(event.stream, deletion->stream);
@@ -238,11 +241,25 @@ static bool take_by_reading(struct taking *taking, const struct chain *chain)
         if (is_own && event.version >= end)
             break;
         if (!is_own || !deletion_takes(deletion, event.version))
-            taking->misses++;
-        else if (!take(taking, chain, pending))
+            pending = pass_over(taking, chain, pending, &versions);
+        else if (take(taking, chain, pending))
+            pending = chain_next_event(chain, pending);
+        else
             return false;
     }
     return true;
+}
+
+/* Returns the next pending event to be read. versions: those that the walk may still meet. */
+static const struct pending *pass_over(struct taking *taking, const struct chain *chain,
+                                       const struct pending *pending, struct bisection *versions)
+{
+    if (++taking->misses % NEEDS_LEAP_AFTER != 0)
+        return chain_next_event(chain, pending);
+    versions->low = min_u64(deletion_next_taken(taking->deletion, versions->low), versions->high);
+    const enum err err = needs_leap(taking->events, chain, versions, &pending);
+    return append_must_wait(taking->events, err) || err != ERR_OK ? chain_next_event(chain, pending)
+                                                                  : pending;
 }
 
 /* False: the entry has no room for it. */

@@ -1,0 +1,31 @@
+"""A request's cost doesn't grow with the backlog of other streams."""
+
+import pytest
+from support.bystanders import cpu_us_of
+from support.groups import Group
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def node(start):
+    with start({"deletion.streams": "*", "bucket.count": 1, "groups.lease_ms": 3_600_000}) as made:
+        yield made
+
+
+@pytest.mark.parametrize("command", [
+    lambda stream, _: ("XADD", stream, "MAXLEN", "~", 0, "ACKED", "*", "a", "b"),
+    lambda stream, version: ("XDEL", stream, f"{version}-1"),
+    lambda stream, version: ("XTRIM", stream, "MINID", version + 1),
+], ids=["acked", "xdel", "xtrim"])  # fmt: skip
+def test_pending_events_of_other_streams(node, client, name, command):
+    category, costs = name.replace("-", ""), []
+    group = Group(client, f"$ce-{category}").create()
+    client.pipeline(("XADD", f"{category}-{i}{{busy}}", "*", "a", "b") for i in range(3000))
+    group.read_all("ann")
+    for key in "calm", "busy":
+        stream = f"{category}-own{{{key}}}"
+        client.pipeline([("XADD", stream, "*", "a", "b")] * 1000)
+        commands = [command(stream, version) for version in range(1000)]
+        costs.append(cpu_us_of(node, lambda commands=commands: client.pipeline(commands)))
+    assert costs[1] < 5 * costs[0]
