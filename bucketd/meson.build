@@ -11,6 +11,7 @@ bucket_core_sources = [
   'core/events/bisect.c', 'core/events/needs.c', 'core/events/trims.c', 'core/events/versions.c',
   'core/timers/table.c',
   'core/search/search.c', 'core/search/sieve.c',
+  'core/consumers/idle.c',
   'core/consumers/acks.c', 'core/consumers/batch.c', 'core/consumers/lag.c', 'core/consumers/metrics.c',
   'core/consumers/decide.c', 'core/consumers/parked.c', 'core/consumers/start.c', 'core/consumers/tasks.c',
   'core/write/checks.c', 'core/write/conditions.c', 'core/write/deletes.c', 'core/write/duplicates.c',

@@ -159,6 +159,8 @@ unit_tests = [
   ['flusher', ['bucketd/flusher_test.c', '../../bucketd/flusher.c'], [common_lib]],
   ['holes', ['bucketd/holes_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['backlog', ['bucketd/backlog_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['deletion', ['bucketd/deletion_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['runs', ['bucketd/runs_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],

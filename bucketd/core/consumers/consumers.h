@@ -7,6 +7,7 @@
  *   batch.c    the entry that their decisions share
  *   acks.c     what appends acknowledge
  *   metrics.c  how far groups are
+ *   idle.c     idle consumers expire
  *   lag.c      counts the events that lie before groups with a filter
  *   parked.c   pending events that are deleted count as acknowledged */
 #pragma once
@@ -58,6 +59,8 @@ struct consumers {
     uint64_t expected_bytes;            /* of the next read, while events are large; else 0 */
     bool crowded;                       /* a task waits until less is held */
     size_t counted_next;                /* the group whose turn it is where all are counted */
+    uint64_t sweep_at_ns;               /* when idle.c goes on ... */
+    size_t swept_groups;                /* ... behind so many groups */
 };
 
 /* NULL: the group is gone, or this replica doesn't lead any more. */
@@ -119,6 +122,10 @@ void group_metrics_describe(struct consumers *consumers, const struct group *gro
 void group_metrics_of_oldest(struct consumers *consumers, size_t count, struct buf *out);
 /* Tells the log, now and then, that a group has too many pending events to get new ones. */
 void group_metrics_warn(struct events *events, const struct groups *groups, struct group *group);
+
+/* --- idle.c --- */
+/* Returns the next wanted time. */
+uint64_t idle_consumers_turn(struct consumers *consumers);
 
 /* --- lag.c --- */
 /* Counts for the groups of a key; for all, where it is empty. False: it must be called again, when

@@ -124,8 +124,6 @@ static enum err ask_rules(struct group_task *task, struct groups *groups, struct
     }
     if (reads || (joins && decision->consumer != NULL))
         decision->consumer = groups_note_asker(groups, group, req->consumer, decision->now_ns);
-    if (reads)
-        rules_sweep(decision, groups, group);
     bool needs_ends = req->op == GROUP_MOVE || req->op == GROUP_READ || req->op == GROUP_CLAIM;
     enum err err = needs_ends ? find_ends(task, groups) : ERR_OK;
     if (err == ERR_OK)

@@ -7,9 +7,8 @@
 #include "common/limits.h"
 #include "common/partition_map.h"
 
-#define HOUR_NS (3600ull * 1000 * NS_IN_MS)
 /* A consumer that holds nothing is known for so long after it has last asked. */
-#define CONSUMER_KEPT_NS (24 * HOUR_NS)
+#define CONSUMER_KEPT_NS (24ull * 3600 * 1000 * NS_IN_MS)
 /* Consumers that one decision forgets: its changes stay small. */
 #define SWEPT_MAX 1000u
 
@@ -131,8 +130,6 @@ void rules_drop_consumer(struct decision *decision)
 
 void rules_sweep(struct decision *decision, struct groups *groups, struct group *group)
 {
-    if (decision->now_ns - group->swept_ns < HOUR_NS)
-        return;
     uint32_t swept = 0;
     for (size_t i = BUF_COUNT(struct consumer *, &group->consumers); i-- > 0;) {
         struct consumer *consumer = BUF_ITEMS(struct consumer *, &group->consumers)[i];
@@ -144,9 +141,6 @@ void rules_sweep(struct decision *decision, struct groups *groups, struct group 
             decision_change(decision, (struct change){.kind = CHANGE_FORGET,
                                                       .holding.holder = consumer->holder});
     }
-    /* Else the next decision looks again: this one may be dropped. */
-    if (swept == 0)
-        group->swept_ns = decision->now_ns;
 }
 
 /* --- events --- */

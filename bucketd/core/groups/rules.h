@@ -140,7 +140,7 @@ enum err rules_prepare(struct decision *decision, struct span places) MUST_CHECK
 /* Acknowledges those of these events that are pending. */
 void rules_finish(struct decision *decision, struct span places);
 /* Forgets consumers that hold nothing and haven't asked for a day: those that the log knows by
- * changes, the others at once. It does so once an hour. */
+ * changes, the others at once. One decision takes a limited number of changes. */
 void rules_sweep(struct decision *decision, struct groups *groups, struct group *group);
 
 /* --- describe.c --- */

@@ -12,7 +12,7 @@
 
 static bool patterns_admit(struct span filter, struct span stream);
 static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns);
-static bool create(struct groups *groups, const struct change *change, uint64_t now_ns);
+static bool create(struct groups *groups, const struct change *change);
 static bool configure(struct group *group, struct span packed);
 static void destroy(struct groups *groups, struct group *group);
 static bool name_consumer(struct groups *groups, struct group *group, const struct change *change,
@@ -214,7 +214,7 @@ static bool apply(struct groups *groups, const struct change *change, uint64_t n
 {
     struct group *group = slot_get(&groups->by_number, change->group);
     if (group == NULL || change->kind == CHANGE_CREATE)
-        return group == NULL && change->kind == CHANGE_CREATE && create(groups, change, now_ns);
+        return group == NULL && change->kind == CHANGE_CREATE && create(groups, change);
     group_touch_wakeup(group);
     if (change->kind == CHANGE_NAME)
         return name_consumer(groups, group, change, now_ns);
@@ -234,7 +234,7 @@ static bool apply(struct groups *groups, const struct change *change, uint64_t n
     return true;
 }
 
-static bool create(struct groups *groups, const struct change *change, uint64_t now_ns)
+static bool create(struct groups *groups, const struct change *change)
 {
     struct key key = key_parse(change->key, groups->partition_count);
     uint32_t first, count = groups_partitions(groups, &key, &first);
@@ -250,7 +250,6 @@ static bool create(struct groups *groups, const struct change *change, uint64_t 
     key_pack_filter(&group->key, &group->key_filter);
     group->number = change->group;
     group->token = change->holding.token;
-    group->swept_ns = now_ns;
     group->part_count = count;
     for (uint32_t i = 0; i < count; i++)
         group->parts[i].partition = partition_at(first, i, groups->bucket_count);

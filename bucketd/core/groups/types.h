@@ -82,7 +82,6 @@ struct group {
     /* The leader's: */
     struct wakeup_hook *wakeup; /* NULL: no consumer waits */
     uint64_t acknowledged;
-    uint64_t swept_ns;   /* when consumers were last looked for that have left */
     uint64_t warn_at_ns; /* from then on the log may say that it is at a limit */
     uint32_t turn;       /* the part with which the next answer begins */
 
