@@ -13,7 +13,7 @@ bucket_core_sources = [
   'core/search/search.c', 'core/search/sieve.c',
   'core/consumers/idle.c',
   'core/consumers/acks.c', 'core/consumers/batch.c', 'core/consumers/lag.c', 'core/consumers/metrics.c',
-  'core/consumers/decide.c', 'core/consumers/parked.c', 'core/consumers/start.c', 'core/consumers/tasks.c',
+  'core/consumers/decide.c', 'core/consumers/deleted.c', 'core/consumers/start.c', 'core/consumers/tasks.c',
   'core/write/checks.c', 'core/write/conditions.c', 'core/write/deletes.c', 'core/write/duplicates.c',
   'core/write/expiry.c', 'core/write/firing.c', 'core/write/picks.c', 'core/write/retention.c',
   'core/write/max_age.c', 'core/write/read_ahead.c', 'core/write/schedules.c', 'core/write/store.c',

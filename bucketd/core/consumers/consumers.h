@@ -9,7 +9,7 @@
  *   metrics.c  how far groups are
  *   idle.c     idle consumers expire
  *   lag.c      counts the events that lie before groups with a filter
- *   parked.c   pending events that are deleted count as acknowledged */
+ *   deleted.c  pending events that are deleted count as acknowledged */
 #pragma once
 
 #include "bucketd/core/events/events.h"
@@ -49,11 +49,11 @@ struct consumers {
     uint64_t batch_room;  /* the log can take so many bytes of them */
     struct decision decision;           /* the last one */
     struct buf seen;                    /* of its answer */
-    struct own_scan counting, checking; /* of lag.c, and of parked.c */
+    struct own_scan counting, checking; /* of lag.c, and of deleted.c */
     uint64_t check_at_ns;               /* not before */
-    uint64_t clear_all_at_ns;           /* see parked_on_full */
+    uint64_t clear_all_at_ns;           /* see deleted_pending_on_full */
     uint32_t checked_tag;               /* of the chain that `checking` is about */
-    bool is_checking;                   /* parked_turn is at work, and writes the batch */
+    bool is_checking;                   /* deleted_pending_turn is at work, and writes the batch */
     struct uuid acknowledging;          /* this deletion's entry acknowledges all that it takes */
     uint64_t held_bytes;                /* by tasks with large events */
     uint64_t expected_bytes;            /* of the next read, while events are large; else 0 */
@@ -140,11 +140,13 @@ uint64_t lag_of(const struct part *part, uint64_t end);
 /* The group begins elsewhere. */
 void lag_forget(struct group *group);
 
-/* --- parked.c --- */
+/* --- deleted.c --- */
 /* The leader has stored these events, some of which trim or erase. */
-void parked_on_stored(struct consumers *consumers, uint32_t partition, const struct uuid *key,
-                      const struct wal_event *stored, uint32_t count);
+void deleted_pending_on_stored(struct consumers *consumers, uint32_t partition,
+                               const struct uuid *key, const struct wal_event *stored,
+                               uint32_t count);
 /* The group takes no new event, since too many are pending. */
-void parked_on_full(struct consumers *consumers, const struct group *group, uint64_t now_ns);
+void deleted_pending_on_full(struct consumers *consumers, const struct group *group,
+                             uint64_t now_ns);
 /* Returns the next wanted time. */
-uint64_t parked_turn(struct consumers *consumers);
+uint64_t deleted_pending_turn(struct consumers *consumers);

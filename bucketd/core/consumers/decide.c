@@ -250,7 +250,7 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
     if (task->req->op == GROUP_READ && group != NULL &&
         (decision->needs_entry || decision->is_limited) &&
         rules_is_full(&consumers->settings, groups, group))
-        parked_on_full(consumers, group, decision->now_ns);
+        deleted_pending_on_full(consumers, group, decision->now_ns);
     const struct group *created = task->req->op == GROUP_CREATE && group == NULL
                                       ? groups_find(groups, task->req->key, task->req->group)
                                       : NULL;

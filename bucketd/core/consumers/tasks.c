@@ -79,7 +79,8 @@ void groups_retry_waiting(struct consumers *consumers)
 
 uint64_t groups_turn(struct consumers *consumers)
 {
-    const uint64_t next_ns = min_u64(parked_turn(consumers), idle_consumers_turn(consumers));
+    const uint64_t next_ns =
+        min_u64(deleted_pending_turn(consumers), idle_consumers_turn(consumers));
     return consumers->arrived ? consumers->events->env->ops->now_ns(consumers->events->env)
                               : next_ns;
 }

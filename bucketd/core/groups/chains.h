@@ -21,7 +21,7 @@ struct chain {
     struct part *part;
     uint64_t first, last;
     struct sweep *sweep; /* NULL: none runs */
-    bool is_suspect;     /* some of its events may be deleted (consumers/parked.c) */
+    bool is_suspect;     /* some of its events may be deleted (consumers/deleted.c) */
     TAILQ_ENTRY(chain) suspects;
 };
 

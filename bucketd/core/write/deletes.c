@@ -11,7 +11,7 @@
 #include "common/stream_name.h"
 
 /* What one deletion reads for the pending events of ordered groups: events that it doesn't take,
- * and bytes in all. The leader finds further ones afterwards (consumers/parked.c). */
+ * and bytes in all. The leader finds further ones afterwards (consumers/deleted.c). */
 #define MISSES_MAX     2000U
 #define READ_BYTES_MAX (16U << 20)
 

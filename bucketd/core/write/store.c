@@ -71,7 +71,8 @@ uint64_t store_events(struct writer *writer, const struct msg_append_req *req)
         ledger_on_decided(writer->consumers->ledger, acks, writer->consumers->decision.now_ns);
     if (scratch->deletes_or_trims) {
         derived_on_written(events->derived);
-        parked_on_stored(writer->consumers, partition, &req->partition_key, scratch->events, count);
+        deleted_pending_on_stored(writer->consumers, partition, &req->partition_key,
+                                  scratch->events, count);
     } else {
         derived_on_tx(events->derived, &(struct derived_tx){.partition = partition,
                                                             .count = count,
@@ -101,7 +102,7 @@ enum err store_own(struct writer *writer, uint32_t partition, const struct uuid 
     stamps_give(events, 0, event, 1);
     (void)wal_append_tx(events->wal, partition, key, &event->event_id, event, 1, &position);
     derived_on_written(events->derived);
-    parked_on_stored(writer->consumers, partition, key, event, 1);
+    deleted_pending_on_stored(writer->consumers, partition, key, event, 1);
     return ERR_OK;
 }
 

@@ -49,8 +49,9 @@ static void add_done(struct changes *done, const struct chain *chain, const stru
 
 /* --- what makes a chain suspect --- */
 
-void parked_on_stored(struct consumers *consumers, uint32_t partition, const struct uuid *key,
-                      const struct wal_event *stored, uint32_t count)
+void deleted_pending_on_stored(struct consumers *consumers, uint32_t partition,
+                               const struct uuid *key, const struct wal_event *stored,
+                               uint32_t count)
 {
     struct groups *groups = &consumers->ledger->newest;
     for (uint32_t i = 0; groups->pending > 0 && i < count; i++) {
@@ -90,7 +91,8 @@ static void on_trimmed(struct consumers *consumers, uint32_t partition, const st
     }
 }
 
-void parked_on_full(struct consumers *consumers, const struct group *group, uint64_t now_ns)
+void deleted_pending_on_full(struct consumers *consumers, const struct group *group,
+                             uint64_t now_ns)
 {
     struct groups *groups = &consumers->ledger->newest;
     if (!group_is_ordered(group))
@@ -107,7 +109,7 @@ void parked_on_full(struct consumers *consumers, const struct group *group, uint
 
 /* --- checks --- */
 
-uint64_t parked_turn(struct consumers *consumers)
+uint64_t deleted_pending_turn(struct consumers *consumers)
 {
     struct events *events = consumers->events;
     struct groups *groups = &consumers->ledger->newest;
