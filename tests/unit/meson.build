@@ -181,7 +181,7 @@ unit_tests = [
   ['stalls', 'bucketd/stalls_test.c', [bucket_core_lib, proto_lib, common_lib]],
   ['holds', ['bucketd/holds_test.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
-  ['emptying', ['bucketd/emptying_test.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],
+  ['segment_compaction', ['bucketd/segment_compaction_test.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['full', ['bucketd/full_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],

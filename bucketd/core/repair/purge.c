@@ -61,7 +61,7 @@ enum err purge_open(const struct purge_task *task, struct disk *disk, struct pur
         return err;
     }
     purge->limit = purge->front.sealed ? purge->front.footer.data_end : purge->old.size;
-    begin_pass(purge, PURGE_SURVEYS);
+    begin_pass(purge, PURGE_LOCATES);
     *ret_purge = purge;
     return ERR_OK;
 }
@@ -114,7 +114,7 @@ static enum err end_pass(struct purge *purge)
     const struct format_salt salt = wal_salt(task->config, 0);
     if (purge->pass == PURGE_WRITES)
         return finish(purge);
-    if (purge->pass == PURGE_SURVEYS) {
+    if (purge->pass == PURGE_LOCATES) {
         begin_pass(purge, PURGE_LOOKS);
         unreadable_add(&purge->unreadable, purge->limit, UINT64_MAX); /* the file may be cut off */
         return purge->index == NULL ? ERR_OK
@@ -325,7 +325,7 @@ static enum err take_damage(struct purge *purge, struct span bytes, uint64_t off
     memcpy(copy, bytes.ptr, bytes.len);
     if (purge->index == NULL)
         return has_no_content(purge, place) ? ERR_OK : ERR_CORRUPT;
-    if (purge->pass == PURGE_SURVEYS) {
+    if (purge->pass == PURGE_LOCATES) {
         unreadable_add(&purge->unreadable, place.from, place.to);
         return ERR_OK;
     }

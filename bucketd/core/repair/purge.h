@@ -11,7 +11,7 @@
 #include "bucketd/core/repair/rewrite.h"
 
 enum purge_pass {
-    PURGE_SURVEYS, /* where the damage is */
+    PURGE_LOCATES, /* where the damage is */
     PURGE_LOOKS,   /* for something that must go */
     PURGE_WRITES,
     PURGE_WRITTEN, /* the new file is complete and synced */

@@ -65,7 +65,7 @@ void reclaim_init(struct reclaim *reclaim, const struct reclaim_config *config)
 void reclaim_release(struct reclaim *reclaim)
 {
     pager_wait_release(&reclaim->wait);
-    emptying_release(&reclaim->emptying);
+    segment_compaction_release(&reclaim->compaction);
     erased_clear(&reclaim->goal);
     buf_release(&reclaim->open);
 }
@@ -152,12 +152,12 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
 {
     const struct env *env = reclaim->config.env;
     upkeep_end_round(reclaim->config.upkeep);
-    if (reclaim->emptying.rewrite.disk != NULL) {
-        emptying_release(&reclaim->emptying);
+    if (reclaim->compaction.rewrite.disk != NULL) {
+        segment_compaction_release(&reclaim->compaction);
         const enum err removed = rewrite_remove(env->disk);
         (void)removed; /* the next new file takes its place */
     }
-    emptying_release(&reclaim->emptying);
+    segment_compaction_release(&reclaim->compaction);
     reclaim->phase = RECLAIM_IDLE;
     reclaim->lacks_room = err == ERR_FULL;
     if (err != ERR_OK) {
@@ -189,7 +189,7 @@ static void step(struct reclaim *reclaim, uint64_t now)
                          UPKEEP_ANY_SEGMENT, reclaim->config.bytes_per_s);
         reclaim->phase = RECLAIM_RUNS;
     }
-    if (reclaim->phase == RECLAIM_RUNS && reclaim->emptying.state != EMPTYING_WRITTEN) {
+    if (reclaim->phase == RECLAIM_RUNS && reclaim->compaction.state != COMPACTION_WRITTEN) {
         const enum err err = reclaim->erases ? upkeep_erased(reclaim->config.upkeep) : ERR_OK;
         if (err == ERR_AGAIN)
             return;
@@ -198,9 +198,9 @@ static void step(struct reclaim *reclaim, uint64_t now)
     }
     if (reclaim->phase == RECLAIM_PLAN)
         plan(reclaim, now);
-    else if (reclaim->emptying.state != EMPTYING_WRITTEN)
+    else if (reclaim->compaction.state != COMPACTION_WRITTEN)
         start(reclaim,
-              reclaim->emptying.state == EMPTYING_NEEDLESS ? RECLAIM_RELEASE : RECLAIM_EMPTY);
+              reclaim->compaction.state == COMPACTION_NEEDLESS ? RECLAIM_RELEASE : RECLAIM_EMPTY);
     else if (!reclaim->has_trimmed || leave_runs(reclaim))
         place(reclaim, now);
 }
@@ -236,8 +236,8 @@ static void begin_segment(struct reclaim *reclaim, uint64_t segment)
     reclaim->version = 0;
     reclaim->has_trimmed = false;
     reclaim->back_end = segment < reclaim->back_end ? reclaim->back_end : 0;
-    emptying_release(&reclaim->emptying);
-    reclaim->emptying = (struct emptying){
+    segment_compaction_release(&reclaim->compaction);
+    reclaim->compaction = (struct segment_compaction){
         .config = reclaim->wal,
         .segment = segment,
         .disk_id = reclaim->disk_id,
@@ -274,15 +274,15 @@ static enum err plan_some(struct reclaim *reclaim)
 {
     const struct erasures *waiting = &reclaim->config.deletions->waiting;
     struct stream_cursor *cursor = &reclaim->cursor;
-    struct emptying *emptying = &reclaim->emptying;
+    struct segment_compaction *compaction = &reclaim->compaction;
     for (uint32_t cost = 0; cost < STEP_COST && cursor->segment < reclaim->end; cost++) {
         const struct span name = stream_cursor_name(cursor);
         if (reclaim->version < cursor->stream.first_version + cursor->stream.count) {
             if (erasures_have_single(waiting, cursor->partition, name, reclaim->version)) {
-                emptying->planned += /* it may be trimmed, too */
-                    !erasures_have(&emptying->plan, cursor->partition, name, reclaim->version);
-                erasures_add(&emptying->plan, cursor->partition, name, reclaim->version);
-                emptying->has_erased = true;
+                compaction->planned += /* it may be trimmed, too */
+                    !erasures_have(&compaction->plan, cursor->partition, name, reclaim->version);
+                erasures_add(&compaction->plan, cursor->partition, name, reclaim->version);
+                compaction->has_erased = true;
             }
             reclaim->version++;
             continue;
@@ -293,7 +293,7 @@ static enum err plan_some(struct reclaim *reclaim)
         enum err err = reclaim->back_end > 0
                            ? ERR_NOTFOUND
                            : segments_next_stream(reclaim->config.segments, cursor);
-        if (err == ERR_CORRUPT && emptying->is_only_copy)
+        if (err == ERR_CORRUPT && compaction->is_only_copy)
             err = plan_damaged(reclaim);
         if (err == ERR_OK)
             err = plan_stream(reclaim);
@@ -302,10 +302,10 @@ static enum err plan_some(struct reclaim *reclaim)
         } else if (err == ERR_AGAIN) {
             *cursor = before;
             return err;
-        } else if (err == ERR_NOTFOUND && (emptying->planned > 0 || emptying->minds_cuts)) {
+        } else if (err == ERR_NOTFOUND && (compaction->planned > 0 || compaction->minds_cuts)) {
             struct env *env = reclaim->config.env;
-            emptying->edition = wal_new_disk_id(env);
-            emptying->start.begun_ms = env->ops->clock_ms(env); /* if its header is damaged */
+            compaction->edition = wal_new_disk_id(env);
+            compaction->start.begun_ms = env->ops->clock_ms(env); /* if its header is damaged */
             start(reclaim, RECLAIM_EMPTY);
             return ERR_OK;
         } else {
@@ -321,14 +321,14 @@ static enum err plan_some(struct reclaim *reclaim)
 static enum err plan_damaged(struct reclaim *reclaim)
 {
     const struct segments *segments = reclaim->config.segments;
-    struct emptying *emptying = &reclaim->emptying;
+    struct segment_compaction *compaction = &reclaim->compaction;
     uint32_t i = 0;
-    if (!segments_find_part(segments, emptying->segment, &i) || !segments->list[i].damaged)
+    if (!segments_find_part(segments, compaction->segment, &i) || !segments->list[i].damaged)
         return ERR_CORRUPT;
-    erasures_add_all(&emptying->plan, &reclaim->config.deletions->waiting);
-    emptying->is_unindexed = true;
-    emptying->has_erased = reclaim->erases;
-    emptying->planned = reclaim->erases;
+    erasures_add_all(&compaction->plan, &reclaim->config.deletions->waiting);
+    compaction->is_unindexed = true;
+    compaction->has_erased = reclaim->erases;
+    compaction->planned = reclaim->erases;
     return ERR_NOTFOUND;
 }
 
@@ -339,7 +339,7 @@ static enum err plan_stream(struct reclaim *reclaim)
     const struct deletions *deletions = reclaim->config.deletions;
     const struct stream_cursor *cursor = &reclaim->cursor;
     struct runs *runs = reclaim->config.upkeep->config.runs;
-    struct emptying *emptying = &reclaim->emptying;
+    struct segment_compaction *compaction = &reclaim->compaction;
     const struct span name = stream_cursor_name(cursor);
     const uint64_t from = cursor->stream.first_version, end = from + cursor->stream.count;
     const uint64_t erased = erasures_below(&deletions->waiting, cursor->partition, name);
@@ -355,9 +355,9 @@ static enum err plan_stream(struct reclaim *reclaim)
         below = max_u64(below, deletions_first(deletions, cursor->partition, name, newest.first));
     below = min_u64(below, end);
     if (below > from) {
-        erasures_add_below(&emptying->plan, cursor->partition, name, below);
-        emptying->planned += below - from;
-        emptying->has_erased |= erased > from;
+        erasures_add_below(&compaction->plan, cursor->partition, name, below);
+        compaction->planned += below - from;
+        compaction->has_erased |= erased > from;
         reclaim->has_trimmed |= below > erased && !PLANTED(&reclaim->wal, PLANT_RUN_KEEPS_TRIMMED);
     }
     reclaim->version = reclaim->erases ? max_u64(from, erased) : end;
@@ -367,48 +367,49 @@ static enum err plan_stream(struct reclaim *reclaim)
 /* True: no run has the content of the segment's plan. */
 static bool leave_runs(struct reclaim *reclaim)
 {
-    struct emptying *emptying = &reclaim->emptying;
+    struct segment_compaction *compaction = &reclaim->compaction;
     if (reclaim->phase != RECLAIM_RUNS)
-        upkeep_erase(reclaim->config.upkeep, &emptying->plan, emptying->segment,
+        upkeep_erase(reclaim->config.upkeep, &compaction->plan, compaction->segment,
                      reclaim->config.bytes_per_s);
     const enum err err = upkeep_erased(reclaim->config.upkeep);
     reclaim->phase = err == ERR_AGAIN ? RECLAIM_RUNS : RECLAIM_EMPTY;
     reclaim->has_trimmed = err != ERR_OK;
     if (err != ERR_OK && err != ERR_AGAIN) {
         fail_segment(reclaim, err);
-        emptying->state = EMPTYING_NEEDLESS;
+        compaction->state = COMPACTION_NEEDLESS;
     }
     return err == ERR_OK;
 }
 
 static void place(struct reclaim *reclaim, uint64_t now)
 {
-    struct emptying *emptying = &reclaim->emptying;
+    struct segment_compaction *compaction = &reclaim->compaction;
     struct env *env = reclaim->config.env;
-    if (!reclaim->config.may_replace(reclaim->config.ctx, emptying->segment)) {
+    if (!reclaim->config.may_replace(reclaim->config.ctx, compaction->segment)) {
         reclaim->not_before_ns = now + 10ULL * REST_NS;
         return;
     }
     struct index *index = NULL;
-    const uint64_t before = emptying->footer.data_end, after = emptying->rewrite.batch.at.offset;
-    const enum err err = rewrite_exchange(&emptying->rewrite, &index);
+    const uint64_t before = compaction->footer.data_end,
+                   after = compaction->rewrite.batch.at.offset;
+    const enum err err = rewrite_exchange(&compaction->rewrite, &index);
     if (err != ERR_OK) {
         reclaim->not_before_ns = UINT64_MAX;
         env->ops->fatal(env, err, "exchange of a segment that was written anew");
         return;
     }
     log_info(env->log, "segment.emptied", "segment=%" PRIu64 " bytes=%" PRIu64 " before=%" PRIu64,
-             emptying->segment, after, before);
-    if (emptying->purge != NULL)
+             compaction->segment, after, before);
+    if (compaction->purge != NULL)
         log_warn(env->log, "segment.purged",
                  "segment=%" PRIu64 " effect=\"erased content is gone, the corruption stays\"",
-                 emptying->segment);
+                 compaction->segment);
     if (reclaim->back_end == 0)
-        reclaim->clear = emptying->segment + 1;
+        reclaim->clear = compaction->segment + 1;
     reclaim->segments++;
     reclaim->freed_bytes += before - min_u64(before, after);
     wal_on_resized(reclaim->config.wal, before, after);
-    reclaim->config.on_replaced(reclaim->config.ctx, emptying->segment, index);
+    reclaim->config.on_replaced(reclaim->config.ctx, compaction->segment, index);
     start(reclaim, RECLAIM_RELEASE);
 }
 
@@ -440,11 +441,11 @@ static void work(struct job *job, struct disk *disk)
 {
     struct reclaim *reclaim = (struct reclaim *)job;
     if (reclaim->phase == RECLAIM_EMPTY) {
-        reclaim->err = emptying_piece(&reclaim->emptying, disk);
+        reclaim->err = segment_compaction_piece(&reclaim->compaction, disk);
         if (must_go_back(reclaim))
             reclaim->back_from = find_oldest_prepare(reclaim, disk);
     } else if (reclaim->phase == RECLAIM_RELEASE) {
-        emptying_release(&reclaim->emptying);
+        segment_compaction_release(&reclaim->compaction);
         reclaim->err = rewrite_remove(disk);
     } else {
         reclaim->err = reclaim->erases ? aside_remove_logs(disk, reclaim->is_whole) : ERR_OK;
@@ -458,14 +459,14 @@ static void work(struct job *job, struct disk *disk)
 /* The segment at hand is going to lose events. With erasures, all before it have been looked at. */
 static bool must_go_back(const struct reclaim *reclaim)
 {
-    return reclaim->err == ERR_OK && reclaim->emptying.state == EMPTYING_WRITES &&
-           !reclaim->erases && reclaim->emptying.segment > reclaim->clear;
+    return reclaim->err == ERR_OK && reclaim->compaction.state == COMPACTION_WRITES &&
+           !reclaim->erases && reclaim->compaction.segment > reclaim->clear;
 }
 
 /* The segment before it counts in any case: it may end with entries that were cut and repeated. */
 static uint64_t find_oldest_prepare(const struct reclaim *reclaim, struct disk *disk)
 {
-    const struct format_salt salt = wal_salt(&reclaim->wal, reclaim->emptying.segment - 1);
+    const struct format_salt salt = wal_salt(&reclaim->wal, reclaim->compaction.segment - 1);
     struct buf listed = {0};
     struct wal_point end;
     uint64_t segment = salt.segment;
@@ -494,11 +495,11 @@ static void on_done(struct job *job)
     }
     if (must_go_back(reclaim)) {
         reclaim->back_end = reclaim->clear = reclaim->cursor.segment;
-        reclaim->emptying.state = EMPTYING_NEEDLESS;
+        reclaim->compaction.state = COMPACTION_NEEDLESS;
     }
     if (reclaim->err != ERR_OK)
-        reclaim->emptying.state = EMPTYING_NEEDLESS;
+        reclaim->compaction.state = COMPACTION_NEEDLESS;
     /* It is when the piece was begun. */
     reclaim->not_before_ns +=
-        reclaim->emptying.piece_bytes * NS_PER_S / reclaim->config.bytes_per_s;
+        reclaim->compaction.piece_bytes * NS_PER_S / reclaim->config.bytes_per_s;
 }

@@ -4,8 +4,8 @@
  *   1. The log leaves its newest segment, so that all their events stand in sealed ones.
  *   2. With erasures, the sorted runs lose their content. No merge runs during a round.
  *   3. For each segment, its index tells which of its events are erased or trimmed. It is written
- *      anew (emptying.h) if it has erased content, or if half of its events with content are
- *      trimmed. With erasures also if it has entries that were cut: their appends were usually
+ *      anew (segment_compaction.h) if it has erased content, or if half of its events with content
+ * are trimmed. With erasures also if it has entries that were cut: their appends were usually
  *      repeated, so they hold the same content. So do settled prepares. One that is open keeps its
  *      content, and the next round with erasures looks at its segment again.
  *      Nobody can find a trimmed event afterwards, to erase it. So its other copies go before it:
@@ -21,7 +21,7 @@
 
 #include "bucketd/core/deletion/deletions.h"
 #include "bucketd/core/holds/holds.h"
-#include "bucketd/core/repair/emptying.h"
+#include "bucketd/core/repair/segment_compaction.h"
 #include "bucketd/core/runs/upkeep.h"
 
 struct reclaim_config {
@@ -88,7 +88,7 @@ struct reclaim {
     struct stream_cursor cursor;
     uint64_t version;       /* the next one of the cursor's stream to be looked at */
     struct pager_wait wait; /* for the pages of indexes */
-    struct emptying emptying;
+    struct segment_compaction compaction;
 };
 
 void reclaim_init(struct reclaim *reclaim, const struct reclaim_config *config);

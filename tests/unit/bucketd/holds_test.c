@@ -5,7 +5,7 @@
 #include "bucketd/core/holds/carry.h"
 #include "bucketd/core/holds/file.h"
 #include "bucketd/core/log/event.h"
-#include "bucketd/core/repair/emptying.h"
+#include "bucketd/core/repair/segment_compaction.h"
 #include "proto/messages.h"
 #include "tests/unit/bucketd/wal_support.h"
 #include "tests/unit/run.h"
@@ -282,24 +282,24 @@ static uint8_t *content_in(struct replica *replica, uint64_t segment, uint32_t n
 static bool compact(struct replica *replica, uint64_t segment)
 {
     struct kept_prepare list[ENTRIES_MAX];
-    struct emptying emptying = {.config = replica->config,
-                                .segment = segment,
-                                .disk_id = wal_disk_id(replica->wal),
-                                .minds_cuts = true,
-                                .is_only_copy = !replica->config.listed,
-                                .kept.list = list};
+    struct segment_compaction compaction = {.config = replica->config,
+                                            .segment = segment,
+                                            .disk_id = wal_disk_id(replica->wal),
+                                            .minds_cuts = true,
+                                            .is_only_copy = !replica->config.listed,
+                                            .kept.list = list};
     for (const struct hold *hold = TAILQ_FIRST(&replica->holds.all); hold != NULL;
          hold = TAILQ_NEXT(hold, by_age))
-        list[emptying.kept.count++] =
+        list[compaction.kept.count++] =
             (struct kept_prepare){hold->idx, hold->prepare.transaction_id};
     struct index *index = NULL;
-    while (emptying.state < EMPTYING_WRITTEN)
-        ck_assert_int_eq(emptying_piece(&emptying, &replica->mem->disk), ERR_OK);
-    if (emptying.state == EMPTYING_WRITTEN)
-        ck_assert_int_eq(rewrite_exchange(&emptying.rewrite, &index), ERR_OK);
+    while (compaction.state < COMPACTION_WRITTEN)
+        ck_assert_int_eq(segment_compaction_piece(&compaction, &replica->mem->disk), ERR_OK);
+    if (compaction.state == COMPACTION_WRITTEN)
+        ck_assert_int_eq(rewrite_exchange(&compaction.rewrite, &index), ERR_OK);
     const bool replaced = index != NULL;
     index_free(index);
-    emptying_release(&emptying);
+    segment_compaction_release(&compaction);
     return replaced;
 }
 

@@ -1,7 +1,7 @@
 /* A segment is written anew: with entries that were cut and with compressed transactions, also as
  * version 0.1.0 has sealed it, whose footer says nothing of cuts. */
 #include "bucketd/core/log/event.h"
-#include "bucketd/core/repair/emptying.h"
+#include "bucketd/core/repair/segment_compaction.h"
 #include "tests/unit/bucketd/wal_support.h"
 #include "tests/unit/run.h"
 
@@ -72,21 +72,21 @@ static struct run *sealed_new(bool with_cut, bool of_old_version)
 /* Returns whether the file was replaced. version: the one to erase; UINT64_MAX: none. */
 static bool empty(struct run *run, uint64_t version)
 {
-    struct emptying emptying = {.config = run->config,
-                                .disk_id = wal_disk_id(run->wal),
-                                .planned = version != UINT64_MAX,
-                                .has_erased = version != UINT64_MAX,
-                                .minds_cuts = true};
+    struct segment_compaction compaction = {.config = run->config,
+                                            .disk_id = wal_disk_id(run->wal),
+                                            .planned = version != UINT64_MAX,
+                                            .has_erased = version != UINT64_MAX,
+                                            .minds_cuts = true};
     struct index *index = NULL;
-    if (emptying.has_erased)
-        erasures_add(&emptying.plan, 1, span_str("s"), version);
-    while (emptying.state < EMPTYING_WRITTEN)
-        ck_assert_int_eq(emptying_piece(&emptying, &run->mem->disk), ERR_OK);
-    if (emptying.state == EMPTYING_WRITTEN)
-        ck_assert_int_eq(rewrite_exchange(&emptying.rewrite, &index), ERR_OK);
+    if (compaction.has_erased)
+        erasures_add(&compaction.plan, 1, span_str("s"), version);
+    while (compaction.state < COMPACTION_WRITTEN)
+        ck_assert_int_eq(segment_compaction_piece(&compaction, &run->mem->disk), ERR_OK);
+    if (compaction.state == COMPACTION_WRITTEN)
+        ck_assert_int_eq(rewrite_exchange(&compaction.rewrite, &index), ERR_OK);
     const bool replaced = index != NULL;
     index_free(index);
-    emptying_release(&emptying);
+    segment_compaction_release(&compaction);
     return replaced;
 }
 
@@ -151,7 +151,7 @@ END_TEST
 
 int main(void)
 {
-    TCase *tcase = tcase_create("emptying");
+    TCase *tcase = tcase_create("segment compaction");
     tcase_add_test(tcase, entries_that_were_cut_go);
     tcase_add_test(tcase, the_events_of_transactions_go_one_by_one);
     return run_case(tcase);

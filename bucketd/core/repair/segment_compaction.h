@@ -8,16 +8,16 @@
 #include "bucketd/core/log/history.h"
 #include "bucketd/core/repair/purge.h"
 
-enum emptying_state {
-    EMPTYING_NEW,
-    EMPTYING_LOOKS,    /* for something that must go */
-    EMPTYING_WRITES,   /* the new file */
-    EMPTYING_WRITTEN,  /* that is complete and synced */
-    EMPTYING_NEEDLESS, /* the old file stays */
+enum compaction_state {
+    COMPACTION_NEW,
+    COMPACTION_LOOKS,    /* for something that must go */
+    COMPACTION_WRITES,   /* the new file */
+    COMPACTION_WRITTEN,  /* that is complete and synced */
+    COMPACTION_NEEDLESS, /* the old file stays */
 };
 
 /* Zeroed is valid to release. The first group is set before the first piece. */
-struct emptying {
+struct segment_compaction {
     struct wal_config config;
     uint64_t segment, disk_id, edition, hash_seed;
     struct erasures plan; /* the events that are deleted */
@@ -28,7 +28,7 @@ struct emptying {
     bool is_only_copy;    /* no other replica can repair it */
     bool is_unindexed;    /* it is damaged, and has no index files */
 
-    enum emptying_state state;
+    enum compaction_state state;
     uint64_t piece_bytes; /* read and written by the last piece */
     struct rewrite_start start;
     struct segment_footer footer; /* the old one */
@@ -41,6 +41,7 @@ struct emptying {
 };
 
 /* In a job: the next piece. ERR_CORRUPT, ERR_NOTFOUND: the old file isn't whole. */
-enum err emptying_piece(struct emptying *emptying, struct disk *disk) MUST_CHECK;
+enum err segment_compaction_piece(struct segment_compaction *compaction,
+                                  struct disk *disk) MUST_CHECK;
 /* Leaves it zeroed. Where the new file has taken the old one's place, this takes long. */
-void emptying_release(struct emptying *emptying);
+void segment_compaction_release(struct segment_compaction *compaction);

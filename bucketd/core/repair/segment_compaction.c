@@ -1,0 +1,261 @@
+/* The steps that read and write files when deleted events are emptied. They run as jobs. */
+#include "bucketd/core/repair/segment_compaction.h"
+
+#include "bucketd/core/log/event.h"
+#include "bucketd/core/log/prepare.h"
+#include "bucketd/core/runs/format.h"
+
+/* A flush of the log waits for all that has gone to the disk before it. So a piece goes there at
+ * once, with its sync, and holds up few appends: its batches are too small to be written before. */
+#define PIECE_BYTES (4U << 20)
+#define BATCH_BYTES (24U << 10)
+
+static enum err whole_piece(struct segment_compaction *compaction, struct disk *disk);
+static enum err begin_purge(struct segment_compaction *compaction, struct disk *disk);
+static enum err damaged_piece(struct segment_compaction *compaction);
+static enum err open_old(struct segment_compaction *compaction, struct disk *disk);
+static enum err begin_new(struct segment_compaction *compaction, struct disk *disk);
+static enum err take_entries(struct segment_compaction *compaction, struct disk *disk);
+static bool empty_entry(struct segment_compaction *compaction, struct span entry, uint64_t chain);
+static bool empty_prepare(struct segment_compaction *compaction, struct span entry);
+static enum err finish(struct segment_compaction *compaction);
+
+enum err segment_compaction_piece(struct segment_compaction *compaction, struct disk *disk)
+{
+    compaction->piece_bytes = 0;
+    if (compaction->purge != NULL)
+        return damaged_piece(compaction);
+    const enum err err = whole_piece(compaction, disk);
+    /* A read that has failed may succeed the next time. Without its front there is no new file. */
+    if (err != ERR_CORRUPT || !compaction->is_only_copy || compaction->read.err == ERR_IO ||
+        compaction->start.state.next_seq == NULL)
+        return err;
+    return begin_purge(compaction, disk);
+}
+
+static enum err whole_piece(struct segment_compaction *compaction, struct disk *disk)
+{
+    if (compaction->state == COMPACTION_NEW)
+        return open_old(compaction, disk);
+    if (compaction->next_idx <= compaction->footer.last_idx)
+        return take_entries(compaction, disk);
+    if (compaction->state == COMPACTION_WRITES)
+        return finish(compaction);
+    compaction->state = COMPACTION_NEEDLESS;
+    return ERR_OK;
+}
+
+void segment_compaction_release(struct segment_compaction *compaction)
+{
+    purge_free(compaction->purge);
+    erasures_clear(&compaction->plan);
+    free(compaction->start.state.next_seq);
+    wal_reader_close(&compaction->old);
+    history_release(&compaction->read);
+    buf_release(&compaction->entry);
+    rewrite_release(&compaction->rewrite);
+    *compaction = (struct segment_compaction){0};
+}
+
+/* Trimmed events alone are no reason to touch a damaged file. */
+static enum err begin_purge(struct segment_compaction *compaction, struct disk *disk)
+{
+    const struct purge_task task = {.config = &compaction->config,
+                                    .start = &compaction->start,
+                                    .plan = &compaction->plan,
+                                    .kept = &compaction->kept,
+                                    .rewrite = &compaction->rewrite,
+                                    .hash_seed = compaction->hash_seed,
+                                    .indexed = !compaction->is_unindexed};
+    compaction->state =
+        compaction->has_erased || compaction->minds_cuts ? COMPACTION_LOOKS : COMPACTION_NEEDLESS;
+    return compaction->state == COMPACTION_LOOKS ? purge_open(&task, disk, &compaction->purge)
+                                                 : ERR_OK;
+}
+
+static enum err damaged_piece(struct segment_compaction *compaction)
+{
+    enum purge_pass pass = PURGE_LOCATES;
+    const enum err err = purge_piece(compaction->purge, &pass, &compaction->piece_bytes);
+    if (pass == PURGE_WRITTEN || pass == PURGE_NEEDLESS)
+        compaction->state = pass == PURGE_WRITTEN ? COMPACTION_WRITTEN : COMPACTION_NEEDLESS;
+    return err;
+}
+
+/* Its footer tells whether it must be written anew, or read to find that out. */
+static enum err open_old(struct segment_compaction *compaction, struct disk *disk)
+{
+    const struct wal_scan scan = {0};
+    struct wal_reader reader = {0};
+    struct wal_front front;
+    struct wal_pass pass;
+    enum err err = wal_pass_open(&pass, &reader, disk, &compaction->config, compaction->segment,
+                                 &scan, &front);
+    if (err != ERR_OK)
+        return err;
+    rewrite_start_take(&compaction->start, &compaction->config, &pass, &front);
+    front.footer.data_end = pass.data_limit; /* also where the footer is damaged */
+    wal_pass_close(&pass);
+    /* A process may have ended before its name was durable: the old file could come back. */
+    if (front.header.edition != 0) {
+        char dir[32];
+        err = disk->ops->sync_dir(disk, wal_segment_dir(compaction->segment, dir));
+        if (err != ERR_OK)
+            return err;
+    }
+    compaction->start.segment = compaction->segment;
+    compaction->start.disk_id = compaction->disk_id;
+    compaction->start.edition =
+        front.header_bad ? compaction->edition
+                         : run_next_edition(front.header.edition, (uint32_t)compaction->edition);
+    compaction->footer = front.footer;
+    compaction->next_idx = front.checkpoint.last_idx + 1;
+    compaction->piece_bytes = front.header.data_start;
+    if (!front.sealed || compaction->is_unindexed)
+        return ERR_CORRUPT;
+
+    const struct segment_footer *footer = &front.footer;
+    const uint64_t gain = compaction->planned - min_u64(compaction->planned, footer->emptied);
+    const bool may_have_cuts = compaction->minds_cuts && footer->cuts != CUTS_NONE;
+    if ((gain > 0 && 2 * gain + footer->emptied >= footer->events) ||
+        (may_have_cuts && (footer->cuts == CUTS_SOME || footer->entries == 0)))
+        return begin_new(compaction, disk);
+    compaction->state =
+        compaction->has_erased || may_have_cuts ? COMPACTION_LOOKS : COMPACTION_NEEDLESS;
+    return ERR_OK;
+}
+
+static enum err begin_new(struct segment_compaction *compaction, struct disk *disk)
+{
+    const struct format_salt salt = wal_salt(&compaction->config, 0);
+    char path[48];
+    wal_data_path(compaction->segment, false, path);
+    compaction->state = COMPACTION_WRITES;
+    compaction->next_idx = compaction->start.state.last_idx + 1;
+    enum err err = wal_reader_open(&compaction->old, disk, path);
+    if (err == ERR_OK)
+        err = rewrite_begin(&compaction->rewrite, disk, &compaction->config, &compaction->start,
+                            UINT64_MAX, index_new(compaction->hash_seed, &salt));
+    compaction->rewrite.batch_bytes = BATCH_BYTES;
+    return err;
+}
+
+static enum err take_entries(struct segment_compaction *compaction, struct disk *disk)
+{
+    struct history_read *read = &compaction->read;
+    const struct format_salt salt = wal_salt(&compaction->config, 0);
+    const bool writes = compaction->state == COMPACTION_WRITES;
+    if (read->job.work == NULL)
+        history_init(read, &salt);
+    read->config = &compaction->config;
+    read->first_segment = compaction->segment;
+    read->durable = (struct lsn){.segment = compaction->segment + 1};
+    read->from_idx = compaction->next_idx;
+    read->to_idx = compaction->footer.last_idx;
+    read->bytes = PIECE_BYTES;
+    history_work(&read->job, disk);
+    if (read->err != ERR_OK)
+        return ERR_CORRUPT;
+    compaction->next_idx = read->last_idx + 1;
+    compaction->piece_bytes = read->entries.len;
+
+    bool changed = compaction->minds_cuts && read->map.cuts_len > 0;
+    uint64_t chain = read->prev_chain;
+    enum err err = ERR_OK;
+    struct entry_head head;
+    for (struct span rest = buf_span(&read->entries);
+         err == ERR_OK && wal_peek_entry(rest, &head) == ERR_OK;
+         rest = span_of(rest.ptr + head.len, rest.len - head.len)) {
+        changed |= empty_entry(compaction, span_of(rest.ptr, head.len), chain);
+        chain = head.chain;
+        if (writes) {
+            err = rewrite_add(&compaction->rewrite, buf_span(&compaction->entry));
+            compaction->piece_bytes += compaction->entry.len;
+        }
+    }
+    if (writes)
+        return err == ERR_OK ? rewrite_sync(&compaction->rewrite) : err;
+    return changed ? begin_new(compaction, disk) : ERR_OK;
+}
+
+/* Makes compaction->entry of one as it travels. chain: before it. True: it has lost content
+ * that must go. */
+static bool empty_entry(struct segment_compaction *compaction, struct span entry, uint64_t chain)
+{
+    struct buf *out = &compaction->entry;
+    struct entry_head head;
+    struct event_read event;
+    bool changed = false;
+    memcpy(&head, entry.ptr, sizeof head);
+    buf_clear(out, 2 * (size_t)PIECE_BYTES);
+    size_t kept_len = entry.len;
+    switch (head.kind) {
+    case ENTRY_TX:
+        kept_len = sizeof head;
+        break;
+    case ENTRY_PREPARE:
+        if (empty_prepare(compaction, entry))
+            return compaction->minds_cuts;
+        break;
+    case ENTRY_NOOP:
+    case ENTRY_CONFIG:
+    case ENTRY_GROUP:
+    case ENTRY_BOUND:
+    case ENTRY_SETTLED:
+        break;
+    }
+    buf_append(out, entry.ptr, kept_len);
+    for (size_t at = out->len; event_read(span_of(entry.ptr + at, entry.len - at), &event);
+         at += event.len) {
+        const struct event_view *view = &event.view;
+        const bool was_empty = (view->more & MORE_EMPTIED) != 0;
+        const bool goes = !was_empty && erasures_have(&compaction->plan, view->partition,
+                                                      view->stream, view->version);
+        chain = was_empty ? event.chain : wal_chain(chain, head.term, entry.ptr + at, event.len);
+        if (goes && PLANTED(&compaction->config, PLANT_END_NOT_COMPARED) &&
+            head.idx == compaction->footer.last_idx && head.count == 1)
+            head.chain = ++chain;
+        if (PLANTED(&compaction->config, PLANT_EMPTIED_UNSTAMPED))
+            event.view.position = 0;
+        if (goes)
+            out->len +=
+                event_write_emptied(buf_reserve(out, event.len + EVENT_BYTES_BOUND), &event, chain);
+        else
+            buf_append(out, entry.ptr + at, event.len);
+        changed |= goes;
+        compaction->rewrite.emptied += goes || was_empty;
+    }
+    head.len = (uint32_t)out->len;
+    memcpy(out->ptr, &head, sizeof head);
+    return changed;
+}
+
+/* The same for a prepare. False: it stays as it is, and nothing was made. */
+static bool empty_prepare(struct segment_compaction *compaction, struct span entry)
+{
+    struct buf *out = &compaction->entry;
+    struct entry_head head;
+    struct prepare prepare;
+    memcpy(&head, entry.ptr, sizeof head);
+    if (!prepare_read(span_of(entry.ptr + sizeof head, entry.len - sizeof head), &prepare, NULL) ||
+        prepare.emptied || kept_has_idx(&compaction->kept, head.idx))
+        return false;
+    buf_append(out, &head, sizeof head);
+    prepare_write_emptied(out, &prepare, head.term, head.chain);
+    head.len = (uint32_t)out->len;
+    memcpy(out->ptr, &head, sizeof head);
+    return true;
+}
+
+/* An emptied event tells its chain itself. If that of the last one is wrong, it shows only here. */
+static enum err finish(struct segment_compaction *compaction)
+{
+    const struct wal_state *end = &compaction->rewrite.state;
+    if (end->last_chain != compaction->footer.last_chain &&
+        !PLANTED(&compaction->config, PLANT_END_NOT_COMPARED))
+        return ERR_CORRUPT;
+    const enum err err = rewrite_seal(&compaction->rewrite);
+    if (err == ERR_OK)
+        compaction->state = COMPACTION_WRITTEN;
+    return err;
+}
