@@ -51,6 +51,7 @@ bucket_core_sources = [
   'core/raft/catchup.c', 'core/raft/changes.c', 'core/raft/election.c', 'core/raft/follow.c', 'core/raft/lead.c',
   'core/raft/members.c', 'core/raft/peers.c', 'core/raft/raft.c', 'core/raft/roles.c', 'core/raft/state.c',
   'core/raft/ticks.c', 'core/raft/birth.c', 'core/raft/pair.c',
+  'core/repair/sample.c', 'core/repair/scope.c',
   'core/repair/aside.c', 'core/repair/build.c', 'core/repair/segment_compaction.c', 'core/repair/lend.c',
   'core/repair/notes.c', 'core/repair/purge.c', 'core/repair/reclaim.c', 'core/repair/unreadable.c',
   'core/repair/repair.c', 'core/repair/rewrite.c', 'core/repair/salvage.c', 'core/repair/scrub.c',

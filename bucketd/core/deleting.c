@@ -21,6 +21,7 @@ void deleting_init(struct bucket *bucket)
                            .erasures_max = or_default(config->erasures_max, ERASURES_DEFAULT),
                            .recovering = true,
                            .queued.seed = bucket->hash_seed,
+                           .touched.streams.seed = bucket->hash_seed,
                            .waiting.seed = bucket->hash_seed};
     const struct reclaim_config reclaim = {
         .env = bucket->env,

@@ -11,6 +11,8 @@
 /* While the queue doesn't get empty, its set is made anew when that has doubled, and grown by this.
  */
 #define QUEUED_SLACK_BYTES (64U << 10)
+/* That is enough for about 200,000 streams. */
+#define TOUCHED_BYTES_MAX (8000U << 10)
 
 /* An event that deletes or trims, or a placeholder. In the queue it is the head; its deletions are
  * the body. */
@@ -23,6 +25,7 @@ struct queued {
 static void push(struct deletions *deletions, uint64_t idx, const struct event_view *event);
 static void add_queued(struct deletions *deletions, const struct uncommitted_item *item);
 static void rebuild_queued(struct deletions *deletions);
+static void touch(struct deletions *deletions, uint32_t partition, const struct deletion *deletion);
 static void apply(struct deletions *deletions, const struct queued *head, struct span list);
 static void add_erasures(struct deletions *deletions, const struct queued *head,
                          const struct deletion *deletion);
@@ -40,6 +43,17 @@ static struct queued head_of(const struct event_view *event)
                            .is_listed = is_listed(event)};
 }
 
+void touched_add(struct touched *touched, uint32_t partition, struct span stream,
+                 struct erasure_range range)
+{
+    if (!touched->has_overflowed)
+        erasures_add_range(&touched->streams, partition, stream, range);
+    if (touched->streams.records.len > TOUCHED_BYTES_MAX) {
+        erasures_clear(&touched->streams);
+        touched->has_overflowed = true;
+    }
+}
+
 void deletions_release(struct deletions *deletions)
 {
     uncommitted_release(&deletions->queue);
@@ -47,6 +61,7 @@ void deletions_release(struct deletions *deletions)
     buf_release(&deletions->scratch);
     buf_release(&deletions->lengths);
     erasures_clear(&deletions->waiting);
+    erasures_clear(&deletions->touched.streams);
     erased_clear(&deletions->done);
 }
 
@@ -81,9 +96,12 @@ void deletions_on_commit(struct deletions *deletions, uint64_t idx)
         struct queued head;
         memcpy(&head, item.head.ptr, sizeof head);
         struct deletion deletion;
-        for (struct span list = item.body; deletion_next(&list, &deletion);)
+        for (struct span list = item.body; deletion_next(&list, &deletion);) {
             erasures_drop_below(&deletions->queued, head.partition, deletion.stream,
                                 deletion.first);
+            if (deletions->recovering)
+                touch(deletions, head.partition, &deletion);
+        }
         if (!deletions->recovering)
             apply(deletions, &head, item.body);
     }
@@ -147,6 +165,20 @@ static void rebuild_queued(struct deletions *deletions)
     deletions->queued_bytes = deletions->queued.records.len;
 }
 
+static void touch(struct deletions *deletions, uint32_t partition, const struct deletion *deletion)
+{
+    struct touched *touched = &deletions->touched;
+    const size_t count = deletion_version_count(deletion->versions);
+    const uint64_t from = deletion->erased_below > 0 ? 0 : deletion->first_before;
+    if (from < deletion->first)
+        touched_add(touched, partition, deletion->stream,
+                    (struct erasure_range){from, deletion->first});
+    if (count > 0)
+        touched_add(touched, partition, deletion->stream,
+                    (struct erasure_range){deletion_version(deletion->versions, 0),
+                                           deletion_version(deletion->versions, count - 1) + 1});
+}
+
 static void apply(struct deletions *deletions, const struct queued *head, struct span list)
 {
     struct deletion deletion;
@@ -155,6 +187,7 @@ static void apply(struct deletions *deletions, const struct queued *head, struct
     if (head->is_listed)
         deletions_set_length(deletions, head->partition, head->version + 1);
     while (deletion_next(&list, &deletion)) {
+        touch(deletions, head->partition, &deletion);
         deletions->rises += deletion.first > deletion.first_before;
         if (deletions->shelf != NULL && head->is_listed) /* an append takes its trim along */
             shelf_hide(deletions->shelf, head->partition, deletion.stream);
@@ -218,6 +251,7 @@ void deletions_begin_round(struct deletions *deletions, struct erased *ret_goal)
     erased_clear(ret_goal);
     ret_goal->idx = wal_commit_idx(deletions->wal);
     ret_goal->uncut = deletions->done.uncut;
+    ret_goal->planned_end = deletions->done.planned_end;
     buf_append_span(&ret_goal->versions, buf_span(&deletions->lengths));
     buf_append_zeros(&ret_goal->versions, slots * sizeof(uint64_t) - deletions->lengths.len);
     deletions->waiting.round++;

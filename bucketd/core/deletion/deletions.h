@@ -12,7 +12,16 @@
 #include "bucketd/core/log/uncommitted.h"
 #include "proto/shelf.h"
 
-/* The first group is set by the bucket. */
+/* For each stream, a range with all of its versions that were deleted in some period. */
+struct touched {
+    struct erasures streams;
+    bool has_overflowed; /* there were too many streams, and the set is empty */
+};
+
+void touched_add(struct touched *touched, uint32_t partition, struct span stream,
+                 struct erasure_range range);
+
+/* The first group is set by the bucket, and so are the seeds of the sets. */
 struct deletions {
     const struct wal *wal;
     struct shelf *shelf;   /* NULL: none */
@@ -30,6 +39,7 @@ struct deletions {
     uint64_t changes, rises; /* count all, and those that trim */
     struct buf lengths;      /* uint64_t by slot: events of `$deletions` */
     struct erasures waiting;
+    struct touched touched; /* since the last round took them; also those that recovery has met */
     uint64_t since_ms; /* time of the oldest erasure that waits; 0: none does */
     uint64_t newer_ms; /* the same of those since the last round began */
     uint64_t newer;    /* events of `$deletions` since then */

@@ -29,7 +29,7 @@ bool erased_read(struct disk *disk, const struct wal_config *config, uint64_t di
         memcpy(&header, bytes, sizeof header);
         if (header.magic == ERASED_MAGIC && header.crc == crc_of(config, bytes, len) &&
             header.disk_id == disk_id) {
-            *erased = (struct erased){.idx = header.idx, .uncut = header.uncut};
+            *erased = (struct erased){.idx = header.idx, .uncut = header.uncut, .planned_end = header.planned_end};
             buf_append(&erased->versions, bytes + sizeof header, len - sizeof header);
         }
     }
@@ -41,7 +41,7 @@ enum err erased_write(struct disk *disk, const struct wal_config *config, uint64
                       const struct erased *erased)
 {
     const struct erased_header header = {
-        .magic = ERASED_MAGIC, .disk_id = disk_id, .idx = erased->idx, .uncut = erased->uncut};
+        .magic = ERASED_MAGIC, .disk_id = disk_id, .idx = erased->idx, .uncut = erased->uncut, .planned_end = erased->planned_end};
     struct buf bytes = {0};
     buf_append(&bytes, &header, sizeof header);
     buf_append_span(&bytes, buf_span(&erased->versions));

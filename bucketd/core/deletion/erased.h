@@ -8,6 +8,7 @@
 struct erased {
     uint64_t idx;        /* the erasures up to this entry are */
     uint64_t uncut;      /* no segment below this one has cut entries, or prepares with content */
+    uint32_t planned_end; /* the last round with trims has ended before this segment */
     struct buf versions; /* uint64_t by slot: of `$deletions`, the first that may not be */
 };
 

@@ -251,7 +251,7 @@ _Static_assert(sizeof(struct stored_hold) == 64, "fixed layout");
 struct erased_header {
     uint64_t magic;
     uint32_t crc; /* of the whole file with this field 0; salt: segment 0, offset 0 */
-    uint32_t reserved;
+    uint32_t planned_end; /* see struct erased; 0 in files of older versions */
     uint64_t disk_id;
     uint64_t idx, uncut; /* see struct erased */
 };

@@ -5,6 +5,7 @@
 
 #include "bucketd/core/holds/file.h"
 #include "bucketd/core/repair/aside.h"
+#include "proto/deletion.h"
 
 #define NS_PER_S 1000000000ULL
 /* After a start or a failure, the next round comes so soon at the latest. */
@@ -20,15 +21,18 @@
 #define CHECKPOINT_EVENTS 8192U
 
 static void begin_round(struct reclaim *reclaim);
+static void begin_scope(struct reclaim *reclaim);
 static void begin_checkpoint(struct reclaim *reclaim);
 static void end_round(struct reclaim *reclaim, uint64_t now, enum err err);
 static void step(struct reclaim *reclaim, uint64_t now);
 static void keep_open_prepares(struct reclaim *reclaim);
 static void begin_segment(struct reclaim *reclaim, uint64_t segment);
 static void plan(struct reclaim *reclaim, uint64_t now);
+static enum err find_scope(struct reclaim *reclaim);
 static enum err plan_some(struct reclaim *reclaim);
 static enum err plan_damaged(struct reclaim *reclaim);
 static enum err plan_stream(struct reclaim *reclaim);
+static enum err sample_versions(struct reclaim *reclaim, uint64_t count);
 static bool leave_runs(struct reclaim *reclaim);
 static void place(struct reclaim *reclaim, uint64_t now);
 static void fail_segment(struct reclaim *reclaim, enum err err);
@@ -66,6 +70,7 @@ void reclaim_release(struct reclaim *reclaim)
 {
     pager_wait_release(&reclaim->wait);
     segment_compaction_release(&reclaim->compaction);
+    scope_release(&reclaim->scope);
     erased_clear(&reclaim->goal);
     buf_release(&reclaim->open);
 }
@@ -132,6 +137,22 @@ static void begin_round(struct reclaim *reclaim)
         reclaim->goal.uncut = reclaim->end;
     reclaim->back_end = reclaim->clear = 0;
     reclaim->phase = RECLAIM_LEAVE;
+    begin_scope(reclaim);
+}
+
+/* Trimmed events in the segment that the log was in have had to wait, whenever they were trimmed.
+ * So a round with trims plans all segments since the last such round. */
+static void begin_scope(struct reclaim *reclaim)
+{
+    struct deletions *deletions = reclaim->config.deletions;
+    const uint64_t from = reclaim->trims ? deletions->done.planned_end : reclaim->end;
+    scope_begin(&reclaim->scope, &deletions->touched,
+                reclaim->has_failed ? 0 : min_u64(from, reclaim->end));
+    if (reclaim->rises == UINT64_MAX)
+        scope_find_trims(&reclaim->scope, reclaim->end);
+    if (reclaim->trims)
+        reclaim->goal.planned_end = (uint32_t)min_u64(reclaim->end, UINT32_MAX);
+    reclaim->has_failed = false;
 }
 
 /* The next full round stays due when it was, and still finds the trims. The entry that is reported
@@ -158,9 +179,11 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
         (void)removed; /* the next new file takes its place */
     }
     segment_compaction_release(&reclaim->compaction);
+    scope_release(&reclaim->scope);
     reclaim->phase = RECLAIM_IDLE;
     reclaim->lacks_room = err == ERR_FULL;
     if (err != ERR_OK) {
+        reclaim->has_failed = true;
         reclaim->due_ns = reclaim->not_before_ns = soon(reclaim, now);
         log_event(env->log, err == ERR_AGAIN ? LOG_INFO : LOG_WARN, "deletion.waits",
                   "error=%s effect=\"tried again\"", err_name(err));
@@ -243,6 +266,7 @@ static void begin_segment(struct reclaim *reclaim, uint64_t segment)
         .disk_id = reclaim->disk_id,
         .hash_seed = seed,
         .plan.seed = seed,
+        .sample.seed = seed + reclaim->goal.idx,
         .kept = reclaim->kept,
         .is_only_copy = !wal_config_replicated(&reclaim->wal),
         .minds_cuts = (reclaim->erases || reclaim->back_end > 0) &&
@@ -255,7 +279,8 @@ static void plan(struct reclaim *reclaim, uint64_t now)
 {
     struct pager *pager = reclaim->config.segments->config.pager;
     pager_enter(pager, &reclaim->wait);
-    const enum err err = plan_some(reclaim);
+    const enum err err =
+        scope_is_known(&reclaim->scope) ? plan_some(reclaim) : find_scope(reclaim);
     pager_leave(pager, err == ERR_AGAIN);
     if (err == ERR_AGAIN || reclaim->running)
         return;
@@ -269,7 +294,20 @@ static void plan(struct reclaim *reclaim, uint64_t now)
     }
 }
 
-/* ERR_AGAIN of the pager. */
+/* This one and the next fail only with the ERR_AGAIN of the pager. */
+static enum err find_scope(struct reclaim *reclaim)
+{
+    struct segments *segments = reclaim->config.segments;
+    for (uint32_t cost = 0; cost < STEP_COST && !scope_is_known(&reclaim->scope);
+         cost += STREAM_COST) {
+        const enum err err = scope_step(&reclaim->scope, segments);
+        if (err != ERR_OK)
+            return err;
+        pager_progress(segments->config.pager);
+    }
+    return ERR_OK;
+}
+
 static enum err plan_some(struct reclaim *reclaim)
 {
     const struct erasures *waiting = &reclaim->config.deletions->waiting;
@@ -290,7 +328,7 @@ static enum err plan_some(struct reclaim *reclaim)
         cost += STREAM_COST;
         const struct stream_cursor before = *cursor;
         /* Its own trimmed events would need their prepares gone, and so on to the log's start. */
-        enum err err = reclaim->back_end > 0
+        enum err err = reclaim->back_end > 0 || !scope_has(&reclaim->scope, cursor->segment)
                            ? ERR_NOTFOUND
                            : segments_next_stream(reclaim->config.segments, cursor);
         if (err == ERR_CORRUPT && compaction->is_only_copy)
@@ -354,6 +392,10 @@ static enum err plan_stream(struct reclaim *reclaim)
     if (err == ERR_OK)
         below = max_u64(below, deletions_first(deletions, cursor->partition, name, newest.first));
     below = min_u64(below, end);
+    if (below > from && erased <= from && sample_versions(reclaim, below - from) == ERR_AGAIN)
+        return ERR_AGAIN;
+    if (is_deletions(&cursor->stream.partition_key, name))
+        compaction->records += cursor->stream.count;
     if (below > from) {
         erasures_add_below(&compaction->plan, cursor->partition, name, below);
         compaction->planned += below - from;
@@ -361,6 +403,30 @@ static enum err plan_stream(struct reclaim *reclaim)
         reclaim->has_trimmed |= below > erased && !PLANTED(&reclaim->wal, PLANT_RUN_KEEPS_TRIMMED);
     }
     reclaim->version = reclaim->erases ? max_u64(from, erased) : end;
+    return ERR_OK;
+}
+
+/* Offers the first so many events of the cursor's stream to the sample. After ERR_AGAIN, the same
+ * call goes on where it was. After other errors, the estimate is too low. */
+static enum err sample_versions(struct reclaim *reclaim, uint64_t count)
+{
+    struct segments *segments = reclaim->config.segments;
+    struct sample *sample = &reclaim->compaction.sample;
+    uint32_t part = 0;
+    (void)segments_find_part(segments, reclaim->cursor.segment, &part);
+    while (sample->wanted < sample->offered + count) {
+        struct index *index = NULL;
+        uint32_t offset = 0;
+        enum err err = segments_index(segments, part, &index);
+        if (err == ERR_OK)
+            err = index_stream_position(index, &reclaim->cursor.stream,
+                                        (uint32_t)(sample->wanted - sample->offered), &offset);
+        if (err != ERR_OK)
+            return err;
+        sample_add(sample, offset);
+        pager_progress(segments->config.pager);
+    }
+    sample->offered += count;
     return ERR_OK;
 }
 

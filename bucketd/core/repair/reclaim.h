@@ -3,11 +3,12 @@
  * A round carries out all deletions that are committed when it begins:
  *   1. The log leaves its newest segment, so that all their events stand in sealed ones.
  *   2. With erasures, the sorted runs lose their content. No merge runs during a round.
- *   3. For each segment, its index tells which of its events are erased or trimmed. It is written
- *      anew (segment_compaction.h) if it has erased content, or if half of its events with content
- * are trimmed. With erasures also if it has entries that were cut: their appends were usually
- *      repeated, so they hold the same content. So do settled prepares. One that is open keeps its
- *      content, and the next round with erasures looks at its segment again.
+ *   3. For each segment that may have such events (scope.h), its index tells which are erased or
+ *      trimmed. It is written anew (segment_compaction.h) if it has erased content, or if half of
+ *      its bytes or of the clients' events with content are trimmed. With erasures, so is any that
+ *      has entries that were cut: their appends were usually repeated, so they hold the same
+ *      content. So do settled prepares. One that is open keeps its content, and the next round with
+ *      erasures looks at its segment again.
  *      Nobody can find a trimmed event afterwards, to erase it. So its other copies go before it:
  *      those in the runs, and the prepares and cut entries that lead up to its segment.
  *   4. With erasures, the logs that were set aside are removed.
@@ -21,6 +22,7 @@
 
 #include "bucketd/core/deletion/deletions.h"
 #include "bucketd/core/holds/holds.h"
+#include "bucketd/core/repair/scope.h"
 #include "bucketd/core/repair/segment_compaction.h"
 #include "bucketd/core/runs/upkeep.h"
 
@@ -66,10 +68,12 @@ struct reclaim {
     uint64_t checkpointed;          /* events of `$deletions` since the last full round */
     uint64_t segments, freed_bytes; /* counts what was written anew */
     bool lacks_room;
+    bool has_failed; /* the last round has, so the next one's scope is the whole log */
 
     /* The round. */
     struct erased goal;
     uint64_t goal_rises, end; /* the segment behind its last one */
+    struct scope scope;
     bool erases, trims;
     bool is_whole;
     enum err failed; /* a segment has been left as it is */

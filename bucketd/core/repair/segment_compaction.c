@@ -14,6 +14,7 @@ static enum err whole_piece(struct segment_compaction *compaction, struct disk *
 static enum err begin_purge(struct segment_compaction *compaction, struct disk *disk);
 static enum err damaged_piece(struct segment_compaction *compaction);
 static enum err open_old(struct segment_compaction *compaction, struct disk *disk);
+static bool is_worthwhile(const struct segment_compaction *compaction, struct disk *disk);
 static enum err begin_new(struct segment_compaction *compaction, struct disk *disk);
 static enum err take_entries(struct segment_compaction *compaction, struct disk *disk);
 static bool empty_entry(struct segment_compaction *compaction, struct span entry, uint64_t chain);
@@ -115,14 +116,25 @@ static enum err open_old(struct segment_compaction *compaction, struct disk *dis
         return ERR_CORRUPT;
 
     const struct segment_footer *footer = &front.footer;
-    const uint64_t gain = compaction->planned - min_u64(compaction->planned, footer->emptied);
     const bool may_have_cuts = compaction->minds_cuts && footer->cuts != CUTS_NONE;
-    if ((gain > 0 && 2 * gain + footer->emptied >= footer->events) ||
+    if (is_worthwhile(compaction, disk) ||
         (may_have_cuts && (footer->cuts == CUTS_SOME || footer->entries == 0)))
         return begin_new(compaction, disk);
     compaction->state =
         compaction->has_erased || may_have_cuts ? COMPACTION_LOOKS : COMPACTION_NEEDLESS;
     return ERR_OK;
+}
+
+/* The plan takes half of the clients' events that have content, or half of the file's bytes. So an
+ * event that stays is copied only a few times, however many rounds there are. */
+static bool is_worthwhile(const struct segment_compaction *compaction, struct disk *disk)
+{
+    const struct segment_footer *footer = &compaction->footer;
+    const uint64_t gain = compaction->planned - min_u64(compaction->planned, footer->emptied);
+    return gain > 0 &&
+           ((2 * gain) + footer->emptied + compaction->records >= footer->events ||
+            2 * sample_estimate_bytes(&compaction->sample, disk, compaction->segment) >=
+                footer->data_end);
 }
 
 static enum err begin_new(struct segment_compaction *compaction, struct disk *disk)

@@ -7,6 +7,7 @@
 #include "bucketd/core/deletion/erasures.h"
 #include "bucketd/core/log/history.h"
 #include "bucketd/core/repair/purge.h"
+#include "bucketd/core/repair/sample.h"
 
 enum compaction_state {
     COMPACTION_NEW,
@@ -22,6 +23,8 @@ struct segment_compaction {
     uint64_t segment, disk_id, edition, hash_seed;
     struct erasures plan; /* the events that are deleted */
     uint64_t planned;     /* how many they are */
+    struct sample sample; /* of those that are trimmed */
+    uint64_t records;     /* its events of `$deletions`, which nobody can delete */
     bool has_erased;      /* some of them must go, however few they are */
     bool minds_cuts;      /* and so must entries that were cut, and settled prepares */
     struct kept kept;     /* the prepares that aren't settled */

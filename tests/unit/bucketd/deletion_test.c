@@ -1,5 +1,6 @@
 /* Deleting in one bucket: what readers get, what stays on the disk, and a power cut at each
  * operation of a round. */
+#include "bucketd/core/bucket_internal.h"
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
 
@@ -110,6 +111,107 @@ START_TEST(no_file_is_written_anew_twice)
     let_pass(run, WITHIN_NS);
     ck_assert_uint_eq(stats_of(run).erasures_waiting, 0);
     ck_assert_uint_eq(stats_of(run).rewritten_segments, 0);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* Each trim adds an event that stays, so the trimmed ones are never half of all. */
+START_TEST(the_deletion_log_does_not_hold_compaction_back)
+{
+    struct bucket_run *run = open_run("");
+    for (unsigned i = 0; i < 40; i++) {
+        append(run, "a");
+        append(run, "a");
+        bucket_run_append(run, 0, "b", 1500);
+        ck_assert_uint_eq(delete_in(run, "a", DELETION_KEEP, 1), 1);
+        ck_assert_uint_eq(delete_in(run, "a", DELETION_KEEP, 0), 1);
+    }
+    let_pass(run, WITHIN_NS);
+    ck_assert(!is_on_disk(run, 0) && !is_on_disk(run, 100));
+    bucket_run_free(run);
+}
+END_TEST
+
+/* A quarter of the events are trimmed, and they are more than a sample holds. They have three
+ * quarters of the bytes, or a tenth. */
+START_TEST(trimmed_events_are_weighed)
+{
+    const bool are_large = _i == 0;
+    struct bucket_run *run = bucket_run_new();
+    run->config.may_have_deletions = true;
+    run->config.erase_within_ns = WITHIN_NS;
+    run->config.segment_bytes = 2U << 20;
+    bucket_run_open(run);
+    for (unsigned i = 0; i < 4 * 300; i++)
+        bucket_run_send(run, 0, i % 4 == 0 ? "a" : "b", (i % 4 == 0) == are_large ? 600 : 10);
+    bucket_run_settle(run);
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_KEEP, 0), 300);
+    let_pass(run, WITHIN_NS);
+    ck_assert_uint_eq(stats_of(run).rewritten_segments, are_large);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* Returns how long the next round plans. It rests for a millisecond after every 64 streams. */
+static uint64_t planning_ms(struct bucket_run *run)
+{
+    uint64_t ms = 0;
+    for (uint64_t passed_ns = 0; passed_ns < WITHIN_NS; passed_ns += NS_PER_MS) {
+        let_pass(run, NS_PER_MS);
+        ms += run->bucket->reclaim.phase == RECLAIM_PLAN;
+    }
+    return ms;
+}
+
+START_TEST(a_round_plans_only_the_segments_with_new_deletions)
+{
+    enum { STREAMS = 2000 };
+    struct bucket_run *run = open_filled();
+    for (unsigned i = 0; i < STREAMS; i++) {
+        char name[16];
+        snprintf(name, sizeof name, "%u", i);
+        bucket_run_send(run, 0, name, 1);
+    }
+    bucket_run_settle(run);
+    ck_assert_uint_gt(planning_ms(run), STREAMS / 64 * 2 / 3);
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 1), 1);
+    ck_assert_uint_lt(planning_ms(run), STREAMS / 64 / 3);
+    ck_assert(!is_on_disk(run, 3));
+    ck_assert_uint_eq(delete_in(run, "b", DELETION_KEEP, 5), 5);
+    ck_assert_uint_eq(delete_in(run, "c", DELETION_KEEP, 5), 5);
+    ck_assert_uint_lt(planning_ms(run), STREAMS / 64 / 3);
+    ck_assert(!is_on_disk(run, 1));
+    restart(run);
+    ck_assert_uint_lt(planning_ms(run), STREAMS / 64 / 3);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* The trims are in the segment of the last round, in a later one, or in the newest. No start reads
+ * them from `$deletions`: the rules make them. Last, too many streams are trimmed. */
+START_TEST(a_round_finds_the_trims_that_nobody_remembers)
+{
+    struct bucket_run *run = open_filled();
+    struct span word;
+    let_pass(run, WITHIN_NS);
+    ck_assert_ptr_null(retention_parse(span_str("a=1 b=1"), &run->config.rules, &word));
+    restart(run);
+    let_pass(run, WITHIN_NS);
+    for (unsigned i = 0; i < (_i == 0 ? 0 : 20); i++)
+        append(run, "d");
+    append(run, "a");
+    append(run, "b");
+    for (unsigned i = 0; i < (_i == 2 ? 0 : 20); i++)
+        append(run, "d");
+    if (_i < 3) {
+        restart(run);
+    } else {
+        erasures_clear(&run->bucket->deletions.touched.streams);
+        run->bucket->deletions.touched.has_overflowed = true;
+    }
+    ck_assert(is_on_disk(run, 0));
+    let_pass(run, WITHIN_NS);
+    ck_assert(!is_on_disk(run, 0) && !is_on_disk(run, 13) && is_on_disk(run, 2));
     bucket_run_free(run);
 }
 END_TEST
@@ -236,6 +338,10 @@ int main(void)
     tcase_add_test(tcase, what_was_trimmed_can_still_be_erased);
     tcase_add_test(tcase, a_stream_keeps_its_first_version);
     tcase_add_test(tcase, no_file_is_written_anew_twice);
+    tcase_add_test(tcase, the_deletion_log_does_not_hold_compaction_back);
+    tcase_add_loop_test(tcase, trimmed_events_are_weighed, 0, 2);
+    tcase_add_test(tcase, a_round_plans_only_the_segments_with_new_deletions);
+    tcase_add_loop_test(tcase, a_round_finds_the_trims_that_nobody_remembers, 0, 4);
     tcase_add_test(tcase, erasures_wait_while_the_disk_is_full_and_have_a_bound);
     SLOW(tcase_add_test(tcase, a_power_cut_at_each_operation_of_a_round));
     tcase_add_test(tcase, a_rule_keeps_the_newest_events);
