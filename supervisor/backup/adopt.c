@@ -99,6 +99,7 @@ static enum err adopt_segment(struct disk *disk, const struct wal_config *config
     if (begins || (err == ERR_CORRUPT && wal_front_unknown(&front)))
         err = disk->ops->open(disk, path, OPEN_WRITE, &file);
     front.header.node = config->node;
+    front.header.trimmed = 0; /* the restore may have undone trims */
     front.header.disk_id = front.checkpoint.disk_id = disk_id;
     if (err == ERR_OK && begins) {
         wal_checkpoint_pack(config, &front.checkpoint, next_seq, &checkpoint);

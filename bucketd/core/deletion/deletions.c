@@ -252,6 +252,7 @@ void deletions_begin_round(struct deletions *deletions, struct erased *ret_goal)
     ret_goal->idx = wal_commit_idx(deletions->wal);
     ret_goal->uncut = deletions->done.uncut;
     ret_goal->planned_end = deletions->done.planned_end;
+    ret_goal->minds_tags = deletions->done.minds_tags;
     buf_append_span(&ret_goal->versions, buf_span(&deletions->lengths));
     buf_append_zeros(&ret_goal->versions, slots * sizeof(uint64_t) - deletions->lengths.len);
     deletions->waiting.round++;

@@ -40,10 +40,10 @@ struct deletions {
     struct buf lengths;      /* uint64_t by slot: events of `$deletions` */
     struct erasures waiting;
     struct touched touched; /* since the last round took them; also those that recovery has met */
-    uint64_t since_ms; /* time of the oldest erasure that waits; 0: none does */
-    uint64_t newer_ms; /* the same of those since the last round began */
-    uint64_t newer;    /* events of `$deletions` since then */
-    bool incomplete;   /* some of them couldn't be read, and may be later */
+    uint64_t since_ms;      /* time of the oldest erasure that waits; 0: none does */
+    uint64_t newer_ms;      /* the same of those since the last round began */
+    uint64_t newer;         /* events of `$deletions` since then */
+    bool incomplete;        /* some of them couldn't be read, and may be later */
     struct erased done;
 };
 

@@ -29,7 +29,10 @@ bool erased_read(struct disk *disk, const struct wal_config *config, uint64_t di
         memcpy(&header, bytes, sizeof header);
         if (header.magic == ERASED_MAGIC && header.crc == crc_of(config, bytes, len) &&
             header.disk_id == disk_id) {
-            *erased = (struct erased){.idx = header.idx, .uncut = header.uncut, .planned_end = header.planned_end};
+            *erased = (struct erased){.idx = header.idx,
+                                      .uncut = header.uncut,
+                                      .planned_end = header.planned_end,
+                                      .minds_tags = header.minds_tags};
             buf_append(&erased->versions, bytes + sizeof header, len - sizeof header);
         }
     }
@@ -40,8 +43,12 @@ bool erased_read(struct disk *disk, const struct wal_config *config, uint64_t di
 enum err erased_write(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
                       const struct erased *erased)
 {
-    const struct erased_header header = {
-        .magic = ERASED_MAGIC, .disk_id = disk_id, .idx = erased->idx, .uncut = erased->uncut, .planned_end = erased->planned_end};
+    const struct erased_header header = {.magic = ERASED_MAGIC,
+                                         .disk_id = disk_id,
+                                         .idx = erased->idx,
+                                         .uncut = erased->uncut,
+                                         .planned_end = erased->planned_end & INT32_MAX,
+                                         .minds_tags = erased->minds_tags};
     struct buf bytes = {0};
     buf_append(&bytes, &header, sizeof header);
     buf_append_span(&bytes, buf_span(&erased->versions));

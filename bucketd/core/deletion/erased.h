@@ -6,10 +6,11 @@
 
 /* Zeroed: none is. */
 struct erased {
-    uint64_t idx;        /* the erasures up to this entry are */
-    uint64_t uncut;      /* no segment below this one has cut entries, or prepares with content */
+    uint64_t idx;         /* the erasures up to this entry are */
+    uint64_t uncut;       /* no segment below this one has cut entries, or prepares with content */
     uint32_t planned_end; /* the last round with trims has ended before this segment */
-    struct buf versions; /* uint64_t by slot: of `$deletions`, the first that may not be */
+    bool minds_tags;      /* the round that has set `uncut` has left no trimmed event with tags */
+    struct buf versions;  /* uint64_t by slot: of `$deletions`, the first that may not be */
 };
 
 /* Leaves *erased zeroed where there is no whole file of this log. False: there is none at all. */

@@ -94,8 +94,9 @@ struct segment_header {
                               * another log; never 0 */
     uint64_t begun_ms;       /* the clock when it was begun; 0 in files of version 0.1.0 */
     uint64_t edition;        /* random each time it is written anew; 0: it never was */
+    uint64_t trimmed;        /* events that its compaction knew to be trimmed, and left empty */
 };
-_Static_assert(sizeof(struct segment_header) == 104, "fixed layout");
+_Static_assert(sizeof(struct segment_header) == 112, "fixed layout");
 
 /* One voter of a CONFIG. */
 struct config_voter {
@@ -121,12 +122,12 @@ struct checkpoint {
         uint64_t commit_hint; /* while `high` is 0: last_idx */
         uint64_t reached;     /* otherwise; see struct wal_stamps */
     };
-    uint64_t batch_no;    /* the last batch before this segment */
-    uint64_t events;      /* stored in the bucket before this segment */
-    uint64_t config_idx;  /* the CONFIG entry in force */
-    uint64_t high;        /* see struct wal_stamps */
-    uint64_t disk_id;     /* a copy, should the header be damaged */
-    uint32_t voters;      /* of the CONFIG in force */
+    uint64_t batch_no;      /* the last batch before this segment */
+    uint64_t events;        /* stored in the bucket before this segment */
+    uint64_t config_idx;    /* the CONFIG entry in force */
+    uint64_t high;          /* see struct wal_stamps */
+    uint64_t disk_id;       /* a copy, should the header be damaged */
+    uint32_t voters;        /* of the CONFIG in force */
     uint32_t open_prepares; /* see struct wal_stamps */
     struct config_voter voter[FORMAT_VOTERS_MAX];
 };
@@ -250,8 +251,9 @@ _Static_assert(sizeof(struct stored_hold) == 64, "fixed layout");
 #define ERASED_FILE "erased"
 struct erased_header {
     uint64_t magic;
-    uint32_t crc; /* of the whole file with this field 0; salt: segment 0, offset 0 */
-    uint32_t planned_end; /* see struct erased; 0 in files of older versions */
+    uint32_t crc;              /* of the whole file with this field 0; salt: segment 0, offset 0 */
+    uint32_t planned_end : 31; /* see struct erased; both are 0 in files of older versions */
+    uint32_t minds_tags : 1;
     uint64_t disk_id;
     uint64_t idx, uncut; /* see struct erased */
 };

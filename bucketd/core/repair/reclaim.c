@@ -47,6 +47,12 @@ static uint64_t soon(const struct reclaim *reclaim, uint64_t now)
     return now + min_u64(reclaim->config.within_ns / 8, SOON_NS);
 }
 
+static bool may_have_tags(const struct segment *part)
+{
+    const bool is_in_memory = part->index != NULL && !index_in_files(part->index);
+    return is_in_memory ? index_term_count(part->index) > 0 : !part->untagged;
+}
+
 /* A replica that was away, or is new, gets erasures that have waited for long. */
 static uint64_t due_of_newest(const struct reclaim *reclaim, uint64_t now)
 {
@@ -141,17 +147,30 @@ static void begin_round(struct reclaim *reclaim)
 }
 
 /* Trimmed events in the segment that the log was in have had to wait, whenever they were trimmed.
- * So a round with trims plans all segments since the last such round. */
+ * So a round with trims plans all segments since the last such round. One that minds tags needs
+ * all trims since the last round with erasures, also those that rounds in between have left. */
 static void begin_scope(struct reclaim *reclaim)
 {
     struct deletions *deletions = reclaim->config.deletions;
-    const uint64_t from = reclaim->trims ? deletions->done.planned_end : reclaim->end;
-    scope_begin(&reclaim->scope, &deletions->touched,
-                reclaim->has_failed ? 0 : min_u64(from, reclaim->end));
-    if (reclaim->rises == UINT64_MAX)
-        scope_find_trims(&reclaim->scope, reclaim->end);
+    const struct segments *segments = reclaim->config.segments;
+    const struct erased *done = &deletions->done;
+    reclaim->minds_tags = false;
+    for (uint32_t i = 0; reclaim->erases && i < segments->count; i++)
+        reclaim->minds_tags |= may_have_tags(&segments->list[i]);
+    reclaim->trims |= reclaim->minds_tags;
+
+    uint64_t from = reclaim->has_failed ? 0 : reclaim->end;
     if (reclaim->trims)
-        reclaim->goal.planned_end = (uint32_t)min_u64(reclaim->end, UINT32_MAX);
+        from = min_u64(from, done->planned_end);
+    if (reclaim->minds_tags)
+        from = min_u64(from, done->minds_tags ? done->uncut : 0);
+    scope_begin(&reclaim->scope, &deletions->touched, from);
+    if (reclaim->minds_tags || reclaim->rises == UINT64_MAX)
+        scope_find_trims(&reclaim->scope, reclaim->end);
+
+    if (reclaim->trims)
+        reclaim->goal.planned_end = (uint32_t)min_u64(reclaim->end, INT32_MAX);
+    reclaim->goal.minds_tags |= reclaim->erases;
     reclaim->has_failed = false;
 }
 
@@ -253,7 +272,9 @@ static void keep_open_prepares(struct reclaim *reclaim)
 
 static void begin_segment(struct reclaim *reclaim, uint64_t segment)
 {
-    const uint64_t seed = reclaim->config.segments->config.hash_seed;
+    const struct segments *segments = reclaim->config.segments;
+    const uint64_t seed = segments->config.hash_seed;
+    uint32_t part = 0;
     reclaim->phase = RECLAIM_PLAN;
     reclaim->cursor = (struct stream_cursor){.segment = segment};
     reclaim->version = 0;
@@ -269,6 +290,8 @@ static void begin_segment(struct reclaim *reclaim, uint64_t segment)
         .sample.seed = seed + reclaim->goal.idx,
         .kept = reclaim->kept,
         .is_only_copy = !wal_config_replicated(&reclaim->wal),
+        .minds_tags = reclaim->minds_tags && segments_find_part(segments, segment, &part) &&
+                      may_have_tags(&segments->list[part]),
         .minds_cuts = (reclaim->erases || reclaim->back_end > 0) &&
                       segment >= reclaim->config.deletions->done.uncut &&
                       !PLANTED(&reclaim->wal, PLANT_CUTS_KEPT),
@@ -279,8 +302,7 @@ static void plan(struct reclaim *reclaim, uint64_t now)
 {
     struct pager *pager = reclaim->config.segments->config.pager;
     pager_enter(pager, &reclaim->wait);
-    const enum err err =
-        scope_is_known(&reclaim->scope) ? plan_some(reclaim) : find_scope(reclaim);
+    const enum err err = scope_is_known(&reclaim->scope) ? plan_some(reclaim) : find_scope(reclaim);
     pager_leave(pager, err == ERR_AGAIN);
     if (err == ERR_AGAIN || reclaim->running)
         return;
@@ -371,7 +393,7 @@ static enum err plan_damaged(struct reclaim *reclaim)
 }
 
 /* The versions of the cursor's stream that go together. Where the newest part of a stream can't be
- * read, nothing counts as trimmed. ERR_AGAIN. */
+ * read, nothing counts as trimmed. ERR_AGAIN; ERR_IO, if no trim may be missed. */
 static enum err plan_stream(struct reclaim *reclaim)
 {
     const struct deletions *deletions = reclaim->config.deletions;
@@ -387,7 +409,7 @@ static enum err plan_stream(struct reclaim *reclaim)
     const enum err err = reclaim->trims && below < end
                              ? runs_find_stream(runs, cursor->partition, name, &i, &newest, NULL)
                              : ERR_NOTFOUND;
-    if (err == ERR_AGAIN)
+    if (err == ERR_AGAIN || (err == ERR_IO && compaction->minds_tags))
         return err;
     if (err == ERR_OK)
         below = max_u64(below, deletions_first(deletions, cursor->partition, name, newest.first));
@@ -397,8 +419,12 @@ static enum err plan_stream(struct reclaim *reclaim)
     if (is_deletions(&cursor->stream.partition_key, name))
         compaction->records += cursor->stream.count;
     if (below > from) {
+        /* A walk that has begun again meets streams twice. */
+        const uint64_t had = erasures_below(&compaction->plan, cursor->partition, name);
+        const uint64_t added = below - min_u64(below, max_u64(from, had));
         erasures_add_below(&compaction->plan, cursor->partition, name, below);
-        compaction->planned += below - from;
+        compaction->planned += added;
+        compaction->trimmed += added;
         compaction->has_erased |= erased > from;
         reclaim->has_trimmed |= below > erased && !PLANTED(&reclaim->wal, PLANT_RUN_KEEPS_TRIMMED);
     }

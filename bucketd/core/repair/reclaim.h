@@ -11,6 +11,9 @@
  *      erasures looks at its segment again.
  *      Nobody can find a trimmed event afterwards, to erase it. So its other copies go before it:
  *      those in the runs, and the prepares and cut entries that lead up to its segment.
+ *      With erasures, a segment with tags also loses all trimmed events, however few they are.
+ *      Erasing by tag finds its events on any one replica, which may have compacted them already.
+ *      So once an erasure is gone, no replica has an event with tags that was trimmed before it.
  *   4. With erasures, the logs that were set aside are removed.
  *   5. segments/erased says so (deletion/erased.h), and other replicas get older entries only from
  *      the files from now on.
@@ -75,6 +78,7 @@ struct reclaim {
     uint64_t goal_rises, end; /* the segment behind its last one */
     struct scope scope;
     bool erases, trims;
+    bool minds_tags; /* it erases, and the log may have tags */
     bool is_whole;
     enum err failed; /* a segment has been left as it is */
     struct wal_config wal;

@@ -59,6 +59,7 @@ enum err rewrite_begin(struct rewrite *rewrite, struct disk *disk, const struct 
     struct segment_header header = wal_header_make(config, start->segment, start->disk_id);
     header.begun_ms = start->begun_ms;
     header.edition = start->edition;
+    header.trimmed = start->trimmed;
     struct buf checkpoint = {0};
     wal_checkpoint_render(config, start->disk_id, &start->state, &start->config, &checkpoint);
     err = wal_front_write(disk, rewrite->file, rewrite->base, &header, &checkpoint);

@@ -29,8 +29,8 @@ struct rewrite {
 /* Where a segment begins: what its checkpoint says. */
 struct rewrite_start {
     uint64_t segment, disk_id;
-    uint64_t begun_ms, edition; /* for its header */
-    struct wal_state state;     /* owns next_seq */
+    uint64_t begun_ms, edition, trimmed; /* for its header */
+    struct wal_state state;              /* owns next_seq */
     struct wal_config_at config;
 };
 /* Takes what the front of the old file tells; `pass` has only been opened. */

@@ -14,6 +14,8 @@ static enum err whole_piece(struct segment_compaction *compaction, struct disk *
 static enum err begin_purge(struct segment_compaction *compaction, struct disk *disk);
 static enum err damaged_piece(struct segment_compaction *compaction);
 static enum err open_old(struct segment_compaction *compaction, struct disk *disk);
+static bool has_new_trims(const struct segment_compaction *compaction,
+                          const struct wal_front *front);
 static bool is_worthwhile(const struct segment_compaction *compaction, struct disk *disk);
 static enum err begin_new(struct segment_compaction *compaction, struct disk *disk);
 static enum err take_entries(struct segment_compaction *compaction, struct disk *disk);
@@ -109,6 +111,7 @@ static enum err open_old(struct segment_compaction *compaction, struct disk *dis
     compaction->start.edition =
         front.header_bad ? compaction->edition
                          : run_next_edition(front.header.edition, (uint32_t)compaction->edition);
+    compaction->start.trimmed = compaction->trimmed;
     compaction->footer = front.footer;
     compaction->next_idx = front.checkpoint.last_idx + 1;
     compaction->piece_bytes = front.header.data_start;
@@ -117,12 +120,22 @@ static enum err open_old(struct segment_compaction *compaction, struct disk *dis
 
     const struct segment_footer *footer = &front.footer;
     const bool may_have_cuts = compaction->minds_cuts && footer->cuts != CUTS_NONE;
-    if (is_worthwhile(compaction, disk) ||
+    if ((compaction->minds_tags && has_new_trims(compaction, &front)) ||
+        is_worthwhile(compaction, disk) ||
         (may_have_cuts && (footer->cuts == CUTS_SOME || footer->entries == 0)))
         return begin_new(compaction, disk);
     compaction->state =
         compaction->has_erased || may_have_cuts ? COMPACTION_LOOKS : COMPACTION_NEEDLESS;
     return ERR_OK;
+}
+
+/* In one log, an event that is trimmed stays so. If no more are than at the last compaction, they
+ * are all empty. The footer can't tell that, because its count includes erased events. A restore,
+ * which may undo trims, resets the header's count. */
+static bool has_new_trims(const struct segment_compaction *compaction,
+                          const struct wal_front *front)
+{
+    return compaction->trimmed > (front->header_bad ? 0 : front->header.trimmed);
 }
 
 /* The plan takes half of the clients' events that have content, or half of the file's bytes. So an
@@ -131,10 +144,9 @@ static bool is_worthwhile(const struct segment_compaction *compaction, struct di
 {
     const struct segment_footer *footer = &compaction->footer;
     const uint64_t gain = compaction->planned - min_u64(compaction->planned, footer->emptied);
-    return gain > 0 &&
-           ((2 * gain) + footer->emptied + compaction->records >= footer->events ||
-            2 * sample_estimate_bytes(&compaction->sample, disk, compaction->segment) >=
-                footer->data_end);
+    return gain > 0 && ((2 * gain) + footer->emptied + compaction->records >= footer->events ||
+                        2 * sample_estimate_bytes(&compaction->sample, disk, compaction->segment) >=
+                            footer->data_end);
 }
 
 static enum err begin_new(struct segment_compaction *compaction, struct disk *disk)

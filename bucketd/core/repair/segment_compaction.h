@@ -23,9 +23,11 @@ struct segment_compaction {
     uint64_t segment, disk_id, edition, hash_seed;
     struct erasures plan; /* the events that are deleted */
     uint64_t planned;     /* how many they are */
-    struct sample sample; /* of those that are trimmed */
+    uint64_t trimmed;     /* those of them below the first version of their stream */
+    struct sample sample; /* of these */
     uint64_t records;     /* its events of `$deletions`, which nobody can delete */
     bool has_erased;      /* some of them must go, however few they are */
+    bool minds_tags;      /* so must all that are trimmed, since they may have tags */
     bool minds_cuts;      /* and so must entries that were cut, and settled prepares */
     struct kept kept;     /* the prepares that aren't settled */
     bool is_only_copy;    /* no other replica can repair it */

@@ -216,6 +216,66 @@ START_TEST(a_round_finds_the_trims_that_nobody_remembers)
 }
 END_TEST
 
+/* One of a segment's events is trimmed, which alone is no reason to compact it. Another one was
+ * erased before, so that the footer counts as many empty events as are trimmed. */
+START_TEST(an_erasure_takes_trimmed_events_with_tags_along)
+{
+    const bool is_tagged = _i > 0;
+    struct bucket_run *run = open_run("");
+    char mark[MARK_LEN];
+    const struct rec_new_event event = {.stream = span_str("t"),
+                                        .name = span_str("e"),
+                                        .payload = mark_of(run->appended, mark),
+                                        .tags = span_str(is_tagged ? "person:7" : "")};
+    const uint32_t id = run->appended++;
+    ck_assert_int_eq(store(run, bucket_run_key(0), id, event, NULL).tag, TAG_append_reply);
+    for (unsigned i = 0; i < 30; i++)
+        append(run, "a");
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 0), 1);
+    let_pass(run, WITHIN_NS);
+    ck_assert_uint_eq(delete_in(run, "t", DELETION_KEEP, 0), 1);
+    for (unsigned round = 0; round < 3; round++) {
+        for (unsigned i = 0; i < 10; i++)
+            append(run, "b");
+        ck_assert_uint_eq(delete_in(run, "b", DELETION_KEEP, 0), 10);
+        let_pass(run, WITHIN_NS);
+    }
+    if (_i == 2) {
+        restart(run);
+        let_pass(run, WITHIN_NS);
+    }
+    ck_assert(is_on_disk(run, id));
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 29), 1);
+    let_pass(run, WITHIN_NS);
+    ck_assert(is_on_disk(run, id) == !is_tagged);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(trimmed_events_with_tags_are_compacted_once)
+{
+    struct bucket_run *run = open_run("");
+    const struct rec_new_event event = {.name = span_str("e"), .tags = span_str("person:7")};
+    for (unsigned i = 0; i < 8; i++) {
+        struct rec_new_event named = event;
+        named.stream = span_str(i == 0 ? "t" : "u");
+        (void)store(run, bucket_run_key(0), run->appended++, named, NULL);
+    }
+    for (unsigned i = 0; i < 30; i++)
+        append(run, "a");
+    ck_assert_uint_eq(delete_in(run, "t", DELETION_KEEP, 0), 1);
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 29), 1);
+    let_pass(run, WITHIN_NS);
+    ck_assert_uint_eq(stats_of(run).rewritten_segments, 2);
+    ck_assert_int_eq(run->mem->disk.ops->unlink(&run->mem->disk, "segments/erased"), ERR_OK);
+    restart(run);
+    let_pass(run, WITHIN_NS);
+    ck_assert_uint_eq(stats_of(run).erasures_waiting, 0);
+    ck_assert_uint_eq(stats_of(run).rewritten_segments, 0);
+    bucket_run_free(run);
+}
+END_TEST
+
 START_TEST(erasures_wait_while_the_disk_is_full_and_have_a_bound)
 {
     struct bucket_run *run = open_filled();
@@ -342,6 +402,8 @@ int main(void)
     tcase_add_loop_test(tcase, trimmed_events_are_weighed, 0, 2);
     tcase_add_test(tcase, a_round_plans_only_the_segments_with_new_deletions);
     tcase_add_loop_test(tcase, a_round_finds_the_trims_that_nobody_remembers, 0, 4);
+    tcase_add_loop_test(tcase, an_erasure_takes_trimmed_events_with_tags_along, 0, 3);
+    tcase_add_test(tcase, trimmed_events_with_tags_are_compacted_once);
     tcase_add_test(tcase, erasures_wait_while_the_disk_is_full_and_have_a_bound);
     SLOW(tcase_add_test(tcase, a_power_cut_at_each_operation_of_a_round));
     tcase_add_test(tcase, a_rule_keeps_the_newest_events);
