@@ -55,6 +55,7 @@ void groups_clear(struct groups *groups)
 bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns)
 {
     struct change_reader reader = changes_read(changes);
+    groups->changes++;
     while (changes_next(&reader)) {
         if (!apply(groups, &reader.change, now_ns))
             return false;
@@ -65,6 +66,7 @@ bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns)
 void groups_look_on(struct groups *groups, struct span changes)
 {
     struct change_reader reader = changes_read(changes);
+    groups->changes++;
     while (changes_next(&reader)) {
         const struct change *change = &reader.change;
         ASSERT(change->kind == CHANGE_NEXT);

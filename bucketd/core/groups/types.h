@@ -98,6 +98,7 @@ struct groups {
 
     /* The leader's (chains.h): */
     bool is_indexed;
+    uint64_t changes; /* This rises whenever a group may have moved on. */
     struct hash_index chains_by_tag, chains_by_group, leases;
     TAILQ_HEAD(, chain) suspects;
 };
