@@ -100,12 +100,17 @@ static enum err search_table(struct id_search *search, struct lookup_table *tabl
 static enum err try_offsets(struct id_search *search, const struct table_hit *hit,
                             struct event_view *ret_event)
 {
+    if (hit->count == 0)
+        return ERR_NOTFOUND;
     uint64_t edition = 0;
-    enum err err = hit->count > 0
-                       ? segments_edition(search->scans->segments, hit->segment, &edition)
-                       : ERR_NOTFOUND;
+    enum err err = segments_edition(search->scans->segments, hit->segment, &edition);
+    if (err == ERR_AGAIN) {
+        const struct event_address place = {.segment = hit->segment, .position = hit->offsets[0]};
+        fetch_alone_ahead(search->scans, place, search->query.count);
+        return err;
+    }
     if (err != ERR_OK || (uint32_t)edition != hit->edition)
-        return err == ERR_AGAIN ? err : ERR_NOTFOUND;
+        return ERR_NOTFOUND;
     for (uint32_t i = 0; i < hit->count; i++) {
         const struct event_address place = {.segment = hit->segment, .position = hit->offsets[i]};
         err = try_address(search, place, ret_event);

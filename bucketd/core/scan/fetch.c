@@ -125,6 +125,12 @@ void fetch_ahead(struct scans *scans, struct fetcher *fetcher)
     }
 }
 
+void fetch_alone_ahead(struct scans *scans, struct event_address place, uint64_t count)
+{
+    struct plan plan = {.planner.plan = plan_read, .scans = scans, .count = count, .place = place};
+    cursor_prefetch(scans->pager, place.segment, place.position, WAL_RECORD_BEGIN, &plan.planner);
+}
+
 enum err fetch_read(struct disk *disk, uint64_t segment, uint64_t offset, size_t len,
                     struct buf *bytes)
 {

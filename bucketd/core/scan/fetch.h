@@ -44,6 +44,8 @@ enum err fetch_copy(struct scans *scans, struct fetcher *fetcher, struct span re
 void fetch_expect(struct scans *scans, struct fetcher *fetcher);
 /* After ERR_AGAIN: the source's next events are read in the same round trip. */
 void fetch_ahead(struct scans *scans, struct fetcher *fetcher);
+/* After ERR_AGAIN: what fetch_alone would read is read in the same round trip. */
+void fetch_alone_ahead(struct scans *scans, struct event_address place, uint64_t count);
 /* Reads a stretch of a data file at once; fewer bytes where the file ends. */
 enum err fetch_read(struct disk *disk, uint64_t segment, uint64_t offset, size_t len,
                     struct buf *bytes) MUST_CHECK;

@@ -1,6 +1,7 @@
 /* The tables of event ids in one bucket: what a lookup costs, and that no fault hides an id. */
 #include "bucketd/core/bucket_internal.h"
 #include "bucketd/core/index/format.h"
+#include "bucketd/core/scan/by_id.h"
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
 
@@ -135,7 +136,8 @@ START_TEST(each_id_is_found_and_a_repeated_append_stores_nothing)
 }
 END_TEST
 
-/* A page of each table without a filter, the segment's header, and the event. */
+/* One job reads a page of each table without a filter. For a hit, one more reads the segment's
+ * header and the event. */
 START_TEST(a_lookup_reads_no_index_and_never_blocks)
 {
     struct bucket_run *run = open_settled(false, _i != 0 ? 1U << 20 : 0);
@@ -145,6 +147,8 @@ START_TEST(a_lookup_reads_no_index_and_never_blocks)
     ck_assert(!is_found(run, NEW_ID));
     ck_assert_uint_eq(run->mem->reads.bytes, _i != 0 ? 0 : 2 * sizeof(struct table_page));
     ck_assert_uint_le(run->mem->reads.jobs, 1);
+    ck_assert(is_found(run, 0));
+    ck_assert_uint_le(run->mem->reads.jobs, _i != 0 ? 2 : 3);
     run->mem->cold = false;
     for (uint32_t number = 0; number < run->appended; number += 29) {
         const uint64_t reads = pager->reads;
@@ -153,6 +157,29 @@ START_TEST(a_lookup_reads_no_index_and_never_blocks)
     }
     ck_assert_uint_eq(run->mem->reads.blocking, 0);
     run->index_unreadable = false;
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_search_goes_back_to_its_bound_and_no_further)
+{
+    struct bucket_run *run = open_settled(_i != 0, 0);
+    struct fetcher fetcher = {0};
+    struct event_view event;
+    for (uint32_t number = 0; number < run->appended; number += 31) {
+        const struct uuid id = id_of(number);
+        struct event_search search = {.left = run->bucket->segments.count};
+        uint64_t segment = 0;
+        uint32_t offset = 0;
+        ck_assert_int_eq(
+            segments_find_event(&run->bucket->segments, &id, &search, &segment, &offset), ERR_OK);
+        for (uint32_t beyond = 0; beyond < 2; beyond++) {
+            const struct id_query query = {&id, (uint32_t)segment + beyond, 1};
+            ck_assert_int_eq(by_id_find(&run->bucket->events.scans, &fetcher, query, &event),
+                             beyond != 0 ? ERR_NOTFOUND : ERR_OK);
+        }
+    }
+    fetcher_release(&fetcher);
     bucket_run_free(run);
 }
 END_TEST
@@ -376,6 +403,7 @@ int main(void)
     TCase *tcase = tcase_create("tables");
     tcase_add_loop_test(tcase, each_id_is_found_and_a_repeated_append_stores_nothing, 0, 4);
     tcase_add_loop_test(tcase, a_lookup_reads_no_index_and_never_blocks, 0, 2);
+    tcase_add_loop_test(tcase, a_search_goes_back_to_its_bound_and_no_further, 0, 2);
     tcase_add_test(tcase, a_seek_visits_the_same_segments_in_both_directions);
     tcase_add_test(tcase, a_large_group_leaves_the_offsets_to_the_index);
     tcase_add_loop_test(tcase, a_compaction_hides_no_id, 0, 2);
