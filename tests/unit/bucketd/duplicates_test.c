@@ -55,6 +55,7 @@ static void setup(void)
     run = bucket_run_new();
     run->config.segment_bytes = 4096;
     run->config.compression = false;
+    run->no_room_in = "segments/runs"; /* lookup tables would spare the indexes in any case */
     bucket_run_open(run);
     for (uint32_t n = 0; n < EVENTS; n++)
         ck_assert(!is_duplicate(n, 0, 0));
