@@ -32,8 +32,9 @@ static void get_run_stats(const struct bucket *bucket, struct bucket_stats *stat
     stats->tables_merging =
         table_scheduler_is_merging(&bucket->id_scheduler) && !wal_disk_full(bucket->wal);
     stats->merging_lacks_room = upkeep->lacks_room;
-    stats->merging_segments = runs->next.to - runs->next.from;
-    stats->merging_percent = 100 * max_u64(upkeep->merged_hash, run_hash_end(&runs->next)) >> 32;
+    const struct upkeep_progress progress = upkeep_progress(upkeep);
+    stats->merging_segments = progress.segments;
+    stats->merging_percent = progress.percent;
 }
 
 void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stats)

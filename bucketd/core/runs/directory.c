@@ -36,7 +36,7 @@ bool runs_open(struct runs *runs, bool are_wanted, bool has_copies)
         runs_release_run(runs, BUF_ITEMS(struct run, &found.pieces) + i);
     buf_release(&found.pieces);
     size_t taken = 0;
-    for (uint32_t i = 0; i <= runs->count; i++)
+    for (uint32_t i = 0; i < runs_any_count(runs); i++)
         taken += run_file_count(runs_any(runs, i));
     return (err != ERR_OK && err != ERR_NOTFOUND) || taken < found.names;
 }
@@ -116,24 +116,25 @@ static struct run take(struct run *piece)
 static void take_chain(struct found *found)
 {
     struct runs *runs = found->runs;
-    struct need need = {.to_max = UINT64_MAX, .is_complete = true};
     while (runs->count < RUNS_MAX - 1) {
-        need.from = runs_end(runs);
+        struct need need = {.from = runs_end(runs), .to_max = UINT64_MAX, .is_complete = true};
+        const bool is_input = need.from < runs_merged_end(runs);
+        if (is_input) {
+            need.to_max = runs_merged_end(runs);
+            need.hash_from = run_hash_end(&runs->outputs[runs->output_count - 1]);
+        }
         struct run *run = find_widest(found, need);
         struct run *begun = find_widest(found, (struct need){need.from, UINT64_MAX, 0, false});
-        if (runs->next.to == 0 && begun != NULL && (run == NULL || begun->to > run->to)) {
-            runs->next = take(begun);
-            runs->kept = runs->count;
-            need.to_max = runs->next.to;
-            need.hash_from = run_hash_end(&runs->next);
-        } else if (run != NULL) {
+        if (!is_input && runs->output_count < RUN_MERGES_MAX && begun != NULL &&
+            (run == NULL || begun->to > run->to))
+            runs->outputs[runs->output_count++] = take(begun);
+        else if (run != NULL)
             runs->list[runs->count++] = take(run);
-        } else {
+        else
             break;
-        }
     }
-    if (runs->next.to > runs_end(runs) + RUNS_MERGED_SEGMENTS_MAX) /* an input is lost */
-        runs_void(runs, runs->next.from);
+    if (runs_merged_end(runs) > runs_end(runs) + RUNS_MERGED_SEGMENTS_MAX) /* An input is lost. */
+        runs_void(runs, runs->outputs[runs->output_count - 1].from);
     runs_drop_void(runs);
 }
 
@@ -160,7 +161,7 @@ struct leftovers {
 static bool is_listed(const struct runs *runs, const char *path)
 {
     const char *hash = strrchr(path, '-');
-    for (uint32_t i = 0; hash != NULL && i <= runs->count; i++) {
+    for (uint32_t i = 0; hash != NULL && i < runs_any_count(runs); i++) {
         const struct run *run = runs_any(runs, i);
         const size_t k = run_find_file(run, strtoull(hash + 1, NULL, 16));
         if (k < run_file_count(run) && strcmp(run_file_at(run, k)->path, path) == 0)

@@ -34,25 +34,27 @@ static uint64_t bytes_read(const struct run_merge *merge)
 struct run_merge *run_merge_new(const struct runs *runs, const struct run_settings *settings)
 {
     const struct segments *segments = runs->segments;
-    const uint64_t hash = run_hash_end(&runs->next);
-    const size_t count = runs->count - runs->kept + (runs->next.to - runs_end(runs));
+    const struct run *output = &runs->outputs[runs->output_count - 1];
+    const uint64_t hash = run_hash_end(output);
+    const uint32_t first = runs_find(runs, output->from), end = runs_find(runs, output->to);
+    const size_t count = end - first + runs_merged_segments(runs);
     struct run_merge *merge = calloc(1, sizeof *merge + count * sizeof *merge->inputs);
     ASSERT(merge != NULL);
     merge->settings = *settings;
     merge->writer.header = (struct run_header){.id = {.cluster_id = segments->salt.cluster_id,
                                                       .bucket = segments->salt.bucket,
                                                       .disk_id = wal_disk_id(segments->config.wal),
-                                                      .from = runs->next.from,
-                                                      .to = runs->next.to},
+                                                      .from = output->from,
+                                                      .to = output->to},
                                                .hash_from = hash,
                                                .has_copies = settings->has_copies};
-    for (const struct run *run = runs->list + runs->kept; run < runs->list + runs->count; run++) {
+    for (const struct run *run = runs->list + first; run < runs->list + end; run++) {
         struct merge_input *input = &merge->inputs[merge->input_count++];
         input->run = run;
         input->next_file = run_find_file(run, hash);
         run_reader_begin(&input->reader, run_file_at(run, input->next_file++), hash);
     }
-    for (uint64_t segment = runs_end(runs); segment < runs->next.to; segment++) {
+    for (uint64_t segment = runs_end(runs); segment < output->to; segment++) {
         struct sorter *sorter = &merge->inputs[merge->input_count++].sorter;
         *sorter = (struct sorter){.salt = segments->salt,
                                   .hash_from = hash,

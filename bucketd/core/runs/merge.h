@@ -1,5 +1,5 @@
-/* Writes the next file of runs->next, in pieces: from the runs that it replaces, and from the
- * segments behind them. Its memory doesn't depend on their sizes. */
+/* Writes the next file of the newest output, in pieces: from the runs that it replaces, and from
+ * the segments behind them. Its memory doesn't depend on their sizes. */
 #pragma once
 
 #include "bucketd/core/runs/runs.h"

@@ -24,6 +24,7 @@ static enum err find_slot(struct runs *runs, struct run_file *file, uint32_t has
 static void free_page(struct runs *runs, struct directory_page *page);
 static void free_file(struct runs *runs, struct run_file *file);
 static void drop_from(struct runs *runs, uint32_t count);
+static void drop_replaced(struct runs *runs, const struct run *output);
 
 size_t run_find_file(const struct run *run, uint64_t hash)
 {
@@ -40,6 +41,7 @@ size_t run_find_file(const struct run *run, uint64_t hash)
 
 void run_add_file(struct run *run, struct run_file *file)
 {
+    ASSERT(run->files.len == 0 || run_hash_end(run) == file->header.hash_from);
     buf_append(&run->files, (const void *)&file, sizeof(void *));
 }
 
@@ -51,16 +53,22 @@ void runs_init(struct runs *runs, struct segments *segments)
 
 void runs_release(struct runs *runs)
 {
-    runs_release_run(runs, &runs->next);
+    while (runs->output_count > 0)
+        runs_release_run(runs, &runs->outputs[--runs->output_count]);
     drop_from(runs, 0);
     run_search_release(&runs->search);
 }
 
 /* --- lookups --- */
 
-static bool is_merged(const struct runs *runs, uint32_t hash)
+/* Returns the output that ends at this segment if it has this hash already, or else NULL. */
+static struct run *find_output(struct runs *runs, uint64_t to, uint32_t hash)
 {
-    return hash < run_hash_end(&runs->next);
+    for (struct run *run = runs->outputs; run < runs->outputs + runs->output_count; run++) {
+        if (run->to == to && hash < run_hash_end(run))
+            return run;
+    }
+    return NULL;
 }
 
 /* While the log has holes, the segments' parts aren't numbered as the segments are. */
@@ -76,9 +84,11 @@ void runs_begin_search(struct runs *runs, struct run_search *search, uint32_t pa
     search->partition = partition;
     search->stream = stream;
     search->hash = run_hash(&runs->segments->salt, partition, stream);
-    const bool merged = is_merged(runs, search->hash);
-    search->left = merged ? runs->kept + 1 : runs->count;
-    search->covered = (uint32_t)(merged ? runs->next.to : runs_end(runs));
+    uint64_t end = runs_end(runs);
+    if (runs_merged_end(runs) > end &&
+        find_output(runs, runs_merged_end(runs), search->hash) != NULL)
+        end = runs_merged_end(runs);
+    search->covered = search->left = (uint32_t)end;
 }
 
 enum err runs_search(struct runs *runs, struct run_search *search, uint64_t version,
@@ -95,8 +105,10 @@ enum err runs_search(struct runs *runs, struct run_search *search, uint64_t vers
         }
         if (search->left == 0 || (waits && version == UINT64_MAX))
             return waits ? ERR_AGAIN : ERR_NOTFOUND;
-        const bool is_next = --search->left == runs->kept && is_merged(runs, search->hash);
-        struct run *run = is_next ? &runs->next : &runs->list[search->left];
+        struct run *run = find_output(runs, search->left, search->hash);
+        if (run == NULL)
+            run = &runs->list[runs_find(runs, search->left) - 1];
+        search->left = (uint32_t)run->from;
         const enum err err = look_into(runs, search, run);
         waits |= err == ERR_AGAIN;
         if (err != ERR_OK && err != ERR_AGAIN) {
@@ -236,14 +248,14 @@ void runs_on_void_address(struct runs *runs, struct run *run)
     uint64_t items = 0;
     for (size_t i = 0; i < run_file_count(run); i++)
         items += run_file_at(run, i)->header.items;
-    if (run->void_reads < items / VOID_READ_ITEMS || runs->next.to != 0)
+    if (run->void_reads < items / VOID_READ_ITEMS || runs->output_count > 0)
         return;
     runs_on_outdated(runs, run->from);
 }
 
 void runs_on_outdated(struct runs *runs, uint64_t segment)
 {
-    for (uint32_t i = 0; i <= runs->count && segment < runs->void_from; i++) {
+    for (uint32_t i = 0; i < runs_any_count(runs) && segment < runs->void_from; i++) {
         const struct run *run = runs_any(runs, i);
         if (run->to <= segment)
             continue;
@@ -278,37 +290,54 @@ void runs_drop_void(struct runs *runs)
     uint32_t count = runs->count;
     while (count > 0 && runs->list[count - 1].to > runs->void_from)
         count--;
-    if (runs->next.to > runs->void_from) {
-        count = runs->next.files.len > 0 ? (uint32_t)min_u64(count, runs->kept) : count;
-        runs_release_run(runs, &runs->next);
+    while (runs_merged_end(runs) > runs->void_from) {
+        struct run *output = &runs->outputs[--runs->output_count];
+        if (output->files.len > 0)
+            count = (uint32_t)min_u64(count, runs_find(runs, output->from));
+        runs_release_run(runs, output);
     }
     drop_from(runs, count);
     runs->void_from = UINT64_MAX;
     runs_tidy(runs);
 }
 
+void runs_begin_merge(struct runs *runs, uint64_t from, uint64_t to)
+{
+    ASSERT(runs->output_count < RUN_MERGES_MAX && from >= runs_merged_end(runs));
+    runs->outputs[runs->output_count++] = (struct run){.from = from, .to = to};
+}
+
+void runs_drop_empty_output(struct runs *runs)
+{
+    if (runs->output_count > 0 && runs->outputs[runs->output_count - 1].files.len == 0)
+        runs_release_run(runs, &runs->outputs[--runs->output_count]);
+}
+
 void runs_add_merged(struct runs *runs, struct run_file *file)
 {
-    run_add_file(&runs->next, file);
+    struct run *output = &runs->outputs[runs->output_count - 1];
+    run_add_file(output, file);
     if (file->header.hash_end == RUN_HASH_END) {
-        drop_from(runs, runs->kept);
-        runs->list[runs->count++] = runs->next;
-        runs->next = (struct run){0};
+        const uint32_t first = runs_find(runs, output->from), end = runs_find(runs, output->to);
+        const uint32_t behind = runs->count - end;
+        for (uint32_t i = first; i < end; i++)
+            runs_release_run(runs, &runs->list[i]);
+        runs->count = first + 1 + behind;
+        ASSERT(runs->count <= RUNS_MAX);
+        memmove(runs->list + first + 1, runs->list + end, behind * sizeof *runs->list);
+        runs->list[first] = *output;
+        *output = (struct run){0};
+        runs->output_count--;
     }
     runs_tidy(runs);
 }
 
 void runs_tidy(struct runs *runs)
 {
-    for (uint32_t i = runs->kept; runs->next.to != 0 && i < runs->count; i++) {
-        struct run *run = &runs->list[i];
-        const size_t replaced = run_find_file(run, run_hash_end(&runs->next));
-        for (size_t k = 0; k < replaced; k++)
-            free_file(runs, run_file_at(run, k));
-        buf_consume(&run->files, replaced * sizeof(void *));
-    }
+    for (uint32_t i = 0; i < runs->output_count; i++)
+        drop_replaced(runs, &runs->outputs[i]);
     runs->bytes = runs->copied_bytes = 0;
-    for (uint32_t i = 0; i <= runs->count; i++) {
+    for (uint32_t i = 0; i < runs_any_count(runs); i++) {
         const struct run *run = runs_any(runs, i);
         for (size_t k = 0; k < run_file_count(run); k++) {
             runs->bytes += run_file_bytes(run_file_at(run, k));
@@ -323,6 +352,17 @@ void runs_release_run(struct runs *runs, struct run *run)
         free_file(runs, run_file_at(run, i));
     buf_release(&run->files);
     *run = (struct run){0};
+}
+
+static void drop_replaced(struct runs *runs, const struct run *output)
+{
+    for (uint32_t i = runs_find(runs, output->from); i < runs_find(runs, output->to); i++) {
+        struct run *run = &runs->list[i];
+        const size_t replaced = run_find_file(run, run_hash_end(output));
+        for (size_t k = 0; k < replaced; k++)
+            free_file(runs, run_file_at(run, k));
+        buf_consume(&run->files, replaced * sizeof(void *));
+    }
 }
 
 static void drop_from(struct runs *runs, uint32_t count)

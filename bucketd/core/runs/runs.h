@@ -4,6 +4,7 @@
  *
  *   runs.c      their list, and lookups in it
  *   directory.c which files a start takes, and the removal of the others
+ *   policy.c    chooses the next merge, and pace.c limits its rate
  *   upkeep.c    decides what is done to them next: a merge, an erasure, a check, a removal
  *   merge.c     writes a file from runs and segments, with sorter.c and writer.c
  *   erase.c     takes erased content out of a file
@@ -14,6 +15,8 @@
 #include "bucketd/core/runs/file.h"
 
 #define RUNS_MAX 24U
+/* At most this many merges are unfinished at a time. */
+#define RUN_MERGES_MAX 6U
 /* Segments that one merge takes, at most. */
 #define RUNS_MERGED_SEGMENTS_MAX 3U
 
@@ -55,7 +58,7 @@ struct run_search {
     uint32_t partition, hash;
     struct span stream;
     uint32_t covered; /* so many segments are; 0: no run is used */
-    uint32_t left;    /* runs that weren't looked at */
+    uint32_t left;    /* The runs of the segments below this one weren't searched yet. */
     struct buf hits, slots;
 
     /* The hit that was unpacked last. Each item has the offset of its event: in its segment, or
@@ -69,10 +72,10 @@ struct runs {
     struct segments *segments;
     struct run list[RUNS_MAX]; /* the oldest first, from segment 0 on without a gap */
     uint32_t count;
-    /* What a merge has written so far; its `to` is 0 if none has begun. For its hashes, it has
-     * taken the place of the runs behind the first `kept`, whose files for them are gone. */
-    struct run next;
-    uint32_t kept;
+    /* What unfinished merges have written so far, the oldest first. For its hashes, each has taken
+     * the place of the runs that it covers, whose files for those hashes are gone. */
+    struct run outputs[RUN_MERGES_MAX];
+    uint32_t output_count;
     uint64_t void_from;                 /* runs that reach beyond this segment are to be dropped */
     uint64_t bytes, copied_bytes;       /* of all files */
     uint64_t damaged;                   /* counts runs that were dropped for it */
@@ -96,16 +99,47 @@ static inline uint64_t runs_end(const struct runs *runs)
     return runs->count > 0 ? runs->list[runs->count - 1].to : 0;
 }
 
-static inline bool runs_have_files(const struct runs *runs)
+/* Returns the first segment behind all unfinished merges, or 0 if there is none. */
+static inline uint64_t runs_merged_end(const struct runs *runs)
 {
-    return runs->count > 0 || runs->next.files.len > 0;
+    return runs->output_count > 0 ? runs->outputs[runs->output_count - 1].to : 0;
 }
 
-/* The i-th of the `count` + 1 runs that have files: the last one is `next`. */
+/* Counts the segments that the newest merge reads from the log. A large merge reads none. */
+static inline uint32_t runs_merged_segments(const struct runs *runs)
+{
+    return (uint32_t)(max_u64(runs_merged_end(runs), runs_end(runs)) - runs_end(runs));
+}
+
+/* Only the newest output can be without a file. */
+static inline bool runs_have_files(const struct runs *runs)
+{
+    return runs->count > 0 || runs->outputs[0].files.len > 0;
+}
+
+/* Counts the complete runs and the outputs, */
+static inline uint32_t runs_any_count(const struct runs *runs)
+{
+    return runs->count + runs->output_count;
+}
+
+/* and returns the i-th of them. The outputs come last. */
 static inline const struct run *runs_any(const struct runs *runs, uint32_t i)
 {
-    return i < runs->count ? &runs->list[i] : &runs->next;
+    return i < runs->count ? &runs->list[i] : &runs->outputs[i - runs->count];
 }
+
+/* Returns the index of the first run that begins at this segment or later, or else `count`. */
+static inline uint32_t runs_find(const struct runs *runs, uint64_t segment)
+{
+    uint32_t i = runs->count;
+    while (i > 0 && runs->list[i - 1].from >= segment)
+        i--;
+    return i;
+}
+
+/* Aborts unless the invariants above hold. The simulators call it after each step. */
+void runs_check_invariants(const struct runs *runs);
 
 /* --- lookups --- */
 
@@ -149,8 +183,12 @@ static inline void runs_void(struct runs *runs, uint64_t segment)
 /* --- changes of the list; the files that they leave out stay on the disk --- */
 
 void runs_drop_void(struct runs *runs);
-/* Takes the next file of `next`. */
+/* Adds an output without files, behind all others. */
+void runs_begin_merge(struct runs *runs, uint64_t from, uint64_t to);
+/* Forgets the newest output if it has no file. */
+void runs_drop_empty_output(struct runs *runs);
+/* Takes the next file of the newest output. With its last file, the output replaces its inputs. */
 void runs_add_merged(struct runs *runs, struct run_file *file);
-/* Drops the files that `next` has replaced, and counts the bytes of the others. */
+/* Drops the files that the outputs have replaced, and counts the bytes of the others. */
 void runs_tidy(struct runs *runs);
 void runs_release_run(struct runs *runs, struct run *run);

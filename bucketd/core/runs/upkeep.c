@@ -3,13 +3,9 @@
 
 #include <inttypes.h>
 
+#include "bucketd/core/runs/policy.h"
+
 #define NS_PER_S 1000000000ULL
-/* So many uncovered segments start a merge. Each run is so many times as wide as the next one. Then
- * a stream is in about two runs at any size, and an event is written a few times. */
-#define MERGE_SEGMENTS 2U
-#define RUN_RATIO      3U
-/* While merges are behind, they cover segments first, and leave up to so many runs as they are. */
-#define BEHIND_RUNS_MAX 12U
 /* A flush of the log waits for what has gone to the disk before it, so pieces are small. */
 #define PIECE_BYTES       (256U << 10)
 #define CHECK_PIECE_BYTES (4U << 20)
@@ -73,7 +69,10 @@ static struct merge_backlog backlog_of(const struct upkeep *upkeep)
 {
     if (upkeep->config.content == RUN_CONTENT_NONE)
         return (struct merge_backlog){0};
-    return (struct merge_backlog){.uncovered = upkeep_uncovered(upkeep)};
+    const struct runs *runs = upkeep->config.runs;
+    const uint64_t uncovered = upkeep_uncovered(upkeep);
+    return (struct merge_backlog){uncovered,
+                                  merge_policy_overdue(runs, runs_end(runs) + uncovered)};
 }
 
 void upkeep_init(struct upkeep *upkeep, const struct upkeep_config *config)
@@ -149,6 +148,19 @@ uint64_t upkeep_uncovered(const struct upkeep *upkeep)
     return segments->list[segments->count - 1].number - runs_end(upkeep->config.runs);
 }
 
+struct upkeep_progress upkeep_progress(const struct upkeep *upkeep)
+{
+    const struct runs *runs = upkeep->config.runs;
+    const struct run *oldest = &runs->outputs[0];
+    if (runs->output_count == 0) {
+        const struct merge_choice due = merge_policy_choose(runs, (struct merge_candidates){0});
+        return (struct upkeep_progress){.segments = upkeep->lacks_room ? 0 : due.to - due.from};
+    }
+    const uint64_t hash = runs->output_count == 1 ? upkeep->merged_hash : 0;
+    return (struct upkeep_progress){.segments = oldest->to - oldest->from,
+                                    .percent = 100 * max_u64(hash, run_hash_end(oldest)) >> 32};
+}
+
 /* --- decisions --- */
 
 uint64_t upkeep_turn(struct upkeep *upkeep, uint64_t now, struct upkeep_state state)
@@ -220,7 +232,7 @@ static uint64_t start_next(struct upkeep *upkeep, uint64_t now, bool may_merge)
         uint64_t next = upkeep->has_leftovers && !erases ? upkeep->sweep_ns : UINT64_MAX;
         if (erases)
             next = min_u64(next, upkeep->erase_ns);
-        const uint64_t retry_ns = max_u64(merge_ns, upkeep->not_before_ns);
+        const uint64_t retry_ns = max_u64(merge_ns, upkeep->not_before_ns); /* It may be new. */
         if (may_merge && now < retry_ns)
             next = min_u64(next, retry_ns);
         if (may_merge && upkeep->check_from != UINT64_MAX)
@@ -234,7 +246,7 @@ static bool fill_batch(struct upkeep *upkeep)
 {
     struct runs *runs = upkeep->config.runs;
     const uint64_t segment = upkeep->batch_segment = upkeep->erased_segment;
-    const uint64_t end = runs->next.files.len > 0 ? runs->next.to : runs_end(runs);
+    const uint64_t end = runs_end(runs) + runs_merged_segments(runs);
     const bool has_content = runs_have_files(runs) &&
                              upkeep->config.content == RUN_CONTENT_EVENTS &&
                              (segment == UPKEEP_ANY_SEGMENT || segment < end);
@@ -255,34 +267,26 @@ static uint64_t count_mergeable(const struct runs *runs)
     uint64_t count = 0;
     for (uint64_t i = runs_end(runs); i + 1 < segments->count; i++) {
         const struct index *index = segments->list[i].index;
-        if ((index != NULL && !index_in_files(index)) || ++count > RUNS_MERGED_SEGMENTS_MAX)
+        if ((index != NULL && !index_in_files(index)) || ++count == MERGE_POLICY_MANY_SEGMENTS)
             break;
     }
     return count;
 }
 
-/* Chooses runs->next. Runs that have more than the log are full of trimmed events, which a merge of
- * all of them drops. If there is nothing to merge, the one run is built anew. */
+/* Returns true if the newest output is to get its next file. */
 static bool choose_merge(struct runs *runs)
 {
-    const uint64_t mergeable = count_mergeable(runs);
     const uint64_t log_bytes = wal_written_bytes(runs->segments->config.wal);
-    const bool is_bloated = runs->copied_bytes > log_bytes + log_bytes / 4;
-    const bool is_behind = mergeable > RUNS_MERGED_SEGMENTS_MAX;
-    if (is_bloated && runs->count == 1 && mergeable == 0)
+    const struct merge_candidates log = {.segments = count_mergeable(runs),
+                                         .are_runs_bloated =
+                                             runs->copied_bytes > log_bytes + log_bytes / 4};
+    const struct merge_choice choice = merge_policy_choose(runs, log);
+    if (choice.action == MERGE_REBUILD)
         runs_void(runs, 0);
-    if (runs->void_from == 0 || (!is_bloated && mergeable < MERGE_SEGMENTS))
-        return false;
-    uint64_t from = runs_end(runs);
-    const uint64_t to = from + (is_behind ? MERGE_SEGMENTS : mergeable);
-    const bool takes_runs = !is_behind || runs->count >= BEHIND_RUNS_MAX;
-    for (runs->kept = runs->count; runs->kept > 0; from = runs->list[--runs->kept].from) {
-        const bool is_narrow = from - runs->list[runs->kept - 1].from < RUN_RATIO * (to - from);
-        if (!is_bloated && !(takes_runs && is_narrow) && runs->kept < RUNS_MAX - 1)
-            break;
-    }
-    runs->next = (struct run){.from = from, .to = to};
-    return true;
+    if (choice.action == MERGE_BEGIN)
+        runs_begin_merge(runs, choice.from, choice.to);
+    /* After a start, the index of a segment that the merge needs may not be in files yet. */
+    return runs->output_count > 0 && log.segments >= runs_merged_segments(runs);
 }
 
 /* True: upkeep->merge has a piece to do. */
@@ -290,10 +294,7 @@ static bool plan_merge(struct upkeep *upkeep)
 {
     struct runs *runs = upkeep->config.runs;
     upkeep->lacks_room = false;
-    if (runs->next.to == 0 && !choose_merge(runs))
-        return false;
-    /* After a start, the index of one of its segments may still be being written. */
-    if (upkeep->merge == NULL && runs_end(runs) + count_mergeable(runs) < runs->next.to)
+    if (upkeep->merge == NULL && !choose_merge(runs))
         return false;
     upkeep->lacks_room = !has_room(upkeep);
     if (upkeep->lacks_room) {
@@ -348,8 +349,7 @@ static void end_merge(struct upkeep *upkeep)
     run_merge_free(upkeep->merge);
     upkeep->merge = NULL;
     upkeep->merged_hash = 0;
-    if (runs->next.files.len == 0)
-        runs->next = (struct run){0};
+    runs_drop_empty_output(runs);
 }
 
 /* --- jobs --- */
@@ -365,7 +365,7 @@ static void start(struct upkeep *upkeep, enum upkeep_work what, uint64_t now)
     if (what == UPKEEP_MERGE) {
         upkeep->job.kind = JOB_MERGE;
         upkeep->job.segment = runs_end(runs);
-        upkeep->job.indexes = (uint32_t)(runs->next.to - runs_end(runs));
+        upkeep->job.indexes = runs_merged_segments(runs);
     }
     env_start_job(env_of(upkeep), &upkeep->job);
 }
@@ -387,24 +387,30 @@ static void work(struct job *job, struct disk *disk)
     }
 }
 
-/* The runs behind one that fails are dropped with it. */
+/* A run that fails is dropped with all that reach beyond its start. The others must still be erased
+ * from, so a failure doesn't end the batch. */
 static enum err erase(struct upkeep *upkeep, struct disk *disk)
 {
     const struct runs *runs = upkeep->config.runs;
-    const bool spares_next = PLANTED(settings_of(upkeep), PLANT_RUN_MERGED_NOT_ERASED);
-    for (uint32_t i = 0; i < runs->count + !spares_next; i++) {
-        const uint64_t segment = upkeep->batch_segment;
-        upkeep->failed = runs_any(runs, i);
-        if (segment != UPKEEP_ANY_SEGMENT &&
-            (segment < upkeep->failed->from || segment >= upkeep->failed->to))
+    const bool spares_outputs = PLANTED(settings_of(upkeep), PLANT_RUN_MERGED_NOT_ERASED);
+    const uint64_t segment = upkeep->batch_segment;
+    enum err result = ERR_OK;
+    for (uint32_t i = 0; i < (spares_outputs ? runs->count : runs_any_count(runs)); i++) {
+        const struct run *run = runs_any(runs, i);
+        const bool is_dropped = result != ERR_OK && run->to > upkeep->failed->from;
+        const bool has_events =
+            segment == UPKEEP_ANY_SEGMENT || (segment >= run->from && segment < run->to);
+        if (is_dropped || !has_events)
             continue;
-        for (size_t k = 0; k < run_file_count(upkeep->failed); k++) {
-            const enum err err = run_erase(disk, run_file_at(upkeep->failed, k), &upkeep->batch);
-            if (err != ERR_OK)
-                return err;
+        enum err err = ERR_OK;
+        for (size_t k = 0; err == ERR_OK && k < run_file_count(run); k++)
+            err = run_erase(disk, run_file_at(run, k), &upkeep->batch);
+        if (err != ERR_OK) {
+            upkeep->failed = run;
+            result = err;
         }
     }
-    return ERR_OK;
+    return result;
 }
 
 /* --- their ends --- */

@@ -105,3 +105,10 @@ bool upkeep_make_room(struct upkeep *upkeep);
 void upkeep_check(struct upkeep *upkeep);
 /* Sealed segments that no run covers. */
 uint64_t upkeep_uncovered(const struct upkeep *upkeep);
+
+/* The widest merge that is unfinished, or else a large one that is about to begin. */
+struct upkeep_progress {
+    uint64_t segments; /* 0 if there is none */
+    uint64_t percent;
+};
+struct upkeep_progress upkeep_progress(const struct upkeep *upkeep);

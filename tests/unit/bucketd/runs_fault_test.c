@@ -62,13 +62,13 @@ START_TEST(a_power_cut_at_each_operation_of_a_merge)
         cut->run->mem->crash_at = cut->run->mem->ops + at;
         let_pass(cut->run, QUIET_NS);
         const bool has_crashed = cut->run->mem->crashed;
-        const uint64_t reached = run_hash_end(&runs_of(cut)->next);
+        const uint64_t reached = run_hash_end(runs_of(cut)->outputs);
         struct model *after =
             model_on(model, mem_disk_crash(cut->run->mem, at), RUN_CONTENT_EVENTS);
         const struct runs *runs = runs_of(after);
         ck_assert_uint_ge(runs_end(runs), 8);
-        ck_assert(runs_end(runs) == 10 || run_hash_end(&runs->next) >= reached);
-        resumed += runs->next.to != 0;
+        ck_assert(runs_end(runs) == 10 || run_hash_end(runs->outputs) >= reached);
+        resumed += runs->output_count;
         model_check(after);
         let_pass(after->run, QUIET_NS);
         model_check_merged(after);
@@ -110,6 +110,149 @@ START_TEST(a_fault_at_each_operation_of_an_erasure)
         model_free(after);
         model_free_crashed(hit);
     }
+    model_free(model);
+}
+END_TEST
+
+static void hold_merges(struct model *model, bool are_held)
+{
+    model->run->bucket->upkeep.not_before_ns = are_held ? UINT64_MAX : 0;
+}
+
+/* Lets merges go on until there are so many outputs, and the newest one has so many files. */
+static void merge_until(struct model *model, uint32_t outputs, size_t files, bool is_large)
+{
+    const struct runs *runs = runs_of(model);
+    hold_merges(model, false);
+    for (unsigned step = 0;
+         runs->output_count != outputs || run_file_count(&runs->outputs[outputs - 1]) < files ||
+         (runs_merged_segments(runs) == 0) != is_large;
+         step++) {
+        ck_assert_uint_lt(step, 100000);
+        let_pass(model->run, 10000);
+        runs_check_invariants(runs);
+    }
+    hold_merges(model, true);
+}
+
+/* A large merge is unfinished. Behind it lie a complete run and an unfinished small merge. */
+static struct model *amid_two_merges(void)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    const struct runs *runs = runs_of(model);
+    hold_merges(model, true);
+    model_fill(model, 25);
+    merge_until(model, 1, 3, true);
+    model_fill(model, bucket_run_segments(model->run) + 9);
+    while (runs_end(runs) < runs->outputs[0].to + 3) {
+        hold_merges(model, false);
+        let_pass(model->run, 10000);
+    }
+    merge_until(model, 2, 1, false);
+    return model;
+}
+
+START_TEST(small_merges_go_on_during_a_large_one_and_through_a_start)
+{
+    struct model *model = amid_two_merges();
+    const uint64_t end = runs_end(runs_of(model)), bytes = runs_of(model)->bytes;
+    model_check(model);
+    restart(model->run);
+    const struct runs *runs = runs_of(model);
+    ck_assert(runs->output_count == 2 && runs_end(runs) == end && runs->bytes == bytes);
+    while (stats_of(model->run).merging_segments > 0) {
+        runs_check_invariants(runs);
+        model_check(model);
+        let_pass(model->run, 4 * NS_PER_MS);
+    }
+    let_pass(model->run, QUIET_NS);
+    model_check_merged(model);
+    ck_assert_uint_eq(stats_of(model->run).runs_damaged, 0);
+    model_free(model);
+}
+END_TEST
+
+START_TEST(any_file_of_two_merges_may_be_lost)
+{
+    struct model *model = amid_two_merges();
+    for (uint32_t i = 0; i < runs_any_count(runs_of(model)); i++) {
+        const struct run *run = runs_any(runs_of(model), i);
+        for (size_t k = 0; k < run_file_count(run); k++) {
+            struct mem_disk *mem = mem_disk_copy(model->run->mem);
+            ck_assert_int_eq(mem->disk.ops->unlink(&mem->disk, run_file_at(run, k)->path), ERR_OK);
+            struct model *after = model_on(model, mem, RUN_CONTENT_EVENTS);
+            runs_check_invariants(runs_of(after));
+            model_check(after);
+            let_pass(after->run, QUIET_NS);
+            model_check_merged(after);
+            model_check(after);
+            model_free(after);
+        }
+    }
+    model_free(model);
+}
+END_TEST
+
+START_TEST(a_power_cut_at_each_operation_of_two_merges)
+{
+    struct model *model = amid_two_merges();
+    for (uint64_t at = 1, end = 0; end == 0; at += 1 + at / 64) {
+        struct model *cut = model_on(model, mem_disk_copy(model->run->mem), RUN_CONTENT_EVENTS);
+        cut->run->mem->crash_at = cut->run->mem->ops + at;
+        let_pass(cut->run, QUIET_NS);
+        end = !cut->run->mem->crashed;
+        struct model *after =
+            model_on(model, mem_disk_crash(cut->run->mem, at), RUN_CONTENT_EVENTS);
+        runs_check_invariants(runs_of(after));
+        ck_assert_uint_ge(runs_end(runs_of(after)), runs_end(runs_of(cut)));
+        model_check(after);
+        ck_assert_uint_eq(stats_of(after->run).runs_damaged, 0);
+        model_free(after);
+        model_free_crashed(cut);
+    }
+    model_free(model);
+}
+END_TEST
+
+/* The failure of a run behind a large merge must not spare what that merge has written. */
+START_TEST(an_erasure_reaches_every_output_whichever_run_fails)
+{
+    struct model *model = amid_two_merges();
+    const struct runs *runs = runs_of(model);
+    uint32_t i = 0;
+    while (run_hash(&runs->segments->salt, 0, span_str(model->streams[i].name)) >=
+           run_hash_end(runs->outputs))
+        ck_assert_uint_lt(++i, MODEL_STREAMS);
+    for (uint64_t version = 0; version < model->streams[i].next; version++)
+        model_erase(model, i, version);
+    const struct run *behind = &runs->list[runs_find(runs, runs->outputs[0].to)];
+    for (size_t k = 0; _i == 1 && k < run_file_count(behind); k++)
+        mem_disk_resize(model->run->mem, run_file_at(behind, k)->path, 1);
+    let_pass(model->run, 5 * QUIET_NS);
+    runs_check_invariants(runs);
+    ck_assert(stats_of(model->run).erasures_waiting == 0 && runs->output_count > 0);
+    ck_assert_uint_eq(stats_of(model->run).runs_damaged, _i == 1);
+    for (uint64_t version = 0; version < model->streams[i].next; version++)
+        ck_assert(!is_in_runs(model, i, version));
+    model_check(model);
+    model_free(model);
+}
+END_TEST
+
+START_TEST(a_full_disk_ends_all_merges)
+{
+    struct model *model = amid_two_merges();
+    struct bucket_run *run = model->run;
+    hold_merges(model, false);
+    ck_assert(upkeep_make_room(&run->bucket->upkeep));
+    run->mem->capacity = 1;
+    let_pass(run, QUIET_NS);
+    runs_check_invariants(runs_of(model));
+    ck_assert_uint_eq(run_dir_of(run->mem, (struct span){0}).files, 0);
+    run->mem->capacity = 0;
+    let_pass(run, 2 * QUIET_NS);
+    model_check_merged(model);
+    model_check(model);
     model_free(model);
 }
 END_TEST
@@ -343,6 +486,11 @@ int main(void)
     tcase_add_test(tcase, a_merge_replaces_its_inputs_file_by_file);
     SLOW(tcase_add_test(tcase, a_power_cut_at_each_operation_of_a_merge));
     SLOW(tcase_add_loop_test(tcase, a_fault_at_each_operation_of_an_erasure, 0, 2));
+    tcase_add_test(tcase, small_merges_go_on_during_a_large_one_and_through_a_start);
+    SLOW(tcase_add_test(tcase, any_file_of_two_merges_may_be_lost));
+    SLOW(tcase_add_test(tcase, a_power_cut_at_each_operation_of_two_merges));
+    tcase_add_loop_test(tcase, an_erasure_reaches_every_output_whichever_run_fails, 0, 2);
+    SLOW(tcase_add_test(tcase, a_full_disk_ends_all_merges));
     tcase_add_test(tcase, trimmed_content_leaves_the_runs_in_place);
     tcase_add_test(tcase, runs_are_built_anew_where_that_is_cheaper);
     SLOW(tcase_add_loop_test(tcase, a_fault_at_each_operation_of_a_trim, 0, 2));

@@ -68,7 +68,7 @@ START_TEST(the_check_of_a_version_reads_no_covered_index)
 {
     struct model *model = model_new(_i == 0 ? RUN_CONTENT_EVENTS : RUN_CONTENT_ADDRESSES);
     bucket_run_append(model->run, 0, "old", 1);
-    model_fill(model, 7);
+    model_fill(model, 8);
     let_pass(model->run, QUIET_NS);
     ck_assert_uint_eq(stats_of(model->run).uncovered_segments, 0);
     restart(model->run);
