@@ -44,7 +44,7 @@ bucket_core_sources = [
   'core/scan/by_id.c', 'core/scan/candidates.c', 'core/scan/match.c', 'core/scan/positions.c',
   'core/scan/old.c', 'core/scan/ordered.c', 'core/scan/seek.c', 'core/scan/share.c',
   'core/runs/bundle.c', 'core/runs/directory.c', 'core/runs/erase.c', 'core/runs/file.c', 'core/runs/merge.c',
-  'core/runs/pace.c', 'core/runs/policy.c',
+  'core/runs/invariants.c', 'core/runs/pace.c', 'core/runs/policy.c',
   'core/runs/runs.c', 'core/runs/sorter.c', 'core/runs/upkeep.c', 'core/runs/writer.c',
   'core/tables/directory.c', 'core/tables/file.c', 'core/tables/load.c', 'core/tables/merge.c',
   'core/tables/plan.c', 'core/tables/scheduler.c', 'core/tables/tables.c',

@@ -235,6 +235,7 @@ static void end_turn(struct node *node)
         return;
     }
     timer_table_check_invariants(&node->bucket->ledger.timers);
+    runs_check_invariants(&node->bucket->runs);
     if (node->callbacks.on_turn != NULL)
         node->callbacks.on_turn(node->callbacks.ctx);
     if (node->crash_in_turns > 0 && --node->crash_in_turns == 0) {
