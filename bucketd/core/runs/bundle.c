@@ -47,7 +47,7 @@ enum err bundle_unpack(struct bundle *bundle, struct buf *out)
 {
     const struct span stored = bundle->stored;
     const int len = (int)bundle->items_len;
-    uint8_t *to = buf_reserve(out, bundle->items_len + 1); /* no items need an address, too */
+    uint8_t *to = buf_reserve(out, bundle->items_len + 1); /* Even no items need a valid pointer. */
     if (stored.len < bundle->items_len) {
         if (LZ4_decompress_safe((const char *)stored.ptr, (char *)to, (int)stored.len, len) != len)
             return ERR_CORRUPT;

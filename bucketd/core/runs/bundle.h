@@ -1,4 +1,5 @@
-/* What a run has of one stream. Pure. Only bundle.c knows its bytes:
+/* A bundle is a run's record for one stream: the stream's state, and its newest events (items).
+ * This module is pure, and only bundle.c knows the bytes:
  *
  *   name's length u8 | name | partition * 2, + 1 with a key | first | begin | next - begin |
  *   count | length of the items | length as stored | partition key, unless nil | items
@@ -14,26 +15,26 @@ struct bundle {
     uint32_t partition;
     struct span name;
     struct uuid partition_key;
-    uint64_t first;       /* the versions below it are trimmed, as of the run's end */
-    uint64_t begin, next; /* the run's segments have the versions begin..next - 1 */
-    uint32_t count;       /* the newest so many of them have items */
+    uint64_t first;       /* The versions below it are trimmed, as of the run's end. */
+    uint64_t begin, next; /* The run's segments have the versions begin..next - 1. */
+    uint32_t count;       /* This many of the newest ones have items. */
     uint32_t items_len;
-    struct span stored; /* the items; compressed, if it is shorter than they are */
+    struct span stored; /* These are the items, compressed if shorter than items_len. */
 };
 
-/* Of the item that these bytes begin with. */
+/* Returns the length of the item that these bytes begin with. */
 static inline size_t bundle_item_len(const uint8_t *item)
 {
     return load_u32(item) != 0 ? load_u32(item) : sizeof(struct run_address);
 }
 
-/* Takes the next bundle off the bytes of a slot, of which it is a view. ERR_NOTFOUND, ERR_CORRUPT.
- */
+/* Takes the next bundle off the bytes of a slot, as a view of them. Returns ERR_NOTFOUND at the
+ * slot's end, or ERR_CORRUPT. */
 enum err bundle_read(struct span *slot, struct bundle *ret_bundle) MUST_CHECK;
-/* Appends its items, after which `stored` is a view of them in `out`. ERR_CORRUPT: they aren't
- * `count` whole items. */
+/* Appends the bundle's items to `out`, and makes `stored` a view of them. Returns ERR_CORRUPT
+ * unless they are `count` whole items. */
 enum err bundle_unpack(struct bundle *bundle, struct buf *out) MUST_CHECK;
-/* Of one that is unpacked: keeps its newest items, at most so many and so many bytes. */
+/* Keeps the newest items of an unpacked bundle that fit both limits. */
 void bundle_keep(struct bundle *bundle, uint64_t count, size_t bytes);
-/* Appends one that is unpacked. */
+/* Appends an unpacked bundle to `out`. */
 void bundle_write(struct buf *out, const struct bundle *bundle, bool compresses);

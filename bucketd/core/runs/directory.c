@@ -1,23 +1,28 @@
-/* The directory of the runs: which files a start takes, and the removal of all others.
+/* Recovers the list of the runs from their directory, and removes all other files of runs.
  *
- * A crash may have left the inputs of a merge beside its output, or both in part. Then that merge
- * goes on where it was. */
+ * There is no manifest. A start takes these steps:
+ *   1. It opens each file, and keeps those that provably belong to this log.
+ *   2. It joins files of one run whose hashes follow each other into pieces.
+ *   3. From segment 0 on, it takes the widest piece that has all hashes. If a wider one begins at
+ *      hash 0 but doesn't end, that is the output of an unfinished merge. Its inputs then need only
+ *      the hashes that it lacks, and the merge goes on where it was.
+ *   4. It stops at the first gap. All that it hasn't taken is left over, for the sweep. */
 #include "bucketd/core/runs/runs.h"
 
 struct found {
     struct runs *runs;
     bool are_wanted, has_copies;
-    size_t names;         /* of runs' files in the directory */
-    struct buf pieces;    /* struct run: files of one run that follow each other */
+    size_t names;         /* This counts the files of runs in the directory. */
+    struct buf pieces;    /* Each is a struct run with files that follow each other. */
     struct run_id summed; /* the last run whose segments were asked for their lineages */
     uint32_t lineages;
 };
 
-/* The hashes that a piece must have, and how far it may reach. */
+/* This says which hashes a piece must have, and how far it may reach. */
 struct need {
     uint64_t from, to_max;
     uint64_t hash_from;
-    bool is_complete; /* up to the last hash */
+    bool is_complete; /* The piece must reach the last hash. */
 };
 
 static void on_name(void *ctx, const char *name);
@@ -155,7 +160,7 @@ static struct run *find_widest(const struct found *found, struct need need)
 
 struct leftovers {
     const struct runs *runs;
-    struct buf paths; /* each with its terminator */
+    struct buf paths; /* Each path ends with a zero byte. */
 };
 
 static bool is_listed(const struct runs *runs, const char *path)

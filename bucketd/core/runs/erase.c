@@ -1,4 +1,9 @@
-/* Rewrites the slots of streams with erased events (erase.h). */
+/* Rewrites the slots of streams with erased events, in place (erase.h). For each hash, it:
+ *   1. reads the slot, and replaces each erased event's copy by one without content;
+ *   2. drops all items of the slot if the result doesn't fit, so that readers use the segments;
+ *   3. pads the slot to its old length with zeros, and writes it back.
+ * A slot never moves, so the directory stays valid. A torn write fails the slot's checksum, and the
+ * run is then rebuilt. */
 #include "bucketd/core/runs/erase.h"
 
 #include "bucketd/core/log/event.h"
@@ -10,8 +15,8 @@ struct erasing {
     struct run_erasures *batch;
     struct buf old, items, kept, new;
     bool has_written;
-    bool is_concerned;  /* the slot at hand has one of the events, or may have had */
-    uint64_t paid_page; /* the end of the last one that was counted */
+    bool is_concerned;  /* The current slot has one of the events, or may have had. */
+    uint64_t paid_page; /* The last page that was counted ends here. */
 };
 
 static enum err erase_hash(struct erasing *erasing, uint32_t hash);
@@ -65,7 +70,8 @@ enum err run_erase(struct disk *disk, const struct run_file *file, struct run_er
     return err;
 }
 
-/* Writes also if the events are empty: an earlier try may have reached only the page cache. */
+/* The slot is written even if its events are empty, because an earlier try may have reached only
+ * the page cache. */
 static enum err erase_hash(struct erasing *erasing, uint32_t hash)
 {
     struct disk *disk = erasing->disk;
@@ -123,7 +129,8 @@ static enum err rewrite_slot(struct erasing *erasing, struct span bundles, bool 
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* Leaves it unpacked. No chain is ever computed from a copy. */
+/* Empties the erased items, and leaves the bundle unpacked. No chain is ever computed from a
+ * copy. */
 static enum err empty_items(struct erasing *erasing, struct bundle *bundle)
 {
     struct buf *kept = &erasing->kept;

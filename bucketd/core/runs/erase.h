@@ -1,22 +1,24 @@
-/* Takes erased or trimmed content out of a run's file, in place. For jobs. */
+/* Takes erased or trimmed content out of a run's file, in place. It runs in jobs. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
 #include "bucketd/core/runs/file.h"
 
-/* Some of the erasures that wait. Zeroed is empty. */
+/* A batch has some of the erasures that wait. A zeroed batch is empty. */
 struct run_erasures {
     struct erasures set;
-    struct buf hashes; /* uint32_t: of their streams */
+    struct buf hashes; /* These are the uint32_t hashes of their streams. */
     bool compresses;
-    uint64_t cost_bytes; /* counts whole pages that were written, or read in vain */
+    uint64_t cost_bytes; /* This counts whole pages that were written, or read in vain. */
 };
 
-/* Adds the erasure that stands at *at among those that wait, and moves on. False: there is none. */
+/* Adds the erasure at position *at of those that wait, and advances *at. Returns false if there is
+ * none. */
 bool run_erasures_take(struct run_erasures *batch, const struct format_salt *salt,
                        const struct erasures *waiting, size_t *at);
 void run_erasures_clear(struct run_erasures *batch);
 
-/* Durable afterwards. After an error the file must be removed: nobody knows what it has. */
+/* The result is durable. After an error the file must be removed, because its content is
+ * unknown. */
 enum err run_erase(struct disk *disk, const struct run_file *file,
                    struct run_erasures *batch) MUST_CHECK;

@@ -1,4 +1,8 @@
-/* The header, the directory and the slots of a run's file (file.h). */
+/* Reads the header, the directory and the slots of a run's file (file.h).
+ *
+ * The directory has two levels. The first hash of each page stays in memory, and is searched by
+ * bisection. A page is searched by interpolation. Each page is validated when it is read: its
+ * hashes ascend, and its slots lie before the directory. So no later step checks bounds again. */
 #include "bucketd/core/runs/file.h"
 
 #include <inttypes.h>
@@ -39,7 +43,7 @@ static struct run_slot slot_of_page(const struct run_page *page, uint32_t i)
     return (struct run_slot){offset, page->entries[i + 1].offset - offset};
 }
 
-/* The order of a segment's stream.sidx. */
+/* A segment's stream.sidx is sorted by the same hash, so a merge needn't sort it. */
 uint32_t run_hash(const struct format_salt *salt, uint32_t partition, struct span stream)
 {
     return (uint32_t)(index_hash_stream(index_file_seed(salt), partition, stream) >> 32);
@@ -158,7 +162,7 @@ enum err run_file_read_page(struct disk *disk, struct file *handle, const struct
 {
     const uint64_t offset = page_offset(file, number);
     const enum err err = read_all(disk, handle, offset, page, sizeof *page);
-    if (err == ERR_AGAIN) /* every page of a directory is as likely to be needed */
+    if (err == ERR_AGAIN) /* Every page of a directory is as likely to be needed. */
         disk->ops->prefetch(disk, handle, page_offset(file, number - number % AROUND_PAGES),
                             AROUND_PAGES * sizeof *page);
     if (err != ERR_OK)
@@ -223,7 +227,7 @@ static enum err check_slot(const struct run_file *file, struct run_slot slot, co
     return ERR_OK;
 }
 
-/* --- all of it --- */
+/* --- sequential reads --- */
 
 void run_reader_begin(struct run_reader *reader, const struct run_file *file, uint64_t hash)
 {
@@ -272,7 +276,7 @@ static enum err next_slot(struct run_reader *reader, struct disk *disk)
                       reader->window.ptr + (slot.offset - reader->window_offset), &reader->bundles);
 }
 
-/* With the next page, or with the next slots of its page. */
+/* Fills the reader with the next directory page, or with the next slots of its page. */
 static enum err fill_reader(struct run_reader *reader, struct disk *disk)
 {
     struct run_page *page = &reader->page;

@@ -10,9 +10,9 @@
 struct run_file {
     struct run_header header;
     char path[RUN_PATH_LEN];
-    uint32_t base; /* of its CRCs */
+    uint32_t base; /* This is the salt of its CRCs. */
     uint32_t page_count;
-    uint32_t *first_hashes;        /* by page */
+    uint32_t *first_hashes;        /* Each page begins with one of these. */
     struct directory_page **pages; /* by page; those that lookups keep in memory (runs.c) */
 };
 
@@ -24,9 +24,11 @@ uint32_t run_hash(const struct format_salt *salt, uint32_t partition, struct spa
 void run_file_path(const struct run_header *header, char path[static RUN_PATH_LEN]);
 /* Tells whether a name in RUNS_DIR belongs to the runs. Other files there have other owners. */
 bool run_file_is_name(const char *name);
-/* For a name in RUNS_DIR. False if no file of a run can be called so. */
+/* Makes the path for a name in RUNS_DIR. Returns false if no complete file of a run can have that
+ * name. */
 bool run_file_path_of_name(const char *name, char path[static RUN_PATH_LEN]) MUST_CHECK;
-/* The sum of run_lineage over the segments from..to - 1. One without a header counts as 0. */
+/* Returns the sum of run_lineage over the segments from..to - 1. A segment without a header counts
+ * as 0. */
 uint32_t run_lineages(struct disk *disk, const struct run_id *id, uint64_t from, uint64_t to);
 uint32_t run_file_base(const struct run_header *header);
 uint32_t run_header_crc(const struct run_header *header, struct span first_hashes);
@@ -35,41 +37,41 @@ static inline uint64_t run_file_bytes(const struct run_file *file)
     return file->header.directory + file->page_count * (sizeof(struct run_page) + sizeof(uint32_t));
 }
 
-/* The header says whose file it is: the caller compares that. */
+/* The header says whose file it is, which the caller must check. */
 enum err run_file_open(struct disk *disk, const char *path, struct run_file **ret_file) MUST_CHECK;
 /* None of its pages is in memory. */
 void run_file_free(struct run_file *file);
 
-/* The page that has this hash, if any does. False: none can. */
+/* Finds the only page that can have this hash. Returns false if none can. */
 bool run_file_find_page(const struct run_file *file, uint32_t hash, uint32_t *ret_number);
 enum err run_file_read_page(struct disk *disk, struct file *handle, const struct run_file *file,
                             uint32_t number, struct run_page *page) MUST_CHECK;
 bool run_page_find(const struct run_page *page, uint32_t hash, struct run_slot *ret_slot);
-/* Appends the slot. *ret_bundles is a view of what is behind its CRC. */
+/* Appends the slot to `out`. *ret_bundles is a view of the bytes behind its CRC. */
 enum err run_file_read_slot(struct disk *disk, struct file *handle, const struct run_file *file,
                             struct run_slot slot, struct buf *out,
                             struct span *ret_bundles) MUST_CHECK;
 /* Puts the CRC into a slot's bytes. */
 void run_slot_seal(uint32_t base, struct run_slot slot, uint8_t *bytes);
 
-/* All bundles of a file in their order, from a hash on. It keeps no file open. */
+/* A reader delivers a file's bundles in their order, from a hash on. It keeps no file open. */
 struct run_reader {
     const struct run_file *file;
     uint64_t hash_from;
-    uint64_t hash;       /* of the last bundle */
-    uint64_t read_bytes; /* counts those of its slots */
+    uint64_t hash;       /* The last bundle has this hash. */
+    uint64_t read_bytes; /* This counts the bytes of the slots that were delivered. */
 
     uint32_t next_page, next_slot;
     struct run_page page;
     struct buf window;
     uint32_t window_offset;
-    struct span bundles; /* what is left of the slot at hand */
+    struct span bundles; /* This is the rest of the current slot. */
 };
 
-/* The reader is zeroed, or was used before. */
+/* The reader must be zeroed, or have been used before. */
 void run_reader_begin(struct run_reader *reader, const struct run_file *file, uint64_t hash);
-/* The view lives until the next call. ERR_NOTFOUND: the file has ended; a missing one is corrupt.
- */
+/* The bundle is a view that lives until the next call. Returns ERR_NOTFOUND at the file's end, and
+ * ERR_CORRUPT if the file is missing. */
 enum err run_reader_next(struct run_reader *reader, struct disk *disk,
                          struct bundle *ret_bundle) MUST_CHECK;
 void run_reader_release(struct run_reader *reader);

@@ -24,17 +24,17 @@
 
 #define RUN_MAGIC   0x534e555242445253ULL /* "SRDBRUNS" */
 #define RUN_VERSION 1U
-/* With the segments: it goes where they go. */
+/* The runs lie with the segments, so they go wherever those go. */
 #define RUNS_DIR     "segments/runs"
 #define RUN_NEW_NAME "new" /* A file has this name until it is complete. */
 #define RUN_PATH_LEN 64U
 #define RUN_HASH_END (UINT64_C(1) << 32)
 
-/* Which run of which log a file belongs to. */
+/* This tells which run of which log a file belongs to. */
 struct run_id {
     struct uuid cluster_id;
     uint64_t bucket, disk_id;
-    uint64_t from, to; /* it covers the segments from..to - 1 */
+    uint64_t from, to; /* The run covers the segments from..to - 1. */
 };
 
 struct run_header {
@@ -79,12 +79,13 @@ struct run_page {
 };
 _Static_assert(sizeof(struct run_page) == FORMAT_BLOCK, "fixed layout");
 
-/* An item of a bundle is an event's record, with its length in the place of its CRC. Or it is this.
- */
+/* An item of a bundle is an event's record, with its length in the place of its CRC, or else the
+ * event's address. */
 struct run_address {
     uint32_t zero;
     uint32_t segment, offset;
-    uint32_t edition; /* the low bits of the segment's: in another one, the offset is void */
+    uint32_t edition; /* These are the low bits of the segment's edition. In another one, the offset
+                         is stale. */
 };
 _Static_assert(sizeof(struct run_address) == 16, "fixed layout");
 

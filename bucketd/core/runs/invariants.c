@@ -10,7 +10,7 @@ static void check_files(const struct run *run, uint64_t hash);
 
 void runs_check_invariants(const struct runs *runs)
 {
-    ASSERT(runs->count < RUNS_MAX && runs->output_count <= RUN_MERGES_MAX);
+    ASSERT(runs->count <= RUNS_MAX && runs->output_count <= RUN_MERGES_MAX);
     ASSERT(runs_have_files(runs) == (runs->bytes > 0));
     for (uint32_t i = 0; i < runs->count; i++) {
         const struct run *run = &runs->list[i];

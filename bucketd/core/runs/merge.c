@@ -1,11 +1,17 @@
-/* Takes the bundles of each hash from all inputs, and joins those of one stream (merge.h). */
+/* A k-way merge by hash (merge.h). Each input delivers bundles in ascending order of their hashes.
+ * For the lowest hash of all inputs, the merge:
+ *   1. takes that hash's bundles from each input, the oldest input first;
+ *   2. joins those of one stream. A bundle's items are its newest versions without a gap, so older
+ *      items are dropped if the newer bundle doesn't have all of its own;
+ *   3. hands each joined bundle to the writer.
+ * A piece or a file ends only between two hashes, so a stream is never split. */
 #include "bucketd/core/runs/merge.h"
 
 #include "common/assert.h"
 
-/* A stream on its way to the output. Its memory serves one after the other. */
+/* This holds a stream on its way to the output. Its memory is reused for the next one. */
 struct joined {
-    struct bundle bundle; /* without its views */
+    struct bundle bundle; /* Its spans are set only when it is written. */
     uint8_t name[STREAM_ID_LEN_MAX];
     struct buf items;
 };
@@ -140,7 +146,8 @@ static enum err merge_hash(struct run_merge *merge, struct disk *disk, uint64_t 
     return err;
 }
 
-/* With what older inputs have of its stream. So far, *count streams have its hash. */
+/* Joins the bundle with what older inputs have of its stream. So far, *count streams have its
+ * hash. */
 static enum err join(struct run_merge *merge, struct bundle bundle, size_t *count)
 {
     size_t i = 0;

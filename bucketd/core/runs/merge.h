@@ -8,37 +8,37 @@
 
 struct run_settings {
     bool has_copies, compresses;
-    uint64_t file_bytes;   /* of each file, at most */
-    uint64_t memory_bytes; /* for each segment that is read */
+    uint64_t file_bytes;   /* No file gets larger. */
+    uint64_t memory_bytes; /* Each segment that is read may take this much. */
 };
 
 struct merge_input {
-    const struct run *run; /* NULL: it is a segment */
+    const struct run *run; /* This is NULL if the input is a segment. */
     size_t next_file;
     struct run_reader reader;
     struct sorter sorter;
-    struct bundle bundle; /* its next one */
-    uint64_t hash;        /* of that; RUN_HASH_END: it has ended */
+    struct bundle bundle; /* This is the input's next bundle, */
+    uint64_t hash;        /* and this its hash, or RUN_HASH_END at the end. */
 };
 
 struct run_merge {
     struct run_settings settings;
-    atomic_bool is_cancelled; /* a piece then fails soon */
+    atomic_bool is_cancelled; /* Once this is set, a running piece fails soon. */
     struct run_writer writer;
-    struct buf streams; /* of the hash at hand */
+    struct buf streams; /* These streams have the current hash. */
 
-    /* Results of the last piece. */
+    /* The last piece has left these results. */
     uint64_t read_bytes, hash;
-    struct run_file *file;            /* it is complete; whoever takes it sets this to NULL */
-    const struct merge_input *failed; /* after an error: the input that can't be read, if any */
+    struct run_file *file;            /* Whoever takes the complete file sets this to NULL. */
+    const struct merge_input *failed; /* After an error, this input can't be read, or is NULL. */
 
     uint32_t input_count;
-    struct merge_input inputs[]; /* the oldest first */
+    struct merge_input inputs[]; /* The oldest input comes first. */
 };
 
-/* The list of the runs must not change until it is freed. */
+/* The list of the runs must not change until the merge is freed. */
 struct run_merge *run_merge_new(const struct runs *runs, const struct run_settings *settings);
-/* NULL is fine. */
+/* Accepts NULL. */
 void run_merge_free(struct run_merge *merge);
-/* In a job: reads about so many bytes of the inputs. No piece follows an error. */
+/* Reads about this many bytes of the inputs. It runs in a job. No piece may follow an error. */
 enum err run_merge_piece(struct run_merge *merge, struct disk *disk, uint64_t bytes) MUST_CHECK;

@@ -1,4 +1,10 @@
-/* The list of a bucket's runs, their directories in memory, and lookups (runs.h). */
+/* Keeps the list of a bucket's runs, and finds a stream in them (runs.h has the invariants).
+ *
+ * A lookup walks from the newest covered segment to the oldest. At each step it takes the output
+ * that ends there if that has the stream's hash already, or else the complete run. In that run:
+ *   1. the files' ranges of hashes, which are in memory, name the file and its directory page;
+ *   2. that page, which is cached, names the slot, or proves that the run lacks the stream;
+ *   3. one read fetches the slot, in which the stream's name picks the bundle. */
 #include "bucketd/core/runs/runs.h"
 
 #include <inttypes.h>
@@ -7,7 +13,7 @@
 
 /* Directories count as index cache. They leave this part of it to the segments' indexes. */
 #define OTHER_INDEXES_PART 4U
-/* A void address costs about as much as merging so many items. */
+/* A stale address costs about as much as merging this many items. */
 #define VOID_READ_ITEMS 4U
 #define VOID_READS_MIN  1024U
 #define KEPT_BYTES_MAX  (256U << 10)
@@ -118,7 +124,7 @@ enum err runs_search(struct runs *runs, struct run_search *search, uint64_t vers
     }
 }
 
-/* Adds a hit if the run has the stream. */
+/* Adds a hit to the search if the run has the stream. */
 static enum err look_into(struct runs *runs, struct run_search *search, struct run *run)
 {
     struct run_file *file = run_file_at(run, run_find_file(run, search->hash));

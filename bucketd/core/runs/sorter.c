@@ -1,4 +1,8 @@
-/* Lists some streams of a segment, copies their events, and hands them out (sorter.h). */
+/* Turns a segment into bundles, one batch at a time (sorter.h). For each batch, it:
+ *   1. lists the next streams of the segment's index, until their events would fill its memory;
+ *   2. sorts those events by their offsets, and copies them in large sequential reads;
+ *   3. hands out the streams in the index's order, which is that of their hashes.
+ * An event that is too large or can't be read gets an address in place of a copy. */
 #include "bucketd/core/runs/sorter.h"
 
 #include "bucketd/core/index/index.h"
@@ -6,9 +10,9 @@
 #include "bucketd/core/runs/file.h"
 
 #define WINDOW_BYTES (256U << 10)
-/* Copying the bytes between two events costs less than a further read, up to so many. */
+/* Up to this gap, copying the bytes between two events costs less than a further read. */
 #define GAP_BYTES_MAX (8U << 10)
-/* Copies lie in the order of the file. They are asked of the memory so many events ahead. */
+/* Copies lie in the order of the file, so they are prefetched this many events ahead. */
 #define EXPECTED_AHEAD 8U
 
 struct sorted_stream {
@@ -20,8 +24,8 @@ struct sorted_stream {
 
 struct sorted_event {
     uint32_t offset;
-    uint32_t len; /* of its copy; 0: it has none */
-    size_t at;    /* in the records */
+    uint32_t len; /* Its copy has this length, or 0 if it has none, */
+    size_t at;    /* and lies at this offset in the records. */
 };
 
 static enum err fill(struct sorter *sorter, struct disk *disk);
@@ -118,7 +122,7 @@ static enum err fill(struct sorter *sorter, struct disk *disk)
     return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
 }
 
-/* event_bytes: what the copy of an event takes on average. */
+/* The copy of an event takes event_bytes on average. */
 static enum err list_streams(struct sorter *sorter, struct index *index, uint64_t event_bytes)
 {
     struct stream_cursor cursor = {.at = sorter->index_at, .in_files = true};

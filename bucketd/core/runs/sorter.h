@@ -1,4 +1,4 @@
-/* Turns a sealed segment into bundles, in the order of their hashes. For jobs.
+/* Turns a sealed segment into bundles, in the order of their hashes. It runs in jobs.
  *
  * Its stream.sidx has that order. The sorter takes as many streams from it as its memory holds, and
  * reads their events in the order of the file, in large pieces. It keeps no file open. */
@@ -9,29 +9,29 @@
 #include "bucketd/core/env.h"
 #include "bucketd/core/runs/bundle.h"
 
-/* The first group is set before its first use; the rest is zeroed. */
+/* The caller sets the first group of members, and zeroes the rest. */
 struct sorter {
-    struct format_salt salt; /* which segment */
+    struct format_salt salt; /* The salt names the segment. */
     uint64_t hash_from;
     uint64_t memory_bytes;
-    bool copies; /* false: all items are addresses */
+    bool copies; /* If this is false, all items are addresses. */
     const atomic_bool *is_cancelled;
 
-    uint64_t hash;       /* of the last bundle */
-    uint64_t read_bytes; /* counts those of its items */
-    bool met_damage;     /* an event can't be read, so it has only its address */
+    uint64_t hash;       /* The last bundle has this hash. */
+    uint64_t read_bytes; /* This counts the bytes of the items that were handed out. */
+    bool met_damage;     /* An event can't be read, so it has only its address. */
 
     uint32_t edition;
-    uint32_t index_at; /* the next stream of the index */
+    uint32_t index_at; /* The next stream of the index lies here. */
     bool has_listed_all;
-    /* The streams at hand. */
+    /* These hold the current batch. */
     struct buf streams, names, events, records;
     size_t streams_done;
-    struct buf items; /* of the last bundle */
+    struct buf items; /* The last bundle has these items. */
 };
 
-/* It is unpacked, and lives until the next call. ERR_NOTFOUND: the segment has ended. ERR_CORRUPT:
- * its index can't be read. ERR_AGAIN: it was cancelled. */
+/* The bundle is unpacked, and lives until the next call. Returns ERR_NOTFOUND at the segment's end,
+ * ERR_CORRUPT if its index can't be read, and ERR_AGAIN if the merge was cancelled. */
 enum err sorter_next(struct sorter *sorter, struct disk *disk,
                      struct bundle *ret_bundle) MUST_CHECK;
 void sorter_release(struct sorter *sorter);

@@ -1,4 +1,8 @@
-/* When runs are merged, erased from, checked and removed (upkeep.h). */
+/* The merge scheduler (upkeep.h has its invariants). Each turn takes these steps:
+ *   1. It voids all runs if the disk is nearly full.
+ *   2. It cancels the current file if merging isn't allowed, and drops the runs that are void.
+ *   3. If no job runs, it starts the most urgent one that is due.
+ * A job only reads the list. Its result is applied in on_done, in the bucket's thread. */
 #include "bucketd/core/runs/upkeep.h"
 
 #include <inttypes.h>
@@ -10,10 +14,11 @@
 #define PIECE_BYTES       (256U << 10)
 #define CHECK_PIECE_BYTES (4U << 20)
 #define BATCH_ERASURES    256U
-/* Building runs anew reads and writes their size. Less than this part of a file isn't worth it. */
+/* Rebuilding the runs reads and writes their size. That never pays for a cost below this part of a
+ * file. */
 #define REBUILD_COST 2U
 #define SMALL_PART   16U
-/* What a merge holds of each of its segments: this part of the index cache, within bounds. */
+/* For each of its segments, a merge may hold this part of the index cache, within bounds. */
 #define MEMORY_PART      16U
 #define MEMORY_BYTES_MIN (4U << 10)
 #define MEMORY_BYTES_MAX (8U << 20)
@@ -196,7 +201,7 @@ static void look_at_room(struct upkeep *upkeep, uint64_t now, bool is_full)
     runs_void(runs, 0);
 }
 
-/* A merge that must end loses the file at hand, and later goes on behind the one before. */
+/* A merge that must stop loses its current file, and later resumes behind the one before. */
 static void give_way(struct upkeep *upkeep, bool may_merge)
 {
     struct runs *runs = upkeep->config.runs;
@@ -260,7 +265,7 @@ static bool fill_batch(struct upkeep *upkeep)
     return count > 0;
 }
 
-/* Those behind the runs whose index is in files; no more than tell whether merges are behind. */
+/* Counts the segments behind the runs whose indexes are in files, as far as the policy cares. */
 static uint64_t count_mergeable(const struct runs *runs)
 {
     const struct segments *segments = runs->segments;
@@ -289,7 +294,7 @@ static bool choose_merge(struct runs *runs)
     return runs->output_count > 0 && log.segments >= runs_merged_segments(runs);
 }
 
-/* True: upkeep->merge has a piece to do. */
+/* Returns true if upkeep->merge has a piece to do. */
 static bool plan_merge(struct upkeep *upkeep)
 {
     struct runs *runs = upkeep->config.runs;
@@ -325,7 +330,7 @@ static bool has_room(const struct upkeep *upkeep)
     return room_of(upkeep) >= wanted;
 }
 
-/* What a merge has read or written meanwhile needs no check. */
+/* Moves the check on to its next run. What a merge has read or written meanwhile needs no check. */
 static bool find_checked(struct upkeep *upkeep)
 {
     const struct runs *runs = upkeep->config.runs;
@@ -413,7 +418,7 @@ static enum err erase(struct upkeep *upkeep, struct disk *disk)
     return result;
 }
 
-/* --- their ends --- */
+/* --- results of jobs --- */
 
 static void on_done(struct job *job)
 {
@@ -444,7 +449,7 @@ static void on_erased(struct upkeep *upkeep)
     struct runs *runs = upkeep->config.runs;
     const uint64_t cost = upkeep->batch.cost_bytes;
     runs->is_rewritten = false;
-    pager_forget(segments_of(upkeep)->config.pager, RUNS_DIR); /* reads may hold old slots */
+    pager_forget(segments_of(upkeep)->config.pager, RUNS_DIR); /* Reads may hold old slots. */
     if (upkeep->err != ERR_OK)
         runs_on_damage(runs, upkeep->failed, upkeep->err);
     upkeep->erase_ns = upkeep->began_ns + cost * NS_PER_S / upkeep->erase_bytes_per_s;
@@ -456,7 +461,7 @@ static void on_erased(struct upkeep *upkeep)
         runs_on_outdated(runs, upkeep->batch_segment);
 }
 
-/* An error may pass at once, or stay: so each pause is twice as long. Returns its end. */
+/* An error may pass at once, or stay, so each pause is twice as long. Returns the pause's end. */
 static uint64_t pause_after_failure(struct upkeep *upkeep)
 {
     upkeep->pause_ns = min_u64(2 * upkeep->pause_ns + PAUSE_NS_MIN, PAUSE_NS_MAX);
@@ -508,7 +513,7 @@ static void on_merged(struct upkeep *upkeep)
     end_merge(upkeep);
 }
 
-/* A damaged input is made anew, as when a read meets it. */
+/* A corrupt input is rebuilt, as when a read meets it. */
 static void on_merge_failed(struct upkeep *upkeep)
 {
     const struct merge_input *input = upkeep->merge->failed;
@@ -523,6 +528,6 @@ static void on_merge_failed(struct upkeep *upkeep)
                segments_find_part(segments, input->sorter.salt.segment, &i) &&
                (segments->list[i].index == NULL || index_in_files(segments->list[i].index))) {
         const enum err err = segments_rebuild(segments, i, &i);
-        (void)err; /* the next try meets it again */
+        (void)err; /* The next try meets it again. */
     }
 }

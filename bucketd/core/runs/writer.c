@@ -1,10 +1,12 @@
-/* Slots as they come, then the directory, then the header (writer.h). */
+/* Writes a file of a run under a temporary name (writer.h): the slots as they come, then the
+ * directory, then the header. The file is synced before it is renamed, so a file that has a run's
+ * name is always complete. */
 #include "bucketd/core/runs/writer.h"
 
 #include "bucketd/core/log/decode.h"
 
 #define NEW_PATH RUNS_DIR "/" RUN_NEW_NAME
-/* Its directory is in memory until the file ends. */
+/* A file's directory is in memory until the file ends, so its slots are limited. */
 #define SLOTS_MAX (1U << 19)
 
 static void end_slot(struct run_writer *writer);

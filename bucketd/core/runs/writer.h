@@ -5,15 +5,15 @@
 
 #include "bucketd/core/runs/file.h"
 
-/* Zeroed is valid to release. */
+/* A zeroed writer may be released. */
 struct run_writer {
-    struct run_header header; /* id, hash_from, chain and has_copies are set before it is opened */
+    struct run_header header; /* The caller sets id, hash_from, chain and has_copies first. */
     struct disk *disk;
     struct file *handle;
     uint32_t base;
-    uint64_t written;   /* `out` belongs behind so many bytes */
-    struct buf out;     /* whole slots, and the one that is being made */
-    size_t slot_at;     /* where that one begins in it */
+    uint64_t written;   /* `out` belongs at this offset in the file. */
+    struct buf out;     /* It has whole slots, and the one that is being made, */
+    size_t slot_at;     /* which begins at this offset. */
     struct buf entries; /* struct run_entry */
 };
 
@@ -21,13 +21,15 @@ enum err run_writer_open(struct run_writer *writer, struct disk *disk) MUST_CHEC
 /* A file that isn't finished stays, for whoever removes leftovers. */
 void run_writer_release(struct run_writer *writer);
 
-/* Adds an unpacked bundle. Hashes never descend. ERR_FULL: too many streams have this one. */
+/* Adds an unpacked bundle. Hashes must not descend. Returns ERR_FULL if too many streams have this
+ * hash. */
 enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct bundle bundle,
                         bool compresses) MUST_CHECK;
-/* Between two hashes: the file should end here, if it is to have at most about so many bytes. */
+/* Tells whether the file should end here, to stay within about file_bytes. Call it between two
+ * hashes. */
 bool run_writer_is_full(const struct run_writer *writer, uint64_t file_bytes);
-/* Between two hashes: hands what was added to the disk. */
+/* Hands what was added to the disk. Call it between two hashes. */
 enum err run_writer_flush(struct run_writer *writer) MUST_CHECK;
-/* The file covers the hashes below hash_end. */
+/* Completes the file, which covers the hashes below hash_end. */
 enum err run_writer_finish(struct run_writer *writer, uint64_t hash_end,
                            struct run_file **ret_file) MUST_CHECK;
