@@ -48,6 +48,7 @@ struct daemon {
     struct bucket_link *netd; /* the one that is up; NULL: none */
     bool replicated;          /* other nodes may have replicas of this bucket */
     bool log_begun;           /* the supervisor knows */
+    bool is_merging;          /* as the supervisor was told last */
     struct relay relay;
     struct shelf shelf;
     bool has_shelf;
@@ -175,6 +176,12 @@ static void on_shelf_limit(void *ctx, uint64_t bytes)
         shelf_set_limit(&d->shelf, bytes);
 }
 
+static void on_merge_share(void *ctx, const struct msg_merge_share *share)
+{
+    struct daemon *d = ctx;
+    bucket_set_merge_share(d->bucket, share);
+}
+
 static void on_format_raised(void *ctx, uint64_t format)
 {
     struct daemon *d = ctx;
@@ -246,6 +253,7 @@ int main(int argc, char **argv)
                                         .on_stats = on_stats,
                                         .on_damage_found = on_damage_found,
                                         .on_shelf_limit = on_shelf_limit,
+                                        .on_merge_share = on_merge_share,
                                         .on_format_raised = on_format_raised};
     struct disk *disk = open_disk(d); /* makes the directory that remains to it */
     if (disk == NULL)
@@ -348,6 +356,10 @@ static void end_turn(void *ctx)
                    next_ns == UINT64_MAX ? next_ns : (wait_ns + NS_PER_MS - 1) / NS_PER_MS);
     if (!d->log_begun)
         tell_log_begun(d);
+    if (!d->stopping && d->is_merging != bucket_is_merging(d->bucket)) {
+        d->is_merging = !d->is_merging;
+        msg_pack_merging(child_outbox(d->child), &(struct msg_merging){d->is_merging});
+    }
     if (bucket_is_released(d->bucket))
         child_released(d->child);
     else if (d->stopping && bucket_idle(d->bucket) && all_sent(d))

@@ -2,7 +2,7 @@
 bucket_core_sources = [
   'core/bucket.c', 'core/deleting.c', 'core/repairs.c', 'core/replica.c', 'core/stats.c',
   'core/division.c', 'core/division_prepare.c', 'core/dispatch.c', 'core/env.c', 'core/merging.c',
-  'core/stalls.c', 'core/timed_disk.c',
+  'core/merge_budget.c', 'core/stalls.c', 'core/timed_disk.c',
   'core/derived/derived.c',
   'core/deletion/deletions.c', 'core/deletion/erasures.c', 'core/deletion/erased.c',
   'core/events/answers.c', 'core/events/append.c', 'core/events/commit.c', 'core/events/gate.c',

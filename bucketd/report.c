@@ -90,6 +90,8 @@ void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
     buf_printf(out, "timers %lu\ntimers_late_us %lu\n", s.timers, s.timers_late_ms * 1000);
     report_own_wait(&s, out);
     report_runs(&s, out);
+    const enum merge_lag lag = bucket_merge_lag(bucket);
+    buf_printf(out, "merges_behind %d\nmerge_lag %d\n", lag != MERGE_LAG_NONE, lag);
     report_groups(bucket, out);
     struct backup_point point;
     if (bucket_get_backup_point(bucket, &point))
@@ -133,6 +135,7 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
         .rivalry = r.rivalry,
         .bytes = r.bytes,
         .stall = r.stall,
+        .merge_lag = bucket_merge_lag(bucket),
     };
     const struct msg_replica_state *last = &report->last;
     bool same = report->sent && now.role == last->role && now.term == last->term &&
@@ -142,7 +145,7 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
                 now.full == last->full && now.feeds == last->feeds &&
                 now.leaving == last->leaving && now.rivalry == last->rivalry;
     same &= now.erased_idx == last->erased_idx && now.erasing_ms == last->erasing_ms &&
-            now.stall == last->stall;
+            now.stall == last->stall && now.merge_lag == last->merge_lag;
     bool moved = now.commit_idx != last->commit_idx || now.last_idx != last->last_idx;
     if (same && (!moved || now_ns - report->sent_ns < ENDS_NS))
         return;

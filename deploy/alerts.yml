@@ -93,6 +93,14 @@ groups:
         annotations:
           summary: "bucket {{ $labels.bucket }} on {{ $labels.instance }} still has erased content on its disk"
 
+      # Merges are also behind for a while after an upgrade or a restore.
+      - alert: MergesBehind
+        expr: sierradb_merges_behind == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "bucket {{ $labels.bucket }} on {{ $labels.instance }} is behind with its merges"
+
       # Each node reports a group's events in the buckets that it leads.
       - alert: EventsParked
         expr: sum by (job, group) (sierradb_group_parked_events) > 0

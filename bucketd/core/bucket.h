@@ -11,6 +11,7 @@
 #include "common/limits.h"
 #include "common/retention.h"
 #include "common/run_content.h"
+#include "proto/merge_lag.h"
 
 struct bucket;
 
@@ -155,6 +156,10 @@ void bucket_allow_deletions(struct bucket *bucket);
 
 /* The data's format allows other runs from now on. */
 void bucket_set_run_content(struct bucket *bucket, enum run_content content);
+/* While a bucket merges, the supervisor grants it a share of the node's budget (runs/pace.h). */
+bool bucket_is_merging(const struct bucket *bucket);
+void bucket_set_merge_share(struct bucket *bucket, const struct msg_merge_share *share);
+enum merge_lag bucket_merge_lag(const struct bucket *bucket);
 
 /* Somebody else has read this segment and found damage: it is looked at, and repaired. */
 void bucket_on_damage_found(struct bucket *bucket, uint64_t segment);

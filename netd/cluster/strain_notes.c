@@ -1,4 +1,4 @@
-/* Writes the notes on slow disks and on overload. */
+/* Writes the notes on slow disks, on overload, and on merges that are behind. */
 #include "netd/cluster/strain_notes.h"
 
 #include "netd/cluster/overloads.h"
@@ -22,6 +22,13 @@ static void note_node(const struct cluster_view *view, const struct rec_report_n
         if ((node->overloads >> kind & 1) == 0)
             continue;
         buf_printf(&text, "node %lu is overloaded: %s", node->node, overload_text(kind));
+        view_pack_line(&text, out);
+    }
+    for (enum merge_lag lag = MERGE_LAG_NONE + 1; lag < MERGE_LAG_KINDS; lag++) {
+        if (stalls.merge_lags[lag] == 0)
+            continue;
+        buf_printf(&text, "node %lu, in %u of its %lu buckets: %s", node->node,
+                   stalls.merge_lags[lag], node->replicas, merge_lag_text(lag));
         view_pack_line(&text, out);
     }
     buf_release(&text);

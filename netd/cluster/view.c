@@ -140,6 +140,7 @@ void view_hear(struct cluster_view *view, uint64_t node, const struct rec_gossip
     r->bytes = heard->bytes;
     r->rivalry = heard->rivalry;
     r->stall = heard->stall < STALL_KINDS ? heard->stall : STALL_NONE;
+    r->merge_lag = heard->merge_lag < MERGE_LAG_KINDS ? heard->merge_lag : MERGE_LAG_NONE;
     r->voteless = view->roster != NULL && heard->voteless != 0;
 }
 
@@ -191,6 +192,7 @@ static void finish_bucket(struct cluster_view *view, struct view_bucket *bucket)
         r->alive = r->known && r->state == BUCKET_UP && view->nodes[r->node].alive;
         view->nodes[r->node].replicas++;
         view->stalls[r->node].counts[r->stall] += r->alive;
+        view->stalls[r->node].merge_lags[r->merge_lag] += r->alive;
     }
     find_leader(view, bucket);
     if (view->roster != NULL)

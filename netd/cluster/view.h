@@ -6,6 +6,7 @@
 #include "common/buf.h"
 #include "common/placement.h"
 #include "proto/faults.h"
+#include "proto/merge_lag.h"
 #include "proto/messages.h"
 #include "proto/names.h"
 
@@ -42,9 +43,10 @@ struct view_link {
     bool is_detoured;
 };
 
-/* How many of a node's replicas have each enum stall. */
+/* How many of a node's replicas have each enum stall, and each enum merge_lag. */
 struct view_stalls {
     uint32_t counts[STALL_KINDS];
+    uint32_t merge_lags[MERGE_LAG_KINDS];
 };
 
 struct cluster_view {

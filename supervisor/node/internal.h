@@ -38,6 +38,7 @@ struct node_child {
     bool link_up;
     bool alone; /* its process was started as a bucket's only copy, without a list of nodes */
     bool comes; /* a new copy that isn't up to date yet: the node is ready without it */
+    bool is_merging; /* It has a share of runs.bytes_per_s. */
     char link_path[IPC_PATH_LEN_MAX + 1];
     struct child_stats stats;
     uint64_t archived_ms; /* its entries up to then are in the archive; 0: it doesn't lead */

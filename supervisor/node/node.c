@@ -12,6 +12,7 @@
 
 #include "common/assert.h"
 #include "common/clock.h"
+#include "common/config_keys.h"
 #include "common/generation.h"
 #include "common/operator_key.h"
 #include "common/placement.h"
@@ -357,6 +358,26 @@ static void tell_shelf_limit(const struct node_child *child)
                              &(struct msg_shelf_limit){.bytes = shelves->limit_bytes});
 }
 
+/* The buckets that merge share the node's budget evenly. It is a limit only if somebody set it. */
+static void set_merging(struct node_child *child, bool is_merging)
+{
+    const struct node *node = child->node;
+    const struct node_child *end = node->children + node->supervisor.count;
+    unsigned count = 0;
+    if (child->is_merging == is_merging)
+        return;
+    child->is_merging = is_merging;
+    for (const struct node_child *at = node->children; at < end; at++)
+        count += at->is_merging;
+    const struct msg_merge_share share = {
+        .bytes_per_s = node->config->runs.bytes_per_s / max_u64(count, 1),
+        .is_limit = config_where_of(node->config, "runs", "bytes_per_s") != NULL};
+    for (const struct node_child *at = node->children; at < end; at++) {
+        if (at->is_merging && at->link_up)
+            msg_pack_merge_share(link_outbox(at->link), &share);
+    }
+}
+
 static void on_link_up(void *ctx, struct link *link)
 {
     (void)link;
@@ -404,6 +425,8 @@ static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
         requests_on_position(child->node, &msg->u.position_reply);
     else if ((msg->tag == TAG_nodes || msg->tag == TAG_hold) && child->number == 0)
         grow_on_message(child->node, msg);
+    else if (msg->tag == TAG_merging && child->number > 0)
+        set_merging(child, msg->u.merging.is_active);
     else if (msg->tag == TAG_log_begun)
         meta_add_log(child->node->meta, child->node->supervisor.children[child->number].index);
     else if (msg->tag == TAG_format_needed)
@@ -449,6 +472,7 @@ static void on_child_exit(void *ctx, const char *how, bool again)
     }
     child->process = NULL;
     drop_link(child);
+    set_merging(child, false);
     report_forget(child);
     if (c->released)
         grow_on_released(node, c->index);

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "proto/merge_lag.h"
 #include "supervisor/operator/archive_lines.h"
 #include "supervisor/operator/parked_notes.h"
 #include "supervisor/operator/table.h"
@@ -133,12 +134,13 @@ static void print_merges(const json_t *process, unsigned columns, struct buf *ou
     const json_t *stats = json_object_get(process, "stats");
     json_int_t segments = json_integer_value(json_object_get(stats, "merging_segments"));
     json_int_t uncovered = json_integer_value(json_object_get(stats, "uncovered_segments"));
-    if (json_integer_value(json_object_get(stats, "merging_lacks_room")) != 0)
-        text_print(out, columns,
-                   "note: %s: loads are slower, because the disk has no room for sorted runs; free "
-                   "some, or see runs.content",
-                   text_of(process, "name"));
-    else if (segments > 0)
+    const bool lacks_room = json_integer_value(json_object_get(stats, "merging_lacks_room")) != 0;
+    const char *note = merge_lag_text(
+        lacks_room ? MERGE_LAG_ROOM
+                   : (uint64_t)json_integer_value(json_object_get(stats, "merge_lag")));
+    if (note != NULL)
+        text_print(out, columns, "note: %s: %s", text_of(process, "name"), note);
+    if (!lacks_room && segments > 0)
         text_print(out, columns,
                    "%s: merging a sorted run of %lld segments, %lld %% done; %lld not yet in a run",
                    text_of(process, "name"), (long long)segments,

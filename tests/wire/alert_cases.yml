@@ -334,6 +334,21 @@ tests:
           - exp_labels: {severity: warning, instance: a, bucket: "1"}
             exp_annotations: {summary: "bucket 1 on a still has erased content on its disk"}
 
+  - name: one bucket's merges fall behind, another one's catch up after a restore
+    interval: 1m
+    input_series:
+      - series: 'sierradb_merges_behind{instance="a", bucket="1"}'
+        values: '1x40'
+      - series: 'sierradb_merges_behind{instance="b", bucket="1"}'
+        values: '1x15 0x25'
+    alert_rule_test:
+      - {eval_time: 29m, alertname: MergesBehind}
+      - eval_time: 30m
+        alertname: MergesBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, bucket: "1"}
+            exp_annotations: {summary: "bucket 1 on a is behind with its merges"}
+
   # Time begins in 1970 here: the last backup of `orders` was 50 hours before.
   - name: no node of one cluster makes backups, one node of another cluster does
     interval: 1m

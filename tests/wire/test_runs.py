@@ -17,6 +17,7 @@ from support.timing import DEADLINE_S
 
 MIB = 1 << 20
 RUNS_FORMAT = 13
+KEY = "0198a0c0-0000-7000-8000-000000000001"
 # Without compression, marks can be found in files.
 SMALL = {"bucket.count": 1, "segment.size_bytes": 128 << 10, "segment.compression": False, "deletion.streams": "*",
          "deletion.within_ms": 1000}
@@ -52,6 +53,10 @@ def restart(node, **config):
 def shown(node, marks):
     with node.client() as client:
         return marks.shown(client)
+
+
+def words_of(node, *command):
+    return " ".join(node.cli(*command, "-d", node.dir, check=False).stdout.split())
 
 
 def dumped(node, path):
@@ -111,6 +116,42 @@ def test_status_shows_a_merge(start):
     line = r"bucketd-0: merging a sorted run of \d+ segments, \d+ % done; \d+ not yet in a run"
     wait_for("a merge", lambda: re.search(line, node.cli("status", "-d", node.dir).stdout))
     assert node.total("merging_segments") >= 2
+
+
+@pytest.mark.slow
+def test_merges_that_are_behind_are_noted_on_every_node(tmp_path, next_port):
+    config = SMALL | {"runs.bytes_per_s": "64KiB"}
+    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=config) as cluster:
+        cluster.start()
+        first = cluster.nodes[0]
+        with first.client() as client:
+            Marks([f"person-{number}" for number in range(5000)], 60_000).store(client)
+        note = r"note: node 2, in 1 of its 1 buckets: .* slower, because merges .* runs\.bytes_per_s"
+        wait_for("a note on another node", lambda: re.search(note, words_of(first, "cluster", "status")))
+        assert "nothing is wrong" in words_of(first, "cluster", "status")
+        wait_for("its own note", lambda: re.search(r"note: bucketd-0: .* behind", words_of(first, "status")))
+        assert first.total("merges_behind") == 1
+
+        first.stop()
+        first.config |= {"runs.bytes_per_s": "1GiB"}
+        cluster.start()
+        wait_merged(first)
+        assert "note: node 0," not in words_of(first, "cluster", "status") and not first.total("merges_behind")
+
+
+@pytest.mark.slow
+def test_one_bucket_gets_the_whole_limit_and_no_more(start):
+    """With a sixteenth of it, the wait would time out."""
+    limit = 512 << 10
+    node = start(SMALL | {"bucket.count": 16, "runs.content": "none", "runs.bytes_per_s": limit})
+    with node.client() as client:
+        for number in range(3000):
+            client.ok("EAPPEND", f"s-{number}", "E", "PARTITION_KEY", KEY, "PAYLOAD", "x" * 3000)
+    restart(node, runs__content="events")
+    began = time.monotonic()
+    wait_for("merges of 5 MiB", lambda: node.total("merged_bytes_total") >= 5 * MIB)
+    merged, seconds = node.total("merged_bytes_total"), time.monotonic() - began
+    assert merged <= limit * seconds + MIB
 
 
 @pytest.mark.slow

@@ -13,6 +13,12 @@
 #define WINDOW_NS NS_PER_S
 /* A bucket keeps its share through pauses of this length. */
 #define LINGER_NS NS_PER_S
+/* This backlog is well above the one at which the rate reaches its ceiling. */
+#define BEHIND_SEGMENTS 20U
+#define BEHIND_NS       (5 * NS_PER_S)
+
+static uint64_t watch_backlog(struct merge_pace *pace, uint64_t now_ns);
+static uint32_t first_with(const struct merge_pace *pace, uint64_t uncovered);
 
 static struct merge_share even_share(const struct merge_pace *pace)
 {
@@ -42,7 +48,8 @@ uint64_t merge_pace_turn(struct merge_pace *pace, uint64_t now_ns, uint64_t log_
         pace->active_until_ns = 0;
         pace->share = even_share(pace);
     }
-    return merge_pace_is_active(pace) ? pace->active_until_ns : UINT64_MAX;
+    const uint64_t next_ns = watch_backlog(pace, now_ns);
+    return merge_pace_is_active(pace) ? min_u64(next_ns, pace->active_until_ns) : next_ns;
 }
 
 void merge_pace_charge(struct merge_pace *pace, enum merge_class which, uint64_t began_ns,
@@ -70,8 +77,33 @@ uint64_t merge_pace_rate(const struct merge_pace *pace, uint64_t now_ns)
     return max_u64(min_u64(rate, ceiling), 1);
 }
 
+uint32_t merge_pace_first_behind(const struct merge_pace *pace)
+{
+    return pace->is_behind ? first_with(pace, BEHIND_SEGMENTS / 2) : MERGE_CLASSES;
+}
+
 void merge_pace_set_share(struct merge_pace *pace, struct merge_share share)
 {
     if (merge_pace_is_active(pace))
         pace->share = share;
+}
+
+/* Returns the next wanted time. */
+static uint64_t watch_backlog(struct merge_pace *pace, uint64_t now_ns)
+{
+    if (first_with(pace, pace->is_behind ? BEHIND_SEGMENTS / 2 : BEHIND_SEGMENTS) == MERGE_CLASSES)
+        pace->behind_ns = 0;
+    else if (pace->behind_ns == 0)
+        pace->behind_ns = now_ns + BEHIND_NS;
+    pace->is_behind = pace->behind_ns != 0 && now_ns >= pace->behind_ns;
+    return now_ns < pace->behind_ns ? pace->behind_ns : UINT64_MAX;
+}
+
+/* Returns the first class with at least this many uncovered segments, or MERGE_CLASSES. */
+static uint32_t first_with(const struct merge_pace *pace, uint64_t uncovered)
+{
+    uint32_t which = 0;
+    while (which < MERGE_CLASSES && pace->backlogs[which].uncovered < uncovered)
+        which++;
+    return which;
 }

@@ -11,7 +11,10 @@
  *   4. never above that share if the operator has set the budget.
  *
  * A piece delays its own class and the later ones. So each class gets what the earlier ones leave,
- * and all together keep to the rate. */
+ * and all together keep to the rate.
+ *
+ * Merges count as behind once a class has left many segments uncovered for some seconds, and until
+ * no class has half as many. */
 #pragma once
 
 #include <stdbool.h>
@@ -42,6 +45,8 @@ struct merge_pace {
     struct merge_backlog backlogs[MERGE_CLASSES];
     uint64_t due_ns[MERGE_CLASSES];
     uint64_t active_until_ns; /* 0 if the bucket doesn't merge */
+    uint64_t behind_ns; /* Merges count as behind from then on, if it isn't 0. */
+    bool is_behind;
 
     uint64_t log_bytes;               /* at the last turn; UINT64_MAX before the first */
     uint64_t busy_until_ns;           /* Until then, clients count as appending. */
@@ -76,6 +81,9 @@ static inline bool merge_pace_is_active(const struct merge_pace *pace)
 {
     return pace->active_until_ns != 0;
 }
+
+/* Returns the first class that is behind, or MERGE_CLASSES if merges keep up. */
+uint32_t merge_pace_first_behind(const struct merge_pace *pace);
 
 /* The share holds until the bucket stops merging. Without one, the even share is a limit. */
 void merge_pace_set_share(struct merge_pace *pace, struct merge_share share);

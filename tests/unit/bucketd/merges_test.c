@@ -204,6 +204,24 @@ START_TEST(a_bucket_gives_its_share_back_when_it_stops_merging)
 }
 END_TEST
 
+START_TEST(a_large_backlog_is_told_when_it_lasts_and_until_it_has_halved)
+{
+    const enum merge_class which = (enum merge_class)_i;
+    struct merge_pace pace;
+    merge_pace_init(&pace, MIB);
+    merge_pace_set_backlog(&pace, which, (struct merge_backlog){.uncovered = 19, .overdue = 100});
+    ck_assert_uint_eq(merge_pace_turn(&pace, 0, 0), UINT64_MAX);
+    merge_pace_set_backlog(&pace, which, (struct merge_backlog){.uncovered = 20});
+    const uint64_t told_ns = merge_pace_turn(&pace, 0, 0);
+    ck_assert_uint_eq(merge_pace_first_behind(&pace), MERGE_CLASSES);
+    for (uint64_t uncovered = 20; uncovered > 0; uncovered--) {
+        merge_pace_set_backlog(&pace, which, (struct merge_backlog){.uncovered = uncovered});
+        (void)merge_pace_turn(&pace, told_ns, 0);
+        ck_assert_uint_eq(merge_pace_first_behind(&pace), uncovered >= 10 ? which : MERGE_CLASSES);
+    }
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("merges");
@@ -215,5 +233,7 @@ int main(void)
     tcase_add_test(tcase, an_old_backlog_costs_a_light_load_a_quarter_of_the_budget);
     tcase_add_test(tcase, each_class_gets_what_the_earlier_ones_leave);
     tcase_add_test(tcase, a_bucket_gives_its_share_back_when_it_stops_merging);
+    tcase_add_loop_test(tcase, a_large_backlog_is_told_when_it_lasts_and_until_it_has_halved, 0,
+                        MERGE_CLASSES);
     return run_case(tcase);
 }

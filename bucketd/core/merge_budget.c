@@ -1,0 +1,22 @@
+/* Joins a bucket's merges with the node: their share of its budget, and their lag. */
+#include "bucketd/core/bucket_internal.h"
+
+bool bucket_is_merging(const struct bucket *bucket)
+{
+    return merge_pace_is_active(&bucket->merge_pace);
+}
+
+void bucket_set_merge_share(struct bucket *bucket, const struct msg_merge_share *share)
+{
+    merge_pace_set_share(&bucket->merge_pace,
+                         (struct merge_share){share->bytes_per_s, share->is_limit});
+}
+
+enum merge_lag bucket_merge_lag(const struct bucket *bucket)
+{
+    static const enum merge_lag lags[MERGE_CLASSES + 1] = {[MERGE_IDS] = MERGE_LAG_IDS,
+                                                           [MERGE_TERMS] = MERGE_LAG_TERMS,
+                                                           [MERGE_RUNS] = MERGE_LAG_RUNS};
+    const enum merge_lag lag = lags[merge_pace_first_behind(&bucket->merge_pace)];
+    return lag != MERGE_LAG_NONE && bucket->upkeep.lacks_room ? MERGE_LAG_ROOM : lag;
+}
