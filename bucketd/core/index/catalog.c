@@ -204,7 +204,7 @@ void segments_trim(struct segments *segments, const struct segment *keep)
     const struct pager *pager = segments->config.pager;
     const uint64_t more = pager->attempt != NULL || pager_busy(pager) ? WAITING_BYTES_MAX : 0;
     struct index_cache *cache = &segments->cache;
-    const uint64_t most = cache->bytes_max + more - min_u64(segments->index_bytes, cache->bytes_max);
+    const uint64_t most = cache->bytes_max + more;
     while (cache->bytes > most && cache->pinned_bytes > most / PINNED_PART &&
            pick_to_close(segments, keep))
         continue;

@@ -70,7 +70,6 @@ struct segments {
     uint32_t sealing;      /* how many are being written */
     uint64_t sealed;       /* counts the indexes that went from memory into files */
     uint64_t moves;        /* counts replaced parts: their numbers and offsets are void then */
-    uint64_t index_bytes;  /* memory of the runs' directories, to which the cache gives way */
     uint64_t first_offset; /* of the first entry that recovery delivered, and of the last */
     uint64_t last_offset;
     uint64_t recovered_idx; /* last entry seen in recovery; 0 before any */
@@ -128,7 +127,7 @@ enum err segments_index(struct segments *segments, uint32_t i, struct index **re
 /* The index cache holds more memory than is configured. */
 static inline bool segments_are_full(const struct segments *segments)
 {
-    return segments->cache.bytes + segments->index_bytes > segments->cache.bytes_max;
+    return segments->cache.bytes > segments->cache.bytes_max;
 }
 /* Gives up that memory. keep: its index stays, though perhaps without pages; or NULL. */
 void segments_trim(struct segments *segments, const struct segment *keep);

@@ -132,7 +132,7 @@ static enum err read_header(struct disk *disk, struct file *handle, struct run_f
     const size_t len = file->page_count * sizeof(uint32_t);
     file->base = run_file_base(header);
     file->first_hashes = malloc(len + 1);
-    file->pages = (struct directory_page **)calloc(file->page_count + 1, sizeof(void *));
+    file->pages = (struct cached_page **)calloc(file->page_count + 1, sizeof(void *));
     ASSERT(file->first_hashes != NULL && file->pages != NULL);
     err = read_all(disk, handle, page_offset(file, file->page_count), file->first_hashes, len);
     if (err == ERR_OK && header->crc != run_header_crc(header, span_of(file->first_hashes, len)))

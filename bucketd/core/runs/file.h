@@ -12,8 +12,8 @@ struct run_file {
     char path[RUN_PATH_LEN];
     uint32_t base; /* This is the salt of its CRCs. */
     uint32_t page_count;
-    uint32_t *first_hashes;        /* Each page begins with one of these. */
-    struct directory_page **pages; /* by page; those that lookups keep in memory (runs.c) */
+    uint32_t *first_hashes;     /* Each page begins with one of these. */
+    struct cached_page **pages; /* The index cache keeps pages here (runs.c). */
 };
 
 struct run_slot {

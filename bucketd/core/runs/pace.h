@@ -45,7 +45,7 @@ struct merge_pace {
     struct merge_backlog backlogs[MERGE_CLASSES];
     uint64_t due_ns[MERGE_CLASSES];
     uint64_t active_until_ns; /* 0 if the bucket doesn't merge */
-    uint64_t behind_ns; /* Merges count as behind from then on, if it isn't 0. */
+    uint64_t behind_ns;       /* Merges count as behind from then on, if it isn't 0. */
     bool is_behind;
 
     uint64_t log_bytes;               /* at the last turn; UINT64_MAX before the first */

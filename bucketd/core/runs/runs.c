@@ -11,23 +11,14 @@
 
 #include "common/assert.h"
 
-/* Directories count as index cache. They leave this part of it to the segments' indexes. */
-#define OTHER_INDEXES_PART 4U
 /* A stale address costs about as much as merging this many items. */
 #define VOID_READ_ITEMS 4U
 #define VOID_READS_MIN  1024U
 #define KEPT_BYTES_MAX  (256U << 10)
 
-struct directory_page {
-    TAILQ_ENTRY(directory_page) by_age;
-    struct directory_page **owner;
-    struct run_page page;
-};
-
 static enum err look_into(struct runs *runs, struct run_search *search, struct run *run);
 static enum err find_slot(struct runs *runs, struct run_file *file, uint32_t hash,
                           struct run_slot *ret_slot);
-static void free_page(struct runs *runs, struct directory_page *page);
 static void free_file(struct runs *runs, struct run_file *file);
 static void drop_from(struct runs *runs, uint32_t count);
 static void drop_replaced(struct runs *runs, const struct run *output);
@@ -54,7 +45,6 @@ void run_add_file(struct run *run, struct run_file *file)
 void runs_init(struct runs *runs, struct segments *segments)
 {
     *runs = (struct runs){.segments = segments, .void_from = UINT64_MAX};
-    TAILQ_INIT(&runs->pages);
 }
 
 void runs_release(struct runs *runs)
@@ -154,8 +144,7 @@ static enum err look_into(struct runs *runs, struct run_search *search, struct r
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* Leaves *ret_slot as it is if there is none. All pages are as likely to be needed again, so the
- * oldest one gives way. */
+/* Leaves *ret_slot as it is if there is none. The directory's pages lie in the index cache. */
 static enum err find_slot(struct runs *runs, struct run_file *file, uint32_t hash,
                           struct run_slot *ret_slot)
 {
@@ -165,31 +154,21 @@ static enum err find_slot(struct runs *runs, struct run_file *file, uint32_t has
     if (!run_file_find_page(file, hash, &number))
         return ERR_OK;
     if (file->pages[number] != NULL) {
-        (void)run_page_find(&file->pages[number]->page, hash, ret_slot);
+        (void)run_page_find(index_cache_use(file->pages[number]), hash, ret_slot);
         return ERR_OK;
     }
     struct file *handle;
     enum err err = disk->ops->open(disk, file->path, OPEN_READ, &handle);
     if (err != ERR_OK)
         return err;
-    struct directory_page *page = malloc(sizeof *page);
-    ASSERT(page != NULL);
-    err = run_file_read_page(disk, handle, file, number, &page->page);
+    struct run_page *page = index_cache_add(&segments->cache, &file->pages[number], sizeof *page);
+    err = run_file_read_page(disk, handle, file, number, page);
     disk->ops->close(disk, handle);
-    if (err != ERR_OK) {
-        free(page);
-        return err;
-    }
-    (void)run_page_find(&page->page, hash, ret_slot);
-    page->owner = &file->pages[number];
-    file->pages[number] = page;
-    TAILQ_INSERT_TAIL(&runs->pages, page, by_age);
-    runs->page_bytes += sizeof *page;
-    segments->index_bytes += sizeof *page;
-    const uint64_t most = segments->config.index_bytes_max;
-    if (runs->page_bytes > most - most / OTHER_INDEXES_PART)
-        free_page(runs, TAILQ_FIRST(&runs->pages));
-    return ERR_OK;
+    if (err == ERR_OK)
+        (void)run_page_find(page, hash, ret_slot);
+    else
+        index_cache_drop(&segments->cache, &file->pages[number], 1);
+    return err;
 }
 
 enum err runs_unpack(struct runs *runs, struct run_search *search, const struct run_hit *hit)
@@ -379,19 +358,7 @@ static void drop_from(struct runs *runs, uint32_t count)
 
 static void free_file(struct runs *runs, struct run_file *file)
 {
-    for (uint32_t i = 0; i < file->page_count; i++) {
-        if (file->pages[i] != NULL)
-            free_page(runs, file->pages[i]);
-    }
+    index_cache_drop(&runs->segments->cache, file->pages, file->page_count);
     pager_forget(runs->segments->config.pager, file->path);
     run_file_free(file);
-}
-
-static void free_page(struct runs *runs, struct directory_page *page)
-{
-    TAILQ_REMOVE(&runs->pages, page, by_age);
-    runs->page_bytes -= sizeof *page;
-    runs->segments->index_bytes -= sizeof *page;
-    *page->owner = NULL;
-    free(page);
 }

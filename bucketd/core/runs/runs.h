@@ -87,13 +87,11 @@ struct runs {
     /* The outputs are what unfinished merges have written so far, the oldest first. */
     struct run outputs[RUN_MERGES_MAX];
     uint32_t output_count;
-    uint64_t void_from;                 /* Runs that reach beyond this segment are to be dropped. */
-    uint64_t bytes, copied_bytes;       /* These are sums over all files. */
-    uint64_t damaged;                   /* This counts the runs that were found corrupt. */
-    bool is_rewritten;                  /* An erasure is writing, so a read may meet half a slot. */
-    TAILQ_HEAD(, directory_page) pages; /* in memory, the oldest first */
-    uint64_t page_bytes;
-    struct run_search search; /* runs_find_stream uses this one. */
+    uint64_t void_from;           /* Runs that reach beyond this segment are to be dropped. */
+    uint64_t bytes, copied_bytes; /* These are sums over all files. */
+    uint64_t damaged;             /* This counts the runs that were found corrupt. */
+    bool is_rewritten;            /* An erasure is writing, so a read may meet half a slot. */
+    struct run_search search;     /* runs_find_stream uses this one. */
 };
 
 void runs_init(struct runs *runs, struct segments *segments);

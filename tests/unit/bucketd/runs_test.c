@@ -255,9 +255,10 @@ START_TEST(directories_stay_within_the_index_cache)
     model->run->config.index_cache_bytes = 20000;
     restart(model->run);
     model_check(model);
-    const struct runs *runs = runs_of(model);
-    ck_assert(runs->page_bytes > 0 && runs->page_bytes <= runs->segments->index_bytes);
-    ck_assert_uint_le(runs->segments->index_bytes, 20000);
+    const struct index_cache *cache = &runs_of(model)->segments->cache;
+    bucket_turn(model->run->bucket);
+    ck_assert_uint_gt(cache->bytes, cache->pinned_bytes);
+    ck_assert_uint_le(cache->bytes, 20000);
     model_free(model);
 }
 END_TEST
