@@ -107,13 +107,7 @@ def erase_person(world: World, tag: str) -> None:
     for partition in {event.stream.partition for event in events if not event.is_erased}:
         marker = writers.mark(world, partition)
         erase(world, marker.stream.ref, [marker.version])
-    is_found = True
-    while is_found:
-        wait_gone(world)
-        is_found = False
-        for node in range(len(world.store.nodes)):
-            world.store.use(node)
-            is_found |= erase_tagged(world, tag)
+    wait_gone(world)
     expect_absent(world, events, Fault.PERSON_ON_DISK)
 
 
