@@ -40,7 +40,7 @@ enum err acks_settle(struct consumers *consumers, struct span list, struct span 
         if (group == NULL)
             continue;
         decision->group = group;
-        rules_finish(decision, acks.places);
+        rules_settle(decision, acks.places);
         decision_renew_leases(decision, group);
     }
     *ret_changes = buf_span(&decision->changes.bytes);

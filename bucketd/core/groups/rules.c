@@ -147,15 +147,20 @@ void rules_sweep(struct decision *decision, struct groups *groups, struct group 
 
 void rules_acknowledge(struct decision *decision)
 {
-    rules_finish(decision, decision->req->places);
-}
-
-void rules_finish(struct decision *decision, struct span places)
-{
+    struct span places = decision->req->places;
     struct group_place place;
     while (place_next(&places, &place)) {
         const struct pending *event = group_find_pending(decision->group, place);
         if (event != NULL && pending_is_known(event))
+            finish(decision, place);
+    }
+}
+
+void rules_settle(struct decision *decision, struct span places)
+{
+    struct group_place place;
+    while (place_next(&places, &place)) {
+        if (group_find_pending(decision->group, place) != NULL)
             finish(decision, place);
     }
 }

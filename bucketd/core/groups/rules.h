@@ -137,8 +137,9 @@ enum err rules_commit(struct decision *decision, struct span places,
 /* The same check for a transaction over several keys, whose events may have any key. It changes
  * nothing. ERR_INVALID: the places aren't ascending. */
 enum err rules_prepare(struct decision *decision, struct span places) MUST_CHECK;
-/* Acknowledges those of these events that are pending. */
-void rules_finish(struct decision *decision, struct span places);
+/* Acknowledges the events of a prepare that has committed. They have taken effect, so it doesn't
+ * matter whether a consumer has given them back since, and their count of deliveries is 0 again. */
+void rules_settle(struct decision *decision, struct span places);
 /* Forgets consumers that hold nothing and haven't asked for a day: those that the log knows by
  * changes, the others at once. One decision takes a limited number of changes. */
 void rules_sweep(struct decision *decision, struct groups *groups, struct group *group);

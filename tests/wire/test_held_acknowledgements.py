@@ -1,0 +1,29 @@
+"""An XACK in a transaction over several keys counts, whatever happens to its event between prepare and commit."""
+
+import pytest
+from support.groups import Group
+from support.held import SOURCE, held_transfer
+from support.ids import stream_in_partition
+
+JOBS = stream_in_partition("job", 0)
+MEANWHILE = {
+    "silent": [("XNACK", "SILENT", "IDS", 1, "{id}")],
+    "failed": [("XNACK", "FAIL", "IDS", 1, "{id}")],
+    "parked and released": [("XNACK", "FATAL", "IDS", 1, "{id}"), ("XNACK", "SILENT", "IDS", 1, "{id}")],
+    "claimed": [("XCLAIM", "other", 0, "{id}")],
+}
+
+
+@pytest.mark.parametrize("key", ["$partition-0", pytest.param(JOBS, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("meanwhile", [
+    name if name == "silent" else pytest.param(name, marks=pytest.mark.slow) for name in MEANWHILE])
+def test_an_event_that_is_given_back_meanwhile_takes_effect_once(start, key, meanwhile):
+    with start() as node, node.client() as client:
+        client.ok("XADD", JOBS, "*", "event_name", "Job")
+        group = Group(client, key).create("0", "MAXDELIVERIES", 5)
+        id, = group.ids()
+        with held_transfer(node, ("XACK", key, "g", id)):
+            for command, *words in MEANWHILE[meanwhile]:
+                client.ok(command, key, "g", *(id if word == "{id}" else word for word in words))
+        assert client.ok("XLEN", SOURCE) == 2
+        assert group.pending() == [] and id not in group.ids()
