@@ -46,7 +46,7 @@ ROOMS = {
     "bucketd/core/raft": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log",
     "bucketd/core/deletion": "bucketd/core/index bucketd/core/log",
     "bucketd/core/repair": "bucketd/core/env.h bucketd/core/deletion bucketd/core/holds bucketd/core/index"
-                           " bucketd/core/log bucketd/core/runs",
+                           " bucketd/core/log bucketd/core/runs bucketd/core/tables",
     "bucketd/core/timers": "bucketd/core/planted.h bucketd/core/log",
     "bucketd/core/groups": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log"
                            " bucketd/core/index/segment_files.h bucketd/core/timers",

@@ -157,6 +157,7 @@ static void init_events(struct bucket *bucket)
                   .segments = &bucket->segments,
                   .runs = &bucket->runs,
                   .ids = &bucket->ids,
+                  .terms = &bucket->terms,
                   .pager = &bucket->pager,
                   .has_replicas = !raft_is_alone(raft),
                   .pace = {.stored = &events->counts.stored},

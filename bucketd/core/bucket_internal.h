@@ -37,8 +37,10 @@ struct bucket {
     struct runs runs;
     struct merge_pace merge_pace;
     struct upkeep upkeep;
-    struct tables ids;
-    struct table_scheduler id_scheduler;
+    struct tables ids, terms;
+    struct table_scheduler id_scheduler, term_scheduler;
+    bool has_tags;            /* in a sealed segment; until then no table of terms is made */
+    uint64_t looked_for_tags; /* segments.sealed + 1 when that was last checked */
     uint64_t checked_round; /* of the scrubber, behind which the runs were checked */
     struct timers timers;
     struct ledger ledger;

@@ -28,6 +28,7 @@ void deleting_init(struct bucket *bucket)
         .wal = bucket->wal,
         .segments = &bucket->segments,
         .upkeep = &bucket->upkeep,
+        .terms = &bucket->term_scheduler,
         .deletions = &bucket->deletions,
         .holds = &bucket->holds,
         .within_ns = or_default(config->erase_within_ns, WITHIN_NS_DEFAULT),

@@ -167,6 +167,8 @@ enum planted {
     PLANT_TERM_BELIEVED,          /* a hit of the index isn't compared with the event */
     PLANT_KEY_IGNORED,            /* other keys of the partition match an item without tags */
     PLANT_DELETED_MATCHES,        /* an event whose erasure is pending still matches */
+    PLANT_TERM_TABLE_LOST,        /* a lost table of terms counts as one without the tag */
+    PLANT_TERM_OFFSETS_STALE,     /* its offsets are used in a segment that was written anew */
     /* Of the tables of ids. */
     PLANT_TABLE_DROPS_DELETED,      /* a table lacks the ids of deleted events */
     PLANT_TABLE_STOPS_AT_COLLISION, /* a table's first hit is its last */

@@ -99,6 +99,8 @@ static void on_repaired(void *ctx, uint64_t segment, struct index *index)
     bucket->stats.repairs++;
     repair_on_replaced(bucket, segment, index);
     upkeep_on_repaired(&bucket->upkeep, segment);
+    (void)table_scheduler_drop_erased(&bucket->term_scheduler, (uint32_t)segment,
+                                      index != NULL ? index_term_count(index) : UINT32_MAX);
     if (!bucket->deletions.possible ||
         PLANTED(&bucket->wal_config, PLANT_ERASED_KEPT_AFTER_REPAIR))
         return;

@@ -25,12 +25,14 @@ static void get_run_stats(const struct bucket *bucket, struct bucket_stats *stat
     stats->merges = upkeep->merges;
     stats->merged_bytes = upkeep->merged_bytes;
     stats->runs_damaged = runs->damaged;
-    stats->tables = bucket->ids.count;
-    stats->table_bytes = bucket->ids.bytes;
-    stats->tables_damaged = bucket->ids.damaged;
+    stats->tables = bucket->ids.count + bucket->terms.count;
+    stats->table_bytes = bucket->ids.bytes + bucket->terms.bytes;
+    stats->tables_damaged = bucket->ids.damaged + bucket->terms.damaged;
     stats->segments_without_ids = tables_uncovered(&bucket->ids);
     stats->tables_merging =
-        table_scheduler_is_merging(&bucket->id_scheduler) && !wal_disk_full(bucket->wal);
+        (table_scheduler_is_merging(&bucket->id_scheduler) ||
+         (bucket->has_tags && table_scheduler_is_merging(&bucket->term_scheduler))) &&
+        !wal_disk_full(bucket->wal);
     stats->merging_lacks_room = upkeep->lacks_room;
     const struct upkeep_progress progress = upkeep_progress(upkeep);
     stats->merging_segments = progress.segments;

@@ -156,6 +156,8 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['queries', ['bucketd/queries_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['term_tables', ['bucketd/term_tables_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['flusher', ['bucketd/flusher_test.c', '../../bucketd/flusher.c'], [common_lib]],
   ['holes', ['bucketd/holes_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],

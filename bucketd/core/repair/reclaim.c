@@ -34,6 +34,9 @@ static enum err plan_damaged(struct reclaim *reclaim);
 static enum err plan_stream(struct reclaim *reclaim);
 static enum err sample_versions(struct reclaim *reclaim, uint64_t count);
 static bool leave_runs(struct reclaim *reclaim);
+static enum err check_terms(struct reclaim *reclaim);
+static void drop_terms(struct reclaim *reclaim, uint32_t terms);
+static enum err terms_dropped(const struct reclaim *reclaim);
 static void place(struct reclaim *reclaim, uint64_t now);
 static void fail_segment(struct reclaim *reclaim, enum err err);
 static void start(struct reclaim *reclaim, enum reclaim_phase phase);
@@ -200,6 +203,7 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
     segment_compaction_release(&reclaim->compaction);
     scope_release(&reclaim->scope);
     reclaim->phase = RECLAIM_IDLE;
+    reclaim->has_dropped_terms = false;
     reclaim->lacks_room = err == ERR_FULL;
     if (err != ERR_OK) {
         reclaim->has_failed = true;
@@ -306,10 +310,12 @@ static void plan(struct reclaim *reclaim, uint64_t now)
     pager_leave(pager, err == ERR_AGAIN);
     if (err == ERR_AGAIN || reclaim->running)
         return;
-    if (reclaim->cursor.segment < reclaim->end) {
+    const enum err outcome = reclaim->failed != ERR_OK ? reclaim->failed : terms_dropped(reclaim);
+    if (reclaim->cursor.segment < reclaim->end ||
+        (reclaim->failed == ERR_OK && outcome == ERR_AGAIN)) {
         reclaim->not_before_ns = now + REST_NS;
-    } else if (reclaim->failed != ERR_OK) {
-        end_round(reclaim, now, reclaim->failed);
+    } else if (outcome != ERR_OK) {
+        end_round(reclaim, now, outcome);
     } else {
         reclaim->is_whole = reclaim->config.is_whole(reclaim->config.ctx);
         start(reclaim, RECLAIM_NOTE);
@@ -357,6 +363,8 @@ static enum err plan_some(struct reclaim *reclaim)
             err = plan_damaged(reclaim);
         if (err == ERR_OK)
             err = plan_stream(reclaim);
+        if (err == ERR_NOTFOUND && check_terms(reclaim) == ERR_AGAIN)
+            err = ERR_AGAIN;
         if (err == ERR_OK) {
             pager_progress(reclaim->config.segments->config.pager);
         } else if (err == ERR_AGAIN) {
@@ -473,11 +481,55 @@ static bool leave_runs(struct reclaim *reclaim)
     return err == ERR_OK;
 }
 
+/* The segment at hand may have lost terms while their table stayed: by a repair just before a
+ * crash, or in an older version. ERR_AGAIN of the pager. */
+static enum err check_terms(struct reclaim *reclaim)
+{
+    const struct segments *segments = reclaim->config.segments;
+    struct index_counts counts = {.terms = UINT32_MAX};
+    uint32_t i = 0;
+    if (reclaim->config.terms->config.tables->count == 0 ||
+        !segments_find_part(segments, reclaim->cursor.segment, &i))
+        return ERR_OK;
+    const struct segment *segment = &segments->list[i];
+    const struct format_salt salt = wal_salt(&reclaim->wal, segment->number);
+    if (segment->index != NULL && !index_in_files(segment->index))
+        counts.terms = segment->damaged ? UINT32_MAX : index_term_count(segment->index);
+    else if (index_peek(&segments->config.pager->disk, &salt, &counts) == ERR_AGAIN)
+        return ERR_AGAIN;
+    drop_terms(reclaim, counts.terms);
+    pager_progress(segments->config.pager);
+    return ERR_OK;
+}
+
+static void drop_terms(struct reclaim *reclaim, uint32_t terms)
+{
+    reclaim->has_dropped_terms |= table_scheduler_drop_erased(
+        reclaim->config.terms, (uint32_t)reclaim->cursor.segment, terms);
+}
+
+/* ERR_OK: no file of a dropped table is left. ERR_AGAIN: not yet. ERR_IO: one can't be removed. */
+static enum err terms_dropped(const struct reclaim *reclaim)
+{
+    if (table_scheduler_is_swept(reclaim->config.terms))
+        return ERR_OK;
+    return reclaim->config.terms->sweep_ns != 0 ? ERR_IO : ERR_AGAIN;
+}
+
 static void place(struct reclaim *reclaim, uint64_t now)
 {
     struct segment_compaction *compaction = &reclaim->compaction;
     struct env *env = reclaim->config.env;
-    if (!reclaim->config.may_replace(reclaim->config.ctx, compaction->segment)) {
+    const struct index *written = compaction->rewrite.index;
+    drop_terms(reclaim, written != NULL ? index_term_count(written) : UINT32_MAX);
+    const enum err dropped = terms_dropped(reclaim);
+    if (dropped == ERR_IO) {
+        fail_segment(reclaim, dropped);
+        compaction->state = COMPACTION_NEEDLESS;
+        return;
+    }
+    if (dropped == ERR_AGAIN ||
+        !reclaim->config.may_replace(reclaim->config.ctx, compaction->segment)) {
         reclaim->not_before_ns = now + 10ULL * REST_NS;
         return;
     }

@@ -14,6 +14,7 @@
  *      With erasures, a segment with tags also loses all trimmed events, however few they are.
  *      Erasing by tag finds its events on any one replica, which may have compacted them already.
  *      So once an erasure is gone, no replica has an event with tags that was trimmed before it.
+ *      If it loses terms, the table of terms that covers it goes before it, too.
  *   4. With erasures, the logs that were set aside are removed.
  *   5. segments/erased says so (deletion/erased.h), and other replicas get older entries only from
  *      the files from now on.
@@ -28,12 +29,14 @@
 #include "bucketd/core/repair/scope.h"
 #include "bucketd/core/repair/segment_compaction.h"
 #include "bucketd/core/runs/upkeep.h"
+#include "bucketd/core/tables/scheduler.h"
 
 struct reclaim_config {
     struct env *env;
     struct wal *wal;
     struct segments *segments;
     struct upkeep *upkeep; /* of the runs */
+    struct table_scheduler *terms;
     struct deletions *deletions;
     const struct holds *holds;
     uint64_t within_ns, bytes_per_s;
@@ -80,6 +83,7 @@ struct reclaim {
     bool erases, trims;
     bool minds_tags; /* it erases, and the log may have tags */
     bool is_whole;
+    bool has_dropped_terms; /* no table of terms is made until it ends */
     enum err failed; /* a segment has been left as it is */
     struct wal_config wal;
     uint64_t disk_id;

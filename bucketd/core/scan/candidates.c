@@ -1,4 +1,14 @@
-/* Unions of intersections over the index of tags (candidates.h). */
+/* Unions of intersections over the index of tags (candidates.h). A search has two levels:
+ *
+ *   1. Across segments. Where a table of terms covers them, each item's tags take turns to seek the
+ *      next segment, until they agree on one. Elsewhere a summary may rule out its group.
+ *   2. Within a segment, the lists of an item's terms take turns in the same way. If the table has
+ *      the offsets of one of its tags, these are the candidates, and the segment's index stays
+ * shut.
+ *
+ * A wrong "no candidate" would let a condition hold. So a table rules a segment out only by an
+ * intact page or filter, and its offsets count only in the edition of the segment that they were
+ * taken from. A table that can't be read is dropped, and the search goes on without it. */
 #include "bucketd/core/scan/candidates.h"
 
 #include "bucketd/core/scan/share.h"
@@ -14,12 +24,23 @@ struct term {
     struct term_list list; /* in the part at hand; count 0: it has none */
 };
 
+/* What the tables have told of an item. It outlasts a wait for the disk. */
+struct join {
+    bool has_begun;
+    int64_t from, next;   /* no segment from the one up to before the other has all of its tags */
+    uint32_t turn;        /* the tag that is sought next */
+    uint32_t agreed;      /* so many tags in a row may be in `next` */
+    struct table_hit hit; /* the offsets that those have in common */
+};
+
 /* Its terms are those of its tags, and then those of its names. Without tags it has none. */
 struct item {
     const struct span *names;
     uint32_t first_term, tag_count, name_count;
+    struct join join;
     /* Of the part at hand: */
     bool is_opened;
+    bool has_offsets; /* those of its join are all of its candidates */
     uint32_t head; /* no event before it matches; the part's end: none does */
     struct stretches stretches;
 };
@@ -35,14 +56,22 @@ struct walk {
 
 static void add_item(struct scans *scans, struct candidates *candidates,
                      const struct filter_item *wanted);
+static bool is_in_table(const struct candidates *candidates, struct log_place place);
 static void resume(struct walk *walk);
 static enum err walk_parts(struct walk *walk);
 static enum err enter_next_part(struct walk *walk);
+static enum err ask_table(struct walk *walk, struct lookup_table *table, uint32_t next);
+static enum err join_tags(struct walk *walk, struct lookup_table *table, struct item *item,
+                          uint32_t segment);
+static void join_hit(struct join *join, const struct table_hit *hit, bool reverse);
+static void expect_tables(const struct walk *walk, const struct lookup_table *waiting);
 static enum err ask_summary(struct walk *walk, struct index_summary *summary);
 static void expect_parts(const struct walk *walk, uint32_t next);
 static enum err search_part(struct walk *walk);
 static enum err move_item(struct walk *walk, struct item *item, uint32_t from);
 static enum err open_item(struct walk *walk, struct item *item);
+static enum err open_by_table(struct walk *walk, struct item *item);
+static enum err seek_offsets(const struct walk *walk, struct item *item);
 static enum err intersect(struct walk *walk, struct item *item);
 static enum err seek_union(struct walk *walk, struct term *terms, uint32_t count, uint32_t *offset);
 
@@ -62,7 +91,7 @@ static uint32_t part_end(bool reverse)
     return reverse ? 0 : UINT32_MAX;
 }
 
-static bool comes_before(bool reverse, uint32_t a, uint32_t b)
+static bool comes_before(bool reverse, int64_t a, int64_t b)
 {
     return reverse ? a > b : a < b;
 }
@@ -71,6 +100,15 @@ static bool lies_before(bool reverse, struct log_place a, struct log_place b)
 {
     return a.part != b.part ? comes_before(reverse, a.part, b.part)
                             : comes_before(reverse, a.offset, b.offset);
+}
+
+static bool has_offset(const struct table_hit *hit, uint32_t offset)
+{
+    for (uint32_t i = 0; i < hit->count; i++) {
+        if (hit->offsets[i] == offset)
+            return true;
+    }
+    return false;
 }
 
 static bool is_spent(const struct walk *walk)
@@ -135,7 +173,19 @@ enum err candidates_find(struct scans *scans, struct candidates *candidates,
     if (err != ERR_OK)
         return share_rebuilds(scans, candidates->gap_to.part, err) ? ERR_CHANGED : err;
     search->place = candidates->gap_to;
+    search->is_event = !search->is_exhausted && is_in_table(candidates, search->place);
     return ERR_OK;
+}
+
+static bool is_in_table(const struct candidates *candidates, struct log_place place)
+{
+    for (uint32_t i = 0; candidates->has_lists && i < candidates->filter->item_count; i++) {
+        const struct item *item = &items_of(candidates)[i];
+        if (item->is_opened && item->has_offsets && item->join.next == place.part &&
+            has_offset(&item->join.hit, place.offset))
+            return true;
+    }
+    return false;
 }
 
 /* A search that begins within the known gap goes on at its end. */
@@ -143,8 +193,11 @@ static void resume(struct walk *walk)
 {
     struct candidates *candidates = walk->candidates;
     const struct log_place from = walk->search->place;
-    if (candidates->moves != walk->scans->segments->moves)
+    if (candidates->moves != walk->scans->segments->moves) {
         candidates->has_gap = candidates->has_bound = false;
+        for (uint32_t i = 0; i < candidates->filter->item_count; i++)
+            items_of(candidates)[i].join.has_begun = false;
+    }
     candidates->moves = walk->scans->segments->moves;
     const bool goes_on =
         candidates->has_gap && !lies_before(walk->reverse, from, candidates->gap_from);
@@ -178,11 +231,14 @@ static enum err walk_parts(struct walk *walk)
     }
 }
 
-/* Moves to its beginning, or to the end of its group if the summary rules that out. */
+/* Moves to its beginning, or past the parts that a table or a summary rules out. */
 static enum err enter_next_part(struct walk *walk)
 {
     struct candidates *candidates = walk->candidates;
     const uint32_t next = candidates->gap_to.part + (walk->reverse ? UINT32_MAX : 1);
+    struct lookup_table *table = tables_covering(walk->scans->terms, next);
+    if (table != NULL)
+        return ask_table(walk, table, next);
     uint32_t first = 0;
     struct index_summary *summary = summaries_of_part(walk->scans->segments, next, &first);
     const uint32_t last = first + INDEX_SUMMARY_SEGMENTS - 1;
@@ -198,6 +254,116 @@ static enum err enter_next_part(struct walk *walk)
                                                                   part_end(walk->reverse)}
                                              : (struct log_place){next, part_end(!walk->reverse)};
     return ERR_OK;
+}
+
+/* Moves as enter_next_part does. The pages that the items miss come in one round trip, together
+ * with those of the further tables. */
+static enum err ask_table(struct walk *walk, struct lookup_table *table, uint32_t next)
+{
+    struct candidates *candidates = walk->candidates;
+    const bool reverse = walk->reverse;
+    int64_t first = reverse ? -1 : INT64_MAX;
+    bool waits = false;
+    for (uint32_t i = 0; i < candidates->filter->item_count && first != next; i++) {
+        struct item *item = &items_of(candidates)[i];
+        waits |= join_tags(walk, table, item, next) == ERR_AGAIN;
+        if (waits && pager_is_full(walk->scans->pager))
+            break;
+        if (!waits)
+            scans_count_lookup(walk->scans);
+        first = comes_before(reverse, item->join.next, first) ? item->join.next : first;
+    }
+    if (waits) {
+        expect_tables(walk, table);
+        return ERR_AGAIN;
+    }
+    candidates->has_lists = false;
+    candidates->gap_to =
+        first == next
+            ? (struct log_place){next, part_end(!reverse)}
+            : (struct log_place){(uint32_t)(reverse ? first + 1 : first - 1), part_end(reverse)};
+    return ERR_OK;
+}
+
+/* Moves the item's join from a segment of the table to the first one that may have all of its tags,
+ * or just past the table. It may stop earlier, also with ERR_AGAIN, and goes on when it is called
+ * again. */
+static enum err join_tags(struct walk *walk, struct lookup_table *table, struct item *item,
+                          uint32_t segment)
+{
+    const struct table_range range = table_range_of(table);
+    const bool reverse = walk->reverse;
+    const int64_t end = reverse ? (int64_t)range.from - 1 : range.to;
+    struct join *join = &item->join;
+    if (!join->has_begun || comes_before(reverse, segment, join->from) ||
+        comes_before(reverse, join->next, segment))
+        *join = (struct join){.has_begun = true, .from = segment, .next = segment};
+    while (join->agreed < item->tag_count && comes_before(reverse, join->next, end) &&
+           !table->is_dropped && !is_spent(walk) &&
+           !is_out_of_bounds(walk, (struct log_place){(uint32_t)join->next, part_end(!reverse)})) {
+        const uint64_t term = terms_of(walk->candidates, item)[join->turn].hash;
+        struct table_hit hit;
+        walk->search->cost += COST_LOOKUP;
+        const enum err err =
+            tables_seek(walk->scans->terms, table, term, (uint32_t)join->next, reverse, &hit);
+        if (err == ERR_NOTFOUND) {
+            join->next = end;
+            join->agreed = 0;
+        } else if (err == ERR_OK) {
+            join_hit(join, &hit, reverse);
+            join->turn = (join->turn + 1) % item->tag_count;
+        } else if (err == ERR_AGAIN) {
+            return err;
+        }
+    }
+    return ERR_OK;
+}
+
+/* Takes in the hit of the next tag. One without offsets allows any. */
+static void join_hit(struct join *join, const struct table_hit *hit, bool reverse)
+{
+    const struct table_hit before = join->hit;
+    join->agreed = hit->segment == join->next ? join->agreed + 1 : 1;
+    join->next = hit->segment;
+    if (join->agreed == 1 || before.count == 0)
+        join->hit = *hit;
+    if (join->agreed == 1 || before.count == 0 || hit->count == 0 || hit->edition != before.edition)
+        return;
+    join->hit.count = 0;
+    for (uint32_t i = 0; i < before.count; i++) {
+        if (has_offset(hit, before.offsets[i]))
+            join->hit.offsets[join->hit.count++] = before.offsets[i];
+    }
+    if (join->hit.count == 0) {
+        join->next += reverse ? -1 : 1;
+        join->agreed = 0;
+    }
+}
+
+/* While one table's page is missing, the further tables are asked for each item's first tag, only
+ * to note their misses. So a new tag takes one round trip, however many tables there are. */
+static void expect_tables(const struct walk *walk, const struct lookup_table *waiting)
+{
+    const struct candidates *candidates = walk->candidates;
+    struct tables *tables = walk->scans->terms;
+    for (uint32_t i = 0; i < tables->count; i++) {
+        struct lookup_table *table = tables->list[i];
+        const struct table_range range = table_range_of(table);
+        const struct log_place start = {walk->reverse ? range.to - 1 : range.from,
+                                        part_end(!walk->reverse)};
+        if (!comes_before(walk->reverse, table_range_of(waiting).from, range.from) ||
+            is_out_of_bounds(walk, start))
+            continue;
+        for (uint32_t k = 0; k < candidates->filter->item_count; k++) {
+            const struct item *item = &items_of(candidates)[k];
+            struct table_hit hit;
+            if (item->tag_count == 0 || table->is_dropped || pager_is_full(walk->scans->pager))
+                break;
+            const enum err err = tables_seek(tables, table, terms_of(candidates, item)->hash,
+                                             start.part, walk->reverse, &hit);
+            (void)err; /* the search asks again when it comes to this table */
+        }
+    }
 }
 
 /* ERR_NOTFOUND: each item has a tag that the group lacks. ERR_AGAIN. */
@@ -274,7 +440,7 @@ static enum err move_item(struct walk *walk, struct item *item, uint32_t from)
     enum err err = item->is_opened ? ERR_OK : open_item(walk, item);
     item->is_opened = err == ERR_OK || err == ERR_NOTFOUND;
     if (err == ERR_OK && item->tag_count > 0) {
-        err = intersect(walk, item);
+        err = item->has_offsets ? seek_offsets(walk, item) : intersect(walk, item);
     } else if (err == ERR_OK && !stretches_have(&item->stretches, from)) {
         const uint64_t limit = stretches_next(&item->stretches, from, walk->reverse);
         item->head = (uint32_t)min_u64(limit - (walk->reverse && limit > 0), UINT32_MAX);
@@ -293,6 +459,9 @@ static enum err open_item(struct walk *walk, struct item *item)
         walk->search->cost += (uint64_t)item->name_count * COST_LOOKUP;
         return segments_find_names(segments, part, item->names, item->name_count, &item->stretches);
     }
+    const enum err told = open_by_table(walk, item);
+    if (told != ERR_OK || item->has_offsets)
+        return told;
     for (uint32_t i = 0; i < item->tag_count + item->name_count; i++) {
         struct term *term = &terms_of(walk->candidates, item)[i];
         walk->search->cost += COST_LOOKUP;
@@ -302,6 +471,45 @@ static enum err open_item(struct walk *walk, struct item *item)
             return err;
     }
     return ERR_OK;
+}
+
+/* Sets has_offsets. ERR_NOTFOUND: a table rules the part out. ERR_AGAIN. */
+static enum err open_by_table(struct walk *walk, struct item *item)
+{
+    struct scans *scans = walk->scans;
+    const uint32_t part = walk->candidates->gap_to.part;
+    const struct join *join = &item->join;
+    struct lookup_table *table = tables_covering(scans->terms, part);
+    item->has_offsets = false;
+    if (table == NULL && PLANTED(wal_settings(scans->wal), PLANT_TERM_TABLE_LOST) &&
+        part < tables_end_before(scans->terms, UINT32_MAX))
+        return ERR_NOTFOUND;
+    if (table == NULL)
+        return ERR_OK;
+    enum err err = join_tags(walk, table, item, part);
+    if (err != ERR_OK || join->next != part)
+        return err != ERR_OK ? err : ERR_NOTFOUND;
+    if (join->agreed == 0 || join->hit.count == 0)
+        return ERR_OK;
+    uint64_t edition = 0;
+    err = segments_edition(scans->segments, part, &edition);
+    item->has_offsets = (err == ERR_OK && (uint32_t)edition == join->hit.edition) ||
+                        PLANTED(wal_settings(scans->wal), PLANT_TERM_OFFSETS_STALE);
+    return err == ERR_AGAIN ? err : ERR_OK;
+}
+
+/* Moves the head to the first of the table's offsets from there on. ERR_NOTFOUND: there is none. */
+static enum err seek_offsets(const struct walk *walk, struct item *item)
+{
+    const struct table_hit *hit = &item->join.hit;
+    uint32_t first = part_end(walk->reverse);
+    for (uint32_t i = 0; i < hit->count; i++) {
+        if (!comes_before(walk->reverse, hit->offsets[i], item->head) &&
+            comes_before(walk->reverse, hit->offsets[i], first))
+            first = hit->offsets[i];
+    }
+    item->head = first;
+    return first != part_end(walk->reverse) ? ERR_OK : ERR_NOTFOUND;
 }
 
 /* Each list in turn seeks the head, until all agree on it. ERR_NOTFOUND: one has ended. */

@@ -2,7 +2,8 @@
  *
  * An item with tags is an intersection of lists of offsets (index/terms.h): one for each tag, and
  * the union of its names' lists. An item without tags may match wherever name.nidx has its names.
- * Summaries rule out whole groups of segments. A candidate proves nothing: the event decides. */
+ * Tables of terms (tables/tables.h) lead to the segments with an item's tags, and summaries rule
+ * out groups of the other segments. A candidate proves nothing: the event decides. */
 #pragma once
 
 #include "bucketd/core/scan/scan.h"
@@ -30,6 +31,7 @@ struct candidate_search {
     uint64_t cost_max; /* beyond it, the search ends wherever it is */
     uint64_t cost;     /* grows by what it has taken, beside reads; also after an error */
     bool is_exhausted; /* set: all is ruled out, up to the bound or the end of the log */
+    bool is_event;     /* set: a table says that an event begins exactly at the place */
 };
 
 /* The filter has items, and is borrowed. */

@@ -30,12 +30,14 @@ enum err match_find(struct scans *scans, struct reader *reader, const struct mat
 {
     const uint64_t reads = scans_reads(scans);
     const bool counts_reads = budget->reads != UINT64_MAX;
-    struct match match = {.scans = scans,
-                          .reader = reader,
-                          .request = request,
-                          .end = wal_next_seq(scans->wal, request->partition),
-                          .cost_max = budget->cost,
-                          .read_cost = counts_reads ? budget->cost / max_u64(budget->reads, 1) : 0};
+    const uint64_t table_reads = scans->terms->count;
+    struct match match = {
+        .scans = scans,
+        .reader = reader,
+        .request = request,
+        .end = wal_next_seq(scans->wal, request->partition),
+        .cost_max = budget->cost,
+        .read_cost = counts_reads ? budget->cost / max_u64(budget->reads + table_reads, 1) : 0};
     const uint32_t rounds = pager_begin_repeated(scans->pager);
     enum err err = judge_hint(&match, ret_sequence);
     if (err == ERR_NOTFOUND) {
@@ -48,8 +50,8 @@ enum err match_find(struct scans *scans, struct reader *reader, const struct mat
     reader->filter = NULL;
     reader->fetcher.reads_alone = false;
     budget->cost -= min_u64(budget->cost, match.cost);
-    if (counts_reads)
-        budget->reads -= min_u64(budget->reads, scans_reads(scans) - reads);
+    if (counts_reads && scans_reads(scans) - reads > table_reads)
+        budget->reads -= min_u64(budget->reads, scans_reads(scans) - reads - table_reads);
     return err;
 }
 

@@ -9,7 +9,9 @@
 /* What the searches of one transaction may still take, together. */
 struct match_budget {
     uint64_t cost;  /* in the unit of filter_cost */
-    uint64_t reads; /* of files, and round trips to the disk */
+    /* Of files, and round trips to the disk. Each search may read one more page for each table of
+     * terms, so a new tag stays within the budget as the log grows. */
+    uint64_t reads;
 };
 #define MATCH_COST_USUAL   ((uint64_t)SCAN_CHUNK_BYTES * FILTER_COST_MAX)
 #define MATCH_BUDGET_USUAL ((struct match_budget){MATCH_COST_USUAL, 8})

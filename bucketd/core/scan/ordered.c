@@ -251,6 +251,17 @@ static enum err jump(struct scans *scans, struct source *source, struct log_plac
     return move_to(source, first) == ERR_CORRUPT ? ERR_CORRUPT : ERR_OK;
 }
 
+/* The order of old events isn't that of the log. */
+static bool skip_to_event(struct scans *scans, struct source *source,
+                          const struct event_view *event, struct log_place place)
+{
+    if (scans->ordered->is_old || event->position < POSITION_FLOOR ||
+        !source_has_left(source, event->position))
+        return false;
+    source_set_event(source, event->position, place);
+    return true;
+}
+
 static void leave(struct scans *scans, const struct source *source)
 {
     const struct bracket *bracket = &source->bracket;
@@ -283,5 +294,6 @@ const struct source_ops ordered_source = {
     .last_neighbour = merged_last_neighbour,
     .skip_to_names = skip_to_names,
     .skip_to_place = skip_to_place,
+    .skip_to_event = skip_to_event,
     .leave = leave,
 };

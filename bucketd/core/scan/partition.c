@@ -124,7 +124,7 @@ static enum err skip_to_place(struct scans *scans, struct source *source,
     if (place != NULL) {
         const uint32_t slot = slot_of(source->partition, wal_settings(scans->wal)->bucket_count);
         const uint64_t offset = (uint64_t)place->offset + source->reverse;
-        const bool is_near = place->part == source->cursor.i;
+        const bool is_near = source->cursor.valid && place->part == source->cursor.i;
         err = is_near ? listed_number_at(scans, &listing, source, offset, &sequence)
                       : share_next_sequence(scans, place->part, slot, offset, source->end_unknown,
                                             &sequence);
@@ -136,6 +136,17 @@ static enum err skip_to_place(struct scans *scans, struct source *source,
     return err;
 }
 
+static bool skip_to_event(struct scans *scans, struct source *source,
+                          const struct event_view *event, struct log_place place)
+{
+    (void)scans;
+    if (event->partition != source->partition || event->sequence >= source->watermark ||
+        !source_has_left(source, event->sequence))
+        return false;
+    source_set_event(source, event->sequence, place);
+    return true;
+}
+
 const struct source_ops partition_source = {
     .unit = "sequence",
     .seek = seek,
@@ -144,4 +155,5 @@ const struct source_ops partition_source = {
     .is_visible = is_visible,
     .skip_to_names = skip_to_names,
     .skip_to_place = skip_to_place,
+    .skip_to_event = skip_to_event,
 };

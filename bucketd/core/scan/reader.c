@@ -21,6 +21,10 @@ static enum err advance(struct scans *scans, struct reader *reader);
 static enum err seek(struct scans *scans, struct reader *reader);
 static enum err skip_to_names(struct scans *scans, struct reader *reader);
 static enum err skip_to_candidate(struct scans *scans, struct reader *reader);
+static enum err follow_addresses(struct scans *scans, struct reader *reader);
+static enum err find_candidate(struct scans *scans, struct reader *reader,
+                               struct candidate_search *search);
+static enum err skip_to_address(struct scans *scans, struct reader *reader, struct log_place place);
 static enum err judge_by_query(struct scans *scans, struct reader *reader,
                                const struct event_view *event, bool *ret_is_wanted);
 static enum err find_deletion(struct scans *scans, struct reader *reader,
@@ -166,6 +170,11 @@ static enum err advance(struct scans *scans, struct reader *reader)
     for (;;) {
         if (source_is_over(source) || (source->watermark == 0 && !source->end_unknown))
             return ERR_NOTFOUND;
+        if (source->cursor.is_addressed && source_must_seek(source)) {
+            if (follow_addresses(scans, reader) == ERR_AGAIN)
+                return ERR_AGAIN;
+            continue;
+        }
         reader->fetcher.count =
             reader->scans_ahead > 0 ? reader->scans_ahead : max_u64(reader->count, 1);
         enum err err = source_must_seek(source) ? seek(scans, reader) : ERR_OK;
@@ -214,18 +223,20 @@ static enum err skip_to_candidate(struct scans *scans, struct reader *reader)
 {
     struct source *source = &reader->source;
     const struct log_place from = source_log_place(source);
-    const uint64_t left = reader->cost_max - min_u64(reader->cost + reader->owed, reader->cost_max);
-    struct candidate_search search = {.place = from,
-                                      .stays_in_part = source->end_unknown,
-                                      .cost_max = max_u64(left, FILTER_COST_PASS)};
-    enum err err = candidates_find(scans, &reader->candidates, &search);
-    reader->owed = search.cost + take_owed(scans, reader);
+    struct candidate_search search = {.place = from};
+    enum err err = find_candidate(scans, reader, &search);
     const struct log_place *to = search.is_exhausted ? NULL : &search.place;
     const uint32_t distance =
         source->reverse ? from.offset - search.place.offset : search.place.offset - from.offset;
     if (to == NULL || to->part != from.part || distance > WIDE_JUMP_BYTES)
         reader->streak = 0;
-    if (err == ERR_OK && to != NULL && to->part == from.part && distance == 0)
+    const bool stays = to != NULL && to->part == from.part && distance == 0;
+    if (err == ERR_OK && search.is_event && !stays) {
+        const enum err skipped = skip_to_address(scans, reader, search.place);
+        if (skipped != ERR_NOTFOUND)
+            return skipped;
+    }
+    if (err == ERR_OK && stays)
         err = ERR_NOTFOUND;
     else if (err == ERR_OK)
         err = source->ops->skip_to_place(scans, source, to);
@@ -241,6 +252,56 @@ static enum err skip_to_candidate(struct scans *scans, struct reader *reader)
         reader->streak += reader->streak < STREAK_MIN;
     }
     return err;
+}
+
+/* The last event was reached by its address. If the next candidate has one too, or there is none,
+ * the source needn't seek the event in between. Otherwise it seeks as usual. ERR_AGAIN. */
+static enum err follow_addresses(struct scans *scans, struct reader *reader)
+{
+    struct source *source = &reader->source;
+    struct source_cursor *cursor = &source->cursor;
+    const bool was_passed = cursor->count > 0;
+    cursor->is_addressed = false;
+    if (!was_passed || reader->count == 0)
+        return ERR_OK;
+    struct candidate_search search = {.place = {cursor->i, source->reverse
+                                                               ? cursor->positions[0] - 1
+                                                               : cursor->positions[0] + 1}};
+    enum err err = find_candidate(scans, reader, &search);
+    if (err == ERR_OK && search.is_exhausted)
+        err = source->ops->skip_to_place(scans, source, NULL);
+    else if (err == ERR_OK && search.is_event)
+        err = skip_to_address(scans, reader, search.place);
+    return err == ERR_AGAIN ? err : ERR_OK;
+}
+
+/* search: only its place is set. Returns as candidates_find does. */
+static enum err find_candidate(struct scans *scans, struct reader *reader,
+                               struct candidate_search *search)
+{
+    const uint64_t left = reader->cost_max - min_u64(reader->cost + reader->owed, reader->cost_max);
+    search->stays_in_part = reader->source.end_unknown;
+    search->cost_max = max_u64(left, FILTER_COST_PASS);
+    const enum err err = candidates_find(scans, &reader->candidates, search);
+    reader->owed = search->cost + take_owed(scans, reader);
+    return err;
+}
+
+/* Reads the event for its number. Its bytes stay in the fetcher, so they are read only once.
+ * ERR_NOTFOUND: the source hasn't moved. ERR_AGAIN. */
+static enum err skip_to_address(struct scans *scans, struct reader *reader, struct log_place place)
+{
+    struct source *source = &reader->source;
+    const struct event_address address = {scans->segments->list[place.part].number, place.offset};
+    struct event_view event;
+    reader->fetcher.reads_alone = true;
+    const enum err err = fetch_event(scans, &reader->fetcher, address, &event);
+    if (err != ERR_OK || !source->ops->skip_to_event(scans, source, &event, place))
+        return err == ERR_AGAIN ? err : ERR_NOTFOUND;
+    reader->streak = 0;
+    scans_note_progress(scans);
+    add_cost(reader, FILTER_COST_JUMP + take_owed(scans, reader));
+    return ERR_OK;
 }
 
 static bool is_hidden(const struct reader *reader, const struct event_view *event)

@@ -43,7 +43,7 @@ struct scans {
     struct wal *wal;
     struct segments *segments;
     struct runs *runs;
-    struct tables *ids;
+    struct tables *ids, *terms;
     const struct deletions *deletions;
     struct pager *pager;
     uint64_t cache_bytes;    /* of the pager's block cache */

@@ -15,6 +15,17 @@ void source_skip_to(struct source *source, uint64_t number)
     source->cursor.at = source->cursor.count = 0;
 }
 
+void source_set_event(struct source *source, uint64_t number, struct log_place place)
+{
+    struct source_cursor *cursor = &source->cursor;
+    source_restart(source);
+    source->at = cursor->part_first = number;
+    cursor->part_count = cursor->count = 1;
+    cursor->i = place.part;
+    cursor->positions[0] = place.offset;
+    cursor->is_addressed = true;
+}
+
 enum err source_find_names(struct scans *scans, struct source *source, const struct span *names,
                            uint32_t name_count, uint64_t *ret_limit)
 {

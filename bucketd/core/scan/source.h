@@ -41,6 +41,10 @@ struct source_ops {
      * an event that must be read now. ERR_CHANGED: an index was rebuilt. A source of sparse events
      * has no such function. */
     enum err (*skip_to_place)(struct scans *, struct source *, const struct log_place *place);
+    /* Moves to an event beyond the one at hand that was read by its address, and so needs no index.
+     * False: it isn't one of the range. A source has this function if it has skip_to_place. */
+    bool (*skip_to_event)(struct scans *, struct source *, const struct event_view *event,
+                          struct log_place place);
     /* The reader's step ends. May be NULL. */
     void (*leave)(struct scans *, const struct source *);
 };
@@ -68,6 +72,7 @@ struct source_cursor {
     struct stretches stretches; /* where there may be events with one of the names */
     unsigned count, at;         /* of the positions */
     uint32_t positions[SOURCE_BATCH_MAX];
+    bool is_addressed; /* it has one event from skip_to_event, and knows nothing else */
     /* Of a stream: */
     uint64_t covered_versions; /* those below it lie in segments that runs cover; 0: not known */
     const uint32_t *offsets;   /* of the part's events, if a bundle lists them, and no index */
@@ -118,7 +123,7 @@ struct source {
 static inline void source_restart(struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
-    cursor->valid = false;
+    cursor->valid = cursor->is_addressed = false;
     cursor->offsets = NULL;
     cursor->copies = NULL;
     cursor->named = cursor->count = cursor->at = cursor->later_count = 0;
@@ -129,6 +134,13 @@ static inline bool source_is_over(const struct source *source)
 {
     return source->wrapped ||
            (source->reverse ? source->at < source->end : source->at > source->end);
+}
+
+/* The number lies between that of the event at hand and the end of the range, inclusive. */
+static inline bool source_has_left(const struct source *source, uint64_t number)
+{
+    return source->reverse ? source->end <= number && number <= source->at
+                           : source->at <= number && number <= source->end;
 }
 
 /* The cursor has no position of the event at hand: it must seek. */
@@ -162,6 +174,9 @@ static inline void source_next(struct source *source)
 /* Skips the events before this number; backwards it goes on with the one before that. Never beyond
  * the range or the watermark. */
 void source_skip_to(struct source *source, uint64_t number);
+
+/* For skip_to_event: the event with this number is the one at hand. */
+void source_set_event(struct source *source, uint64_t number, struct log_place place);
 
 /* The segment tells that the event at hand has none of these names, nor have those up to the offset
  * *ret_limit, as of stretches_next. ERR_NOTFOUND: it may have one. */

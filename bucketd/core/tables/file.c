@@ -28,7 +28,7 @@ static enum err read_all(struct disk *disk, struct file *handle, uint64_t offset
 
 const char *table_kind_name(enum table_kind kind)
 {
-    static const char *const names[TABLE_KINDS] = {[TABLE_IDS] = "ids"};
+    static const char *const names[TABLE_KINDS] = {[TABLE_IDS] = "ids", [TABLE_TERMS] = "terms"};
     return names[kind];
 }
 

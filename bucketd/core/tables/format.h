@@ -33,9 +33,10 @@
 #define TABLE_PATH_LEN 64U
 
 enum table_kind {
-    TABLE_IDS, /* of events, deleted ones included */
+    TABLE_IDS,   /* of events, deleted ones included */
+    TABLE_TERMS, /* of tags and of tagged events' types (index/terms.h) */
 };
-#define TABLE_KINDS 1U
+#define TABLE_KINDS 2U
 
 /* Which table of which log a file holds. */
 struct table_id {
@@ -64,12 +65,13 @@ _Static_assert(sizeof(struct table_header) == 96, "fixed layout");
 struct table_segment {
     uint32_t edition; /* the low bits of the segment's: in another edition, offsets are stale */
     uint32_t entries;
+    uint32_t terms; /* TABLE_TERMS: its index had so many. Fewer now means that some were erased */
     /* The bits of its entries' `more` that are known. The others are 0. The index of a small
      * segment has fewer than 48 bits of an id's hash. */
     uint16_t more_mask;
     uint16_t reserved;
 };
-_Static_assert(sizeof(struct table_segment) == 12, "fixed layout");
+_Static_assert(sizeof(struct table_segment) == 16, "fixed layout");
 
 #define TABLE_GROUP_MAX 8U
 /* Only the segment's index has the offsets. Such an entry matches whatever its `more` is. */

@@ -141,6 +141,27 @@ void table_scheduler_check(struct table_scheduler *scheduler)
         scheduler->check_from = 0;
 }
 
+bool table_scheduler_drop_erased(struct table_scheduler *scheduler, uint32_t segment,
+                                 uint32_t terms)
+{
+    struct tables *tables = scheduler->config.tables;
+    const struct table_range range = {segment, segment + 1};
+    bool drops = false;
+    for (uint32_t i = 0; i < tables->count; i++) {
+        const struct table_file *file = &tables->list[i]->file;
+        drops |= table_ranges_overlap(range_of_id(&file->header.id), range) &&
+                 file->segments[segment - file->header.id.from].terms != terms;
+    }
+    for (uint32_t i = 0; i < scheduler->depth; i++) {
+        const struct table_merge *merge = scheduler->stack[i];
+        drops |= merge->inputs[0].reader.file == NULL &&
+                 table_ranges_overlap(range_of_id(&merge->id), range);
+    }
+    if (drops)
+        tables_drop(tables, range.from, range.to);
+    return drops;
+}
+
 /* --- decisions --- */
 
 uint64_t table_scheduler_turn(struct table_scheduler *scheduler, uint64_t now, bool may_merge)

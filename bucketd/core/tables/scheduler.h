@@ -84,6 +84,12 @@ static inline bool table_scheduler_is_merging(const struct table_scheduler *sche
            (scheduler->depth > 0 || scheduler->planned_at != segments->sealed + 1);
 }
 
+/* The segment's index has so many terms from now on; UINT32_MAX: that isn't known. Compaction only
+ * takes terms away, so a table that was made from another count has the hashes of erased tags.
+ * True: that table is dropped, or a merge that may have read the old index. */
+bool table_scheduler_drop_erased(struct table_scheduler *scheduler, uint32_t segment,
+                                 uint32_t terms);
+
 /* No file is left of the tables and merges that were dropped, not even after a power cut. */
 static inline bool table_scheduler_is_swept(const struct table_scheduler *scheduler)
 {

@@ -157,8 +157,10 @@ void oracle_after_step(struct oracle *oracle, uint32_t node)
     struct oracle_node *self = &oracle->nodes[node];
     const struct bucket *bucket = cluster_bucket(oracle->cluster, node);
     self->turns++;
-    if (bucket != NULL)
+    if (bucket != NULL) {
         table_scheduler_check_invariants(&bucket->id_scheduler);
+        table_scheduler_check_invariants(&bucket->term_scheduler);
+    }
     if (!oracle_failed(oracle))
         oracle_log_step(oracle, node);
     if (!oracle_failed(oracle) && has_deletions(oracle) && self->runs)

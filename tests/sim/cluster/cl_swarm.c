@@ -357,7 +357,7 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
         plant >= PLANT_ZONES_COUNT_EARLY && plant <= PLANT_SILENT_STAYS_WANTED;
     swarm->faults[CL_TRANSACTIONS] = plant >= PLANT_ASCENDING && plant <= PLANT_WAITS_BLOCKS_CLOSE;
     swarm->faults[CL_TAGS] =
-        plant >= PLANT_CONDITION_ON_COMMITTED && plant <= PLANT_DELETED_MATCHES;
+        plant >= PLANT_CONDITION_ON_COMMITTED && plant <= PLANT_TERM_OFFSETS_STALE;
     swarm->faults[CL_NETD] |= plant == PLANT_START_KNOWS_ALL;
     if (plant == PLANT_DRAWN_AFTER_CLOCK || plant == PLANT_DRAWN_AFTER_ANEW)
         swarm->faults[CL_ORDER] = swarm->faults[CL_LINK] = swarm->faults[CL_KILL] = true;
