@@ -250,7 +250,7 @@ static void draw_config(struct cl_swarm *swarm, struct prng *prng)
         .balance_leaders = prng_chance(prng, 300000),
     };
     /* Many small segments whose index files are read again at each look cost minutes. */
-    if (segment_bytes <= 32 << 10 && swarm->ops > (segment_bytes <= 16 << 10 ? 200 : 500))
+    if (segment_bytes < 16 << 10 && swarm->ops > 200)
         config->index_cache_bytes = max_u64(config->index_cache_bytes, 1 << 20);
     prng_fill(prng, config->cluster_id.bytes, sizeof config->cluster_id.bytes);
     /* In every second run the background looks for damage. */
