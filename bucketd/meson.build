@@ -9,7 +9,7 @@ bucket_core_sources = [
   'core/events/order.c', 'core/events/query.c', 'core/events/request_queue.c', 'core/events/requests.c',
   'core/events/skips.c', 'core/events/stamps.c', 'core/events/streams.c', 'core/events/transactions.c',
   'core/events/bisect.c', 'core/events/needs.c', 'core/events/trims.c', 'core/events/versions.c',
-  'core/timers/table.c',
+  'core/events/evicted.c', 'core/timers/retentions.c', 'core/timers/table.c', 'core/write/evictions.c',
   'core/search/search.c', 'core/search/sieve.c',
   'core/consumers/idle.c',
   'core/consumers/acks.c', 'core/consumers/batch.c', 'core/consumers/lag.c', 'core/consumers/metrics.c',

@@ -42,6 +42,7 @@ struct bucket_config {
     /* Deletions: the keys deletion.* of the configuration; 0: their defaults. */
     uint64_t erase_within_ns, erase_bytes_per_s;
     uint64_t timers_max;          /* 0: TIMERS_MAX */
+    uint64_t idle_settings_max;   /* of empty streams, in memory; 0: a few thousand */
     uint64_t timers_per_turn;     /* that are loaded after a start; 0: about a millisecond's work */
     uint64_t erasures_max;        /* that may wait; 0: ERASURES_DEFAULT */
     struct retention_rules rules; /* their text must outlive the bucket */

@@ -75,7 +75,7 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
     ret_stats->hold_waiters = bucket->transactions.line.all.count;
     const struct schedule_timer *next = timer_table_next_schedule(&bucket->ledger.timers);
     const uint64_t clock_ms = next != NULL ? env_time_ms(bucket->env) : 0;
-    ret_stats->timers = timer_table_count(&bucket->ledger.timers);
+    ret_stats->timers = timer_table_count_active(&bucket->ledger.timers);
     ret_stats->timers_late_ms = next != NULL ? clock_ms - min_u64(clock_ms, next->due_ms) : 0;
     uint64_t since_ms = bucket->deletions.since_ms;
     ret_stats->erasures_waiting = erasures_count(&bucket->deletions.waiting);

@@ -24,6 +24,8 @@ static void count_aging(const struct timer_table *table, struct schedule_count *
     const struct buf *heap = &table->retentions.by_time.heap;
     for (size_t i = 0; i < BUF_COUNT(struct timer *, heap); i++) {
         const struct retention_timer *timer = BUF_ITEMS(const struct retention_timer *, heap)[i];
+        if (timer->stored.flags != 0) /* An empty stream has nothing to trim. */
+            continue;
         size_t at = min_u64(count->aging++, AGING_NAMED_MAX);
         for (; at > 0 && count->shortest[at - 1].retention.max_age_s > timer->stored.max_age_s;
              at--) {

@@ -183,6 +183,8 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['firing', ['bucketd/firing_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['stream_retention', ['bucketd/retention_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['expiry', ['bucketd/expiry_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['stalls', 'bucketd/stalls_test.c', [bucket_core_lib, proto_lib, common_lib]],

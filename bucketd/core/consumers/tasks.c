@@ -2,11 +2,15 @@
  * that they need. */
 #include "bucketd/core/consumers/task.h"
 
+#include "bucketd/core/events/evicted.h"
+
 #define TASKS_MAX 8192u
 /* Of large events in tasks, and of answers that wait for their commit or to leave. Beyond it, only
  * tasks that have or expect a large event go on reading. */
 #define UNSENT_BYTES_MAX (8U << 20)
 
+static enum err find_setting(struct events *events, const struct key *key,
+                             struct stored_retention *ret_setting);
 static bool is_valid(const struct consumers *consumers, const struct msg_group_req *req);
 static void end_repeated(const struct group_task *repetition);
 static void step(struct group_task *task);
@@ -52,14 +56,16 @@ void groups_answer_count(struct consumers *consumers, uint32_t link,
         .req_id = req->req_id,
         .count = groups_of_key(&consumers->ledger->committed, req->key, &first)};
     const struct key key = key_parse(req->key, consumers->events->config->partition_count);
-    const struct retention_timer *own = timer_table_retention(
-        &consumers->ledger->timers, key.partition, &key.partition_key, key.name);
+    struct stored_retention setting = {0};
+    if (key.kind == KEY_STREAM && find_setting(consumers->events, &key, &setting) != ERR_OK) {
+        request_fail(consumers->events->env, link, req->req_id, ERR_READ,
+                     "can't read the stream's retention: stored data is corrupt");
+        return;
+    }
+    const struct rec_stream_retention values = stored_retention_values(&setting);
     struct buf found = {0};
-    if (own != NULL && key.kind == KEY_STREAM)
-        rec_pack_stream_retention(&found,
-                                  &(struct rec_stream_retention){.max_len = own->stored.max_len,
-                                                                 .max_age_s = own->stored.max_age_s,
-                                                                 .acked = own->stored.acked != 0});
+    if (retention_is_set(&values))
+        rec_pack_stream_retention(&found, &values);
     reply.found = buf_span(&found);
     struct buf *out = env_reply_to(consumers->events->env, link);
     if (out != NULL)
@@ -109,6 +115,18 @@ void groups_release(struct consumers *consumers)
     decision_release(&consumers->decision);
     buf_release(&consumers->batch.bytes);
     buf_release(&consumers->seen);
+}
+
+/* Only a bucket that has evicted settings from memory reads here, and those reads block. */
+static enum err find_setting(struct events *events, const struct key *key,
+                             struct stored_retention *ret_setting)
+{
+    struct stream_ref stream = {key->partition, &key->partition_key, key->name, {0, 0}};
+    const enum err err =
+        events_timers(events)->settings.evicted_from != 0
+            ? versions_ends(events, stream.partition, stream.key, stream.name, &stream.ends)
+            : ERR_OK;
+    return err == ERR_OK ? evicted_find_setting(events, &stream, ret_setting) : err;
 }
 
 /* What comes from netd is trusted no more than it must be. */

@@ -4,9 +4,12 @@
 
 #include <stdio.h>
 
+#include "bucketd/core/events/evicted.h"
 #include "bucketd/core/events/needs.h"
 #include "common/json_quote.h"
 
+static bool apply_setting(struct events *events, uint32_t link, const struct msg_append_req *req,
+                          struct tx_stream *stream);
 static bool raise_first(struct events *events, uint32_t link, const struct msg_append_req *req,
                         const struct rec_deletion_ask *ask, struct tx_stream *stream);
 static void tell_of_time(struct events *events, struct span stream, uint64_t number);
@@ -32,19 +35,12 @@ bool trims_apply(struct events *events, uint32_t link, const struct msg_append_r
     struct stream_ends *ends = &stream->ends;
     const struct retention_rule *rule =
         events->rules_apply ? retention_find(events->rules, event->stream) : NULL;
-    const struct retention_timer *own = timer_table_retention(
-        events_timers(events), (uint32_t)req->partition, &req->partition_key, event->stream);
     struct rec_deletion_ask ask;
     event->first_before = ends->first;
     if (rule != NULL && rule->count > 0 && !is_deletions(&req->partition_key, event->stream))
         ends->first = max_u64(ends->first, ends->next - min_u64(ends->next, rule->count));
-    if (own != NULL) {
-        ask = (struct rec_deletion_ask){.kind = DELETION_CONFIGURE,
-                                        .number = own->stored.max_len,
-                                        .flags = own->stored.acked ? DELETION_ACKED : 0};
-        if (!raise_first(events, link, req, &ask, stream))
-            return false;
-    }
+    if (!apply_setting(events, link, req, stream))
+        return false;
     for (struct span rest = *asks; rec_next_deletion_ask(&rest, &ask) == ERR_OK && ask.event == i;
          *asks = rest) {
         if (ask.approximate != 0 && asks_for_time(&ask, ends->next))
@@ -56,6 +52,35 @@ bool trims_apply(struct events *events, uint32_t link, const struct msg_append_r
         event->first = ends->first;
     events->append.deletes_or_trims |= event->first > 0;
     return true;
+}
+
+/* Applies MAXLEN, and takes along a trim by MAXAGE that waits (write/max_age.c). A setting that
+ * can't be read trims nothing. */
+static bool apply_setting(struct events *events, uint32_t link, const struct msg_append_req *req,
+                          struct tx_stream *stream)
+{
+    const struct stream_ref ref = {.partition = (uint32_t)req->partition,
+                                   .key = &req->partition_key,
+                                   .name = stream->stream,
+                                   .ends = {stream->ends.first, stream->stored}};
+    struct stored_retention setting;
+    const enum err err = evicted_find_setting(events, &ref, &setting);
+    if (err != ERR_OK || !stored_retention_is_set(&setting))
+        return !append_must_wait(events, err);
+    struct rec_deletion_ask ask = {.kind = DELETION_CONFIGURE,
+                                   .number = setting.max_len,
+                                   .flags = setting.acked ? DELETION_ACKED : 0};
+    if (!raise_first(events, link, req, &ask, stream))
+        return false;
+    const struct retention_timer *own =
+        setting.max_age_s > 0
+            ? timer_table_retention(events_timers(events), ref.partition, ref.key, ref.name)
+            : NULL;
+    if (own == NULL || own->wait != AGE_WAITS_FOR_WRITE)
+        return true;
+    ask.kind = DELETION_BELOW;
+    ask.number = own->expired.below;
+    return raise_first(events, link, req, &ask, stream);
 }
 
 /* Where nobody can tell what is needed, the event is appended and nothing is trimmed: a committed

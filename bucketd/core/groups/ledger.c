@@ -279,7 +279,7 @@ void ledger_on_roll(struct ledger *ledger, uint64_t segment)
 
 void ledger_on_deposed(struct ledger *ledger)
 {
-    timer_table_on_deposed(&ledger->timers);
+    timer_table_rearm(&ledger->timers);
     if (PLANTED(wal_settings(ledger->wal), PLANT_NEWEST_KEPT))
         return;
     groups_clear(&ledger->newest);

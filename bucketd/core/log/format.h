@@ -25,7 +25,9 @@
  * Beside the data.evts of a sealed segment stands `groups`: the consumer groups as they were at its
  * end. It is a snapshot_header, and the changes that make them from nothing. Its last `timers_len`
  * bytes are the timers: how many are schedules (u64), a stored_schedule for each of these, and for
- * each of the others a stored_retention and its stream's name.
+ * each of the others a stored_retention and its stream's name. If the count has TIMERS_EVICTED, the
+ * position of the first eviction (u64, timers/retentions.h) follows it. Not every segment has the
+ * file (snapshot.h).
  *
  * Where the next segment's checkpoint has open prepares, `holds` stands there too: a
  * snapshot_header, and a stored_hold for each of them, ascending by idx.
@@ -229,13 +231,22 @@ struct stored_schedule {
 };
 _Static_assert(sizeof(struct stored_schedule) == 32, "fixed layout");
 
+/* Version 0.4.0 takes a snapshot with this bit for corrupt, and gets all settings from the log. */
+#define TIMERS_EVICTED (1ull << 63)
+
+/* See timers/retentions.h. */
+enum retention_flag { RETENTION_IDLE = 1, RETENTION_UNLOADED = 2 };
+
 struct stored_retention {
     uint64_t max_len, max_age_s;
-    uint64_t since_ms; /* when it was set */
+    union {
+        uint64_t since_ms;     /* when it was set */
+        uint64_t evicted_next; /* RETENTION_UNLOADED: the next version of the empty stream */
+    };
     struct uuid partition_key;
     uint16_t partition;
     uint8_t acked, stream_len;
-    uint32_t reserved;
+    uint32_t flags; /* enum retention_flag */
 };
 _Static_assert(sizeof(struct stored_retention) == 48, "fixed layout");
 

@@ -291,6 +291,7 @@ static void send_tick(struct raft *raft, struct peer *peer, bool ask, bool routi
                            .disk_id = wal_disk_id(raft->log),
                            .ask = ask,
                            .routine = routine,
+                           .evicts = 1,
                            .full = wal_disk_full(raft->log),
                            .birth = raft_birth(raft),
                            .grown = raft_has_grown(raft),

@@ -1,6 +1,6 @@
-/* The table of timers; table.h states its algorithm and invariants. Snapshots and undo logs hold a
- * timer in the same saved form, so `replace` installs timers from the log and from an undo log. */
-#include "bucketd/core/timers/table.h"
+/* The table of timers and its schedules; table.h states the algorithm and its invariants. Snapshots
+ * and undo logs hold a timer in the same saved form. */
+#include "bucketd/core/timers/internal.h"
 
 #include <stdlib.h>
 
@@ -9,62 +9,25 @@
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/planted.h"
 #include "common/assert.h"
-#include "common/xxhash_inline.h"
-
-/* A slot is a stream's place in one of the two sets. Each item of an undo log begins with one. */
-struct slot {
-    uint64_t hash[2];
-    uint64_t is_retention;
-};
 
 static void on_event(struct timer_table *table, uint64_t idx, const struct event_view *event);
-static void on_retention(struct timer_table *table, uint64_t idx, const struct event_view *event,
-                         const struct retention_change *changed);
 static void undo(struct timer_table *table, struct timer_set *set, uint64_t from_idx);
 static void change_schedule(struct timer_table *table, const struct deferred_change *changed);
 static void apply(struct timer_table *table, const struct deferred_change *changed);
-static void change(struct timer_table *table, uint64_t idx, const struct slot *slot,
-                   struct span saved);
-static void replace(struct timer_table *table, const struct slot *slot, struct span saved);
+static void replace_schedule(struct timer_table *table, const struct timer_slot *slot,
+                             struct span saved);
 static void add_schedule(struct timer_table *table, const struct stored_schedule *stored);
-static bool add_retention(struct timer_table *table, struct span *saved);
-static void save_one(const struct stream_timer *timer, bool is_retention, struct buf *out);
+static void save_schedule(const struct stream_timer *timer, struct buf *out);
 static void clear_set(struct timer_set *set);
-static size_t check_set(const struct timer_set *set);
-
-static struct slot slot_of_stream(const struct timer_table *table, uint32_t partition,
-                                  struct span stream, bool is_retention)
-{
-    const XXH128_hash_t hash =
-        XXH3_128bits_withSeed(stream.ptr, stream.len, table->seed + partition);
-    return (struct slot){{hash.low64, hash.high64}, is_retention};
-}
-
-static struct stream_timer *timer_of(struct hash_entry *entry)
-{
-    return (struct stream_timer *)((char *)entry - offsetof(struct stream_timer, entry));
-}
-
-static struct stream_timer *find(const struct timer_table *table, const struct slot *slot)
-{
-    const struct timer_set *set = slot->is_retention ? &table->retentions : &table->schedules;
-    struct hash_entry *entry = hash_index_first(&set->by_stream, slot->hash[0]);
-    while (entry != NULL && timer_of(entry)->check != slot->hash[1])
-        entry = hash_index_next(entry);
-    return entry != NULL ? timer_of(entry) : NULL;
-}
-
-/* Makes a setting due at once, so that the leader looks at the age of the stream's events. */
-static void arm(struct timer_table *table, struct stream_timer *retention)
-{
-    if (((struct retention_timer *)retention)->stored.max_age_s > 0)
-        timers_set(&table->retentions.by_time, &retention->timer, 0);
-}
+static void check_set(const struct timer_set *set);
 
 void timer_table_clear(struct timer_table *table)
 {
     clear_set(&table->schedules);
     clear_set(&table->retentions);
+    timers_release(&table->settings.loads);
+    hash_index_release(&table->settings.expired);
+    table->settings = (struct retention_state){0};
     buf_release(&table->backlog);
     table->applied = table->commit_idx = 0;
 }
@@ -73,8 +36,11 @@ void timer_table_check_invariants(const struct timer_table *table)
 {
     const struct deferred_change *backlog = BUF_ITEMS(struct deferred_change, &table->backlog);
     const size_t deferred = BUF_COUNT(struct deferred_change, &table->backlog);
-    ASSERT(check_set(&table->schedules) == table->schedules.by_stream.count);
-    (void)check_set(&table->retentions);
+    check_set(&table->schedules);
+    check_set(&table->retentions);
+    retentions_check_invariants(table);
+    ASSERT(BUF_COUNT(struct timer *, &table->schedules.by_time.heap) ==
+           table->schedules.by_stream.count);
     ASSERT(table->applied <= deferred);
     for (size_t i = table->applied + 1; i < deferred; i++)
         ASSERT(backlog[i - 1].idx <= backlog[i].idx);
@@ -83,18 +49,8 @@ void timer_table_check_invariants(const struct timer_table *table)
 struct schedule_timer *timer_table_schedule(const struct timer_table *table, uint32_t partition,
                                             struct span stream)
 {
-    const struct slot slot = slot_of_stream(table, partition, stream, false);
-    return (struct schedule_timer *)find(table, &slot);
-}
-
-struct retention_timer *timer_table_retention(const struct timer_table *table, uint32_t partition,
-                                              const struct uuid *key, struct span stream)
-{
-    if (table->retentions.by_stream.count == 0)
-        return NULL;
-    const struct slot slot = slot_of_stream(table, partition, stream, true);
-    struct retention_timer *found = (struct retention_timer *)find(table, &slot);
-    return found != NULL && uuid_equal(&found->stored.partition_key, key) ? found : NULL;
+    const struct timer_slot slot = timer_slot_of(table, partition, stream, false);
+    return (struct schedule_timer *)timer_set_find(&table->schedules, &slot);
 }
 
 uint64_t timer_table_count_due(const struct timer_table *table, uint64_t time_ms)
@@ -118,20 +74,11 @@ void timer_table_catch_up(struct timer_table *table, uint64_t count)
 
 /* --- the log goes on --- */
 
-static void end_schedule(struct timer_table *table, uint64_t idx, const struct slot *slot)
+static void end_schedule(struct timer_table *table, uint64_t idx, const struct timer_slot *slot)
 {
     change_schedule(table,
                     &(struct deferred_change){
                         idx, {.hash = {slot->hash[0], slot->hash[1]}, .due_ms = UINT64_MAX}});
-}
-
-/* A new event may become too old, so the setting of its stream needs a timer. */
-static void watch_age(struct timer_table *table, struct slot slot)
-{
-    slot.is_retention = true;
-    struct stream_timer *retention = find(table, &slot);
-    if (retention != NULL && retention->timer.place == 0)
-        arm(table, retention);
 }
 
 void timer_table_on_entry(struct timer_table *table, const struct wal_entry *entry)
@@ -151,55 +98,35 @@ void timer_table_on_entry(struct timer_table *table, const struct wal_entry *ent
 void timer_table_on_append(struct timer_table *table, uint64_t idx, uint32_t partition,
                            struct span stream)
 {
-    const struct slot slot = slot_of_stream(table, partition, stream, false);
+    const struct timer_slot slot = timer_slot_of(table, partition, stream, false);
     if (!PLANTED(table, PLANT_SCHEDULE_TWICE))
         end_schedule(table, idx, &slot);
-    watch_age(table, slot);
+    retentions_on_append(table, idx, slot);
 }
 
 static void on_event(struct timer_table *table, uint64_t idx, const struct event_view *event)
 {
     struct schedule schedule;
-    struct retention_change retention;
     struct deletion deletion;
+    retentions_on_refill(table, idx, event);
     if (extensions_schedule(event->extensions, &schedule) && event->first <= event->version) {
-        const struct slot slot = slot_of_stream(table, event->partition, event->stream, false);
+        const struct timer_slot slot = timer_slot_of(table, event->partition, event->stream, false);
         const struct stored_schedule stored = {.hash = {slot.hash[0], slot.hash[1]},
                                                .due_ms = schedule.due_ms,
                                                .sequence = event->sequence & MARK_NUMBER_MAX,
                                                .partition = (uint16_t)event->partition};
         change_schedule(table, &(struct deferred_change){idx, stored});
-        watch_age(table, slot);
+        retentions_on_append(table, idx, slot);
     } else if (timer_table_count(table) > 0) {
         timer_table_on_append(table, idx, event->partition, event->stream);
     }
     for (struct span list = event->deletes; deletion_next(&list, &deletion);) {
-        const struct slot slot = slot_of_stream(table, event->partition, deletion.stream, false);
+        const struct timer_slot slot =
+            timer_slot_of(table, event->partition, deletion.stream, false);
         if (deletion_takes(&deletion, deletion.next - 1))
             end_schedule(table, idx, &slot);
     }
-    if (extensions_retention(event->extensions, &retention))
-        on_retention(table, idx, event, &retention);
-}
-
-static void on_retention(struct timer_table *table, uint64_t idx, const struct event_view *event,
-                         const struct retention_change *changed)
-{
-    const struct slot slot = slot_of_stream(table, event->partition, changed->stream, true);
-    const struct stored_retention stored = {.max_len = changed->retention.max_len,
-                                            .max_age_s = changed->retention.max_age_s,
-                                            .since_ms = event->timestamp_ms,
-                                            .partition_key = changed->partition_key,
-                                            .partition = (uint16_t)event->partition,
-                                            .acked = changed->retention.acked,
-                                            .stream_len = (uint8_t)changed->stream.len};
-    struct buf saved = {0};
-    if (retention_is_set(&changed->retention)) {
-        buf_append(&saved, &stored, sizeof stored);
-        buf_append_span(&saved, changed->stream);
-    }
-    change(table, idx, &slot, buf_span(&saved));
-    buf_release(&saved);
+    retentions_on_event(table, idx, event);
 }
 
 void timer_table_on_cut(struct timer_table *table, uint64_t from_idx)
@@ -212,6 +139,7 @@ void timer_table_on_cut(struct timer_table *table, uint64_t from_idx)
     table->commit_idx = min_u64(table->commit_idx, from_idx - 1);
     undo(table, &table->schedules, from_idx);
     undo(table, &table->retentions, from_idx);
+    table->settings.cache.next = 0;
 }
 
 /* The newest change is undone first. */
@@ -224,10 +152,13 @@ static void undo(struct timer_table *table, struct timer_set *set, uint64_t from
             BUF_PUSH(struct uncommitted_item, &dead, item);
     }
     for (size_t i = BUF_COUNT(struct uncommitted_item, &dead); i-- > 0;) {
-        struct slot slot;
+        struct timer_slot slot;
         item = BUF_ITEMS(struct uncommitted_item, &dead)[i];
         memcpy(&slot, item.head.ptr, sizeof slot);
-        replace(table, &slot, item.body);
+        if (slot.is_retention)
+            retentions_replace(table, &slot, item.body);
+        else
+            replace_schedule(table, &slot, item.body);
     }
     buf_release(&dead);
     uncommitted_cut(&set->undo, from_idx);
@@ -242,19 +173,12 @@ void timer_table_on_commit(struct timer_table *table, uint64_t idx)
         continue;
 }
 
-void timer_table_on_deposed(struct timer_table *table)
-{
-    for (struct hash_entry *entry = NULL;
-         (entry = hash_index_each(&table->retentions.by_stream, entry)) != NULL;)
-        arm(table, timer_of(entry));
-}
-
 void timer_table_on_clock_jump(struct timer_table *table)
 {
-    timer_table_on_deposed(table);
+    timer_table_rearm(table);
     for (struct hash_entry *entry = NULL;
          (entry = hash_index_each(&table->schedules.by_stream, entry)) != NULL;) {
-        struct schedule_timer *schedule = (struct schedule_timer *)timer_of(entry);
+        struct schedule_timer *schedule = (struct schedule_timer *)stream_timer_of(entry);
         if (schedule->base.timer.at_ns / NS_PER_MS != schedule->due_ms)
             timers_set(&table->schedules.by_time, &schedule->base.timer,
                        schedule->due_ms * NS_PER_MS);
@@ -278,43 +202,33 @@ static void change_schedule(struct timer_table *table, const struct deferred_cha
 static void apply(struct timer_table *table, const struct deferred_change *changed)
 {
     const struct stored_schedule *stored = &changed->schedule;
-    change(table, changed->idx, &(struct slot){{stored->hash[0], stored->hash[1]}, false},
-           span_of(stored, stored->due_ms != UINT64_MAX ? sizeof *stored : 0));
-}
-
-/* Puts the timer in `saved` into the slot, and logs how to undo that. No bytes empty the slot. */
-static void change(struct timer_table *table, uint64_t idx, const struct slot *slot,
-                   struct span saved)
-{
-    const struct stream_timer *old = find(table, slot);
-    if (old == NULL && saved.len == 0)
+    const struct timer_slot slot = {{stored->hash[0], stored->hash[1]}, false};
+    const struct stream_timer *old = timer_set_find(&table->schedules, &slot);
+    const bool ends = stored->due_ms == UINT64_MAX;
+    if (old == NULL && ends)
         return;
-    if (idx > table->commit_idx) {
+    if (changed->idx > table->commit_idx) {
         struct buf before = {0};
         if (old != NULL)
-            save_one(old, slot->is_retention, &before);
-        uncommitted_push(
-            slot->is_retention ? &table->retentions.undo : &table->schedules.undo,
-            &(struct uncommitted_item){idx, span_of(slot, sizeof *slot), buf_span(&before)});
+            save_schedule(old, &before);
+        timer_set_log_undo(&table->schedules, changed->idx, &slot, buf_span(&before));
         buf_release(&before);
     }
-    replace(table, slot, saved);
+    replace_schedule(table, &slot, span_of(stored, ends ? 0 : sizeof *stored));
 }
 
-static void replace(struct timer_table *table, const struct slot *slot, struct span saved)
+/* Puts the schedule in `saved` into the slot. No bytes empty the slot. */
+static void replace_schedule(struct timer_table *table, const struct timer_slot *slot,
+                             struct span saved)
 {
-    struct timer_set *set = slot->is_retention ? &table->retentions : &table->schedules;
-    struct stream_timer *old = find(table, slot);
+    struct stream_timer *old = timer_set_find(&table->schedules, slot);
     struct stored_schedule stored;
     if (old != NULL) {
-        timers_set(&set->by_time, &old->timer, UINT64_MAX);
-        hash_index_remove(&set->by_stream, &old->entry);
+        timers_set(&table->schedules.by_time, &old->timer, UINT64_MAX);
+        hash_index_remove(&table->schedules.by_stream, &old->entry);
         free(old);
     }
-    if (saved.len > 0 && slot->is_retention) {
-        const bool is_whole = add_retention(table, &saved);
-        ASSERT(is_whole);
-    } else if (saved.len > 0) {
+    if (saved.len > 0) {
         memcpy(&stored, saved.ptr, sizeof stored);
         add_schedule(table, &stored);
     }
@@ -335,29 +249,6 @@ static void add_schedule(struct timer_table *table, const struct stored_schedule
                (stored->due_ms * NS_PER_MS) + ((uint64_t)stored->sequence % NS_PER_MS));
 }
 
-/* Takes one setting off `saved`, and adds it. Returns false if the bytes end too early. */
-static bool add_retention(struct timer_table *table, struct span *saved)
-{
-    struct stored_retention stored;
-    if (saved->len < sizeof stored)
-        return false;
-    memcpy(&stored, saved->ptr, sizeof stored);
-    const size_t len = sizeof stored + stored.stream_len;
-    if (saved->len < len)
-        return false;
-    struct retention_timer *retention = calloc(1, sizeof *retention + stored.stream_len);
-    ASSERT(retention != NULL);
-    retention->stored = stored;
-    memcpy(retention->stream, saved->ptr + sizeof stored, stored.stream_len);
-    const struct slot slot =
-        slot_of_stream(table, stored.partition, retention_timer_stream(retention), true);
-    retention->base.check = slot.hash[1];
-    hash_index_add(&table->retentions.by_stream, &retention->base.entry, slot.hash[0]);
-    arm(table, &retention->base);
-    *saved = span_of(saved->ptr + len, saved->len - len);
-    return true;
-}
-
 /* --- snapshots --- */
 
 /* Schedules are saved in the order of their heap, so that a load builds it without a move. */
@@ -367,14 +258,15 @@ void timer_table_save(struct timer_table *table, struct buf *out)
     const struct buf *heap = &table->schedules.by_time.heap;
     const size_t count = BUF_COUNT(struct timer *, heap);
     ASSERT(count == table->schedules.by_stream.count);
-    if (timer_table_count(table) == 0)
+    const uint64_t evicted_from = table->settings.evicted_from;
+    if (timer_table_count(table) == 0 && evicted_from == 0)
         return;
-    store_u64(buf_extend(out, sizeof(uint64_t)), count);
+    store_u64(buf_extend(out, sizeof(uint64_t)), count | (evicted_from != 0 ? TIMERS_EVICTED : 0));
+    if (evicted_from != 0)
+        store_u64(buf_extend(out, sizeof(uint64_t)), evicted_from);
     for (size_t i = 0; i < count; i++)
-        save_one(BUF_ITEMS(const struct stream_timer *, heap)[i], false, out);
-    for (struct hash_entry *entry = NULL;
-         (entry = hash_index_each(&table->retentions.by_stream, entry)) != NULL;)
-        save_one(timer_of(entry), true, out);
+        save_schedule(BUF_ITEMS(const struct stream_timer *, heap)[i], out);
+    retentions_save(table, out);
 }
 
 bool timer_table_load(struct timer_table *table, struct span bytes)
@@ -382,8 +274,13 @@ bool timer_table_load(struct timer_table *table, struct span bytes)
     struct stored_schedule stored;
     if (bytes.len < sizeof(uint64_t))
         return bytes.len == 0;
-    const uint64_t count = load_u64(bytes.ptr);
-    bytes = span_of(bytes.ptr + sizeof count, bytes.len - sizeof count);
+    const uint64_t count = load_u64(bytes.ptr) & ~TIMERS_EVICTED;
+    const size_t head_len = (count != load_u64(bytes.ptr) ? 2 : 1) * sizeof count;
+    if (bytes.len < head_len)
+        return false;
+    if (head_len > sizeof count)
+        table->settings.evicted_from = load_u64(bytes.ptr + sizeof count);
+    bytes = span_of(bytes.ptr + head_len, bytes.len - head_len);
     if (count > bytes.len / sizeof stored)
         return false;
     hash_index_reserve(&table->schedules.by_stream, count);
@@ -395,21 +292,11 @@ bool timer_table_load(struct timer_table *table, struct span bytes)
             change_schedule(table, &(struct deferred_change){.schedule = stored});
     }
     bytes = span_of(bytes.ptr + (count * sizeof stored), bytes.len - (count * sizeof stored));
-    while (bytes.len > 0) {
-        if (!add_retention(table, &bytes))
-            return false;
-    }
-    return true;
+    return retentions_load(table, bytes);
 }
 
-static void save_one(const struct stream_timer *timer, bool is_retention, struct buf *out)
+static void save_schedule(const struct stream_timer *timer, struct buf *out)
 {
-    if (is_retention) {
-        const struct retention_timer *retention = (const struct retention_timer *)timer;
-        buf_append(out, &retention->stored, sizeof retention->stored);
-        buf_append_span(out, retention_timer_stream(retention));
-        return;
-    }
     const struct schedule_timer *schedule = (const struct schedule_timer *)timer;
     const struct stored_schedule stored = {.hash = {timer->entry.key, timer->check},
                                            .due_ms = schedule->due_ms,
@@ -423,31 +310,24 @@ static void clear_set(struct timer_set *set)
     for (struct hash_entry *entry = hash_index_each(&set->by_stream, NULL), *next; entry != NULL;
          entry = next) {
         next = hash_index_each(&set->by_stream, entry);
-        free(timer_of(entry));
+        free(stream_timer_of(entry));
     }
     hash_index_release(&set->by_stream);
     timers_release(&set->by_time);
     uncommitted_release(&set->undo);
 }
 
-/* Returns how many timers of the set are in its heap. */
-static size_t check_set(const struct timer_set *set)
+static void check_set(const struct timer_set *set)
 {
-    const struct timer *const *heap = BUF_ITEMS(const struct timer *, &set->by_time.heap);
-    size_t armed = 0;
-    for (struct hash_entry *entry = NULL;
-         (entry = hash_index_each(&set->by_stream, entry)) != NULL;) {
-        const struct timer *timer = &timer_of(entry)->timer;
-        if (timer->place == 0)
-            continue;
-        armed++;
-        ASSERT(heap[timer->place - 1] == timer);
-        ASSERT(timer->place == 1 || heap[(timer->place / 2) - 1]->at_ns <= timer->at_ns);
+    struct timer *const *heap = BUF_ITEMS(struct timer *, &set->by_time.heap);
+    for (size_t i = 0; i < BUF_COUNT(struct timer *, &set->by_time.heap); i++) {
+        const struct stream_timer *timer = (const struct stream_timer *)heap[i];
+        const struct timer_slot slot = {.hash = {timer->entry.key, timer->check}};
+        ASSERT(heap[i]->place == i + 1 && timer_set_find(set, &slot) == timer);
+        ASSERT(i == 0 || heap[(i - 1) / 2]->at_ns <= heap[i]->at_ns);
     }
-    ASSERT(armed == BUF_COUNT(struct timer *, &set->by_time.heap));
     struct uncommitted_item item;
     uint64_t idx = 0;
     for (size_t at = 0; uncommitted_next(&set->undo, &at, &item); idx = item.idx)
-        ASSERT(item.idx >= idx && item.head.len == sizeof(struct slot));
-    return armed;
+        ASSERT(item.idx >= idx && item.head.len == sizeof(struct timer_slot));
 }

@@ -9,6 +9,7 @@
  *    snapshot, and replays the entries after it.
  * 4. A start doesn't wait for many schedules: it queues their changes in a backlog, which is
  *    applied between requests.
+ * 5. The settings of empty streams are evicted into the log (retentions.h).
  *
  * Invariants, of which timer_table_check_invariants asserts those that need no log:
  * - With an empty backlog, a schedule is in the table exactly while its event is the last one of
@@ -21,17 +22,7 @@
  * quickly. */
 #pragma once
 
-#include "bucketd/core/log/log.h"
-#include "bucketd/core/log/uncommitted.h"
-#include "common/hash_index.h"
-#include "common/timers.h"
-#include "proto/extensions.h"
-
-struct stream_timer {
-    struct timer timer;      /* The leader looks at the stream then, in nanoseconds since 1970. */
-    struct hash_entry entry; /* The key is the low half of the stream's hash. */
-    uint64_t check;          /* This is the high half. */
-};
+#include "bucketd/core/timers/retentions.h"
 
 struct schedule_timer {
     struct stream_timer base;
@@ -40,22 +31,9 @@ struct schedule_timer {
     uint64_t partition : 16;
 };
 
-/* A setting's timer isn't set while the leader knows that no event can become too old. */
-struct retention_timer {
-    struct stream_timer base;
-    struct stored_retention stored;
-    uint8_t stream[];
-};
-
 struct deferred_change {
     uint64_t idx;
     struct stored_schedule schedule; /* A `due_ms` of UINT64_MAX ends the schedule. */
-};
-
-struct timer_set {
-    struct hash_index by_stream;
-    struct timers by_time;
-    struct uncommitted undo;
 };
 
 /* A table is empty if all but its first three fields are zero. */
@@ -66,6 +44,7 @@ struct timer_table {
      * off. */
     uint64_t defers_from;
     struct timer_set schedules, retentions;
+    struct retention_state settings;
     struct buf backlog; /* The items are struct deferred_change. */
     size_t applied;     /* This many of them have been applied. */
     uint64_t commit_idx;
@@ -89,8 +68,9 @@ void timer_table_on_append(struct timer_table *table, uint64_t idx, uint32_t par
                            struct span stream);
 void timer_table_on_cut(struct timer_table *table, uint64_t from_idx);
 void timer_table_on_commit(struct timer_table *table, uint64_t idx);
-/* Makes every setting due, because the leader's findings may rest on entries that will be cut. */
-void timer_table_on_deposed(struct timer_table *table);
+/* Discards what the leader has found out about the settings, and makes them due. A deposed leader
+ * must do so, because its findings may rest on entries that will be cut. */
+void timer_table_rearm(struct timer_table *table);
 /* Resets the timers that the leader has postponed by a clock that was wrong. */
 void timer_table_on_clock_jump(struct timer_table *table);
 
@@ -129,21 +109,23 @@ static inline uint64_t timer_table_count(const struct timer_table *table)
            timer_table_backlog(table);
 }
 
+/* Counts what the limit applies to, which leaves out the settings of empty streams. */
+static inline uint64_t timer_table_count_active(const struct timer_table *table)
+{
+    return timer_table_count(table) - table->settings.inactive;
+}
+
 /* Counts the schedules that are due by that time. It takes linear time. */
 uint64_t timer_table_count_due(const struct timer_table *table, uint64_t time_ms);
 
 /* The lookups return NULL if there is no such timer. */
 struct schedule_timer *timer_table_schedule(const struct timer_table *table, uint32_t partition,
                                             struct span stream);
+/* The entry may be unloaded or a tombstone, and a missing one evicted: see events/evicted.h. */
 struct retention_timer *timer_table_retention(const struct timer_table *table, uint32_t partition,
                                               const struct uuid *key, struct span stream);
 /* Returns the schedule that the leader looks at next. */
 static inline struct schedule_timer *timer_table_next_schedule(const struct timer_table *table)
 {
     return (struct schedule_timer *)timers_first(&table->schedules.by_time);
-}
-
-static inline struct span retention_timer_stream(const struct retention_timer *retention)
-{
-    return span_of(retention->stream, retention->stored.stream_len);
 }

@@ -36,8 +36,6 @@ static enum err step(struct writer *writer);
 static enum err gather(struct writer *writer, struct stream_cursor *cursor, struct buf *lists);
 static enum err await_turn(struct writer *writer, const struct stream_cursor *cursor,
                            uint64_t first);
-static void write_trim(struct buf *list, struct span stream, const struct uuid *key,
-                       const struct stream_ends *ends, uint64_t first);
 static enum err store(struct writer *writer, const struct retention_rule *rule, uint32_t partition,
                       struct span deletes);
 
@@ -304,8 +302,7 @@ static enum err gather(struct writer *writer, struct stream_cursor *cursor, stru
 {
     struct events *events = writer->events;
     const struct retention_rule *rule = &events->rules->list[writer->expiry.rule];
-    /* Its description may take seven times as many, and a segment must hold both. */
-    const uint64_t bytes_max = wal_entry_max(events->wal) / 16;
+    const uint64_t bytes_max = expiry_deletes_max(events);
     struct pager *pager = events->scans.pager;
     uint64_t bytes = 0;
     uint32_t missed = 0; /* streams whose pages are read in one round trip */
@@ -338,7 +335,7 @@ static enum err gather(struct writer *writer, struct stream_cursor *cursor, stru
             continue;
         struct buf *list = &lists[slot_of(cursor->partition, events->config->bucket_count)];
         bytes -= list->len;
-        write_trim(list, name, key, &ends, first);
+        expiry_write_trim(list, name, key, &ends, first);
         bytes += list->len;
     }
     return missed > 0 ? ERR_AGAIN : ERR_OK;
@@ -374,14 +371,14 @@ enum err expiry_resume(struct writer *writer, const struct own_write *write)
     if (err != ERR_OK || write->first <= ends.first)
         return err;
     struct buf list = {0};
-    write_trim(&list, write->stream, &write->key, &ends, write->first);
+    expiry_write_trim(&list, write->stream, &write->key, &ends, write->first);
     err = store(writer, retention_find(events->rules, write->stream), write->partition,
                 buf_span(&list));
     buf_release(&list);
     return err;
 }
 
-static void write_trim(struct buf *list, struct span stream, const struct uuid *key,
+void expiry_write_trim(struct buf *list, struct span stream, const struct uuid *key,
                        const struct stream_ends *ends, uint64_t first)
 {
     deletion_write(list, &(struct deletion){.stream = stream,
@@ -398,30 +395,34 @@ static enum err store(struct writer *writer, const struct retention_rule *rule, 
     struct buf text = {0};
     buf_append_span(&text, rule->pattern);
     buf_printf(&text, "=%" PRIu64 "d", (uint64_t)(rule->age_ms / RETENTION_DAY_MS));
-    const enum err err = expiry_store(writer, partition, deletes, buf_span(&text));
+    const enum err err = expiry_store(
+        writer,
+        &(struct rule_trim){.partition = partition, .deletes = deletes, .rule = buf_span(&text)});
     buf_release(&text);
     return err;
 }
 
-enum err expiry_store(struct writer *writer, uint32_t partition, struct span deletes,
-                      struct span rule)
+enum err expiry_store(struct writer *writer, const struct rule_trim *trim)
 {
     struct events *events = writer->events;
-    const struct uuid key = deletions_key(partition);
+    const struct uuid key = deletions_key(trim->partition);
     const uint64_t clock_ms = events->env->ops->clock_ms(events->env);
     struct buf payload = {0};
     uint8_t random[16];
     events->env->ops->random(events->env, random, sizeof random);
     buf_printf(&payload, "{\"rule\":");
-    json_text_quote_any(rule, &payload);
+    json_text_quote_any(trim->rule, &payload);
     buf_printf(&payload, "}");
     struct wal_event event = {.event_id = uuid_event_id(clock_ms, uuid_hash(&key), random),
                               .timestamp_ms = clock_ms,
                               .stream = span_str(DELETIONS_STREAM),
                               .name = span_str(DELETION_NAME_TRIMMED),
                               .payload = buf_span(&payload)};
-    deletes_describe(events, deletes, &event);
-    const enum err err = store_own(writer, partition, &key, &event);
+    deletes_describe(events, trim->deletes, &event);
+    event.extensions = trim->extensions;
+    if (trim->event_id != NULL)
+        event.event_id = *trim->event_id;
+    const enum err err = store_own(writer, trim->partition, &key, &event);
     buf_release(&payload);
     return err;
 }

@@ -44,9 +44,9 @@ bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint
         return false;
     }
     struct timer_table *table = events_timers(events);
-    if (count > 0 && timer_table_count(table) + count > writer->timers_max)
+    if (count > 0 && timer_table_count_active(table) + count > writer->timers_max)
         timer_table_catch_up(table, UINT64_MAX);
-    if (count == 0 || timer_table_count(table) + count <= writer->timers_max)
+    if (count == 0 || timer_table_count_active(table) + count <= writer->timers_max)
         return true;
     request_fail(events->env, link, req_id, ERR_MAXSIZE,
                  "bucket %u has %lu timers, which is the limit: cancel schedules, or replace "

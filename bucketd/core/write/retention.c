@@ -10,8 +10,16 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
     struct events *events = writer->events;
     const uint32_t partition = (uint32_t)req->partition;
     struct retention_change change = {.partition_key = ask->partition_key, .stream = ask->stream};
-    const bool had_one = timer_table_retention(events_timers(events), partition,
-                                               &ask->partition_key, ask->stream) != NULL;
+    const struct stream_ref stream = {
+        partition, &ask->partition_key, ask->stream, {deletion->first_before, deletion->next}};
+    struct stored_retention before;
+    if (ask->kind != DELETION_CONFIGURE && ask->kind != DELETION_STREAM)
+        return true;
+    const enum err err = evicted_find_setting(events, &stream, &before);
+    if (append_must_wait(events, err))
+        return false;
+    /* A setting that can't be read must be replaced or removed all the same. */
+    const bool had_one = err != ERR_OK || stored_retention_is_set(&before);
     if (ask->kind == DELETION_CONFIGURE) {
         change.retention =
             (struct rec_stream_retention){.max_len = ask->number,
@@ -32,8 +40,6 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
                           true);
             return false;
         }
-    } else if (ask->kind != DELETION_STREAM) {
-        return true;
     }
     if (had_one || retention_is_set(&change.retention))
         extensions_add_retention(&events->append.extensions, &change);

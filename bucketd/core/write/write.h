@@ -10,10 +10,12 @@
  *   firing.c      when timers are served; whether the clock can be believed
  *   retention.c   XCFGSET
  *   max_age.c     what goes by the age that it sets
+ *   evictions.c   which settings of empty streams leave memory
  *   schedules.c   the copies of scheduled events */
 #pragma once
 
 #include "bucketd/core/consumers/consumers.h"
+#include "bucketd/core/events/evicted.h"
 
 struct expiry {
     uint64_t shortest_ms; /* of the ages */
@@ -74,6 +76,18 @@ struct firing {
     uint64_t rest_until_ns, warn_at_ns;
 };
 
+/* The leader's checks of the streams that groups block (max_age.c). */
+struct age_sweep {
+    uint64_t changes; /* The groups had had this many when the last sweep began. */
+    uint64_t rest_until_ns;
+};
+
+struct evictor {
+    uint64_t idle_max; /* Evictions begin at this many idle settings. 0 means the default. */
+    uint64_t paused_until_ns;
+    bool has_deferred; /* Some settings are to be looked at again after that pause. */
+};
+
 struct writer {
     struct events *events;
     struct consumers *consumers;
@@ -87,6 +101,8 @@ struct writer {
     struct own_wait own_wait;
     uint64_t timers_max, timers_per_turn;
     struct firing schedules, ages;
+    struct age_sweep sweep;
+    struct evictor evictor;
     struct buf copy; /* of the schedule that fires */
 };
 
@@ -187,9 +203,23 @@ uint64_t expiry_turn(struct writer *writer, uint64_t now);
 /* Each `resume` needs events_may_write, and reads with the wait of appends. ERR_AGAIN: it is to be
  * repeated as an append would be. After any other result it leaves the line. */
 enum err expiry_resume(struct writer *writer, const struct own_write *write) MUST_CHECK;
-/* As store_own: records these trims, which this rule has asked for. */
-enum err expiry_store(struct writer *writer, uint32_t partition, struct span deletes,
-                      struct span rule) MUST_CHECK;
+/* The trims that a rule or a setting has asked for, in one partition. */
+struct rule_trim {
+    uint32_t partition;
+    struct span deletes, rule;
+    const struct uuid *event_id; /* Only an eviction has an id of its own, and extensions. */
+    struct span extensions;
+};
+/* No stream is added to `deletes` of this length. Their description may take seven times as many
+ * bytes, and a segment must hold both. */
+static inline uint64_t expiry_deletes_max(const struct events *events)
+{
+    return wal_entry_max(events->wal) / 16;
+}
+void expiry_write_trim(struct buf *list, struct span stream, const struct uuid *key,
+                       const struct stream_ends *ends, uint64_t first);
+/* Records the trims, as store_own does. */
+enum err expiry_store(struct writer *writer, const struct rule_trim *trim) MUST_CHECK;
 
 /* --- firing.c --- */
 /* False: the request is failed, because the bucket can't take so many further timers. */
@@ -239,3 +269,17 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
 /* Returns the next wanted time. */
 uint64_t max_age_turn(struct writer *writer);
 enum err max_age_resume(struct writer *writer, const struct own_write *write) MUST_CHECK;
+
+/* --- evictions.c --- */
+/* Returns the next wanted time. */
+uint64_t evictions_turn(struct writer *writer, uint64_t now_ns);
+void evictions_on_tick(struct writer *writer, const struct msg_tick *tick);
+/* Decides about a stream that is empty, or is about to be. Returns the id for its eviction, or
+ * ERR_NOTFOUND if the setting is to stay in memory. Other errors are those of query_read. */
+enum err evictions_choose(struct writer *writer, const struct retention_timer *retention,
+                          const struct stream_ref *stream, struct uuid *ret_id) MUST_CHECK;
+/* Sets when the leader looks again at an idle setting that stays. */
+void evictions_postpone(struct writer *writer, struct retention_timer *retention, uint64_t time_ms);
+/* Records the trim as an eviction, which frees `retention`. Errors are those of store_own. */
+enum err evictions_store(struct writer *writer, const struct retention_timer *retention,
+                         const struct uuid *id, struct rule_trim trim) MUST_CHECK;

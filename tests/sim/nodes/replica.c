@@ -222,6 +222,7 @@ void replica_start(struct replica *replica)
     shelf_clear(&replica->shelf);
     process->config.shelf = &replica->shelf;
     process->config.timers_per_turn = 1;
+    process->config.idle_settings_max = 1;
 #ifdef PLANTED_BUGS
     process->config.planted = machine->world->options.plant;
 #endif

@@ -1,0 +1,110 @@
+/* Decides which idle retention settings the leader evicts, and loads those of refilled streams on
+ * every replica. timers/retentions.h states the algorithm.
+ *
+ * An eviction is a permanent record, unless it is also the trim that empties the stream. So a few
+ * idle settings always stay in memory, and a stream that has come back before gets time to do so
+ * again. */
+#include "bucketd/core/write/write.h"
+
+#define IDLE_SETTINGS_MAX 4096U
+/* The setting of a refilled stream stays for this many times its age, and at least for so long. */
+#define LINGER_AGES    10U
+#define LINGER_MS_MIN  3600000U
+#define LOADS_PER_TURN 64U
+#define LOAD_RETRY_NS  (5000 * NS_PER_MS)
+/* A replica of version 0.4.0 that has been silent for so long may be gone. */
+#define OLD_PEER_NS (60000 * NS_PER_MS)
+
+static uint64_t load(struct writer *writer, uint64_t now_ns);
+
+/* Twice the limit of timers bounds the table, however many streams linger. */
+static bool lingers(const struct writer *writer, const struct retention_timer *retention)
+{
+    return retention->was_refilled &&
+           events_timers(writer->events)->settings.inactive < writer->timers_max;
+}
+
+uint64_t evictions_turn(struct writer *writer, uint64_t now_ns)
+{
+    struct evictor *evictor = &writer->evictor;
+    if (evictor->has_deferred && now_ns >= evictor->paused_until_ns) {
+        evictor->has_deferred = false;
+        timer_table_rearm(events_timers(writer->events));
+    }
+    return min_u64(load(writer, now_ns),
+                   evictor->has_deferred ? evictor->paused_until_ns : UINT64_MAX);
+}
+
+/* Such a replica would keep the evicted settings, and still have them after its upgrade. */
+void evictions_on_tick(struct writer *writer, const struct msg_tick *tick)
+{
+    struct env *env = writer->events->env;
+    if (tick->evicts == 0)
+        writer->evictor.paused_until_ns = env->ops->now_ns(env) + OLD_PEER_NS;
+}
+
+enum err evictions_choose(struct writer *writer, const struct retention_timer *retention,
+                          const struct stream_ref *stream, struct uuid *ret_id)
+{
+    struct events *events = writer->events;
+    struct evictor *evictor = &writer->evictor;
+    const uint64_t idle = events_timers(events)->settings.inactive + (retention->stored.flags == 0);
+    const uint64_t idle_max = evictor->idle_max != 0 ? evictor->idle_max : IDLE_SETTINGS_MAX;
+    if (stream->ends.next == 0 || stamps_high(events) == 0)
+        return ERR_NOTFOUND;
+    /* A tombstone is evicted at once, because a replica of version 0.4.0 has none. */
+    if (!stored_retention_is_set(&retention->stored))
+        return evicted_find_free_id(events, stream, ret_id);
+    if (idle < idle_max || lingers(writer, retention))
+        return ERR_NOTFOUND;
+    if (events->env->ops->now_ns(events->env) >= evictor->paused_until_ns)
+        return evicted_find_free_id(events, stream, ret_id);
+    evictor->has_deferred = true;
+    return ERR_NOTFOUND;
+}
+
+void evictions_postpone(struct writer *writer, struct retention_timer *retention, uint64_t time_ms)
+{
+    const uint64_t age_ms = min_u64(retention->stored.max_age_s * 1000, RETENTION_DAY_MS);
+    const uint64_t linger_ms = max_u64(LINGER_AGES * age_ms, LINGER_MS_MIN);
+    retention_wait_until(events_timers(writer->events), retention,
+                         retention->was_refilled ? time_ms + linger_ms : UINT64_MAX);
+    retention->was_refilled = false;
+}
+
+enum err evictions_store(struct writer *writer, const struct retention_timer *retention,
+                         const struct uuid *id, struct rule_trim trim)
+{
+    struct buf extensions = {0};
+    extensions_add_retention(
+        &extensions,
+        &(struct retention_change){.retention = stored_retention_values(&retention->stored),
+                                   .partition_key = retention->stored.partition_key,
+                                   .stream = retention_timer_stream(retention)});
+    trim.event_id = id;
+    trim.extensions = buf_span(&extensions);
+    const enum err err = expiry_store(writer, &trim);
+    buf_release(&extensions);
+    return err;
+}
+
+/* Returns the next wanted time. The end of a read brings a turn. */
+static uint64_t load(struct writer *writer, uint64_t now_ns)
+{
+    struct events *events = writer->events;
+    struct timers *loads = &events_timers(events)->settings.loads;
+    for (uint32_t i = 0; i < LOADS_PER_TURN; i++) {
+        struct timer *timer = timers_first(loads);
+        if (timer == NULL || writer->ages.wait.pending)
+            return UINT64_MAX;
+        if (timer->at_ns > now_ns)
+            return timer->at_ns;
+        pager_enter(events->scans.pager, &writer->ages.wait);
+        const enum err err = evicted_load(events, (struct retention_timer *)timer);
+        pager_leave(events->scans.pager, err == ERR_AGAIN);
+        if (err != ERR_OK && !writer->ages.wait.pending)
+            timers_set(loads, timer,
+                       now_ns + (err == ERR_AGAIN ? OWN_RETRY_MS * NS_PER_MS : LOAD_RETRY_NS));
+    }
+    return now_ns;
+}

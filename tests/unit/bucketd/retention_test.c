@@ -1,0 +1,303 @@
+/* XCFGSET's settings in virtual time: their eviction from memory, and what trims by age cost. */
+#include "bucketd/core/bucket_internal.h"
+#include "common/stream_name.h"
+#include "tests/sim/prng.h"
+#include "tests/unit/bucketd/deletion_run.h"
+#include "tests/unit/run.h"
+
+#define SECOND_NS (1000 * NS_PER_MS)
+#define STREAMS   12U
+
+static struct timer_table *table_of(struct bucket_run *run)
+{
+    return &run->bucket->ledger.timers;
+}
+
+/* The first append turns positions on. */
+static struct bucket_run *open_evicting(uint64_t idle_max)
+{
+    struct bucket_run *run = open_run("other=1d");
+    run->config.may_have_groups = true;
+    run->config.idle_settings_max = idle_max;
+    restart(run);
+    run->proposal = run->clock_ms * POSITIONS_PER_MS;
+    bucket_run_send(run, 0, "first", 1);
+    bucket_run_settle(run);
+    return run;
+}
+
+static const char *name_of(unsigned stream, char text[static 16])
+{
+    snprintf(text, 16, "s%u", stream);
+    return text;
+}
+
+static bool configure(struct bucket_run *run, const char *stream, struct rec_stream_retention how)
+{
+    const struct rec_deletion_ask wanted = {.kind = DELETION_CONFIGURE,
+                                            .partition_key = bucket_run_key(0),
+                                            .stream = span_str(stream),
+                                            .number = how.max_len,
+                                            .max_age_s = how.max_age_s,
+                                            .flags = how.acked ? DELETION_ACKED : 0};
+    return store(run, deletions_key(0), run->appended++,
+                 (struct rec_new_event){.stream = span_str(DELETIONS_STREAM)}, &wanted)
+               .tag == TAG_append_reply;
+}
+
+static void begin_streams(struct bucket_run *run, unsigned count, struct rec_stream_retention how)
+{
+    char name[16];
+    for (unsigned i = 0; i < count; i++) {
+        append(run, name_of(i, name));
+        ck_assert(configure(run, name, how));
+    }
+}
+
+/* `key` is a stream, or $all. */
+static struct msg ask_group(struct bucket_run *run, const char *key, enum group_op op,
+                            uint64_t number)
+{
+    const struct uuid partition_key = bucket_run_key(0);
+    struct buf text = {0};
+    if (key[0] == '$')
+        buf_printf(&text, "%s", key);
+    else
+        stream_name_print(&text, &partition_key, span_str(key));
+    const struct msg reply = ask(run, &(struct msg){.tag = TAG_group_req,
+                                                    .u.group_req = {.op = op,
+                                                                    .key = buf_span(&text),
+                                                                    .group = span_str("g"),
+                                                                    .token = ++run->appended,
+                                                                    .number = number}});
+    buf_release(&text);
+    ck_assert_int_eq(reply.tag, TAG_group_reply);
+    return reply;
+}
+
+static void check_setting(struct bucket_run *run, const char *stream,
+                          struct rec_stream_retention wanted)
+{
+    struct span list = ask_group(run, stream, GROUP_COUNT, 0).u.group_reply.found;
+    struct rec_stream_retention found = {0};
+    ck_assert(list.len == 0 || rec_next_stream_retention(&list, &found) == ERR_OK);
+    ck_assert_uint_eq(found.max_len, wanted.max_len);
+    ck_assert_uint_eq(found.max_age_s, wanted.max_age_s);
+}
+
+static uint64_t length_of(struct bucket_run *run, const char *stream)
+{
+    return strlen(read_stream(run, stream).events);
+}
+
+static uint64_t records_of(struct bucket_run *run)
+{
+    return BUF_ITEMS(uint64_t, &run->bucket->deletions.lengths)[0];
+}
+
+static void remove_snapshots(struct bucket_run *run)
+{
+    struct disk *disk = run->bucket->env->disk;
+    char path[48];
+    for (uint64_t segment = 0; segment < bucket_run_segments(run); segment++) {
+        snprintf(path, sizeof path, "segments/%010lu/groups", segment);
+        ck_assert_int_ne(disk->ops->unlink(disk, path), ERR_IO);
+    }
+}
+
+/* --- evictions --- */
+
+START_TEST(expired_streams_leave_memory_and_keep_their_settings)
+{
+    const struct rec_stream_retention how = {.max_len = 2, .max_age_s = 5};
+    struct bucket_run *run = open_evicting(3);
+    char name[16];
+    begin_streams(run, STREAMS, how);
+    let_pass(run, 6 * SECOND_NS);
+    ck_assert_uint_eq(records_of(run), 2 * STREAMS);
+    if (_i == 2)
+        remove_snapshots(run);
+    if (_i > 0)
+        restart(run);
+    ck_assert_uint_eq(stats_of(run).timers, 0);
+    ck_assert_uint_eq(timer_table_count(table_of(run)), 2);
+    for (unsigned i = 0; i < STREAMS; i++) {
+        check_setting(run, name_of(i, name), how);
+        for (unsigned k = 0; k < 3; k++)
+            append(run, name);
+        check_stream(run, name, 2, "ee");
+    }
+    if (_i > 0)
+        restart(run);
+    let_pass(run, 7 * SECOND_NS);
+    for (unsigned i = 0; i < STREAMS; i++)
+        check_stream(run, name_of(i, name), 4, "");
+    let_pass(run, 2 * HOUR_NS);
+    ck_assert_uint_eq(timer_table_count(table_of(run)), 2);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(empty_streams_do_not_count_towards_the_limit)
+{
+    struct bucket_run *run = open_evicting(0);
+    run->config.timers_max = STREAMS;
+    restart(run);
+    begin_streams(run, STREAMS, (struct rec_stream_retention){.max_age_s = 1});
+    append(run, "further");
+    ck_assert(!configure(run, "further", (struct rec_stream_retention){.max_len = 1}));
+    let_pass(run, 2 * SECOND_NS);
+    ck_assert(configure(run, "further", (struct rec_stream_retention){.max_len = 1}));
+    bucket_run_free(run);
+}
+END_TEST
+
+/* A replica of version 0.4.0 would keep what is evicted beside it. */
+START_TEST(evictions_wait_for_the_last_old_replica)
+{
+    struct bucket_run *run = open_evicting(1);
+    evictions_on_tick(&run->bucket->writer, &(struct msg_tick){0});
+    begin_streams(run, STREAMS, (struct rec_stream_retention){.max_age_s = 1});
+    let_pass(run, 50 * SECOND_NS);
+    check_stream(run, "s0", 1, "");
+    ck_assert_uint_eq(timer_table_count(table_of(run)), STREAMS);
+    let_pass(run, 20 * SECOND_NS);
+    ck_assert_uint_eq(timer_table_count(table_of(run)), 0);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* Version 0.4.0 has removed the evicted setting of s0, and its snapshot has no trace of either. */
+START_TEST(a_complete_table_ignores_earlier_evictions)
+{
+    const struct rec_stream_retention how = {.max_age_s = 1};
+    struct bucket_run *run = open_evicting(1);
+    begin_streams(run, 1, how);
+    let_pass(run, 2 * SECOND_NS);
+    timer_table_clear(table_of(run));
+    append(run, "later");
+    ck_assert(configure(run, "later", how));
+    let_pass(run, 2 * SECOND_NS);
+    check_setting(run, "later", how);
+    check_setting(run, "s0", (struct rec_stream_retention){0});
+    bucket_run_free(run);
+}
+END_TEST
+
+/* A model knows each stream's setting, whatever has happened to it while it was empty. */
+START_TEST(settings_are_those_of_a_model)
+{
+    struct prng prng = {.state = (uint64_t)_i};
+    struct rec_stream_retention settings[3] = {0};
+    struct bucket_run *run = open_evicting(1);
+    char name[16];
+    for (unsigned step = 0; step < 150; step++) {
+        const unsigned stream = (unsigned)prng_below(&prng, 3);
+        const uint64_t choice = prng_below(&prng, 12);
+        const struct rec_stream_retention how = {.max_len = prng_below(&prng, 3),
+                                                 .max_age_s = prng_below(&prng, 3)};
+        struct rec_stream_retention *setting = &settings[stream];
+        name_of(stream, name);
+        if (choice < 3) {
+            append(run, name);
+            ck_assert(setting->max_len == 0 || length_of(run, name) <= setting->max_len);
+        } else if (choice < 6) {
+            const bool exists = retention_is_set(setting) || length_of(run, name) > 0;
+            ck_assert(configure(run, name, how) == exists);
+            *setting = exists ? how : *setting;
+        } else if (choice == 6) {
+            delete_in(run, name, DELETION_STREAM, 0);
+            *setting = (struct rec_stream_retention){0};
+        } else if (choice == 7) {
+            delete_in(run, name, DELETION_KEEP, 0);
+        } else if (choice == 8) {
+            if (prng_below(&prng, 3) == 0)
+                remove_snapshots(run);
+            restart(run);
+        } else {
+            const uint64_t length = length_of(run, name);
+            let_pass(run, 4 * SECOND_NS);
+            ck_assert_uint_eq(length_of(run, name), setting->max_age_s > 0 ? 0 : length);
+        }
+        check_setting(run, name, *setting);
+        timer_table_check_invariants(table_of(run));
+    }
+    bucket_run_free(run);
+}
+END_TEST
+
+/* --- the records of trims --- */
+
+/* The age is 100 s, so an event must go between 100 and 110 s after it was stored. */
+static void append_slowly(struct bucket_run *run, unsigned streams, uint64_t every_s)
+{
+    char name[16];
+    for (uint64_t second = 0; second < 400; second++) {
+        for (unsigned i = 0; i < streams; i++) {
+            const uint64_t since_s = (second + every_s - (i % every_s)) % every_s;
+            if (since_s == 0)
+                append(run, name_of(i, name));
+            if (second < 150 || second % 3 != 0)
+                continue;
+            const uint64_t oldest_s = since_s + ((length_of(run, name_of(i, name)) - 1) * every_s);
+            ck_assert(oldest_s <= 110 && oldest_s + every_s >= 100);
+        }
+        let_pass(run, SECOND_NS);
+    }
+}
+
+START_TEST(appends_take_trims_along)
+{
+    struct bucket_run *run = open_evicting(0);
+    begin_streams(run, 1, (struct rec_stream_retention){.max_age_s = 100});
+    append_slowly(run, 1, _i == 0 ? 3 : 9);
+    ck_assert_uint_le(records_of(run), 2);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* Each stream's first trim has a record of its own, and after that 80 events expire. */
+START_TEST(slow_streams_share_their_records)
+{
+    struct bucket_run *run = open_evicting(0);
+    begin_streams(run, STREAMS, (struct rec_stream_retention){.max_age_s = 100});
+    append_slowly(run, STREAMS, 45);
+    ck_assert_uint_le(records_of(run), (2 * STREAMS) + 15);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(streams_behind_a_stopped_group_have_no_timers)
+{
+    const char *key = _i % 2 == 0 ? "s0" : "$all";
+    const unsigned streams = _i % 2 == 0 ? 1 : STREAMS;
+    struct bucket_run *run = open_evicting(0);
+    begin_streams(run, streams, (struct rec_stream_retention){.max_age_s = 1, .acked = true});
+    ask_group(run, key, GROUP_CREATE, 0);
+    let_pass(run, 5 * SECOND_NS);
+    check_stream(run, "s0", 0, "e");
+    ck_assert(!timers_are_set(&table_of(run)->retentions.by_time));
+    ck_assert_uint_eq(max_age_turn(&run->bucket->writer), UINT64_MAX);
+    ask_group(run, key, _i < 2 ? GROUP_MOVE : GROUP_DESTROY, GROUP_AT_END);
+    let_pass(run, SECOND_NS);
+    check_stream(run, "s0", 1, "");
+    ck_assert_uint_eq(stats_of(run).timers, 0);
+    bucket_run_free(run);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("retention");
+    tcase_set_timeout(tcase, 60);
+    tcase_add_loop_test(tcase, expired_streams_leave_memory_and_keep_their_settings, 0, 3);
+    tcase_add_test(tcase, empty_streams_do_not_count_towards_the_limit);
+    tcase_add_test(tcase, evictions_wait_for_the_last_old_replica);
+    tcase_add_test(tcase, a_complete_table_ignores_earlier_evictions);
+    tcase_add_loop_test(tcase, settings_are_those_of_a_model, 0, 3);
+    SLOW(tcase_add_loop_test(tcase, settings_are_those_of_a_model, 3, 40));
+    tcase_add_loop_test(tcase, appends_take_trims_along, 0, 2);
+    tcase_add_test(tcase, slow_streams_share_their_records);
+    tcase_add_loop_test(tcase, streams_behind_a_stopped_group_have_no_timers, 0, 4);
+    return run_case(tcase);
+}

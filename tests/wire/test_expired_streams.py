@@ -1,0 +1,115 @@
+"""Streams that MAXAGE has emptied keep their settings, but neither timers nor memory: on every replica, and beside
+version 0.4.0."""
+
+from pathlib import Path
+
+import pytest
+from support.loopback import LoopbackCluster, Ports
+from support.node import wait_for
+from support.resp import as_dict
+from upgrade import released
+
+OLD = released.BY_VERSION["0.4.0"]
+CONFIG = {"bucket.count": 1, "deletion.streams": "session-*", "segment.size_bytes": 1 << 20}
+STREAMS = [f"session-{number}" for number in range(6000)]  # more than a bucket keeps in memory
+SAMPLE = STREAMS[::40]
+REMOVED, CHANGED = SAMPLE[::3], SAMPLE[1::3]
+
+
+def expire_all(node):
+    with node.client() as client:
+        client.pipeline(words for stream in STREAMS for words in (
+            ("XADD", stream, "*", "a", "b"), ("XCFGSET", stream, "MAXAGE", 1, "MAXLEN", 2)))
+        wait_for("all are empty", lambda: not any(client.pipeline(("XLEN", stream) for stream in STREAMS)), every=0.5)
+
+
+def change_some(node):
+    with node.client() as client:
+        client.pipeline(("DEL", stream) for stream in REMOVED)
+        assert set(client.pipeline(("XCFGSET", stream, "MAXLEN", 1) for stream in CHANGED)) == {b"OK"}
+
+
+def settings(node):
+    with node.client() as client:
+        replies = client.pipeline(("XINFO", "STREAM", stream) for stream in SAMPLE)
+    return [None if hasattr(reply, "code") else as_dict(reply).get("max-len") for reply in replies]
+
+
+def check_settings(node):
+    wanted = [None if stream in REMOVED else 1 if stream in CHANGED else 2 for stream in SAMPLE]
+    wait_for("the node has the settings", lambda: settings(node) == wanted, every=0.2)
+
+
+def refill(node):
+    with node.client() as client:
+        client.pipeline(("XADD", stream, "*", "a", "b") for stream in SAMPLE * 3)
+        wanted = [3 if stream in REMOVED else 1 if stream in CHANGED else 0 for stream in SAMPLE]
+        wait_for("each stream is trimmed by its setting",
+                 lambda: client.pipeline(("XLEN", stream) for stream in SAMPLE) == wanted, every=0.2)
+
+
+def restart(cluster, node, build=None):
+    node.stop()
+    node.build = build or node.build
+    cluster.start()
+
+
+@pytest.mark.slow
+def test_every_replica_finds_the_settings_again(tmp_path, next_port):
+    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=CONFIG) as cluster:
+        cluster.start()
+        expire_all(cluster.nodes[0])
+        change_some(cluster.nodes[0])
+        for node in cluster.nodes:
+            restart(cluster, node)
+            check_settings(node)
+            assert node.total("timers") == 0
+        refill(cluster.nodes[0])
+        for node in cluster.nodes:
+            wait_for("only streams with events count", lambda node=node: node.total("timers") == len(CHANGED))
+            check_settings(node)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(bool(OLD.why_not()), reason=OLD.why_not())
+def test_an_upgrade_drops_dead_timers_and_a_downgrade_has_their_settings(start):
+    with start(CONFIG, wait=None) as node:
+        new, node.build = node.build, OLD.build()
+        expire_all(node.start())
+        assert node.total("timers") == len(STREAMS)
+        node.stop()
+        node.build = new
+        node.start()
+        wait_for("the timers are gone", lambda: node.total("timers") == 0)
+        with node.client() as client:
+            while len(node.segments()[0]) < 10:
+                client.pipeline(("XADD", "filler", "*", "a", number) for number in range(5000))
+        snapshots = [Path(path).with_name("groups") for path in node.segments()[0]]
+        wait_for("old snapshots are pruned", lambda: sum(map(Path.exists, snapshots)) <= 3)
+        for build in OLD.build(), new:
+            node.stop()
+            node.build = build
+            node.start()
+            change_some(node)
+            check_settings(node)
+        refill(node)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(bool(OLD.why_not()), reason=OLD.why_not())
+def test_replicas_of_both_versions_agree(tmp_path, next_port):
+    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=CONFIG) as cluster:
+        new = cluster.nodes[0].build
+        cluster.start()
+        expire_all(cluster.nodes[0])
+        for node in cluster.nodes[1:]:
+            restart(cluster, node, OLD.build())
+        restart(cluster, cluster.nodes[0])  # so that an old replica leads
+        change_some(cluster.nodes[1])
+        for node in cluster.nodes:
+            check_settings(node)
+        refill(cluster.nodes[1])
+        for node in cluster.nodes[1:]:
+            restart(cluster, node, new)
+        for node in cluster.nodes:
+            check_settings(node)
