@@ -5,8 +5,10 @@
  * Then a stream is in about two runs at any size, and an event is written a few times. */
 #define MERGE_SEGMENTS 2U
 #define RUN_RATIO      3U
-/* A small merge can't be interrupted, so it takes in runs only up to this width. */
+/* A small merge can't be interrupted, so it stays within this width, and takes in no run that has
+ * more files than this. */
 #define SMALL_WIDTH_MAX 16U
+#define SMALL_FILES_MAX 8U
 /* While many segments wait, this many runs stay unmerged. That saves several rewrites of each. */
 #define BEHIND_RUNS_MAX 12U
 /* The log should grow by at most this part of a merge's width until the merge ends, */
@@ -16,8 +18,7 @@
 
 static uint32_t first_free_run(const struct runs *runs);
 static bool may_cover(const struct runs *runs, uint64_t to);
-static struct merge_choice widen(const struct runs *runs, uint32_t first, uint64_t to,
-                                 uint64_t width_max);
+static struct merge_choice widen(const struct runs *runs, uint32_t first, uint64_t to);
 static struct merge_choice restore_ratio(const struct runs *runs);
 
 static uint64_t width_of(const struct run *run)
@@ -44,7 +45,8 @@ struct merge_choice merge_policy_choose(const struct runs *runs, struct merge_ca
     const bool is_crowded = runs->count - first_free_run(runs) >= BEHIND_RUNS_MAX;
     const bool is_due = is_bloated || log.segments >= MERGE_SEGMENTS;
     if (is_due && !is_crowded && may_cover(runs, to))
-        return widen(runs, runs->count, to, is_behind ? 0 : SMALL_WIDTH_MAX);
+        return is_behind ? (struct merge_choice){MERGE_BEGIN, end, to}
+                         : widen(runs, runs->count, to);
     if (is_behind && !is_crowded)
         return otherwise;
 
@@ -79,14 +81,16 @@ static bool may_cover(const struct runs *runs, uint64_t to)
 }
 
 /* The merge has the runs from `first` on. It takes in each older one that would be too narrow. */
-static struct merge_choice widen(const struct runs *runs, uint32_t first, uint64_t to,
-                                 uint64_t width_max)
+static struct merge_choice widen(const struct runs *runs, uint32_t first, uint64_t to)
 {
+    const bool is_small = to > runs_end(runs);
     const uint32_t lowest = first_free_run(runs);
     uint64_t from = first < runs->count ? runs->list[first].from : runs_end(runs);
     for (; first > lowest; first--) {
         const struct run *older = &runs->list[first - 1];
-        if (width_of(older) >= RUN_RATIO * (to - from) || to - older->from > width_max)
+        const bool is_large =
+            to - older->from > SMALL_WIDTH_MAX || run_file_count(older) > SMALL_FILES_MAX;
+        if (width_of(older) >= RUN_RATIO * (to - from) || (is_small && is_large))
             break;
         from = older->from;
     }
@@ -99,7 +103,7 @@ static struct merge_choice restore_ratio(const struct runs *runs)
     const uint32_t lowest = first_free_run(runs);
     for (uint32_t end = runs->count; end > lowest + 1; end--) {
         if (width_of(&runs->list[end - 2]) < RUN_RATIO * width_of(&runs->list[end - 1]))
-            return widen(runs, end - 2, runs_end(runs), UINT64_MAX);
+            return widen(runs, end - 2, runs_end(runs));
     }
     return (struct merge_choice){.action = MERGE_NOTHING};
 }

@@ -31,8 +31,10 @@ START_TEST(readers_get_what_was_stored_whatever_runs_there_are)
     model->run->config.compression = _i / 4 % 2 == 1;
     model->run->config.index_cache_bytes = _i % 3 == 2 ? 64U << 10 : 1U << 30;
     restart(model->run);
-    for (unsigned step = 0; step < 1500; step++)
+    for (unsigned step = 0; step < 1500; step++) {
         do_anything(model, &prng);
+        runs_check_invariants(runs_of(model));
+    }
     let_pass(model->run, QUIET_NS);
     model_check(model);
     model_check_merged(model);
