@@ -275,6 +275,7 @@ void bucket_free(struct bucket *bucket)
     query_release(&bucket->events);
     streams_release(&bucket->events);
     search_release(&bucket->searches);
+    request_queue_clear(&bucket->waiting_infos);
     pager_wait_release(&bucket->writer.expiry.wait);
     pager_wait_release(&bucket->writer.schedules.wait);
     pager_wait_release(&bucket->writer.ages.wait);
@@ -314,6 +315,7 @@ enum err bucket_open(struct bucket *bucket)
         err = derived_open(&bucket->derived, &recovery);
     if (err != ERR_OK)
         return err;
+    inventory_open(bucket);
     merging_open(bucket);
     commit_open(&bucket->events.partitions, recovery.damaged);
     bucket->events.damage =
@@ -408,15 +410,16 @@ static uint64_t work(struct bucket *bucket)
     if (raft_is_alone(bucket->raft) && bucket->events.gate.held.count > 0)
         next = min_u64(next, gate_turn(&bucket->events.gate, env->ops->now_ns(env)));
     uint64_t sealed = wal_durable(bucket->wal).segment;
-    if (bucket->deletions.possible && !bucket->stopping)
+    const bool is_checked = bucket->segments.unchecked == 0; /* see inventory.c */
+    if (bucket->deletions.possible && is_checked && !bucket->stopping)
         next = min_u64(next, deleting_turn(bucket, env->ops->now_ns(env)));
     /* Both read in the background; only one of them has a deadline. */
     if (sealed > 0 && !bucket->stopping && bucket->reclaim.phase <= RECLAIM_LEAVE)
         next = min_u64(next, scrub_turn(&bucket->scrub, env->ops->now_ns(env), sealed));
     if (!bucket->stopping)
         building_turn(&bucket->segments);
-    if (bucket->segments.count > 1 || bucket->reclaim.phase == RECLAIM_RUNS ||
-        bucket->upkeep.owes_room)
+    if (is_checked && (bucket->segments.count > 1 || bucket->reclaim.phase == RECLAIM_RUNS ||
+                       bucket->upkeep.owes_room))
         next = min_u64(next, merging_turn(bucket, env->ops->now_ns(env)));
     if (bucket->searches.count > 0 && !bucket->stopping)
         next = min_u64(next, search_turn(&bucket->searches));

@@ -70,6 +70,7 @@ struct bucket {
     bool restarts; /* it has asked for a start that reads what was repaired */
     enum { COPY_KEPT, COPY_RELEASED /* jobs come to their end */, COPY_REMOVED } copy;
     struct taken taken;
+    struct request_queue waiting_infos; /* until all segments are counted (inventory.c) */
     struct bucket_stats stats;
 };
 
@@ -82,6 +83,10 @@ static inline uint64_t or_default(uint64_t value, uint64_t otherwise)
 /* --- dispatch.c --- */
 /* A read has passed the gate. */
 void dispatch_read(void *ctx, uint32_t link, const struct msg *msg);
+
+/* --- inventory.c --- */
+/* After the log and its derived state are open, and before the runs are. */
+void inventory_open(struct bucket *bucket);
 
 /* --- replica.c --- */
 struct raft *replica_new(struct bucket *bucket);

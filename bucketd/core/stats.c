@@ -1,6 +1,8 @@
 /* The counters of a bucket, and how long transactions take until they are committed. */
 #include "bucketd/core/bucket_internal.h"
 
+#define WAITING_INFOS_MAX 65536u
+
 static void get_own_wait(const struct bucket *bucket, struct bucket_stats *stats)
 {
     static const char *const names[] = {[OWN_SCHEDULE] = "the schedule",
@@ -161,8 +163,23 @@ bool bucket_get_backup_point(const struct bucket *bucket, struct backup_point *r
            wal_point(bucket->wal, ret_point->idx, &term, &ret_point->chain);
 }
 
+/* The older segments aren't counted yet. */
+static void defer_info(struct bucket *bucket, uint32_t link, const struct msg_info_req *req)
+{
+    if (bucket->waiting_infos.count < WAITING_INFOS_MAX)
+        (void)request_queue_add(&bucket->waiting_infos, sizeof(struct queued_request), link,
+                                &(struct msg){.tag = TAG_info_req, .u.info_req = *req});
+    else
+        request_fail(bucket->env, link, req->req_id, ERR_BUSY,
+                     "bucket %u is still counting its streams", bucket->config.bucket);
+}
+
 void bucket_answer_info(struct bucket *bucket, uint32_t link, const struct msg_info_req *req)
 {
+    if (bucket->segments.unchecked > 0) {
+        defer_info(bucket, link, req);
+        return;
+    }
     struct bucket_stats stats;
     bucket->events.counts.reads++;
     bucket_get_stats(bucket, &stats);

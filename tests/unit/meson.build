@@ -150,6 +150,8 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['index_cache', ['bucketd/index_cache_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['inventory', ['bucketd/inventory_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['sparse', ['bucketd/sparse_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['ordered', ['bucketd/ordered_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],

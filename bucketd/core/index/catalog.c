@@ -4,7 +4,6 @@
 
 #include <stdlib.h>
 
-#include "bucketd/core/index/file.h"
 #include "common/assert.h"
 
 /* Of a segment that can't be read. */
@@ -29,7 +28,8 @@ static struct index *new_index(const struct segments *segments);
 static struct segment *add_segment(struct segments *segments, uint64_t number, struct index *index);
 static bool take_dead(struct buf *recovered, uint64_t from_idx, struct recovered_entry *ret_dead);
 static enum err build_index(struct segments *segments, uint32_t i, bool despite_io);
-static bool find_files(struct segments *segments, struct segment *segment);
+static bool has_files(const struct segments *segments, struct segment *segment,
+                      const struct segment_inventory *found);
 static void start_seal(struct segments *segments, struct segment *segment);
 static void seal_work(struct job *job, struct disk *disk);
 static void seal_done(struct job *job);
@@ -129,8 +129,12 @@ enum err segments_open(struct segments *segments, const struct wal_recovery *rec
     memmove(segments->list + older, segments->list, newest_parts * sizeof *segments->list);
     for (uint32_t i = 0; i < older; i++)
         segments->list[i] = (struct segment){.number = i};
-    for (uint32_t i = 0; i < older; i++) {
-        if (find_files(segments, &segments->list[i]))
+    segments->unchecked = (uint32_t)recovery->unchecked;
+    for (uint32_t i = segments->unchecked; i < older; i++) {
+        const struct format_salt salt = segment_salt(segments, segments->list[i].number);
+        const struct segment_inventory found =
+            segment_inventory_take(segments->config.env->disk, &salt);
+        if (has_files(segments, &segments->list[i], &found))
             continue;
         log_info(segments->config.env->log, "index.rebuild", "segment=%lu remaining=%lu",
                  segments->list[i].number, older - i);
@@ -152,6 +156,26 @@ enum err segments_open(struct segments *segments, const struct wal_recovery *rec
     segments_seal(segments, recovery->segment);
     summaries_open(segments);
     return ERR_OK;
+}
+
+/* A lookup may have rebuilt the index since the inventory was taken. */
+void segments_adopt(struct segments *segments, uint64_t number,
+                    const struct segment_inventory *found)
+{
+    uint32_t i;
+    const bool is_listed = segments_find_part(segments, number, &i);
+    ASSERT(is_listed);
+    struct segment *segment = &segments->list[i];
+    if ((segment->index != NULL && !index_in_files(segment->index)) ||
+        has_files(segments, segment, found))
+        return;
+    log_info(segments->config.env->log, "index.rebuild", "segment=%lu remaining=%u", number,
+             segments->unchecked);
+    index_free(segment->index);
+    const enum err err = build_index(segments, i, true);
+    ASSERT(err == ERR_OK); /* what can't be read is a hole */
+    if (!segments->list[i].kept)
+        seal_at_once(segments, &segments->list[i]);
 }
 
 /* Entries before the first or behind the last of those that recovery could deliver. */
@@ -436,33 +460,22 @@ static void rebuild_cut(void *ctx, uint64_t from_idx)
     rebuild->last_idx = from_idx - 1;
 }
 
-static bool file_exists(struct disk *disk, uint64_t number, const char *name)
+/* Whether its data and its index are there; notes what their heads say. If the index is damaged,
+ * that is noticed when it is used: it counts no streams before. */
+static bool has_files(const struct segments *segments, struct segment *segment,
+                      const struct segment_inventory *found)
 {
-    char path[INDEX_PATH_LEN_MAX];
-    struct file *file;
-    if (disk->ops->open(disk, index_file_path(number, name, path), OPEN_READ, &file) != ERR_OK)
-        return false;
-    disk->ops->close(disk, file);
-    return true;
-}
-
-/* Whether its data and its index are there. If the index is damaged, that is noticed when it is
- * used: it counts no streams before. */
-static bool find_files(struct segments *segments, struct segment *segment)
-{
-    struct disk *disk = segments->config.env->disk;
-    const struct format_salt salt = segment_salt(segments, segment->number);
-    struct index_counts counts;
-    for (unsigned i = 0; i <= INDEX_FILES; i++) {
-        if (!file_exists(disk, salt.segment, i < INDEX_FILES ? index_file_names[i] : "data.evts"))
-            return false;
+    if (found->has_edition) {
+        segment->edition = found->edition;
+        segment->has_edition = true;
     }
-    if (index_peek(disk, &salt, &counts) != ERR_OK)
-        return true;
-    segment->begun = counts.begun;
-    segment->untagged = counts.terms == 0;
-    return segment->untagged || file_exists(disk, salt.segment, INDEX_TERMS_FILE) ||
-           PLANTED(wal_settings(segments->config.wal), PLANT_TERMS_LOST_AS_NONE);
+    if (found->has_counts) {
+        segment->begun = found->counts.begun;
+        segment->untagged = found->counts.terms == 0;
+    }
+    return found->data_err == ERR_OK && found->has_index &&
+           (!found->lacks_terms ||
+            PLANTED(wal_settings(segments->config.wal), PLANT_TERMS_LOST_AS_NONE));
 }
 
 static void start_seal(struct segments *segments, struct segment *segment)

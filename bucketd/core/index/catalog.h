@@ -10,6 +10,7 @@
 
 #include "bucketd/core/index/begun.h"
 #include "bucketd/core/index/cache.h"
+#include "bucketd/core/index/inventory.h"
 #include "bucketd/core/index/segment_files.h"
 #include "bucketd/core/index/terms.h"
 #include "bucketd/core/log/log.h"
@@ -67,6 +68,7 @@ struct segments {
     struct term_space term_space;
     struct segment *list;
     uint32_t count, cap;
+    uint32_t unchecked;    /* the segments below this one await segments_adopt */
     uint32_t sealing;      /* how many are being written */
     uint64_t sealed;       /* counts the indexes that went from memory into files */
     uint64_t moves;        /* counts replaced parts: their numbers and offsets are void then */
@@ -115,8 +117,11 @@ void segments_release(struct segments *segments);
 void segments_on_entry(struct segments *segments, const struct wal_entry *entry);
 /* Recovery: entries from this idx on are dead. */
 void segments_on_cut(struct segments *segments, uint64_t from_idx);
-/* Recovery: the older segments; rebuilds indexes that are missing. */
+/* Recovery: the older segments. Rebuilds missing indexes from recovery->unchecked on. */
 enum err segments_open(struct segments *segments, const struct wal_recovery *recovery) MUST_CHECK;
+/* Does the same for a segment below that, by its inventory. */
+void segments_adopt(struct segments *segments, uint64_t number,
+                    const struct segment_inventory *found);
 /* A new open segment. */
 void segments_roll(struct segments *segments, uint64_t number);
 /* Starts writing the indexes of the segments before this number: they are complete and durable. */
@@ -258,6 +263,8 @@ enum err segments_next_stream(struct segments *segments, struct stream_cursor *c
 void summaries_open(struct segments *segments);
 /* Makes or opens the summary that this segment belongs to, if all its segments are sealed. */
 void summaries_update(struct segments *segments, uint64_t segment);
+/* The summary that this segment belongs to has no usable file: makes it, if it can be made. */
+void summaries_remake(struct segments *segments, uint64_t segment);
 void summaries_release(struct segments *segments);
 /* True: the summary of the last of the `left` parts knows that none of them has it; *left moves
  * to before them. The same where its page must come from the disk, which sets *waits. */

@@ -90,8 +90,9 @@ extern const char
  * change meanwhile (lookups may go on). `salt` names the segment (where is ignored). */
 enum err index_write(const struct index *index, struct disk *disk, const char *dir,
                      const struct format_salt *salt) MUST_CHECK;
-/* The index whose files are in `dir`. Nothing is read yet: each lookup opens the file that it needs,
- * and returns ERR_CORRUPT if that is missing. The cache gets the pages, unless it is NULL. */
+/* The index whose files are in `dir`. Nothing is read yet: each lookup opens the file that it
+ * needs, and returns ERR_CORRUPT if that is missing. The cache gets the pages, unless it is NULL.
+ */
 struct index *index_attach(struct disk *disk, const char *dir, const struct format_salt *salt,
                            struct index_cache *cache);
 /* Reads the heads of the three files. The counts of an index in files are known only afterwards.
@@ -235,6 +236,8 @@ struct index_summary *index_summary_attach(struct disk *disk, const struct forma
 /* Opens it at once, without a cache. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO. */
 enum err index_summary_open(struct disk *disk, const struct format_salt *salt, uint64_t disk_id,
                             struct index_summary **ret_summary) MUST_CHECK;
+/* It can be opened. */
+bool index_summary_exists(struct disk *disk, const struct format_salt *salt, uint64_t disk_id);
 void index_summary_free(struct index_summary *summary);
 /* ERR_NOTFOUND: in none of the segments; ERR_AGAIN. ERR_OK also after a fault. */
 enum err index_summary_find_event(struct index_summary *summary,

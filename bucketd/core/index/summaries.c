@@ -16,7 +16,6 @@ struct summary_job {
 };
 
 static bool skip(enum err found, uint32_t *left, bool *waits);
-static bool has_file(const struct segments *segments, uint32_t number);
 static void attach(struct segments *segments, uint32_t number);
 static struct summary *summary_at(struct segments *segments, uint32_t left);
 static bool is_complete(const struct segments *segments, uint32_t number);
@@ -50,21 +49,22 @@ void summaries_update(struct segments *segments, uint64_t segment)
     struct summary *summary = &segments->summaries[number];
     if (summary->index != NULL || summary->building)
         return;
-    if (has_file(segments, number))
+    const struct format_salt salt = summary_salt(segments, number);
+    if (salt.segment < segments->unchecked ||
+        index_summary_exists(segments->config.env->disk, &salt, wal_disk_id(segments->config.wal)))
         attach(segments, number);
     else
         start_job(segments, number);
 }
 
-static bool has_file(const struct segments *segments, uint32_t number)
+void summaries_remake(struct segments *segments, uint64_t segment)
 {
-    struct format_salt salt = summary_salt(segments, number);
-    struct index_summary *summary;
-    if (index_summary_open(segments->config.env->disk, &salt, wal_disk_id(segments->config.wal),
-                           &summary) != ERR_OK)
-        return false;
-    index_summary_free(summary);
-    return true;
+    const uint64_t number = segment / INDEX_SUMMARY_SEGMENTS;
+    if (number < segments->summaries_len && segments->summaries[number].index != NULL) {
+        index_summary_free(segments->summaries[number].index);
+        segments->summaries[number].index = NULL;
+    }
+    summaries_update(segments, segment);
 }
 
 static void attach(struct segments *segments, uint32_t number)
@@ -134,7 +134,8 @@ static struct summary *summary_at(struct segments *segments, uint32_t left)
         return NULL;
     struct summary *summary = &segments->summaries[number];
     if (summary->index != NULL && index_summary_fault(summary->index) != ERR_OK) {
-        log_warn(segments->config.env->log, "summary.damaged", "summary=%lu", number);
+        if (index_summary_fault(summary->index) != ERR_NOTFOUND)
+            log_warn(segments->config.env->log, "summary.damaged", "summary=%lu", number);
         index_summary_free(summary->index);
         summary->index = NULL;
         if (!summary->building)

@@ -90,6 +90,15 @@ enum err index_summary_open(struct disk *disk, const struct format_salt *salt, u
     return err;
 }
 
+bool index_summary_exists(struct disk *disk, const struct format_salt *salt, uint64_t disk_id)
+{
+    struct index_summary *summary = NULL;
+    if (index_summary_open(disk, salt, disk_id, &summary) != ERR_OK)
+        return false;
+    index_summary_free(summary);
+    return true;
+}
+
 void index_summary_free(struct index_summary *summary)
 {
     index_file_release(&summary->file);

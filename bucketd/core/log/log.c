@@ -163,6 +163,31 @@ uint64_t wal_disk_bytes(const struct wal *wal)
     return wal->disk_bytes;
 }
 
+enum err wal_data_bytes(struct disk *disk, uint64_t segment, uint64_t *ret_bytes)
+{
+    char path[48];
+    struct file *file = NULL;
+    wal_data_path(segment, false, path);
+    enum err err = disk->ops->open(disk, path, OPEN_READ, &file);
+    if (err != ERR_OK)
+        return err;
+    err = disk->ops->size(disk, file, ret_bytes);
+    disk->ops->close(disk, file);
+    return err;
+}
+
+void wal_count_segment(struct wal *wal, uint64_t segment, enum err err, uint64_t bytes)
+{
+    char path[48];
+    wal_data_path(segment, false, path);
+    if (err == ERR_OK)
+        wal->disk_bytes += bytes;
+    else if (err == ERR_NOTFOUND)
+        log_error(wal->env->log, "wal.segment_missing", "path=%s help=\"%s\"", path,
+                  wal_replicated(wal) ? "it is fetched from the other replicas"
+                                      : "put it back, or restore a backup");
+}
+
 void wal_on_resized(struct wal *wal, uint64_t bytes_before, uint64_t bytes)
 {
     wal->disk_bytes += bytes;

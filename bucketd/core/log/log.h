@@ -218,6 +218,7 @@ void wal_free(struct wal *wal);
  * names it), ERR_FULL (first start), ERR_IO. */
 struct wal_recovery {
     uint64_t segment; /* the newest; all from 0 on should exist */
+    uint64_t unchecked; /* the segments below this one weren't looked at: see wal_count_segment */
     uint64_t data_start, data_end;
     uint64_t entries, events; /* in the newest segment */
     uint64_t torn_bytes;      /* cut */
@@ -233,6 +234,10 @@ struct wal_recovery {
     bool lost_end; /* the newest segment is missing or has no beginning */
 };
 enum err wal_open(struct wal *wal, struct wal_recovery *ret_recovery) MUST_CHECK;
+/* The size of a segment's data.evts. Errors as of the disk. */
+enum err wal_data_bytes(struct disk *disk, uint64_t segment, uint64_t *ret_bytes) MUST_CHECK;
+/* Takes its result, once for each segment: adds it to wal_disk_bytes, or logs a missing file. */
+void wal_count_segment(struct wal *wal, uint64_t segment, enum err err, uint64_t bytes);
 
 /* As it was given to wal_new. */
 const struct wal_config *wal_settings(const struct wal *wal);

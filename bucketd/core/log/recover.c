@@ -4,11 +4,14 @@
 
 #include <stdlib.h>
 
+/* A start looks at so many sealed segments. A crash leaves fewer than these without an index. */
+#define CHECKED_SEGMENTS 8u
+
 static enum err find_newest(struct wal *wal, const struct newest_record *record, bool *ret_found,
                             uint64_t *ret_newest);
 static void listing_each(void *ctx, const char *name);
 static enum err segment_remove(struct disk *disk, uint64_t segment);
-static enum err measure(struct wal *wal, uint64_t newest);
+static enum err measure(struct wal *wal, const struct wal_recovery *recovery);
 static enum err create_first(struct wal *wal);
 static enum err create_write(struct wal *wal, struct disk *disk);
 static enum err newest_open(struct wal *wal, struct wal_recovery *recovery);
@@ -61,8 +64,9 @@ enum err wal_open(struct wal *wal, struct wal_recovery *ret_recovery)
     }
     recovery.segment = max_u64(recovery.segment, record.segment);
     wal->disk_id = recovery.created ? wal->disk_id : record.disk_id;
+    recovery.unchecked = recovery.segment - min_u64(recovery.segment, CHECKED_SEGMENTS);
     if (err == ERR_OK)
-        err = measure(wal, recovery.segment);
+        err = measure(wal, &recovery);
     if (err == ERR_OK)
         err = newest_open(wal, &recovery);
     /* Even what it says already may be in the page cache only, and go with the power. */
@@ -135,29 +139,15 @@ static enum err segment_remove(struct disk *disk, uint64_t segment)
 }
 
 /* Sums up sizes; names the files that are missing. */
-static enum err measure(struct wal *wal, uint64_t newest)
+static enum err measure(struct wal *wal, const struct wal_recovery *recovery)
 {
-    struct disk *disk = wal->env->disk;
     wal->disk_bytes = 0;
-    for (uint64_t segment = 0; segment <= newest; segment++) {
-        uint64_t size = 0;
-        char path[48];
-        struct file *file = NULL;
-        wal_data_path(segment, false, path);
-        enum err err = disk->ops->open(disk, path, OPEN_READ, &file);
-        if (err == ERR_NOTFOUND) {
-            log_error(wal->env->log, "wal.segment_missing", "path=%s help=\"%s\"", path,
-                      wal_replicated(wal) ? "it is fetched from the other replicas"
-                                          : "put it back, or restore a backup");
-            continue;
-        }
-        if (err == ERR_OK) {
-            err = disk->ops->size(disk, file, &size);
-            disk->ops->close(disk, file);
-        }
-        if (err != ERR_OK)
+    for (uint64_t segment = recovery->unchecked; segment <= recovery->segment; segment++) {
+        uint64_t bytes = 0;
+        const enum err err = wal_data_bytes(wal->env->disk, segment, &bytes);
+        if (err != ERR_OK && err != ERR_NOTFOUND)
             return err;
-        wal->disk_bytes += size;
+        wal_count_segment(wal, segment, err, bytes);
     }
     return ERR_OK;
 }

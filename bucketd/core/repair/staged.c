@@ -1,5 +1,8 @@
 /* The files come and go in one order: the data first, then the index. The directory is synced
- * behind each, so a crash leaves a prefix of these steps. */
+ * behind each, so a crash leaves a prefix of these steps.
+ *
+ * REWRITE_DIR exists from before the first step until after the last. So a start that doesn't find
+ * it needn't search the segments for staged files. */
 #include "bucketd/core/repair/staged.h"
 
 #include <stdio.h>
@@ -14,6 +17,8 @@
 #define STAGED     ".purged"
 
 static enum err complete(struct disk *disk, const char *dir);
+static void remove_empty_dir(struct disk *disk);
+static void count_name(void *ctx, const char *name);
 static enum err move(struct disk *disk, const char *from, const char *to, const char *dir);
 static enum err drop(struct disk *disk, const char *path, const char *dir);
 static bool exists(struct disk *disk, const char *path);
@@ -30,7 +35,7 @@ static const char *path_of(const char *dir, unsigned file, const char *ending,
 enum err staged_exchange(struct disk *disk, uint64_t segment, bool has_terms)
 {
     char dir[32], from[PATH_BYTES], to[PATH_BYTES];
-    enum err err = ERR_OK;
+    enum err err = disk->ops->sync_dir(disk, ".");
     wal_segment_dir(segment, dir);
     for (unsigned file = 0; file < FILES && err == ERR_OK; file++) {
         if (file == FILE_TERMS && !has_terms)
@@ -39,12 +44,19 @@ enum err staged_exchange(struct disk *disk, uint64_t segment, bool has_terms)
     }
     if (err == ERR_OK)
         err = disk->ops->sync_dir(disk, REWRITE_DIR);
-    return err == ERR_OK ? complete(disk, dir) : err;
+    if (err == ERR_OK)
+        err = complete(disk, dir);
+    if (err == ERR_OK)
+        remove_empty_dir(disk);
+    return err;
 }
 
 enum err staged_recover(struct disk *disk, uint64_t end)
 {
     char dir[32], path[PATH_BYTES];
+    uint64_t names = 0;
+    if (disk->ops->list(disk, REWRITE_DIR, count_name, &names) == ERR_NOTFOUND)
+        return ERR_OK;
     enum err err = ERR_OK;
     for (uint64_t segment = 0; segment < end && err == ERR_OK; segment++) {
         wal_segment_dir(segment, dir);
@@ -58,6 +70,8 @@ enum err staged_recover(struct disk *disk, uint64_t end)
         if (err == ERR_OK)
             err = drop(disk, path_of(REWRITE_DIR, file, ".new", path), REWRITE_DIR);
     }
+    if (err == ERR_OK)
+        remove_empty_dir(disk);
     return err;
 }
 
@@ -100,6 +114,20 @@ static enum err complete(struct disk *disk, const char *dir)
         err = err == ERR_NOTFOUND ? ERR_OK : err; /* moved before the crash, or it has no tags */
     }
     return err;
+}
+
+/* If it stays or comes back, the next start only takes longer. So this needs no sync. */
+static void remove_empty_dir(struct disk *disk)
+{
+    uint64_t names = 0;
+    if (disk->ops->list(disk, REWRITE_DIR, count_name, &names) == ERR_OK && names == 0)
+        (void)disk->ops->unlink(disk, REWRITE_DIR);
+}
+
+static void count_name(void *ctx, const char *name)
+{
+    (void)name;
+    ++*(uint64_t *)ctx;
 }
 
 static enum err move(struct disk *disk, const char *from, const char *to, const char *dir)

@@ -6,16 +6,15 @@
  *   3. From segment 0 on, it takes the widest piece that has all hashes. If a wider one begins at
  *      hash 0 but doesn't end, that is the output of an unfinished merge. Its inputs then need only
  *      the hashes that it lacks, and the merge goes on where it was.
- *   4. It stops at the first gap. All that it hasn't taken is left over, for the sweep. */
+ *   4. It stops at the first gap. All that it hasn't taken is left over, for the sweep.
+ *   5. Once all segments are checked, it drops the runs whose segments have another lineage. */
 #include "bucketd/core/runs/runs.h"
 
 struct found {
     struct runs *runs;
     bool are_wanted, has_copies;
-    size_t names;         /* This counts the files of runs in the directory. */
-    struct buf pieces;    /* Each is a struct run with files that follow each other. */
-    struct run_id summed; /* the last run whose segments were asked for their lineages */
-    uint32_t lineages;
+    size_t names;      /* This counts the files of runs in the directory. */
+    struct buf pieces; /* Each is a struct run with files that follow each other. */
 };
 
 /* This says which hashes a piece must have, and how far it may reach. */
@@ -27,7 +26,7 @@ struct need {
 
 static void on_name(void *ctx, const char *name);
 static bool fits(const struct found *found, const struct run_file *file);
-static bool is_outdated(struct found *found, const struct run_header *header);
+static uint32_t sum_lineages(struct segments *segments, const struct run *run);
 static void take_chain(struct found *found);
 static struct run *find_widest(const struct found *found, struct need need);
 
@@ -37,6 +36,10 @@ bool runs_open(struct runs *runs, bool are_wanted, bool has_copies)
     struct found found = {.runs = runs, .are_wanted = are_wanted, .has_copies = has_copies};
     const enum err err = disk->ops->list(disk, RUNS_DIR, on_name, &found);
     take_chain(&found);
+    if (runs->segments->unchecked == 0) {
+        runs_check_lineages(runs);
+        runs_drop_void(runs);
+    }
     for (size_t i = 0; i < BUF_COUNT(struct run, &found.pieces); i++)
         runs_release_run(runs, BUF_ITEMS(struct run, &found.pieces) + i);
     buf_release(&found.pieces);
@@ -63,7 +66,7 @@ static void on_name(void *ctx, const char *name)
         found->runs->damaged++;
         return;
     }
-    if (!fits(found, file) || is_outdated(found, &file->header)) {
+    if (!fits(found, file)) {
         run_file_free(file);
         return;
     }
@@ -95,20 +98,33 @@ static bool fits(const struct found *found, const struct run_file *file)
            chain == header->chain;
 }
 
-/* It may have content that its segments have lost. */
-static bool is_outdated(struct found *found, const struct run_header *header)
+/* Each file has the sum of its segments' lineages at the time when it was written. */
+void runs_check_lineages(struct runs *runs)
 {
-    struct env *env = found->runs->segments->config.env;
-    const struct run_id *id = &header->id;
-    if (!found->has_copies)
-        return false;
-    if (found->summed.from != id->from || found->summed.to != id->to) {
-        found->summed = *id;
-        found->lineages = run_lineages(env->disk, id, id->from, id->to);
-        if (header->lineages != found->lineages)
-            run_log_outdated(found->runs, id->from, id->to);
+    for (uint32_t i = 0; i < runs_any_count(runs); i++) {
+        const struct run *run = runs_any(runs, i);
+        if (run_file_count(run) == 0 || run_file_at(run, 0)->header.has_copies == 0)
+            continue;
+        const uint32_t sum = sum_lineages(runs->segments, run);
+        for (size_t k = 0; k < run_file_count(run); k++) {
+            if (run_file_at(run, k)->header.lineages != sum)
+                runs_on_outdated(runs, run->from);
+        }
     }
-    return header->lineages != found->lineages;
+}
+
+/* Returns what run_lineages does, from the editions that the catalog knows. */
+static uint32_t sum_lineages(struct segments *segments, const struct run *run)
+{
+    uint32_t sum = 0;
+    for (uint64_t number = run->from; number < run->to; number++) {
+        uint64_t edition;
+        uint32_t i;
+        if (segments_find_part(segments, number, &i) &&
+            segments_edition(segments, i, &edition) == ERR_OK)
+            sum += run_lineage(edition);
+    }
+    return sum;
 }
 
 static struct run take(struct run *piece)

@@ -99,6 +99,9 @@ void runs_release(struct runs *runs);
 /* Takes the widest chain of files that fit the log, and that have copies or not as wanted. Call it
  * after segments_open. Returns true if other files of runs are left over. */
 bool runs_open(struct runs *runs, bool are_wanted, bool has_copies);
+/* Voids the runs that may have content which their segments have lost. runs_open does so, unless
+ * there are unchecked segments: then this is due once the catalog knows their editions. */
+void runs_check_lineages(struct runs *runs);
 /* Removes all files of runs that aren't in the list, durably. It runs in a job. */
 enum err runs_sweep(const struct runs *runs, struct disk *disk) MUST_CHECK;
 

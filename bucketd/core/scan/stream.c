@@ -77,7 +77,9 @@ static enum err find_newest(struct scans *scans, struct run_search *search, stru
     cursor->is_indexed = false;
     cursor->offsets = NULL;
     cursor->copies = NULL;
-    runs_begin_search(scans->runs, search, source->partition, source->stream, !source->avoids_runs);
+    /* Until all segments are checked, a run may have content that they have lost. */
+    runs_begin_search(scans->runs, search, source->partition, source->stream,
+                      !source->avoids_runs && scans->segments->unchecked == 0);
     enum err err = segments_find_stream_from(scans->segments, search->covered, source->partition,
                                              source->stream, scans->segments->count, &cursor->i,
                                              &cursor->stream, &holed);
