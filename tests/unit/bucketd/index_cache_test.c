@@ -66,11 +66,13 @@ static void send_append(unsigned stream)
 }
 
 /* Each event has a stream of its own. Returns how many there are. */
-static unsigned fill_and_restart(uint64_t index_cache_bytes)
+static unsigned fill_and_restart(uint64_t segments, uint64_t segment_bytes,
+                                 uint64_t index_cache_bytes)
 {
     run = bucket_run_new();
+    run->config.segment_bytes = segment_bytes;
     bucket_run_open(run);
-    while (bucket_run_segments(run) <= SEGMENTS) {
+    while (bucket_run_segments(run) <= segments) {
         for (unsigned i = 0; i < 10; i++)
             send_append(run->appended);
         bucket_run_settle(run);
@@ -96,7 +98,7 @@ static void look_up_unknown_id(void)
 
 START_TEST(a_lookup_opens_one_file_of_each_segment_and_keeps_its_head)
 {
-    (void)fill_and_restart(SEGMENTS * PAGE_BYTES * 3 / 4);
+    (void)fill_and_restart(SEGMENTS, 16U << 10, SEGMENTS * PAGE_BYTES * 3 / 4);
     look_up_unknown_id();
     ck_assert_uint_eq(run->index_opens, SEGMENTS);
     for (unsigned i = 0; i < 3; i++)
@@ -111,26 +113,26 @@ END_TEST
 
 START_TEST(a_closed_file_that_the_kernel_has_cached_needs_no_job)
 {
-    (void)fill_and_restart(0);
+    (void)fill_and_restart(SEGMENTS, 16U << 10, 0);
     ck_assert_uint_eq(bucket_run_scan(run, 0, "s-0", 0, false, 1).count, 1);
     ck_assert_uint_eq(run->mem->reads.jobs, 0);
     bucket_run_free(run);
 }
 END_TEST
 
-/* Each of these streams lies in an older segment than the one before, so each needs further pages.
- */
+/* These streams have their entries in different pages of one index. */
 START_TEST(queued_appends_wait_for_the_disk_together)
 {
-    const unsigned streams = fill_and_restart(1U << 30);
+    const unsigned streams = fill_and_restart(1, 1U << 20, 1U << 30);
+    const unsigned count = 20;
     run->mem->cold = true;
-    for (unsigned i = 1; i < SEGMENTS; i++)
-        send_append(streams - i * (streams / SEGMENTS));
+    for (unsigned i = 1; i < count; i++)
+        send_append(streams - i * (streams / count));
     bucket_run_settle(run);
-    ck_assert_uint_le(run->mem->reads.jobs, 8);
+    ck_assert_uint_le(run->mem->reads.jobs, 10);
     ck_assert_uint_eq(run->mem->reads.blocking, 0);
     struct span frame = buf_span(&run->out);
-    for (unsigned i = 1; i < SEGMENTS; i++) {
+    for (unsigned i = 1; i < count; i++) {
         struct msg msg;
         ck_assert_int_eq(msg_unpack(&frame, &msg), ERR_OK);
         ck_assert_int_eq(msg.tag, TAG_append_reply);
