@@ -11,6 +11,7 @@
  * taken from. A table that can't be read is dropped, and the search goes on without it. */
 #include "bucketd/core/scan/candidates.h"
 
+#include "bucketd/core/scan/fetch.h"
 #include "bucketd/core/scan/share.h"
 
 /* In the unit of filter_cost: of looking a term up, and of each offset that a seek compares. */
@@ -41,7 +42,7 @@ struct item {
     /* Of the part at hand: */
     bool is_opened;
     bool has_offsets; /* those of its join are all of its candidates */
-    uint32_t head; /* no event before it matches; the part's end: none does */
+    uint32_t head;    /* no event before it matches; the part's end: none does */
     struct stretches stretches;
 };
 
@@ -493,6 +494,8 @@ static enum err open_by_table(struct walk *walk, struct item *item)
         return ERR_OK;
     uint64_t edition = 0;
     err = segments_edition(scans->segments, part, &edition);
+    if (err == ERR_AGAIN)
+        fetch_alone_ahead(scans, (struct event_address){part, join->hit.offsets[0]}, 0);
     item->has_offsets = (err == ERR_OK && (uint32_t)edition == join->hit.edition) ||
                         PLANTED(wal_settings(scans->wal), PLANT_TERM_OFFSETS_STALE);
     return err == ERR_AGAIN ? err : ERR_OK;
