@@ -12,6 +12,8 @@
 /* The first half of a cluster's id. */
 #define NARROW_MARK "8bitterm"
 #define NARROW_MASK (0xffULL << 56)
+/* A walk outside the index cache keeps the pages of so many terms in memory. */
+#define WALK_TERMS_MAX 16384U
 /* Keeps names apart from tags with the same text. */
 #define NAME_SEED_STEP 0x9e3779b97f4a7c15U
 
@@ -118,6 +120,8 @@ enum err index_term_at(struct index *index, uint32_t number, uint64_t *ret_term,
     enum err err = index_files_need(index->files, INDEX_TERMS);
     struct index_file *file = index->files->file[INDEX_TERMS];
     struct tidx_entry entry;
+    if (err == ERR_OK && file->memory != NULL && number % WALK_TERMS_MAX == WALK_TERMS_MAX - 1)
+        index_file_forget(file);
     if (err == ERR_OK)
         err = index_file_outcome(file, index_file_term(file, number, &entry));
     if (err == ERR_OK) {

@@ -59,6 +59,7 @@ static enum err load_terms(struct disk *disk, const struct format_salt *salt, st
     if (err != ERR_OK)
         return err;
     const uint32_t terms = index_term_count(index);
+    buf_reserve(loader->entries, terms * sizeof(struct table_entry));
     for (uint32_t number = 0; number < terms && err == ERR_OK; number++)
         err = add_term(index, number, loader);
     index_free(index);
