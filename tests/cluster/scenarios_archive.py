@@ -231,7 +231,9 @@ def run_lost(trial: Trial) -> None:
     wait_for("a replaced node has joined", lambda: is_well(cluster), every=0.2)
     survivor = cluster.nodes[cluster.leader(0)]
     start_empty(others := [node for node in cluster.nodes if node is not survivor])
-    done = others[0].cli("archive", "restore", "-d", others[0].dir, check=False)
+    # An empty node executes itself again when it hears of the survivor, and doesn't answer meanwhile.
+    done = wait_for("an answer of the empty node", lambda: "no node runs" not in (
+        tried := others[0].cli("archive", "restore", "-d", others[0].dir, check=False)).stderr and tried)
     trial.expect(done.returncode == 1 and "Nothing was restored" in done.stderr, f"with a survivor: {done}")
     trial.say(f"with a survivor: {done.stderr.splitlines()[-2]}")
     trial.expect(not (problems := cluster.stop()), f"the stop: {problems}")
