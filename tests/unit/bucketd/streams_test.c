@@ -85,6 +85,7 @@ static uint64_t count_streams(struct bucket_run *run)
     struct msg msg = {.tag = TAG_info_req};
     run->out.len = 0;
     bucket_on_message(run->bucket, 1, &msg);
+    bucket_run_settle(run);
     struct span answers = buf_span(&run->out);
     ck_assert_int_eq(msg_unpack(&answers, &msg), ERR_OK);
     return msg.u.info_reply.streams;
