@@ -79,9 +79,9 @@ uint64_t merging_turn(struct bucket *bucket, uint64_t now)
                           !PLANTED(&bucket->wal_config, PLANT_MERGE_IN_ROUND);
     const bool may_merge = !repair_waits(bucket) && !raft_is_damaged(bucket->raft) &&
                            !bucket->stopping && bucket->copy == COPY_KEPT;
-    const struct upkeep_state state = {
-        .may_merge = may_merge && !compacts,
-        .is_full = wal_disk_full(bucket->wal) || bucket->reclaim.lacks_room};
+    const struct upkeep_state state = {.may_merge = may_merge && !compacts,
+                                       .is_full = wal_disk_full(bucket->wal) ||
+                                                  bucket->reclaim.lacks_room};
     if (bucket->scrub.counts.rounds != bucket->checked_round) {
         upkeep_check(&bucket->upkeep);
         table_scheduler_check(&bucket->id_scheduler);

@@ -84,7 +84,7 @@ struct reclaim {
     bool minds_tags; /* it erases, and the log may have tags */
     bool is_whole;
     bool has_dropped_terms; /* no table of terms is made until it ends */
-    enum err failed; /* a segment has been left as it is */
+    enum err failed;        /* a segment has been left as it is */
     struct wal_config wal;
     uint64_t disk_id;
     struct buf open; /* struct kept_prepare */

@@ -8,7 +8,7 @@
 
 /* What the searches of one transaction may still take, together. */
 struct match_budget {
-    uint64_t cost;  /* in the unit of filter_cost */
+    uint64_t cost; /* in the unit of filter_cost */
     /* Of files, and round trips to the disk. Each search may read one more page for each table of
      * terms, so a new tag stays within the budget as the log grows. */
     uint64_t reads;
