@@ -294,6 +294,8 @@ static enum err skip_to_address(struct scans *scans, struct reader *reader, stru
     struct source *source = &reader->source;
     const struct event_address address = {scans->segments->list[place.part].number, place.offset};
     struct event_view event;
+    if (source->ops->skip_to_event == NULL)
+        return ERR_NOTFOUND;
     reader->fetcher.reads_alone = true;
     const enum err err = fetch_event(scans, &reader->fetcher, address, &event);
     if (err != ERR_OK || !source->ops->skip_to_event(scans, source, &event, place))

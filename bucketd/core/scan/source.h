@@ -42,7 +42,7 @@ struct source_ops {
      * has no such function. */
     enum err (*skip_to_place)(struct scans *, struct source *, const struct log_place *place);
     /* Moves to an event beyond the one at hand that was read by its address, and so needs no index.
-     * False: it isn't one of the range. A source has this function if it has skip_to_place. */
+     * False: it isn't one of the range. May be NULL: skip_to_place then finds the event. */
     bool (*skip_to_event)(struct scans *, struct source *, const struct event_view *event,
                           struct log_place place);
     /* The reader's step ends. May be NULL. */
