@@ -186,7 +186,7 @@ def test_by_default_it_gives_way_to_other_programs(start):
         node = stack.enter_context(start(prefix=group.prefix))
         assert " cache_mib=544 index_cache_mib=608" in node.log_text()
         shown = subprocess.run([*group.prefix, node.binary, "config", "show"], capture_output=True, text=True,
-                               check=True).stdout
+                               env=node.environment(), check=True).stdout
         assert re.findall(r"^cache\.\S+ +(\S+)", shown, re.M) == ["544MiB", "608MiB"]
         fill_large(node, 600)
         assert 360 * MIB < group.shared_bytes() <= 416 * MIB
