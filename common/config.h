@@ -42,8 +42,10 @@ struct config {
     } append;
     struct {
         char *url; /* common/archive_url.h; a directory is absolute. May be empty, as all these */
-        char *endpoint, *region, *ca_file, *credentials_file, *key_file;
-        uint64_t interval_ms, bytes_per_s, undo_ms, storage_keeps_ms;
+        char *endpoint, *region, *ca_file, *credentials_file, *key_file, *old_keys_file;
+        char *credentials_provider, *credentials_url, *proxy, *sse, *sse_kms_key_id;
+        bool virtual_hosted;
+        uint64_t timeout_ms, interval_ms, bytes_per_s, undo_ms, storage_keeps_ms;
     } archive;
     struct {
         uint32_t count;

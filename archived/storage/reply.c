@@ -53,6 +53,8 @@ static void end_item_field(struct reply_item *item, const char *name, const char
         item->bytes = strtoull(text, NULL, 10);
     else if (strcmp(name, "LastModified") == 0)
         item->modified_ms = parse_time(text);
+    else if (strcmp(name, "StorageClass") == 0)
+        item->is_cold = strcmp(text, "GLACIER") == 0 || strcmp(text, "DEEP_ARCHIVE") == 0;
 }
 
 static void on_end(void *ctx, const char *name)

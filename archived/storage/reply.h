@@ -10,6 +10,7 @@ struct reply_item {
     char key[REPLY_TEXT_SIZE]; /* or a common prefix */
     uint64_t bytes;
     uint64_t modified_ms; /* since 1970; 0: not told */
+    bool is_cold;         /* its storage class must be thawed before a GET */
 };
 
 struct reply {

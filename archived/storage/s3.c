@@ -36,7 +36,7 @@ struct exchange {
     /* What came of it. */
     long status;
     uint64_t date_ms; /* the server's clock */
-    bool has_no_key;
+    bool has_no_key, is_cold;
 };
 
 struct paging {
@@ -86,7 +86,7 @@ static enum err get(struct storage *storage, const char *key, uint64_t bytes_max
 {
     struct exchange exchange = {.method = "GET", .key = key, .to = to, .bytes_max = bytes_max};
     const enum err err = run((struct s3 *)storage, &exchange);
-    return exchange.has_no_key ? ERR_NOTFOUND : err;
+    return exchange.has_no_key ? ERR_NOTFOUND : exchange.is_cold ? ERR_COLD : err;
 }
 
 static enum err remove_object(struct storage *storage, const char *key)
@@ -116,8 +116,12 @@ static void on_item(void *ctx, const struct reply_item *item)
     memcpy(name, item->key + paging->folder.len, len);
     name[len] = '\0';
     const uint64_t stored_ms = item->modified_ms != 0 ? item->modified_ms + 1000 : UINT64_MAX;
-    const struct storage_item found = {name, is_folder, item->bytes,
-                                       paging->date_ms - min_u64(paging->date_ms, stored_ms)};
+    const struct storage_item found = {
+        .name = name,
+        .is_folder = is_folder,
+        .bytes = item->bytes,
+        .age_ms = paging->date_ms - min_u64(paging->date_ms, stored_ms),
+        .is_cold = item->is_cold};
     paging->is_over = !paging->each(paging->ctx, &found);
 }
 
@@ -294,6 +298,9 @@ static const char *advice_for(long status, const char *code)
 {
     if (strcmp(code, "NoSuchBucket") == 0)
         return "; create the bucket first";
+    if (strcmp(code, "InvalidObjectState") == 0)
+        return "; it is in cold storage: thaw the archive's objects, and remove the rule that "
+               "moves them there";
     if (strcmp(code, "RequestTimeTooSkewed") == 0)
         return "; correct this machine's clock";
     if ((status >= 300 && status < 400) || strcmp(code, "AuthorizationHeaderMalformed") == 0)
@@ -316,6 +323,7 @@ static enum err judge(struct s3 *s3, struct exchange *exchange)
         return ERR_OK;
     (void)reply_parse(buf_span(exchange->to), &reply);
     exchange->has_no_key = status == 404 && strcmp(reply.code, "NoSuchKey") == 0;
+    exchange->is_cold = strcmp(reply.code, "InvalidObjectState") == 0;
     const bool passes = status >= 500 || status == 429 || status == 408 ||
                         strcmp(reply.code, "RequestTimeout") == 0;
     return storage_fail(&s3->storage, passes ? ERR_AGAIN : ERR_IO, "%s %.100s: %ld %.60s%s%.140s%s",

@@ -1,8 +1,9 @@
 /* Where objects are kept: a directory, or an S3 server. Each thread has a storage of its own, and
  * all calls block. Keys are paths below archive.url.
  *
- * Errors: ERR_NOTFOUND, only of `get`; ERR_AGAIN, it may work soon; ERR_IO, it probably needs an
- * operator. `error` then says what happened. A request that failed may take effect all the same. */
+ * Errors: ERR_NOTFOUND and ERR_COLD, only of `get`; ERR_AGAIN, it may work soon; ERR_IO, it
+ * probably needs an operator. `error` then says what happened. A request that failed may take
+ * effect all the same. */
 #pragma once
 
 #include "archived/core/listing.h"
@@ -11,12 +12,17 @@
 #include "proto/archive.h"
 
 #define STORAGE_ERROR_SIZE 400U
+/* The object is in cold storage, and can't be read until an operator has thawed it. */
+#define ERR_COLD ERR_LOCKED
 
 struct storage_item {
     const char *name; /* within the folder */
     bool is_folder;
     uint64_t bytes;
     uint64_t age_ms; /* by the storage's own clock */
+    /* Its storage class is a cold one. Only a GET is sure: a thawed object keeps that class, and
+     * listings don't show the cold tiers of Intelligent-Tiering. */
+    bool is_cold;
 };
 
 /* False: no further items are wanted. */

@@ -115,7 +115,8 @@ END_TEST
 
 static void add_item(void *ctx, const struct reply_item *item)
 {
-    buf_printf(ctx, "%s %lu %lu;", item->key, item->bytes, item->modified_ms / 1000);
+    buf_printf(ctx, "%s %lu %lu%s;", item->key, item->bytes, item->modified_ms / 1000,
+               item->is_cold ? " cold" : "");
 }
 
 START_TEST(replies_may_have_any_order_but_no_doctype)
@@ -126,10 +127,12 @@ START_TEST(replies_may_have_any_order_but_no_doctype)
         span_str(
             "<?xml version='1.0'?><ListBucketResult><Prefix>p/</Prefix><Contents><Size>7</Size>"
             "<Owner><ID>x</ID></Owner><LastModified>2013-05-24T00:00:00.000Z</LastModified>"
-            "<Key>p/a&#x26;b</Key></Contents><CommonPrefixes><Prefix>p/c/</Prefix>"
+            "<Key>p/a&#x26;b</Key><StorageClass>GLACIER_IR</StorageClass></Contents>"
+            "<Contents><StorageClass>DEEP_ARCHIVE</StorageClass><Key>p/b</Key></Contents>"
+            "<CommonPrefixes><Prefix>p/c/</Prefix>"
             "</CommonPrefixes><IsTruncated>true</IsTruncated></ListBucketResult>"),
         &reply));
-    ck_assert(is(buf_span(&items), "p/a&b 7 1369353600;p/c/ 0 0;"));
+    ck_assert(is(buf_span(&items), "p/a&b 7 1369353600;p/b 0 0 cold;p/c/ 0 0;"));
     ck_assert_str_eq(reply.is_truncated, "true");
     ck_assert(
         !reply_parse(span_str("<!DOCTYPE a [<!ENTITY b 'c'>]><a>&b;</a>"), &(struct reply){0}));
