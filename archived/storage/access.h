@@ -20,6 +20,7 @@ struct access {
     struct buf certificates;
     atomic_uint_least64_t requests[REQUEST_METHODS][2]; /* failed, done */
     atomic_uint_least64_t sent_bytes;
+    atomic_uint_least64_t wait_told_ms; /* when a command last said that it waits (retry.h) */
 };
 
 void access_init(struct access *access, const struct config *config, struct opener *opener);
