@@ -39,6 +39,7 @@ bool archive_key_parse(struct span text, struct archive_key *ret_key)
     }
     const bool is_long = kept.len >= ARCHIVE_KEY_TEXT_MIN;
     if (is_long) {
+        *ret_key = (struct archive_key){0};
         mac(span_str("sierradb archive 1"), buf_span(&kept), ret_key->secret);
         expand(ret_key, "id", span_str(""), id);
         ret_key->id = load_u32(id) | 1U;
@@ -46,6 +47,14 @@ bool archive_key_parse(struct span text, struct archive_key *ret_key)
     explicit_bzero(kept.ptr, kept.len);
     buf_release(&kept);
     return is_long;
+}
+
+const struct archive_key *archive_key_find(const struct archive_key *first, uint64_t id)
+{
+    const struct archive_key *key = first;
+    while (key != NULL && key->id != id)
+        key = key->next;
+    return key;
 }
 
 void archive_key_derive(const struct archive_key *key, struct span salt,

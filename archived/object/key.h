@@ -1,4 +1,5 @@
-/* The key of archive.key_file, and all that is derived from it. Zeroed is no key. Pure. */
+/* The key of archive.key_file, and all that is derived from it. It heads a list, whose other keys
+ * are those of archive.old_keys_file. Zeroed is no key. Pure. */
 #pragma once
 
 #include "common/buf.h"
@@ -9,10 +10,13 @@
 struct archive_key {
     uint64_t id; /* in the names of objects; 0: there is no key */
     uint8_t secret[ARCHIVE_KEY_BYTES];
+    const struct archive_key *next; /* it only decrypts; may be NULL */
 };
 
 /* text: the file, whose white space and byte order mark don't count. False: it is too short. */
 bool archive_key_parse(struct span text, struct archive_key *ret_key);
+/* The key of this id in the list that `first` heads. NULL: the list has none. */
+const struct archive_key *archive_key_find(const struct archive_key *first, uint64_t id);
 /* Each object has its own. */
 void archive_key_derive(const struct archive_key *key, struct span salt,
                         uint8_t ret_secret[static ARCHIVE_KEY_BYTES]);
