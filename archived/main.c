@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "archived/ship/cache.h"
-#include "archived/ship/rounds.h"
+#include "archived/ship/daemon.h"
 #include "archived/tools/tools.h"
 #include "common/archive_url.h"
 #include "common/priority.h"
@@ -18,7 +18,7 @@
 /* Larger blocks go back to the system when they are freed. */
 #define MMAP_BYTES_MIN (4 << 20)
 
-struct daemon {
+struct program {
     struct child_args args;
     struct config config;
     struct log log;
@@ -42,20 +42,20 @@ static int run_task(struct archive *archive, const struct log *log)
     return EXIT_FAILURE;
 }
 
-static int serve_task(struct daemon *daemon, const struct msg_archive_task *task)
+static int serve_task(struct program *program, const struct msg_archive_task *task)
 {
     struct buf text = {0};
     buf_append_span(&text, task->dir);
     buf_append_zeros(&text, 1);
-    sandbox_enter_archived(&daemon->config, NULL, task->dir.len > 0 ? (char *)text.ptr : NULL,
-                           &daemon->log);
+    sandbox_enter_archived(&program->config, NULL, task->dir.len > 0 ? (char *)text.ptr : NULL,
+                           &program->log);
     text.len = 0;
     int status = task->task == ARCHIVE_TASK_VERIFY ? 2 : EXIT_FAILURE;
-    if (access_load(&daemon->access, &text)) {
+    if (access_load(&program->access, &text)) {
         struct archive archive = {
-            .task = task, .access = &daemon->access, .storage = storage_open(&daemon->access)};
+            .task = task, .access = &program->access, .storage = storage_open(&program->access)};
         archive.storage->is_patient = true;
-        status = run_task(&archive, &daemon->log);
+        status = run_task(&archive, &program->log);
         archive_forget(&archive);
         storage_close(archive.storage);
     } else {
@@ -66,41 +66,41 @@ static int serve_task(struct daemon *daemon, const struct msg_archive_task *task
 }
 
 /* Only the last part of a directory is made: a missing parent may be a disk that isn't mounted. */
-static int serve_node(struct daemon *daemon)
+static int serve_node(struct program *program)
 {
-    const struct config *config = &daemon->config;
+    const struct config *config = &program->config;
     const struct layout_path buckets = layout_path(config->dir, "buckets");
     const struct layout_path cache = layout_path(config->dir, CACHE_DIR);
     priority_low_thread(); /* and all that it starts */
     if (!archive_url_is_s3(config->archive.url))
         (void)mkdir(config->archive.url, 0700);
-    const uint64_t stamp = rounds_stamp(config);
+    const uint64_t stamp = daemon_stamp(config);
     if (access(layout_path(config->dir, "meta.json").text, F_OK) == 0) {
         (void)mkdir(buckets.text, 0700);
         (void)mkdir(cache.text, 0700);
     }
-    sandbox_enter_archived(config, buckets.text, cache.text, &daemon->log);
-    return rounds_run(&daemon->access, &daemon->args.cluster_id, stamp, &daemon->log);
+    sandbox_enter_archived(config, buckets.text, cache.text, &program->log);
+    return daemon_run(&program->access, &program->args.cluster_id, stamp, &program->log);
 }
 
 int main(int argc, char **argv)
 {
-    struct daemon daemon;
+    struct program program;
     sigset_t signals;
     sigemptyset(&signals);
     sigaddset(&signals, SIGUSR2);
     sigprocmask(SIG_BLOCK, &signals, NULL);
-    child_init(argc, argv, "archived", &daemon.args, &daemon.config, &daemon.log);
+    child_init(argc, argv, "archived", &program.args, &program.config, &program.log);
     (void)mallopt(M_MMAP_THRESHOLD, MMAP_BYTES_MIN);
     tzset();
     ASSERT(curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK);
-    daemon.opener = (struct opener){.fd = daemon.args.opener_fd};
-    access_init(&daemon.access, &daemon.config, &daemon.opener);
-    struct span attached = buf_span(&daemon.args.attached);
+    program.opener = (struct opener){.fd = program.args.opener_fd};
+    access_init(&program.access, &program.config, &program.opener);
+    struct span attached = buf_span(&program.args.attached);
     struct msg msg;
     const bool has_task =
         attached.len > 0 && msg_unpack(&attached, &msg) == ERR_OK && msg.tag == TAG_archive_task;
-    const int status = has_task ? serve_task(&daemon, &msg.u.archive_task) : serve_node(&daemon);
+    const int status = has_task ? serve_task(&program, &msg.u.archive_task) : serve_node(&program);
     const bool is_printed = fflush(stdout) == 0;
     _exit(is_printed ? status : EXIT_FAILURE); /* other threads may still work */
 }

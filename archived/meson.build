@@ -1,6 +1,7 @@
-# The planner (checked by tests/check_core_symbols.py).
+# The decisions (checked by tests/check_core_symbols.py).
 archive_core_lib = static_library('archive_core',
-  'core/erasure.c', 'core/lineage.c', 'core/listing.c', 'core/name.c', 'core/plan.c', 'core/upkeep.c',
+  'core/dispatch.c', 'core/erasure.c', 'core/lineage.c', 'core/listing.c', 'core/name.c', 'core/plan.c',
+  'core/rounds.c', 'core/shipper.c', 'core/upkeep.c',
   include_directories: root, link_with: [proto_lib, common_lib])
 # Formats and files, without a network.
 archive_formats_lib = static_library('archive_formats',
@@ -9,7 +10,7 @@ archive_formats_lib = static_library('archive_formats',
   include_directories: root, dependencies: [crypto, expat, lz4, threads],
   link_with: [archive_core_lib, bucket_core_lib, common_lib])
 archived = executable('sierradb-archived', 'main.c',
-  'ship/bucket.c', 'ship/cache.c', 'ship/local.c', 'ship/rounds.c', 'ship/workers.c',
+  'ship/bucket.c', 'ship/cache.c', 'ship/daemon.c', 'ship/local.c', 'ship/workers.c',
   'storage/directory.c', 'storage/failure.c', 'storage/s3.c', 'storage/storage.c',
   'tools/archive.c', 'tools/check.c', 'tools/forks.c', 'tools/generations.c', 'tools/rebuild.c', 'tools/unpack.c',
   include_directories: root, dependencies: [uv, threads, jansson, crypto, curl, expat, xxhash],

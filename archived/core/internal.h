@@ -5,7 +5,8 @@
 
 /* --- lineage.c: which objects are of this log --- */
 bool lineage_step(struct plan *plan, struct step *step);
-bool lineage_is_settled(const struct plan *plan);
+/* The archive ends in this log, and each object is judged. */
+bool lineage_allows_writes(const struct plan *plan);
 /* The last entry in an object of this log. */
 uint64_t lineage_end(const struct plan *plan);
 enum archive_state lineage_state(const struct plan *plan);

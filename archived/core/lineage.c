@@ -1,12 +1,17 @@
 /* Tells this log's objects from those of another history: of another store on the same prefix, or
- * of a copy of this one that has gone its own way. Foreign objects are never deleted. */
+ * of a copy of this one that has gone its own way. Foreign objects are never deleted.
+ *
+ * An object is of this log if its last chain is the one that the log has at that entry, or the one
+ * with which a later object of this log begins. An object beyond the commit index is foreign once
+ * the leader has confirmed, after the listing, that nothing further was committed. */
 #include "archived/core/internal.h"
 
+static bool is_settled(const struct plan *plan);
 static void judge_by_successors(const struct listing *listing, struct listed *object);
 static void judge(struct listed *object, uint64_t chain);
 static bool ends_elsewhere(const struct plan *plan);
 
-/* From the end, because one object of this log vouches for the one before it. */
+/* Objects are judged from the end, because one object of this log vouches for the one before it. */
 bool lineage_step(struct plan *plan, struct step *step)
 {
     const struct listing *listing = &plan->listing;
@@ -26,10 +31,8 @@ bool lineage_step(struct plan *plan, struct step *step)
         if (plan->log.confirmed_ms >= plan->listed_ms)
             object->lineage = LINEAGE_FOREIGN;
     }
-    if (!plan->has_joined && lineage_is_settled(plan)) {
-        plan->is_blocked = ends_elsewhere(plan);
-        plan->has_joined = !plan->is_blocked;
-    }
+    if (plan->state == PLAN_JUDGING && is_settled(plan))
+        plan->state = ends_elsewhere(plan) ? PLAN_BLOCKED : PLAN_JOINED;
     return false;
 }
 
@@ -44,13 +47,18 @@ void plan_on_located(struct plan *plan, const struct step *step, uint64_t chain)
     }
 }
 
-bool lineage_is_settled(const struct plan *plan)
+bool lineage_allows_writes(const struct plan *plan)
+{
+    return plan->state == PLAN_JOINED && is_settled(plan);
+}
+
+static bool is_settled(const struct plan *plan)
 {
     for (size_t i = listing_count(&plan->listing); i-- > 0;) {
         if (listing_at(&plan->listing, i)->lineage == LINEAGE_UNKNOWN)
             return false;
     }
-    return plan->is_listed;
+    return true;
 }
 
 uint64_t lineage_end(const struct plan *plan)
@@ -73,9 +81,9 @@ enum archive_state lineage_state(const struct plan *plan)
         const struct listed *object = listing_at(&plan->listing, i);
         if (object->lineage != LINEAGE_FOREIGN)
             continue;
-        if (plan->is_blocked && object->name.key_id != plan->config.key_id)
+        if (plan->state == PLAN_BLOCKED && object->name.key_id != plan->config.key_id)
             return ARCHIVE_OTHER_KEY;
-        state = plan->is_blocked ? ARCHIVE_BLOCKED : ARCHIVE_FORKED;
+        state = plan->state == PLAN_BLOCKED ? ARCHIVE_BLOCKED : ARCHIVE_FORKED;
     }
     return state;
 }

@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "common/assert.h"
+
 static int compare(const void *one, const void *other);
 static size_t place_of(const struct listing *listing, const struct object_name *name);
 static void find_reaches(struct listing *listing, size_t from);
@@ -59,6 +61,17 @@ void listing_remove(struct listing *listing, const struct object_name *name)
     listing->objects.len -= sizeof *object;
     memmove(object, object + 1, (listing_count(listing) - place) * sizeof *object);
     find_reaches(listing, place);
+}
+
+void listing_check_invariants(const struct listing *listing)
+{
+    uint64_t reach = 0;
+    for (size_t i = 0; i < listing_count(listing); i++) {
+        const struct listed *object = listing_at(listing, i);
+        reach = max_u64(reach, object->name.last);
+        ASSERT(object->reach == reach && object->name.after <= object->name.last);
+        ASSERT(i == 0 || compare(listing_at(listing, i - 1), object) <= 0);
+    }
 }
 
 uint64_t listing_bytes(const struct listing *listing)

@@ -52,7 +52,9 @@ void listing_insert(struct listing *listing, const struct listed *object);
 struct listed *listing_find(const struct listing *listing, const struct object_name *name);
 void listing_remove(struct listing *listing, const struct object_name *name);
 
-/* In the storage. */
+void listing_check_invariants(const struct listing *listing);
+
+/* The size of all objects in the storage. */
 uint64_t listing_bytes(const struct listing *listing);
 /* No object before this place has an entry behind idx. */
 size_t listing_first_reaching(const struct listing *listing, uint64_t idx);

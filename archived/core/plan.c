@@ -1,4 +1,17 @@
-/* The order of the planner's work, and the shipping of new entries. */
+/* The order of the planner's work, and the shipping of new entries. Each step is derived anew from
+ * the listing and the facts of the log. The first of these that has something to do goes next:
+ *
+ * 1. List the objects, once in a term, and judge whose they are (lineage.c).
+ * 2. Ship the entries behind the archive's end, up to the cut at hand.
+ * 3. Fill a gap from the log.
+ * 4. List again, if that is due.
+ * 5. Delete, compare, merge and replace objects (upkeep.c).
+ * 6. Prove erasures (erasure.c).
+ *
+ * The first three are urgent. Invariants:
+ * 1. Nothing is written or deleted unless the archive ends in this log, and each object is judged.
+ * 2. A new object has a higher number than any that the plan knows of.
+ * 3. An object has a position only if it ends exactly at that cut. */
 #include "archived/core/internal.h"
 
 static bool urgent_step(struct plan *plan, struct step *step);
@@ -17,7 +30,7 @@ void plan_on_lead(struct plan *plan, int64_t now_ms)
     *plan = (struct plan){.config = plan->config,
                           .listing = plan->listing,
                           .number = plan->number,
-                          .doubt_until_ms = now_ms + (int64_t)plan->config.doubt_ms};
+                          .in_flight_until_ms = now_ms + (int64_t)plan->config.in_flight_ms_max};
     for (size_t i = 0; i < listing_count(&plan->listing); i++)
         listing_at(&plan->listing, i)->lineage = LINEAGE_UNKNOWN;
 }
@@ -66,18 +79,18 @@ struct step plan_next(struct plan *plan, int64_t now_ms)
         return step;
     if (step_is_due(&step, plan->list_at_ms))
         step.kind = STEP_LIST;
-    else if (lineage_is_settled(plan) && !plan->is_blocked && !upkeep_step(plan, &step))
+    else if (lineage_allows_writes(plan) && !upkeep_step(plan, &step))
         (void)erasure_step(plan, &step);
     return step;
 }
 
 static bool urgent_step(struct plan *plan, struct step *step)
 {
-    if (!plan->is_listed)
+    if (plan->state == PLAN_UNLISTED)
         return step_propose(step, STEP_LIST, 0, 0);
     if (lineage_step(plan, step))
         return true;
-    if (!lineage_is_settled(plan) || plan->is_blocked)
+    if (!lineage_allows_writes(plan))
         return false;
     step->settled_by_idx = lineage_end(plan);
     return ship_step(plan, step) || fill_step(plan, step);
@@ -136,8 +149,8 @@ void plan_on_listed(struct plan *plan, const struct step *step, struct listing *
     listing_release(&plan->listing);
     plan->listing = *listing;
     *listing = (struct listing){0};
-    plan->is_listed = true;
-    plan->is_blocked = false;
+    if (plan->state != PLAN_JOINED)
+        plan->state = PLAN_JUDGING;
     plan->listed_from_ms = step->begun_ms;
     plan->listed_ms = now_ms;
     plan->list_at_ms = now_ms + (int64_t)plan->config.list_ms;
@@ -147,6 +160,7 @@ void plan_on_listed(struct plan *plan, const struct step *step, struct listing *
 bool plan_on_read(struct plan *plan, const struct step *step, struct reading *reading)
 {
     struct object_name *name = &reading->name;
+    ASSERT(plan->state == PLAN_JOINED && name->after <= name->last);
     /* The prepare was settled before it was emptied, so the next cut has its parts. */
     if (reading->lacks_parts) {
         plan->rewrites_wait = true;
@@ -163,7 +177,7 @@ bool plan_on_read(struct plan *plan, const struct step *step, struct reading *re
     return true;
 }
 
-/* From the objects that end at the same entry. */
+/* A new object takes over the cut of those that end at the same entry. */
 static void take_known(const struct plan *plan, struct object_name *name)
 {
     const struct listing *listing = &plan->listing;
@@ -204,17 +218,17 @@ void plan_on_failed(struct plan *plan, const struct step *step, int64_t now_ms, 
     *(step->is_urgent ? &plan->urgent_at_ms : &plan->upkeep_at_ms) = now_ms + (int64_t)pause_ms;
     if (step->kind != STEP_WRITE)
         return;
-    plan->doubt_until_ms = now_ms + (int64_t)plan->config.doubt_ms;
+    plan->in_flight_until_ms = now_ms + (int64_t)plan->config.in_flight_ms_max;
     plan->listed_erased_idx = 0;
-    if (plan->doubt_until_ms < plan->list_at_ms)
-        plan->list_at_ms = plan->doubt_until_ms;
+    if (plan->in_flight_until_ms < plan->list_at_ms)
+        plan->list_at_ms = plan->in_flight_until_ms;
 }
 
 struct plan_status plan_status(const struct plan *plan, int64_t now_ms)
 {
     const struct listing *listing = &plan->listing;
     struct plan_status status = {.state = ARCHIVE_STARTING, .waits = ARCHIVE_WAIT_CHECK};
-    if (!plan->is_listed || !(plan->has_joined || plan->is_blocked))
+    if (plan->state == PLAN_UNLISTED || plan->state == PLAN_JUDGING)
         return status;
     status.state = lineage_state(plan);
     status.idx = listing_gapless_idx(listing);
@@ -224,4 +238,21 @@ struct plan_status plan_status(const struct plan *plan, int64_t now_ms)
     status.stored_bytes = listing_bytes(listing);
     erasure_status(plan, now_ms, &status);
     return status;
+}
+
+void plan_check_invariants(const struct plan *plan)
+{
+    const struct listing *listing = &plan->listing;
+    bool has_foreign = false;
+    listing_check_invariants(listing);
+    for (size_t i = 0; i < listing_count(listing) && plan->state != PLAN_UNLISTED; i++) {
+        const struct listed *object = listing_at(listing, i);
+        ASSERT(object->name.number <= plan->number);
+        ASSERT(object->lineage != LINEAGE_OWN || object->name.last <= plan->log.commit_idx);
+        has_foreign |= object->lineage == LINEAGE_FOREIGN;
+    }
+    ASSERT(plan->state != PLAN_BLOCKED || has_foreign);
+    ASSERT(plan->listed_erased_idx <= plan->log.erased_idx);
+    ASSERT(plan->cut.first_idx <= plan->log.commit_idx);
+    ASSERT(plan->next_cut.first_idx == 0 || (plan->is_cut_begun && plan->cut.position != 0));
 }

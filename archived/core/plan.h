@@ -6,13 +6,14 @@
 #pragma once
 
 #include "archived/core/listing.h"
+#include "common/assert.h"
 #include "proto/archive.h"
 
 struct plan_config {
-    uint64_t object_bytes; /* of plain entries, unless one entry alone has more */
-    uint64_t merge_count;  /* so many small objects become one */
-    uint64_t list_ms;      /* between listings that nothing calls for */
-    uint64_t doubt_ms;     /* a request without a reply may still take effect for so long */
+    uint64_t object_bytes;     /* of plain entries, unless one entry alone has more */
+    uint64_t merge_count;      /* so many small objects become one */
+    uint64_t list_ms;          /* between listings that nothing calls for */
+    uint64_t in_flight_ms_max; /* a request without a reply may still take effect for so long */
     uint64_t undo_ms, keeps_ms;
     uint64_t key_id;
 };
@@ -40,9 +41,9 @@ enum step_kind {
     STEP_WRITE,   /* read the entries, as many as fit; plan_on_read; put them; plan_on_stored */
     STEP_COMPARE, /* read the entries; plan_on_compared */
     STEP_DELETE,  /* `object`; plan_on_deleted */
-    STEP_SURVEY,  /* ask what else the storage keeps; plan_on_surveyed */
-    STEP_MARK,    /* put `marker`; plan_on_marked */
-    STEP_UNMARK,  /* delete `marker`; plan_on_unmarked */
+    STEP_CHECK_RETENTION, /* ask what else the storage keeps; plan_on_retention_checked */
+    STEP_MARK,            /* put `marker`; plan_on_marked */
+    STEP_UNMARK,          /* delete `marker`; plan_on_unmarked */
 };
 
 struct step {
@@ -67,6 +68,20 @@ struct reading {
     bool lacks_parts;        /* see settled_by_idx */
 };
 
+enum plan_state {
+    PLAN_UNLISTED, /* this leader has no listing yet */
+    PLAN_JUDGING,  /* it doesn't know yet whether the archive ends in its log */
+    PLAN_BLOCKED,  /* it doesn't, so nothing is written; each listing is judged anew */
+    PLAN_JOINED,   /* it does; this lasts to the end of the term */
+};
+
+/* What is known about copies that the storage keeps of deleted objects. */
+enum retention_check {
+    RETENTION_UNCHECKED,
+    RETENTION_OUTDATED, /* there has been a listing since the last check */
+    RETENTION_CHECKED,
+};
+
 /* Zeroed but for `config`, it is valid. plan_on_lead begins its work. */
 struct plan {
     struct plan_config config;
@@ -74,9 +89,7 @@ struct plan {
     struct log_facts log;
     uint64_t number; /* the highest that is known or was used */
 
-    bool is_listed;
-    bool has_joined; /* the archive ends in this log */
-    bool is_blocked; /* it doesn't: nothing is written */
+    enum plan_state state;
     int64_t listed_from_ms, listed_ms, list_at_ms;
     int64_t urgent_at_ms, upkeep_at_ms; /* pauses after failures */
 
@@ -85,11 +98,11 @@ struct plan {
     int64_t current_ms; /* the archive has all that was committed by then; 0: not known */
     bool rewrites_wait; /* for the next cut */
 
-    int64_t doubt_until_ms;     /* objects that nobody knows of may still appear */
+    int64_t in_flight_until_ms; /* objects that nobody knows of may still appear */
     uint64_t listed_erased_idx; /* the listing has all objects that matter to these erasures */
-    bool is_surveyed, wants_survey;
-    enum archive_wait kept; /* what the survey has found */
-    int64_t surveyed_ms;
+    enum retention_check retention_check;
+    enum archive_wait kept; /* what that check has found */
+    int64_t retention_checked_ms;
 };
 
 struct plan_status {
@@ -123,10 +136,12 @@ void plan_on_stored(struct plan *plan, const struct step *step, const struct rea
 void plan_on_compared(struct plan *plan, const struct step *step, const struct reading *reading);
 void plan_on_deleted(struct plan *plan, const struct step *step);
 /* kept: ARCHIVE_WAIT_NONE, or why deleted content may still be there. */
-void plan_on_surveyed(struct plan *plan, enum archive_wait kept, int64_t now_ms);
+void plan_on_retention_checked(struct plan *plan, enum archive_wait kept, int64_t now_ms);
 void plan_on_marked(struct plan *plan, const struct step *step, int64_t now_ms);
 void plan_on_unmarked(struct plan *plan, const struct step *step);
 /* Instead of any of these. The step may have taken effect, or still do so. */
 void plan_on_failed(struct plan *plan, const struct step *step, int64_t now_ms, uint64_t pause_ms);
 
 struct plan_status plan_status(const struct plan *plan, int64_t now_ms);
+/* Aborts if the plan contradicts itself. It looks at every object, so it is for tests. */
+void plan_check_invariants(const struct plan *plan);

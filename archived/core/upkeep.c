@@ -1,5 +1,22 @@
-/* Merges small objects, replaces those with content that compaction has removed, and deletes what
- * higher ones cover. */
+/* Keeps the objects few and small, and is the only code that deletes one. The first of these that
+ * has something to do goes next:
+ *
+ * 1. Delete an object whose entries are all in objects of higher rank: its cover. It goes at once
+ *    if both have the log's content. Otherwise it can undo a deletion, so it stays until its cover
+ *    is undo_ms old.
+ * 2. Compare overlapping objects with the log, which tells step 1 whether they have its content.
+ * 3. Merge a run of small adjacent objects: upload their entries as one object of the next level.
+ * 4. Compare the objects whose entries compaction may have changed.
+ * 5. Replace an object that has erased content, or that has shrunk by a quarter.
+ *
+ * Merges and replacements read the log, never the archive. They only add an object of higher rank,
+ * and leave the deleting to step 1.
+ *
+ * Invariants, which assert_deletable checks before each deletion:
+ * 1. Only objects of this log are deleted, and only objects of this log count as a cover.
+ * 2. A restore would take no entry from a deleted object. Ranks are a total order, so the highest
+ *    object with an entry survives even if deposed leaders delete by outdated listings.
+ * 3. The object with the latest cut stays. An empty object takes over that cut first. */
 #include "archived/core/internal.h"
 
 #define LEVEL_MAX 2U
@@ -18,8 +35,9 @@ struct run {
 };
 
 static bool delete_step(const struct plan *plan, struct step *step);
-static bool may_go(const struct plan *plan, const struct listed *object, struct step *step);
+static bool is_obsolete(const struct plan *plan, const struct listed *object, struct step *step);
 static bool shields_another(const struct listing *listing, const struct listed *object);
+static void assert_deletable(const struct plan *plan, const struct listed *object);
 static bool compare_step(const struct plan *plan, struct step *step, uint64_t below_idx);
 static bool merge_step(const struct plan *plan, struct step *step);
 static bool replace_step(const struct plan *plan, struct step *step);
@@ -61,18 +79,19 @@ static bool delete_step(const struct plan *plan, struct step *step)
         const struct object_name *name = &object->name;
         if (object->lineage != LINEAGE_OWN ||
             (object_is_empty(name) ? object == latest
-                                   : !overlaps(listing, i) || !may_go(plan, object, step)))
+                                   : !overlaps(listing, i) || !is_obsolete(plan, object, step)))
             continue;
         if (object == latest) /* an empty object takes over its cut */
             return step_propose(step, STEP_WRITE, name->last, name->last);
+        assert_deletable(plan, object);
         step->object = *name;
         return step_propose(step, STEP_DELETE, name->after, name->last);
     }
     return false;
 }
 
-/* At once if nothing is lost with it. Otherwise it is what undoes a deletion, for undo_ms. */
-static bool may_go(const struct plan *plan, const struct listed *object, struct step *step)
+/* If the object only waits for its cover to age, a waiting step ends by then. */
+static bool is_obsolete(const struct plan *plan, const struct listed *object, struct step *step)
 {
     const struct listing *listing = &plan->listing;
     const uint64_t last = object->name.last;
@@ -105,6 +124,19 @@ static bool shields_another(const struct listing *listing, const struct listed *
     return false;
 }
 
+/* This repeats the decision by other means: by the functions with which a restore chooses. */
+static void assert_deletable(const struct plan *plan, const struct listed *object)
+{
+    const struct listing *listing = &plan->listing;
+    ASSERT(plan->state == PLAN_JOINED && object->lineage == LINEAGE_OWN);
+    ASSERT(object != listing_latest_cut(listing, UINT64_MAX));
+    for (uint64_t idx = object->name.after, last = 0; idx < object->name.last; idx = last) {
+        const struct listed *chosen = listing_choose(listing, idx, &last);
+        ASSERT(chosen != NULL && chosen->lineage == LINEAGE_OWN &&
+               object_outranks(&chosen->name, &object->name));
+    }
+}
+
 /* Higher objects of this log have its entries up to the one that is returned. */
 static uint64_t cover_end(const struct listing *listing, const struct listed *object,
                           struct cover cover)
@@ -123,7 +155,7 @@ static uint64_t cover_end(const struct listing *listing, const struct listed *ob
     return idx;
 }
 
-/* Where the part of an object begins that no higher one has. */
+/* Returns the entry behind which no higher object has this one's entries. */
 static uint64_t uncovered_from(const struct listing *listing, size_t i)
 {
     const struct listed *object = listing_at(listing, i);
@@ -141,7 +173,7 @@ void plan_on_deleted(struct plan *plan, const struct step *step)
 
 /* --- Comparing and replacing --- */
 
-/* Of objects that overlap, or that begin below this entry. */
+/* Compares the objects that overlap, or that begin below this entry. */
 static bool compare_step(const struct plan *plan, struct step *step, uint64_t below_idx)
 {
     const struct listing *listing = &plan->listing;

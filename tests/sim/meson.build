@@ -48,8 +48,8 @@ test('scale sim', scale,
   args: ['--nodes', '5', '--buckets', '8', '--partitions', '64', '--seconds', '3', '--kills', '2'],
   suite: 'sim', timeout: test_timeout_s)
 
-# The archive's planner, against a storage that fails (tests/sim/run --archive).
+# The archive's core, against a storage that fails (tests/sim/run --archive).
 test('archive sim', executable('archive-sim',
-    'archive/log.c', 'archive/main.c', 'archive/oracle.c', 'archive/shipper.c',
-    include_directories: root, link_with: [archive_core_lib, common_lib]),
+    'archive/log.c', 'archive/main.c', 'archive/node.c', 'archive/oracle.c', 'archive/worker.c',
+    include_directories: root, link_with: [archive_core_lib, proto_lib, common_lib]),
   args: ['--seeds', '5'], suite: 'sim', timeout: test_timeout_s)

@@ -28,6 +28,7 @@ void log_append(struct world *world, struct history *history)
         return;
     struct entry *entry = &history->entries[++history->last];
     *entry = (struct entry){.size = 10 + draw(world, draw(world, 50) == 0 ? 900 : 20)};
+    entry->committed_ms = world->now_ms;
     if (draw(world, 4) == 0)
         return;
     entry->position = ++history->position;
@@ -37,15 +38,15 @@ void log_append(struct world *world, struct history *history)
         delete_earlier(world, history, draw(world, 3) > 0);
 }
 
-void log_compact(struct world *world, struct shipper *shipper)
+void log_compact(struct world *world, struct node *node)
 {
-    struct history *history = &world->histories[shipper->history];
-    shipper->edition.erased_idx = history->last;
+    struct history *history = &world->histories[node->history];
+    node->edition.erased_idx = history->last;
     if (draw(world, 2) == 0) /* replicas differ in what they trim */
-        shipper->edition.trimmed_idx = history->last;
+        node->edition.trimmed_idx = history->last;
     for (uint64_t idx = 1; idx <= history->last; idx++) {
         struct entry *entry = &history->entries[idx];
-        if (entry->emptied_ms == 0 && !log_has_content(entry, shipper->edition))
+        if (entry->emptied_ms == 0 && !log_has_content(entry, node->edition))
             entry->emptied_ms = world->now_ms;
     }
 }
@@ -62,10 +63,9 @@ uint64_t log_chain(const struct world *world, unsigned history, uint64_t idx)
     return mix((2 * idx) + (idx > world->histories[history].shared_idx ? history : 0));
 }
 
-struct reading log_read(const struct world *world, const struct shipper *shipper,
-                        const struct step *step)
+struct reading log_read(const struct world *world, const struct node *node, const struct step *step)
 {
-    const struct history *history = &world->histories[shipper->history];
+    const struct history *history = &world->histories[node->history];
     struct reading reading = {.name = {.after = step->after, .last = step->after}};
     struct object_name *name = &reading.name;
     uint64_t last = step->last;
@@ -77,14 +77,13 @@ struct reading log_read(const struct world *world, const struct shipper *shipper
     uint64_t settled_by = 0;
     while (name->last < last) {
         const struct entry *entry = &history->entries[name->last + 1];
-        const bool has_content = log_has_content(entry, shipper->edition);
+        const bool has_content = log_has_content(entry, node->edition);
         const uint64_t size = has_content ? entry->size : EMPTIED_SIZE;
         if (step->kind == STEP_WRITE && name->size > 0 &&
-            name->size + size > shipper->plan.config.object_bytes)
+            name->size + size > node->shipper.plan.config.object_bytes)
             break;
         name->size += size;
-        name->hash[0] =
-            mix(name->hash[0] + log_chain(world, shipper->history, ++name->last) + size);
+        name->hash[0] = mix(name->hash[0] + log_chain(world, node->history, ++name->last) + size);
         if (!has_content)
             settled_by = max_u64(settled_by, entry->settled_by);
     }
@@ -92,8 +91,8 @@ struct reading log_read(const struct world *world, const struct shipper *shipper
     reading.lacks_parts =
         settled_by > max_u64(name->last, step->settled_by_idx) && world->plant != PLANT_NO_PARTS;
     if (!object_is_empty(name)) {
-        name->after_chain = log_chain(world, shipper->history, name->after);
-        name->last_chain = log_chain(world, shipper->history, name->last);
+        name->after_chain = log_chain(world, node->history, name->after);
+        name->last_chain = log_chain(world, node->history, name->last);
     }
     return reading;
 }

@@ -13,20 +13,20 @@
 
 static void disturb(struct world *world)
 {
-    struct shipper *leader = &world->shippers[world->leader];
-    struct shipper *copy = &world->shippers[REPLICAS];
+    struct node *leader = &world->nodes[world->leader];
+    struct node *copy = &world->nodes[REPLICAS];
     for (uint64_t i = draw(world, 100) == 0 ? 60 : draw(world, 3) / 2; i > 0; i--)
         log_append(world, &world->histories[0]);
     if (world->has_deletions && draw(world, 60) == 0)
-        log_compact(world, world->has_laggards ? leader : &world->shippers[draw(world, REPLICAS)]);
+        log_compact(world, world->has_laggards ? leader : &world->nodes[draw(world, REPLICAS)]);
     if (draw(world, world->has_laggards ? 400 : 100) == 0) { /* a failover or a restart */
         const bool all_compact =
             world->has_deletions && !world->has_laggards && draw(world, 2) == 0;
         for (unsigned i = 0; i < REPLICAS && all_compact; i++)
-            log_compact(world, &world->shippers[i]);
-        leader->deposed_ms = world->now_ms + 1 + (int64_t)draw(world, 25000);
+            log_compact(world, &world->nodes[i]);
+        leader->leads_until_ms = world->now_ms + 1 + (int64_t)draw(world, 20000);
         world->leader = (unsigned)draw(world, REPLICAS);
-        shipper_lead(world, &world->shippers[world->leader]);
+        node_lead(world, &world->nodes[world->leader]);
     }
     if (world->has_losses && stored_count(world) > 0 && draw(world, 300) == 0) {
         *stored_at(world, draw(world, stored_count(world))) =
@@ -40,13 +40,8 @@ static void disturb(struct world *world)
         world->histories[1].shared_idx = world->histories[0].last;
         copy->history = 1;
         copy->edition = copy->told = leader->edition;
-        shipper_lead(world, copy);
+        node_lead(world, copy);
     }
-}
-
-static int64_t earlier(int64_t one, int64_t other)
-{
-    return one < other ? one : other;
 }
 
 static void run_for(struct world *world, int64_t ms)
@@ -60,11 +55,8 @@ static void run_for(struct world *world, int64_t ms)
             tick_ms += TICK_MS;
         }
         int64_t next_ms = earlier(tick_ms, end_ms);
-        for (unsigned i = 0; i < SHIPPERS; i++) {
-            shipper_turn(world, &world->shippers[i]);
-            if (world->shippers[i].ships)
-                next_ms = earlier(next_ms, world->shippers[i].wake_ms);
-        }
+        for (unsigned i = 0; i < NODES; i++)
+            next_ms = earlier(next_ms, node_turn(world, &world->nodes[i]));
         for (size_t i = 0; i < BUF_COUNT(struct request, &world->requests); i++)
             next_ms = earlier(next_ms, BUF_ITEMS(struct request, &world->requests)[i].at_ms);
         world->now_ms = next_ms > world->now_ms ? next_ms : world->now_ms + 1;
@@ -89,11 +81,11 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
     world->keeps_ms = draw(world, 3) == 0 ? 200000 : 0;
     while (world->histories[0].position < 2)
         log_append(world, &world->histories[0]);
-    shipper_lead(world, &world->shippers[0]);
+    node_lead(world, &world->nodes[0]);
     run_for(world, FAULTS_MS);
     world->has_faults = false;
     for (unsigned i = 0; i < REPLICAS && world->has_deletions; i++)
-        log_compact(world, &world->shippers[i]);
+        log_compact(world, &world->nodes[i]);
     run_for(world, HOUR_MS + (3 * UNDO_MS)); /* a listing finds losses and late objects */
     oracle_at_rest(world);
     const uint64_t puts = world->puts;
@@ -103,9 +95,9 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
         (world->puts > puts || world->lists > lists + 1))
         world->failure = "an idle store makes requests";
     const char *failure = world->failure;
-    for (unsigned i = 0; i < SHIPPERS; i++) {
-        plan_release(&world->shippers[i].plan);
-        listing_release(&world->shippers[i].listing);
+    for (unsigned i = 0; i < NODES; i++) {
+        node_exit(&world->nodes[i]);
+        shipper_release(&world->nodes[i].shipper);
     }
     buf_release(&world->objects);
     buf_release(&world->requests);
@@ -116,8 +108,9 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
 /* With "list", prints the names. */
 static int find_plant(const char *name)
 {
-    static const char *const names[PLANTS] = {"",        "no-rewrites", "all-own",  "no-doubt",
-                                              "no-undo", "own-erased",  "no-parts", "false-stored"};
+    static const char *const names[PLANTS] = {
+        "",           "no-rewrites", "all-own",      "no-in-flight", "no-undo",
+        "own-erased", "no-parts",    "false-stored", "stale-point"};
     const char *failure = NULL;
     for (enum plant plant = PLANT_NONE + 1; plant < PLANTS; plant++) {
         uint64_t seed = 0;

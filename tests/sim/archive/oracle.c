@@ -119,11 +119,11 @@ void oracle_on_put(struct world *world, const struct stored *stored)
     check_erasures(world, stored);
 }
 
-void oracle_on_status(struct world *world, const struct plan_status *status)
+void oracle_on_report(struct world *world, const struct rec_shipped_bucket *report)
 {
-    if (status->erased_idx <= world->confirmed_idx)
+    if (report->erased_idx <= world->confirmed_idx)
         return;
-    world->confirmed_idx = status->erased_idx;
+    world->confirmed_idx = report->erased_idx;
     for (size_t i = 0; i < stored_count(world); i++)
         check_erasures(world, stored_at(world, i));
 }
@@ -131,8 +131,8 @@ void oracle_on_status(struct world *world, const struct plan_status *status)
 void oracle_at_rest(struct world *world)
 {
     const struct history *history = &world->histories[0];
-    const struct shipper *leader = &world->shippers[world->leader];
-    const struct plan_status status = plan_status(&leader->plan, world->now_ms);
+    const struct node *leader = &world->nodes[world->leader];
+    const struct plan_status status = plan_status(&leader->shipper.plan, world->now_ms);
     struct listing listing = {0};
     uint64_t entries = 0;
     oracle_on_change(world);

@@ -1,27 +1,29 @@
-/* A world for the archive's planner (archived/core/plan.h): one bucket's log, its replicas with a
- * shipper each, perhaps a copy of the store that goes its own way, and a storage whose requests are
+/* A world for archived/core: one bucket's log, its replicas with a
+ * node each, perhaps a copy of the store that goes its own way, and a storage whose requests are
  * slow, fail, lose their replies or take effect late. Time is virtual. */
 #pragma once
 
-#include "archived/core/plan.h"
+#include "archived/core/rounds.h"
 
-#define ENTRIES_MAX 1500U
-#define REPLICAS    3U
-#define SHIPPERS    (REPLICAS + 1) /* the last one is the copy's */
-#define INTERVAL_MS 5000
-#define DOUBT_MS    60000
-#define UNDO_MS     600000
+#define ENTRIES_MAX      1500U
+#define REPLICAS         3U
+#define NODES            (REPLICAS + 1) /* the last one is the copy's */
+#define INTERVAL_MS      5000
+#define ELECTION_MS      1000
+#define IN_FLIGHT_MS_MAX 60000
+#define UNDO_MS          600000
 
-/* Each is a mistake of the planner's caller, or a wrong setting, which the oracles must find. */
+/* Each is a mistake of the core's caller, or a wrong setting, which the oracles must find. */
 enum plant {
     PLANT_NONE,
     PLANT_NO_REWRITES,  /* compaction isn't told */
     PLANT_ALL_OWN,      /* every chain is found in the log */
-    PLANT_NO_DOUBT,     /* late requests aren't waited for */
+    PLANT_NO_IN_FLIGHT, /* late requests aren't waited for */
     PLANT_NO_UNDO,      /* replaced objects go at once */
     PLANT_OWN_ERASED,   /* the leader's compaction counts for all replicas */
     PLANT_NO_PARTS,     /* emptied prepares aren't told */
     PLANT_FALSE_STORED, /* a failed put counts as stored */
+    PLANT_STALE_POINT,  /* a leader claims to be sure of a commit index that is old */
     PLANTS
 };
 
@@ -30,7 +32,8 @@ struct entry {
     uint64_t size;
     uint64_t erased_by, trimmed_by; /* entries; 0: none */
     uint64_t settled_by;            /* of a prepare, which the next erasure then empties */
-    int64_t emptied_ms;             /* first on any replica; 0: never */
+    int64_t committed_ms;
+    int64_t emptied_ms; /* first on any replica; 0: never */
     /* For the oracles. */
     bool was_stored, had_content;
 };
@@ -61,19 +64,32 @@ struct request {
     struct stored stored;
 };
 
-struct shipper {
-    struct plan plan;
-    unsigned history;
-    struct edition edition, told;
-    bool ships; /* it believes that it leads */
-    int64_t round_ms, wake_ms;
-    /* The step that waits for its reply. */
+/* A worker's step that waits for its reply. */
+struct worker {
+    bool is_busy;
+    int64_t wake_ms;
+    struct dispatch_task task;
     struct step step;
     struct reading reading;
     struct listing listing;
     char listed_to[OBJECT_NAME_SIZE];
-    bool fails;
-    int64_t deposed_ms; /* it stops then at the latest; 0: it hasn't been deposed */
+    enum err err;
+};
+
+struct node {
+    /* The replica. */
+    unsigned history;
+    struct edition edition;
+    struct rec_archive_point point; /* the last one that it has told */
+    int64_t leads_until_ms;         /* it believes so; INT64_MAX: it does lead */
+    /* Its archived. */
+    bool runs;
+    struct rounds rounds;
+    int64_t rounds_ms;
+    struct dispatch dispatch;
+    struct bucket_shipper shipper; /* unit_ms 0: there is none */
+    struct edition told;
+    struct worker worker;
 };
 
 struct world {
@@ -88,8 +104,9 @@ struct world {
     uint64_t keeps_ms;
     int64_t undo_ms;
     struct history histories[2];
-    struct shipper shippers[SHIPPERS];
+    struct node nodes[NODES];
     unsigned leader;
+    uint64_t term;
 
     struct buf objects;  /* struct stored */
     struct buf requests; /* struct request: on their way */
@@ -101,6 +118,11 @@ static inline uint64_t draw(struct world *world, uint64_t bound)
 {
     world->random = world->random * 6364136223846793005U + 1442695040888963407U;
     return (world->random >> 33U) % bound;
+}
+
+static inline int64_t earlier(int64_t one, int64_t other)
+{
+    return one < other ? one : other;
 }
 
 static inline size_t stored_count(const struct world *world)
@@ -115,21 +137,27 @@ static inline struct stored *stored_at(const struct world *world, size_t i)
 
 /* --- log.c --- */
 void log_append(struct world *world, struct history *history);
-void log_compact(struct world *world, struct shipper *shipper);
+void log_compact(struct world *world, struct node *node);
 bool log_has_content(const struct entry *entry, struct edition edition);
 uint64_t log_chain(const struct world *world, unsigned history, uint64_t idx);
-struct reading log_read(const struct world *world, const struct shipper *shipper,
+struct reading log_read(const struct world *world, const struct node *node,
                         const struct step *step);
 
-/* --- shipper.c --- */
-void shipper_lead(struct world *world, struct shipper *shipper);
-void shipper_turn(struct world *world, struct shipper *shipper);
+/* --- node.c --- */
+void node_lead(struct world *world, struct node *node);
+void node_exit(struct node *node);
+/* Returns the time of its next turn. */
+int64_t node_turn(struct world *world, struct node *node);
+
+/* --- worker.c --- */
+/* Returns the time of its next turn. */
+int64_t worker_turn(struct world *world, struct node *node);
 /* Carries out the requests that are due. */
 void storage_turn(struct world *world);
 
 /* --- oracle.c --- */
 void oracle_on_change(struct world *world);
 void oracle_on_put(struct world *world, const struct stored *stored);
-void oracle_on_status(struct world *world, const struct plan_status *status);
+void oracle_on_report(struct world *world, const struct rec_shipped_bucket *report);
 /* The faults have ended, and enough time has passed. */
 void oracle_at_rest(struct world *world);

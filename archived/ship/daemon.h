@@ -1,5 +1,5 @@
-/* The main thread of a supervised archived. Each interval it takes a consistent cut of the buckets
- * that the node leads, and gives it to the workers. It asks only the supervisor, and reports to it.
+/* The main thread of a supervised archived. It carries out the actions of
+ * archived/core/rounds.h. It asks only the supervisor, and reports to it.
  * SIGUSR2, which must be blocked, asks for a last round. */
 #pragma once
 
@@ -8,7 +8,7 @@
 
 /* Changes when a directory appears that the process needs. The rules of its sandbox are about
  * inodes, so it then asks to be started again. 0: the archive's directory is missing. */
-uint64_t rounds_stamp(const struct config *config);
+uint64_t daemon_stamp(const struct config *config);
 /* stamp: from before the sandbox. Returns the exit status. */
-int rounds_run(struct access *access, const struct uuid *cluster_id, uint64_t stamp,
+int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t stamp,
                const struct log *log);

@@ -1,0 +1,267 @@
+/* The actions of the rounds, as requests to the supervisor. The rounds share the dispatch with the
+ * workers, so each call of them is made under the workers' lock, and no request is. */
+#include "archived/ship/daemon.h"
+
+#include <poll.h>
+#include <signal.h>
+#include <sys/eventfd.h>
+#include <sys/signalfd.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "archived/core/rounds.h"
+#include "archived/ship/workers.h"
+#include "common/archive_url.h"
+#include "common/clock.h"
+#include "proto/child.h"
+#include "supervisor/operator/control_client.h"
+
+#define REPORT_MS_MIN 50
+#define LOG_AGAIN_MS  60000U
+
+struct daemon {
+    struct access *access;
+    const struct log *log;
+    struct control_client *control;
+    struct workers *workers;
+    int wake_fd, signal_fd;
+    struct rounds rounds;
+    bool can_ship;                  /* the key has been read */
+    char error[STORAGE_ERROR_SIZE]; /* of this thread */
+    int64_t report_at_ms;           /* the workers' next change is reported no sooner */
+    bool has_logged_failure;
+    uint64_t logged_ms;
+    uint64_t logged_state;
+};
+
+static void carry_out(struct daemon *daemon, enum round_action action);
+static void begin_round(struct daemon *daemon);
+static void probe_prefix(struct daemon *daemon);
+static void wait_until(struct daemon *daemon, int64_t until_ms);
+static bool ask(struct daemon *daemon, enum msg_tag tag, struct msg *ret_answer);
+static struct msg report(struct daemon *daemon, bool wants_points);
+static void log_trouble(struct daemon *daemon, const char *error, struct span buckets);
+
+static int64_t now_ms(void)
+{
+    return (int64_t)clock_monotonic_ms();
+}
+
+uint64_t daemon_stamp(const struct config *config)
+{
+    struct stat info = {.st_ino = 1};
+    const bool has_meta = access(layout_path(config->dir, "meta.json").text, F_OK) == 0;
+    if (!archive_url_is_s3(config->archive.url) && stat(config->archive.url, &info) != 0)
+        return 0;
+    return (2 * ((info.st_dev << 40U) + info.st_ino)) + has_meta;
+}
+
+int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t stamp,
+               const struct log *log)
+{
+    const struct config *config = access->config;
+    sigset_t signals;
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGUSR2);
+    struct daemon daemon = {.access = access,
+                            .log = log,
+                            .wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK),
+                            .signal_fd = signalfd(-1, &signals, SFD_CLOEXEC)};
+    ASSERT(daemon.wake_fd >= 0 && daemon.signal_fd >= 0);
+    if (control_client_open(config, &daemon.control) != ERR_OK)
+        return EXIT_FAILURE;
+    daemon.workers = workers_new(access, cluster_id, daemon.wake_fd);
+    const struct rounds_config rounds_config = {.bucket_count = config->bucket.count,
+                                                .interval_ms = config->archive.interval_ms,
+                                                .election_timeout_ms =
+                                                    config->replication.election_timeout_ms};
+    rounds_init(&daemon.rounds, &rounds_config, workers_lock(daemon.workers), now_ms());
+    for (;;) {
+        const enum round_action action = rounds_next(&daemon.rounds, now_ms());
+        workers_unlock(daemon.workers);
+        if (action == ROUND_EXIT)
+            return EXIT_SUCCESS;
+        if (action == ROUND_BEGIN && daemon.rounds.stop == ROUNDS_RUNNING) {
+            const uint64_t stamp_now = daemon_stamp(config);
+            if (stamp_now != stamp && stamp_now != 0)
+                return CHILD_EXIT_AGAIN;
+        }
+        carry_out(&daemon, action);
+        workers_lock(daemon.workers);
+    }
+}
+
+/* Takes the lock, which the caller releases. */
+static struct rounds *lock_rounds(struct daemon *daemon)
+{
+    workers_lock(daemon->workers);
+    return &daemon->rounds;
+}
+
+static void carry_out(struct daemon *daemon, enum round_action action)
+{
+    struct msg answer;
+    bool is_answered;
+    switch (action) {
+    case ROUND_BEGIN:
+        begin_round(daemon);
+        return;
+    case ROUND_PROBE_PREFIX:
+        probe_prefix(daemon);
+        return;
+    case ROUND_WAIT:
+        wait_until(daemon, daemon->rounds.due_ms);
+        return;
+    case ROUND_ASK_FIRST_POINTS:
+    case ROUND_ASK_SECOND_POINTS:
+        answer = report(daemon, true);
+        rounds_on_points(lock_rounds(daemon), &answer.u.archive_reply, now_ms());
+        break;
+    case ROUND_ASK_POSITION:
+        is_answered = ask(daemon, TAG_position_req, &answer);
+        rounds_on_position(lock_rounds(daemon), is_answered ? &answer.u.position_reply : NULL,
+                           now_ms());
+        break;
+    case ROUND_ASK_CLUSTER:
+        is_answered = ask(daemon, TAG_cluster_req, &answer);
+        rounds_on_cluster(lock_rounds(daemon), is_answered ? &answer.u.cluster_reply : NULL,
+                          now_ms());
+        break;
+    case ROUND_DRAIN:
+    case ROUND_EXIT:
+        return;
+    }
+    workers_unlock(daemon->workers);
+}
+
+/* Credentials that were read before still serve. */
+static void begin_round(struct daemon *daemon)
+{
+    struct buf error = {0};
+    const bool is_loaded = access_load(daemon->access, &error);
+    if (!is_loaded || !daemon->rounds.is_waiting)
+        (void)snprintf(daemon->error, sizeof daemon->error, "%.*s", (int)error.len,
+                       error.len > 0 ? (char *)error.ptr : "");
+    buf_release(&error);
+    daemon->can_ship |= is_loaded;
+    if (daemon->can_ship)
+        workers_start(daemon->workers);
+    else
+        (void)report(daemon, false);
+    rounds_on_begun(lock_rounds(daemon), daemon->can_ship, now_ms());
+    workers_unlock(daemon->workers);
+}
+
+static void probe_prefix(struct daemon *daemon)
+{
+    struct storage *storage = storage_open(daemon->access);
+    struct buf generations = {0};
+    const enum err err = storage_read_generations(storage, &generations);
+    const enum archive_prefix prefix = err != ERR_OK          ? ARCHIVE_PREFIX_UNKNOWN
+                                       : generations.len == 0 ? ARCHIVE_PREFIX_EMPTY
+                                                              : ARCHIVE_PREFIX_USED;
+    memcpy(daemon->error, storage->error, sizeof daemon->error);
+    buf_release(&generations);
+    storage_close(storage);
+    rounds_on_prefix(lock_rounds(daemon), prefix, now_ms());
+    workers_unlock(daemon->workers);
+    (void)report(daemon, false);
+}
+
+/* Ends early for a stop, or to report what the workers have done. */
+static void wait_until(struct daemon *daemon, int64_t until_ms)
+{
+    struct pollfd fds[] = {{daemon->signal_fd, POLLIN, 0}, {daemon->wake_fd, POLLIN, 0}};
+    struct signalfd_siginfo signal;
+    eventfd_t wakes;
+    const int64_t from_ms = now_ms();
+    const bool may_report = from_ms >= daemon->report_at_ms;
+    if (!may_report && daemon->report_at_ms < until_ms)
+        until_ms = daemon->report_at_ms;
+    (void)poll(fds, may_report ? 2 : 1, until_ms > from_ms ? (int)(until_ms - from_ms) : 0);
+    if (fds[0].revents != 0 && read(daemon->signal_fd, &signal, sizeof signal) > 0) {
+        rounds_on_stop(lock_rounds(daemon), now_ms());
+        workers_unlock(daemon->workers);
+    } else if (fds[1].revents != 0 && eventfd_read(daemon->wake_fd, &wakes) == 0) {
+        (void)report(daemon, false);
+        daemon->report_at_ms = now_ms() + REPORT_MS_MIN;
+    }
+}
+
+/* --- The supervisor --- */
+
+static bool ask(struct daemon *daemon, enum msg_tag tag, struct msg *ret_answer)
+{
+    struct span refusal;
+    return control_client_try(daemon->control, &(struct msg){.tag = tag}, ret_answer, &refusal);
+}
+
+/* Packs the reports of the buckets that the node leads. Returns their sum, with the first error. */
+static struct shipper_report collect_reports(struct daemon *daemon, struct buf *buckets)
+{
+    struct shipper_report sum = {0};
+    const struct dispatch *dispatch = workers_lock(daemon->workers);
+    for (uint32_t i = 0; i < dispatch->count; i++) {
+        struct shipper_report one = dispatch->slots[i].report;
+        if (!dispatch->slots[i].leads)
+            continue;
+        one.bucket.bucket = i;
+        rec_pack_shipped_bucket(buckets, &one.bucket);
+        sum.stored_bytes += one.stored_bytes;
+        if (sum.error[0] == '\0')
+            memcpy(sum.error, one.error, sizeof sum.error);
+    }
+    workers_unlock(daemon->workers);
+    return sum;
+}
+
+/* Returns the archive_reply. Without one the process exits: later answers would be out of step. */
+static struct msg report(struct daemon *daemon, bool wants_points)
+{
+    struct buf buckets = {0};
+    struct buf stats = {0};
+    struct msg answer;
+    struct span refusal;
+    const struct shipper_report sum = collect_reports(daemon, &buckets);
+    const char *error = daemon->error[0] != '\0' ? daemon->error : sum.error;
+    log_trouble(daemon, error, buf_span(&buckets));
+    access_print_stats(daemon->access, &stats);
+    buf_printf(&stats, "stored_bytes %" PRIu64 "\n", sum.stored_bytes);
+    const struct msg request = {
+        .tag = TAG_archive_req,
+        .u.archive_req = {.wants_points = wants_points,
+                          .buckets = buf_span(&buckets),
+                          .error = span_str(error),
+                          .prefix = daemon->rounds.prefix,
+                          .are_positions_off = daemon->rounds.are_positions_off,
+                          .stats = buf_span(&stats)}};
+    if (!control_client_try(daemon->control, &request, &answer, &refusal)) {
+        log_error(daemon->log, "supervisor.lost", "error=\"%.*s\"", (int)refusal.len,
+                  (const char *)refusal.ptr);
+        _exit(EXIT_FAILURE);
+    }
+    buf_release(&buckets);
+    buf_release(&stats);
+    return answer;
+}
+
+static void log_trouble(struct daemon *daemon, const char *error, struct span buckets)
+{
+    const uint64_t at_ms = clock_monotonic_ms();
+    struct rec_shipped_bucket bucket;
+    uint64_t state = ARCHIVE_SHIPS;
+    while (rec_next_shipped_bucket(&buckets, &bucket) == ERR_OK)
+        state = max_u64(state, bucket.state);
+    if (state != daemon->logged_state && archive_state_text(state) != NULL)
+        log_error(daemon->log, "archive.diverged", "reason=\"%s\"", archive_state_text(state));
+    daemon->logged_state = state;
+    const bool is_due = daemon->logged_ms == 0 || at_ms - daemon->logged_ms >= LOG_AGAIN_MS;
+    if (error[0] != '\0' && is_due) {
+        log_warn(daemon->log, "archive.failed", "error=\"%s\"", error);
+        daemon->logged_ms = at_ms;
+        daemon->has_logged_failure = true;
+    } else if (error[0] == '\0' && daemon->has_logged_failure) {
+        log_info(daemon->log, "archive.recovered", NULL);
+        daemon->has_logged_failure = false;
+    }
+}

@@ -1,0 +1,141 @@
+/* A node's archived: the real rounds, answered as by a supervisor whose replica leads, has been
+ * deposed without knowing it, or follows. */
+#include "tests/sim/archive/world.h"
+
+static void carry_out(struct world *world, struct node *node, enum round_action action);
+static void answer_points(struct world *world, struct node *node);
+static void answer_cluster(struct world *world, struct node *node);
+
+void node_lead(struct world *world, struct node *node)
+{
+    const uint64_t last = world->histories[node->history].last;
+    node->point = (struct rec_archive_point){.term = ++world->term, .idx = last};
+    node->leads_until_ms = INT64_MAX;
+    if (node->runs && draw(world, 2) == 0)
+        return;
+    node_exit(node);
+    node->runs = true;
+    dispatch_init(&node->dispatch, 1);
+    rounds_init(&node->rounds, &(struct rounds_config){1, INTERVAL_MS, ELECTION_MS},
+                &node->dispatch, world->now_ms);
+    node->rounds_ms = world->now_ms;
+}
+
+/* The plan's listing stays, as the cache does. */
+void node_exit(struct node *node)
+{
+    rounds_release(&node->rounds);
+    dispatch_release(&node->dispatch);
+    listing_release(&node->worker.listing);
+    node->worker.is_busy = false;
+    node->shipper.unit_ms = 0;
+    node->runs = false;
+}
+
+int64_t node_turn(struct world *world, struct node *node)
+{
+    if (!node->runs)
+        return INT64_MAX;
+    while (world->now_ms >= node->rounds_ms) {
+        carry_out(world, node, rounds_next(&node->rounds, world->now_ms));
+        rounds_check_invariants(&node->rounds);
+    }
+    const int64_t worker_ms = worker_turn(world, node);
+    if (!world->has_faults && node->leads_until_ms < world->now_ms - IN_FLIGHT_MS_MAX)
+        node_exit(node); /* it has nothing more to do, and would only cost time */
+    return earlier(node->rounds_ms, worker_ms);
+}
+
+/* The log goes on between any two requests, and may be compacted before a cut is read. */
+static void meddle(struct world *world, struct node *node)
+{
+    struct history *history = &world->histories[node->history];
+    if (!world->has_faults || node->leads_until_ms != INT64_MAX)
+        return;
+    for (uint64_t i = draw(world, 4) / 2; i > 0; i--)
+        log_append(world, history);
+    if (node->rounds.next == ROUND_BEGIN && world->has_deletions && draw(world, 30) == 0) {
+        log_append(world, history);
+        log_compact(world, node);
+        for (unsigned i = 0; i < REPLICAS && node->history == 0 && draw(world, 4) > 0; i++)
+            log_compact(world, &world->nodes[i]);
+    }
+}
+
+static void carry_out(struct world *world, struct node *node, enum round_action action)
+{
+    struct rounds *rounds = &node->rounds;
+    const struct msg_position_reply position = {.position =
+                                                    world->histories[node->history].position};
+    switch (action) {
+    case ROUND_BEGIN:
+        rounds_on_begun(rounds, true, world->now_ms);
+        return;
+    case ROUND_ASK_FIRST_POINTS:
+    case ROUND_ASK_SECOND_POINTS:
+        answer_points(world, node);
+        break;
+    case ROUND_ASK_POSITION:
+        rounds_on_position(rounds, world->has_faults && draw(world, 10) == 0 ? NULL : &position,
+                           world->now_ms);
+        break;
+    case ROUND_ASK_CLUSTER:
+        answer_cluster(world, node);
+        break;
+    case ROUND_WAIT:
+        node->rounds_ms = rounds->due_ms;
+        return;
+    case ROUND_PROBE_PREFIX:
+    case ROUND_DRAIN:
+    case ROUND_EXIT:
+        ASSERT(false);
+    }
+    meddle(world, node);
+}
+
+/* A leader tells what it was sure of a while ago. A deposed one learns nothing further. */
+static void answer_points(struct world *world, struct node *node)
+{
+    const struct history *history = &world->histories[node->history];
+    struct rec_archive_point *point = &node->point;
+    struct buf points = {0};
+    if (node->leads_until_ms == INT64_MAX) {
+        const int64_t sure_ms = world->now_ms - (world->has_faults ? ELECTION_MS : 0);
+        while (point->idx < history->last &&
+               history->entries[point->idx + 1].committed_ms <= sure_ms)
+            point->idx++;
+        point->confirmed_ms = (uint64_t)(world->plant == PLANT_STALE_POINT ? world->now_ms
+                                         : sure_ms > 0                     ? sure_ms
+                                                                           : 0);
+    }
+    point->erased_idx = node->edition.erased_idx;
+    struct rec_archive_point told = *point;
+    if (world->has_faults && draw(world, 20) == 0)
+        told.idx = 0;
+    if (world->now_ms < node->leads_until_ms)
+        rec_pack_archive_point(&points, &told);
+    rounds_on_points(&node->rounds, &(struct msg_archive_reply){.points = buf_span(&points)},
+                     world->now_ms);
+    buf_release(&points);
+}
+
+static void answer_cluster(struct world *world, struct node *node)
+{
+    struct buf nodes = {0};
+    struct buf replicas = {0};
+    const bool is_alone = node->history != 0 || world->plant == PLANT_OWN_ERASED;
+    for (unsigned i = 0; i < REPLICAS; i++) {
+        const bool is_alive = !world->has_faults || draw(world, 20) > 0;
+        const struct node *other = is_alone ? node : &world->nodes[i];
+        rec_pack_report_node(&nodes, &(struct rec_report_node){.node = i, .alive = is_alive});
+        rec_pack_report_replica(
+            &replicas, &(struct rec_report_replica){
+                           .node = i, .alive = is_alive, .erased_idx = other->edition.erased_idx});
+    }
+    const struct msg_cluster_reply reply = {.nodes = buf_span(&nodes),
+                                            .replicas = buf_span(&replicas)};
+    rounds_on_cluster(&node->rounds, world->has_faults && draw(world, 20) == 0 ? NULL : &reply,
+                      world->now_ms);
+    buf_release(&nodes);
+    buf_release(&replicas);
+}

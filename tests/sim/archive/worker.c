@@ -1,0 +1,255 @@
+/* Carries out the tasks of the dispatch as archived/ship does, against the simulated storage. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "tests/sim/archive/world.h"
+
+/* Of a request. With the time that a deposed leader goes on, it is less than IN_FLIGHT_MS_MAX. */
+#define LATE_MS_MAX 25000
+
+static void begin_task(struct world *world, struct node *node, struct worker *worker);
+static void tell_rewrites(const struct world *world, struct node *node);
+static void begin_step(struct world *world, struct node *node, struct worker *worker);
+static void send(struct world *world, const struct worker *worker, struct request *request);
+static void end_step(struct world *world, struct node *node, struct worker *worker);
+static void end_task(struct world *world, struct node *node, struct worker *worker);
+static void list_page(struct world *world, struct worker *worker, bool is_last);
+
+int64_t worker_turn(struct world *world, struct node *node)
+{
+    struct worker *worker = &node->worker;
+    int64_t until_ms;
+    for (;;) {
+        if (worker->is_busy && world->now_ms < worker->wake_ms)
+            return worker->wake_ms;
+        if (worker->is_busy)
+            end_task(world, node, worker);
+        if (!dispatch_take(&node->dispatch, world->now_ms, &worker->task, &until_ms))
+            return until_ms;
+        begin_task(world, node, worker);
+    }
+}
+
+static void open_shipper(struct world *world, struct node *node)
+{
+    struct plan *plan = &node->shipper.plan;
+    const struct listing cached = plan->listing;
+    shipper_init(&node->shipper, &(struct shipper_config){.interval_ms = INTERVAL_MS,
+                                                          .undo_ms = world->plant == PLANT_NO_UNDO
+                                                                         ? 0
+                                                                         : (uint64_t)world->undo_ms,
+                                                          .keeps_ms = world->keeps_ms});
+    plan->listing = cached;
+    if (draw(world, 3) == 0) /* the cache is lost */
+        listing_release(&plan->listing);
+    plan->config.object_bytes = 800;
+    plan->config.merge_count = 5;
+    if (world->plant == PLANT_NO_IN_FLIGHT)
+        plan->config.in_flight_ms_max = 1;
+}
+
+static void begin_task(struct world *world, struct node *node, struct worker *worker)
+{
+    const struct dispatch_task *task = &worker->task;
+    if (!task->leads) {
+        node->shipper.unit_ms = 0;
+        (void)dispatch_finish(&node->dispatch, task, &(struct step){0},
+                              &(struct shipper_report){0});
+        return;
+    }
+    if (node->shipper.unit_ms == 0)
+        open_shipper(world, node);
+    tell_rewrites(world, node);
+    if (task->has_news)
+        shipper_on_news(&node->shipper, &task->news, node->edition.erased_idx, world->now_ms);
+    worker->is_busy = true;
+    begin_step(world, node, worker);
+}
+
+static void end_task(struct world *world, struct node *node, struct worker *worker)
+{
+    struct bucket_shipper *shipper = &node->shipper;
+    if (worker->step.kind == STEP_WRITE && worker->err != ERR_READ &&
+        world->plant == PLANT_FALSE_STORED)
+        worker->err = ERR_OK;
+    if (worker->err == ERR_OK)
+        end_step(world, node, worker);
+    listing_release(&worker->listing);
+    shipper_on_step(shipper, &worker->step,
+                    &(struct step_result){worker->err, "failed", (uint32_t)draw(world, 100000)},
+                    world->now_ms);
+    plan_check_invariants(&shipper->plan);
+    const struct shipper_report report = shipper_report(shipper, world->now_ms);
+    if (node->history == 0 && node->leads_until_ms == INT64_MAX)
+        oracle_on_report(world, &report.bucket);
+    (void)dispatch_finish(&node->dispatch, &worker->task, &worker->step, &report);
+    worker->is_busy = false;
+}
+
+static void tell_rewrites(const struct world *world, struct node *node)
+{
+    const struct history *history = &world->histories[node->history];
+    if (memcmp(&node->told, &node->edition, sizeof node->told) == 0)
+        return;
+    for (uint64_t idx = 1; idx <= history->last && world->plant != PLANT_NO_REWRITES; idx++) {
+        const struct entry *entry = &history->entries[idx];
+        if (log_has_content(entry, node->told) != log_has_content(entry, node->edition))
+            plan_on_rewritten(&node->shipper.plan, idx - min_u64(idx, 20), idx + 20);
+    }
+    node->told = node->edition;
+}
+
+static void begin_step(struct world *world, struct node *node, struct worker *worker)
+{
+    struct plan *plan = &node->shipper.plan;
+    struct step *step = &worker->step;
+    struct request request = {.stored = {.history = node->history, .edition = node->edition}};
+    *step = plan_next(plan, world->now_ms);
+    const bool is_slow = world->has_faults && draw(world, 30) == 0;
+    worker->wake_ms = world->now_ms + 1 + (int64_t)draw(world, is_slow ? LATE_MS_MAX : 100);
+    worker->err = world->has_faults && draw(world, 15) == 0 ? ERR_AGAIN : ERR_OK;
+    if (world->traces && step->kind != STEP_WAIT)
+        printf("%" PRId64 " node %td: step %d (%" PRIu64 ", %" PRIu64 "]%s\n", world->now_ms,
+               node - world->nodes, step->kind, step->after, step->last,
+               worker->err != ERR_OK ? " fails" : "");
+    switch (step->kind) {
+    case STEP_WAIT:
+        worker->wake_ms = world->now_ms;
+        worker->err = ERR_OK;
+        break;
+    case STEP_LIST:
+        world->lists++;
+        list_page(world, worker, false);
+        break;
+    case STEP_LOCATE:
+    case STEP_CHECK_RETENTION:
+        break;
+    case STEP_COMPARE:
+        worker->reading = log_read(world, node, step);
+        break;
+    case STEP_WRITE:
+        worker->reading = log_read(world, node, step);
+        if (!plan_on_read(plan, step, &worker->reading)) {
+            worker->err = ERR_OK;
+            break;
+        }
+        if (!dispatch_leads(&node->dispatch, 0, node->shipper.news.point.term, world->now_ms)) {
+            worker->err = ERR_READ;
+            break;
+        }
+        request.stored.object = worker->reading.name;
+        object_name_print(&worker->reading.name, request.stored.name);
+        send(world, worker, &request);
+        break;
+    case STEP_DELETE:
+        request.deletes = true;
+        object_name_print(&step->object, request.stored.name);
+        send(world, worker, &request);
+        break;
+    case STEP_MARK:
+    case STEP_UNMARK:
+        request.deletes = step->kind == STEP_UNMARK;
+        marker_name_print(&step->marker, request.stored.name);
+        send(world, worker, &request);
+        break;
+    }
+}
+
+/* One that fails is lost, or takes effect before or after its failure. */
+static void send(struct world *world, const struct worker *worker, struct request *request)
+{
+    const uint64_t ms_max =
+        worker->err != ERR_OK ? LATE_MS_MAX : (uint64_t)(worker->wake_ms - world->now_ms);
+    request->at_ms = world->now_ms + 1 + (int64_t)draw(world, ms_max);
+    if (worker->err == ERR_OK || draw(world, 2) == 0)
+        BUF_PUSH(struct request, &world->requests, *request);
+}
+
+static void end_step(struct world *world, struct node *node, struct worker *worker)
+{
+    struct plan *plan = &node->shipper.plan;
+    const struct step *step = &worker->step;
+    const int64_t now_ms = world->now_ms;
+    switch (step->kind) {
+    case STEP_WAIT:
+        break;
+    case STEP_LIST:
+        list_page(world, worker, true);
+        listing_sort(&worker->listing);
+        plan_on_listed(plan, step, &worker->listing, now_ms);
+        break;
+    case STEP_LOCATE:
+        plan_on_located(plan, step, log_chain(world, node->history, step->last));
+        for (size_t i = 0; i < listing_count(&plan->listing) && world->plant == PLANT_ALL_OWN;
+             i++) {
+            if (listing_at(&plan->listing, i)->name.last == step->last)
+                listing_at(&plan->listing, i)->lineage = LINEAGE_OWN;
+        }
+        break;
+    case STEP_WRITE:
+        if (!worker->reading.lacks_parts)
+            plan_on_stored(plan, step, &worker->reading, worker->reading.name.size, now_ms);
+        break;
+    case STEP_COMPARE:
+        plan_on_compared(plan, step, &worker->reading);
+        break;
+    case STEP_DELETE:
+        plan_on_deleted(plan, step);
+        break;
+    case STEP_CHECK_RETENTION:
+        plan_on_retention_checked(plan, ARCHIVE_WAIT_NONE, now_ms);
+        break;
+    case STEP_MARK:
+        plan_on_marked(plan, step, now_ms);
+        break;
+    case STEP_UNMARK:
+        plan_on_unmarked(plan, step);
+        break;
+    }
+}
+
+/* A listing has two pages, and the storage changes between them. */
+static void list_page(struct world *world, struct worker *worker, bool is_last)
+{
+    if (!is_last)
+        (void)snprintf(worker->listed_to, sizeof worker->listed_to, "%012" PRIx64,
+                       draw(world, world->histories[0].last + 1));
+    for (size_t i = 0; i < stored_count(world); i++) {
+        const struct stored *stored = stored_at(world, i);
+        if ((strcmp(stored->name, worker->listed_to) > 0) == is_last)
+            listing_collect(&worker->listing, stored->name, 1, stored->stored_ms);
+    }
+}
+
+static void carry_out(struct world *world, struct request *request)
+{
+    for (size_t i = stored_count(world); i-- > 0;) {
+        if (strcmp(stored_at(world, i)->name, request->stored.name) != 0)
+            continue;
+        *stored_at(world, i) = *stored_at(world, stored_count(world) - 1);
+        world->objects.len -= sizeof(struct stored);
+    }
+    if (world->traces)
+        printf("%" PRId64 " %s %.110s\n", world->now_ms, request->deletes ? "DELETE" : "PUT",
+               request->stored.name);
+    if (request->deletes) {
+        oracle_on_change(world);
+        return;
+    }
+    world->puts++;
+    request->stored.stored_ms = world->now_ms;
+    BUF_PUSH(struct stored, &world->objects, request->stored);
+    oracle_on_put(world, &request->stored);
+}
+
+void storage_turn(struct world *world)
+{
+    struct request *requests = BUF_ITEMS(struct request, &world->requests);
+    for (size_t i = BUF_COUNT(struct request, &world->requests); i-- > 0;) {
+        if (requests[i].at_ms > world->now_ms)
+            continue;
+        carry_out(world, &requests[i]);
+        world->requests.len -= sizeof *requests;
+        requests[i] = requests[BUF_COUNT(struct request, &world->requests)];
+    }
+}
