@@ -157,10 +157,10 @@ static void on_stop(void *ctx, uint64_t deadline_ms)
     d->stopping = true;
 }
 
-static void on_stats(void *ctx, struct buf *out)
+static void on_stats(void *ctx, struct buf *text, struct buf *state)
 {
     struct daemon *d = ctx;
-    report_stats(d->bucket, d->replicated, out);
+    report_stats(d->bucket, d->replicated, text, state);
 }
 
 static void on_damage_found(void *ctx, uint64_t segment)

@@ -55,7 +55,42 @@ static void report_runs(const struct bucket_stats *s, struct buf *out)
                s->tables_merging);
 }
 
-void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
+static bool leads(const struct replica_state *r)
+{
+    return r->role == ROLE_LEADER && !r->damaged;
+}
+
+static void pack_state(const struct bucket_stats *s, const struct replica_state *r,
+                       const struct backup_point *point, bool replicated, struct buf *out)
+{
+    const struct rec_bucketd_state state = {
+        .is_replicated = replicated,
+        .is_ready = replicated && r->ready,
+        .is_stale = replicated && r->stale,
+        .is_damaged = r->damaged,
+        .is_holed = r->holed,
+        .is_disk_full = s->disk_full,
+        .leads = leads(r),
+        .term = s->term,
+        .commit_idx = s->commit_idx,
+        .erased_idx = r->erased_idx,
+        .events = s->events,
+        .segments = s->segments,
+        .log_bytes = r->bytes,
+        .rewrites = s->rewritten_segments + s->repairs,
+        .appends = s->appends,
+        .reads = s->reads,
+        .flush_waits_ms = s->flush_waits_ms,
+        .oldest_hold_ms = s->oldest_hold_ms,
+        .backup_by_ns = point->by_ns,
+        .backup_idx = point->idx,
+        .backup_segment = point->segment,
+        .backup_offset = point->offset,
+    };
+    rec_pack_bucketd_state(out, &state);
+}
+
+void report_stats(struct bucket *bucket, bool replicated, struct buf *out, struct buf *state)
 {
     struct bucket_stats s;
     struct replica_state r;
@@ -71,8 +106,7 @@ void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
         s.events, s.appends, s.duplicates, s.conflicts, s.flushes, s.flushed_events,
         s.flushed_bytes, s.reads, s.cache_hits, s.cache_misses, s.cache_entries, s.cache_bytes,
         s.cache_bytes_max, s.cache_evictions, s.segments, s.disk_bytes, s.commit_idx, s.term,
-        s.disk_full, r.holed, r.damaged, r.holed || r.damaged, r.role == ROLE_LEADER && !r.damaged,
-        r.lag, s.repairs);
+        s.disk_full, r.holed, r.damaged, r.holed || r.damaged, leads(&r), r.lag, s.repairs);
     buf_printf(out, "read_cache_bytes %lu\nread_cache_bytes_max %lu\n", s.shelf_bytes,
                s.shelf_bytes_max);
     histogram_print(&s.commits, "commit_us", out);
@@ -99,6 +133,9 @@ void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
                    "backup_by_ns %lu\nbackup_idx %lu\nbackup_chain x%016lx\n"
                    "backup_segment %lu\nbackup_offset %lu\n",
                    point.by_ns, point.idx, point.chain, point.segment, point.offset);
+    else
+        point = (struct backup_point){0};
+    pack_state(&s, &r, &point, replicated, state);
     buf_printf(out, "erased_idx %lu\nlog_bytes %lu\n", r.erased_idx, r.bytes);
     if (!replicated)
         return;

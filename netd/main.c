@@ -61,9 +61,14 @@ static void on_node_memory(void *ctx, uint64_t bytes)
     netd->services.node_bytes = bytes;
 }
 
-static void on_stats(void *ctx, struct buf *out)
+static void on_stats(void *ctx, struct buf *out, struct buf *state)
 {
     struct netd_loop *running = ctx;
+    const struct peers *peers = cluster_peers(running->netd.services.cluster);
+    struct rec_netd_state own = {.appends = running->netd.services.stats.appends};
+    if (peers != NULL)
+        peers_get_others_data(peers, &own);
+    rec_pack_netd_state(state, &own);
     netd_print_stats(&running->netd, out);
     buf_printf(out, "certificate_expiry_s %lu\n", running->sockets.tls.expires_s);
 }

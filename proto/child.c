@@ -350,13 +350,16 @@ static void on_link_dial(struct child *child, const struct msg_link_dial *m)
 
 static void on_stats_req(struct child *child, const struct msg_stats_req *m)
 {
-    struct buf text = {0};
+    struct buf text = {0}, state = {0};
     if (child->callbacks.on_node_memory != NULL)
         child->callbacks.on_node_memory(child->callbacks.ctx, m->node_bytes);
-    child->callbacks.on_stats(child->callbacks.ctx, &text);
+    child->callbacks.on_stats(child->callbacks.ctx, &text, &state);
     msg_pack_stats_reply(link_outbox(child->link),
-                         &(struct msg_stats_reply){.req_id = m->req_id, .text = buf_span(&text)});
+                         &(struct msg_stats_reply){.req_id = m->req_id,
+                                                   .text = buf_span(&text),
+                                                   .state = buf_span(&state)});
     buf_release(&text);
+    buf_release(&state);
 }
 
 static void on_report_req(struct child *child, const struct msg_report_req *m)

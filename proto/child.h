@@ -37,8 +37,8 @@ struct child_callbacks {
     void (*on_report)(void *ctx, struct msg_report_reply *ret_report);
     /* Finish what is in flight, then child_bye. */
     void (*on_stop)(void *ctx, uint64_t deadline_ms);
-    /* Appends "name value\n" lines. */
-    void (*on_stats)(void *ctx, struct buf *out);
+    /* Appends the two parts of a stats_reply. */
+    void (*on_stats)(void *ctx, struct buf *text, struct buf *state);
 };
 
 /* First thing in main, before any thread: closes inherited descriptors but 0, 1, 2,

@@ -91,14 +91,14 @@ struct peer_info {
     uint64_t heard_ms;   /* loop time of the last frame believed; 0: never heard */
     uint64_t rtt_us;     /* 0: not measured yet */
     uint64_t queued_bytes;
-    uint64_t knows, format; /* common/data_format.h: its program's newest, its directory's */
-    uint64_t users, rules;  /* as in gossip */
-    struct span note;       /* the same */
+    uint64_t knows, format;     /* common/data_format.h: its program's newest, its directory's */
+    uint64_t users, rules;      /* as in gossip */
+    struct span note;           /* the same */
     uint64_t faults, overloads; /* as in gossip */
-    uint64_t list;          /* as in gossip */
-    bool removed;           /* as the list of nodes says */
-    bool has_told;          /* its last gossip is of this session */
-    uint64_t directory;     /* of its last session */
+    uint64_t list;              /* as in gossip */
+    bool removed;               /* as the list of nodes says */
+    bool has_told;              /* its last gossip is of this session */
+    uint64_t directory;         /* of its last session */
     struct peer_stats stats;
     /* Its last gossip; kept when it dies. */
     uint64_t health, load;
@@ -146,8 +146,9 @@ void peers_set_gossip(struct peers *peers, enum node_health health, uint64_t loa
 /* gossip_silence records, packed: told with the next gossip. */
 void peers_set_silences(struct peers *peers, struct span silences);
 void peers_set_note(struct peers *peers, struct span note);
-/* What an empty node must know of the others, as lines of stats_reply: "peers_have_logs", and of a
- * generation that this node has taken or might take, "peer_generation" and "peer_log_id". */
+/* Fills in what an empty node must know of the others. */
+void peers_get_others_data(const struct peers *peers, struct rec_netd_state *state);
+/* The same as lines of stats_reply. */
 void peers_print_others_data(const struct peers *peers, struct buf *out);
 /* The list has changed: new nodes are dialled, and all get it. Sessions with machines that have
  * lost their index end, with on_node. */

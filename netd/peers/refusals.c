@@ -39,21 +39,30 @@ void peers_take_refusal(struct peer_node *node, const struct msg_peer_hello *hel
     keep_refusal(node, text, peer_settings_own_wrong(own, &theirs), "peer.other_settings");
 }
 
-void peers_print_others_data(const struct peers *peers, struct buf *out)
+void peers_get_others_data(const struct peers *peers, struct rec_netd_state *state)
 {
-    bool have_logs = false;
-    char id[UUID_TEXT_LEN];
-    for (uint32_t i = 0; i < peers->node_count && !have_logs; i++) {
+    state->has_generation = peer_settings_have_generation(&peers->model);
+    state->generation = peers->model.generation;
+    state->log_id = peers->model.log_id;
+    state->peers_have_logs = false;
+    for (uint32_t i = 0; i < peers->node_count && !state->peers_have_logs; i++) {
         const struct peer_node *node = &peers->nodes[i];
         for (unsigned k = 0; k < node->bucket_count && node->alive; k++)
-            have_logs |= node->buckets[k].last_idx >= LOG_BEGUN_IDX;
+            state->peers_have_logs |= node->buckets[k].last_idx >= LOG_BEGUN_IDX;
     }
-    buf_printf(out, "peers_have_logs %d\n", have_logs);
-    if (!peer_settings_have_generation(&peers->model))
+}
+
+void peers_print_others_data(const struct peers *peers, struct buf *out)
+{
+    struct rec_netd_state state;
+    peers_get_others_data(peers, &state);
+    char id[UUID_TEXT_LEN];
+    buf_printf(out, "peers_have_logs %d\n", state.peers_have_logs);
+    if (!state.has_generation)
         return;
-    uuid_format(&peers->model.log_id, id);
+    uuid_format(&state.log_id, id);
     buf_printf(out, "peer_generation %s\npeer_log_id %.*s\n",
-               generation_name(peers->model.generation).text, (int)sizeof id, id);
+               generation_name(state.generation).text, (int)sizeof id, id);
 }
 
 void peers_take_rival(struct peer_node *node, const char *ip)

@@ -2,7 +2,6 @@
  * counters, so the lag also grows while archived is down. */
 #include "common/clock.h"
 #include "supervisor/node/internal.h"
-#include "supervisor/node/stats.h"
 
 #define NS_PER_MS 1000000U
 /* A node that has joined learns its generation by then, unless its cluster was never restored. */
@@ -16,14 +15,6 @@ struct backlog {
 static bool is_on(const struct node *node)
 {
     return node->config->archive.url[0] != '\0';
-}
-
-/* 0: it hasn't told it. */
-static uint64_t stat_of(const struct node_child *child, const char *name)
-{
-    uint64_t value = 0;
-    (void)stats_find(buf_span(&child->stats.text), name, &value);
-    return value;
 }
 
 static uint32_t bucket_of_child(const struct node *node, const struct node_child *child)
@@ -71,9 +62,9 @@ void archive_on_stats(struct node *node, struct node_child *child)
     if (!is_on(node) || child->stats.text.len == 0)
         return;
     const struct rec_shipped_bucket shipped = find_shipped(node, child);
-    if (stat_of(child, "leads") == 0)
+    if (!child->stats.bucket.leads)
         child->archived_ms = 0;
-    else if (child->archived_ms == 0 || shipped.idx >= stat_of(child, "commit_idx"))
+    else if (child->archived_ms == 0 || shipped.idx >= child->stats.bucket.commit_idx)
         child->archived_ms = max_u64(child->archived_ms, child->stats.answered_ms);
     else
         child->archived_ms = max_u64(child->archived_ms, shipped.current_ms);
@@ -86,21 +77,19 @@ void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer
         meta_has_generation(node->meta) || node_now_ms() - node->started_ms >= GENERATION_MS_MAX;
     for (unsigned i = 1; i < node->supervisor.count && may_ship; i++) {
         const struct node_child *child = &node->children[i];
-        const uint64_t by_ns = stat_of(child, "backup_by_ns");
-        const struct rec_archive_point point = {
-            .bucket = bucket_of_child(node, child),
-            .term = stat_of(child, "term"),
-            .idx = child->stats.answered_id >= req_id && by_ns != 0 &&
-                           stat_of(child, "backup_idx") >= LOG_BEGUN_IDX
-                       ? stat_of(child, "backup_idx")
-                       : 0,
-            .segment = stat_of(child, "backup_segment"),
-            .offset = stat_of(child, "backup_offset"),
-            .confirmed_ms = by_ns / NS_PER_MS,
-            .erased_idx = stat_of(child, "erased_idx"),
-            .rewrites = node->supervisor.children[i].boot + stat_of(child, "rewritten_segments") +
-                        stat_of(child, "repairs")};
-        if (stat_of(child, "leads") != 0)
+        const struct rec_bucketd_state *state = &child->stats.bucket;
+        const bool has_point = child->stats.answered_id >= req_id && state->backup_by_ns != 0 &&
+                               state->backup_idx >= LOG_BEGUN_IDX;
+        const struct rec_archive_point point = {.bucket = bucket_of_child(node, child),
+                                                .term = state->term,
+                                                .idx = has_point ? state->backup_idx : 0,
+                                                .segment = state->backup_segment,
+                                                .offset = state->backup_offset,
+                                                .confirmed_ms = state->backup_by_ns / NS_PER_MS,
+                                                .erased_idx = state->erased_idx,
+                                                .rewrites = node->supervisor.children[i].boot +
+                                                            state->rewrites};
+        if (state->leads)
             rec_pack_archive_point(&points, &point);
     }
     msg_pack_archive_reply(answer, &(struct msg_archive_reply){.is_waiting = node->meta->is_unborn,
@@ -120,13 +109,13 @@ static struct backlog find_backlog(const struct node *node, struct buf *buckets)
         if (child->archived_ms == 0 || node->supervisor.children[i].released)
             continue;
         const struct rec_shipped_bucket shipped = find_shipped(node, child);
-        const uint64_t commit_idx = stat_of(child, "commit_idx");
+        const uint64_t commit_idx = child->stats.bucket.commit_idx;
         rec_pack_shipped_bucket(buckets, &shipped);
         backlog.is_current &= shipped.current_ms != 0;
         if (shipped.idx >= commit_idx)
             continue;
         backlog.lag_ms = max_u64(backlog.lag_ms, now_ms - min_u64(now_ms, child->archived_ms));
-        backlog.bytes += (uint64_t)((double)stat_of(child, "log_bytes") / (double)commit_idx *
+        backlog.bytes += (uint64_t)((double)child->stats.bucket.log_bytes / (double)commit_idx *
                                     (double)(commit_idx - shipped.idx));
     }
     backlog.is_current &= buckets->len > 0;
@@ -136,10 +125,9 @@ static struct backlog find_backlog(const struct node *node, struct buf *buckets)
 bool archive_is_empty(const struct node *node)
 {
     for (unsigned i = 1; i < node->supervisor.count; i++) {
-        const struct node_child *child = &node->children[i];
+        const struct rec_bucketd_state *state = &node->children[i].stats.bucket;
         if (!node->supervisor.children[i].released &&
-            (stat_of(child, "events") > 0 || stat_of(child, "segments") != 1 ||
-             stat_of(child, "log_damaged") != 0))
+            (state->events > 0 || state->segments != 1 || state->is_damaged || state->is_holed))
             return false;
     }
     return true;

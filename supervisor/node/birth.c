@@ -8,7 +8,6 @@
 #include "common/generation.h"
 #include "common/layout.h"
 #include "supervisor/node/internal.h"
-#include "supervisor/node/stats.h"
 
 /* So long clients wait in the port's backlog for the storage's first answer. */
 #define FIRST_ANSWER_MS_MAX 3000U
@@ -19,17 +18,15 @@ static void follow(struct node *node, uint64_t generation, const struct uuid *lo
 bool birth_turn(struct node *node, uint64_t now_ms)
 {
     const struct archive_report *archive = &node->archive;
-    uint64_t peers_have_logs = 0;
+    const bool peers_have_logs = node->children[0].stats.netd.peers_have_logs;
     if (!node->meta->is_unborn || node->stop_ms != 0)
         return node->stop_ms == 0;
     helper_on_report(node->helpers[HELPER_ARCHIVE]); /* it may wait for the storage */
-    (void)stats_find(buf_span(&node->children[0].stats.text), "peers_have_logs", &peers_have_logs);
-    if ((archive->prefix == ARCHIVE_PREFIX_EMPTY || peers_have_logs != 0) &&
+    if ((archive->prefix == ARCHIVE_PREFIX_EMPTY || peers_have_logs) &&
         now_ms >= node->meta_save_ms && save_meta(node)) {
         node->meta->is_unborn = node->is_started;
         if (node->is_started)
-            life_reload(node,
-                        peers_have_logs != 0 ? "another node has logs" : "the archive is empty");
+            life_reload(node, peers_have_logs ? "another node has logs" : "the archive is empty");
         return true;
     }
     const bool is_answered = archive->prefix != ARCHIVE_PREFIX_UNKNOWN || archive->error.len > 0;
@@ -65,22 +62,14 @@ const char *birth_waits_for(const struct node *node)
 
 void birth_on_peers(struct node *node)
 {
-    const struct span stats = buf_span(&node->children[0].stats.text);
-    struct generation_name name = {0};
-    struct span text;
-    struct uuid log_id;
-    uint64_t generation;
+    const struct rec_netd_state *peers = &node->children[0].stats.netd;
     if (node->meta->generation != GENERATION_INITIAL || node->stop_ms != 0 ||
-        !stats_find_text(stats, "peer_generation", &text) || text.len >= sizeof name.text)
-        return;
-    memcpy(name.text, text.ptr, text.len);
-    if (!generation_parse(name.text, &generation) ||
-        !stats_find_text(stats, "peer_log_id", &text) || !uuid_parse(text, &log_id))
+        !peers->has_generation)
         return;
     if (!meta_has_generation(node->meta))
-        meta_set_generation(node->meta, generation);
+        meta_set_generation(node->meta, peers->generation);
     else if (node->meta->directory == 0 && archive_is_empty(node) && node->config->node.count > 1)
-        follow(node, generation, &log_id);
+        follow(node, peers->generation, &peers->log_id);
 }
 
 static void follow(struct node *node, uint64_t generation, const struct uuid *log_id)

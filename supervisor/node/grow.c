@@ -9,7 +9,6 @@
 #include "proto/roster_records.h"
 #include "supervisor/node/internal.h"
 #include "supervisor/node/password.h"
-#include "supervisor/node/stats.h"
 
 #define META_RETRY_MS 1000
 
@@ -57,12 +56,6 @@ enum err grow_open(struct node *node, struct buf *error)
     return ERR_OK;
 }
 
-static bool says(const struct node_child *child, const char *name)
-{
-    uint64_t value = 0;
-    return stats_find(buf_span(&child->stats.text), name, &value) && value != 0;
-}
-
 /* What a bucket can't read, it can't pass on; and to vote, its log must name its disk. */
 static bool may_open(const struct node *node, struct buf *error)
 {
@@ -74,11 +67,11 @@ static bool may_open(const struct node *node, struct buf *error)
     else if (config->bucket.ids_count > 0)
         buf_printf(error, "bucket.ids is set: start this node without that\n");
     for (unsigned i = 1; i < node->supervisor.count && error->len == 0; i++) {
-        const struct node_child *child = &node->children[i];
+        const struct rec_bucketd_state *state = &node->children[i].stats.bucket;
         uint32_t bucket = node->supervisor.children[i].index;
-        if (says(child, "log_damaged"))
+        if (state->is_damaged || state->is_holed)
             buf_printf(error, "bucket %u is corrupt: restore a backup first\n", bucket);
-        else if (says(child, "disk_full"))
+        else if (state->is_disk_full)
             buf_printf(error, "the disk is full for bucket %u: free disk space first\n", bucket);
         else if (node->supervisor.children[i].state != CHILD_UP ||
                  !meta_had_log(node->meta, bucket))

@@ -22,6 +22,9 @@ struct node;
 
 /* What it answers to stats_req. */
 struct child_stats {
+    /* Of the last answer, by the child's kind; zeroed: none yet. */
+    struct rec_bucketd_state bucket;
+    struct rec_netd_state netd;
     struct buf text;                /* "name value\n" lines of the last answer; empty: none yet */
     uint64_t answered_ms;           /* when it came */
     uint64_t asked_id, answered_id; /* the last request and the last answer */
@@ -36,8 +39,8 @@ struct node_child {
     struct process *process; /* NULL: none runs */
     struct link *link;       /* NULL: lost, or let go */
     bool link_up;
-    bool alone; /* its process was started as a bucket's only copy, without a list of nodes */
-    bool comes; /* a new copy that isn't up to date yet: the node is ready without it */
+    bool alone;      /* its process was started as a bucket's only copy, without a list of nodes */
+    bool comes;      /* a new copy that isn't up to date yet: the node is ready without it */
     bool is_merging; /* It has a share of runs.bytes_per_s. */
     char link_path[IPC_PATH_LEN_MAX + 1];
     struct child_stats stats;
@@ -74,8 +77,8 @@ struct node {
     uint64_t meta_save_ms; /* not before: the last try failed */
     bool claim_untold;     /* netd doesn't know the directory's number yet */
     struct program netd, bucketd;
-    int open_config_fd; /* without secrets: those are netd's alone */
-    unsigned sharers;   /* of the caches: the buckets that this node is to hold */
+    int open_config_fd;           /* without secrets: those are netd's alone */
+    unsigned sharers;             /* of the caches: the buckets that this node is to hold */
     uint64_t assured_cache_bytes; /* see allowance_fit_caches */
     struct shelves shelves;
     struct ports ports;

@@ -30,14 +30,16 @@ void report_on_stats(struct node_child *child, const struct msg_stats_reply *rep
     stats->answered_id = reply->req_id;
     buf_clear(&stats->text, 4096);
     buf_append_span(&stats->text, reply->text);
-    uint64_t level = 0;
-    stats_find(reply->text, "ready", &level);
-    child->comes &= level == 0;
-    uint64_t appends = 0, reads = 0, ms = now_ms - stats->rated_ms;
+    struct span state = reply->state;
+    if (child->number == 0 && rec_next_netd_state(&state, &stats->netd) != ERR_OK)
+        stats->netd = (struct rec_netd_state){0};
+    if (child->number != 0 && rec_next_bucketd_state(&state, &stats->bucket) != ERR_OK)
+        stats->bucket = (struct rec_bucketd_state){0};
+    child->comes &= !stats->bucket.is_ready;
+    uint64_t appends = child->number == 0 ? stats->netd.appends : stats->bucket.appends;
+    uint64_t reads = stats->bucket.reads, ms = now_ms - stats->rated_ms;
     if (ms < RATE_MS_MIN)
         return;
-    stats_find(reply->text, "appends", &appends);
-    stats_find(reply->text, "reads", &reads);
     if (stats->rated_ms != 0) {
         stats->appends_per_ks = rate(appends, stats->appends, ms);
         stats->reads_per_ks = rate(reads, stats->reads, ms);
@@ -171,9 +173,8 @@ static unsigned pack_old_holds(const struct node *node, struct buf *problems)
 {
     unsigned count = 0;
     for (unsigned i = 1; i < node->supervisor.count; i++) {
-        uint64_t age_ms = 0;
+        uint64_t age_ms = node->children[i].stats.bucket.oldest_hold_ms;
         char text[160];
-        stats_find(buf_span(&node->children[i].stats.text), "oldest_hold_ms", &age_ms);
         if (node->supervisor.children[i].state != CHILD_UP || node->supervisor.children[i].silent ||
             age_ms < HOLD_MS_MAX)
             continue;
@@ -195,24 +196,18 @@ static void pack_text(struct buf *list, struct span text)
 static struct ready_word word_of(const struct node *node, unsigned number)
 {
     const struct supervised *c = &node->supervisor.children[number];
-    struct span text = buf_span(&node->children[number].stats.text);
-    uint64_t level = 0, stale = 0, damaged = 0, holed = 0, full = 0;
-    struct ready_word word = {
+    const struct child_stats *stats = &node->children[number].stats;
+    return (struct ready_word){
         .replicated = c->kind == CHILD_BUCKETD && config_has_others(node->config),
-        .told = stats_find(text, "ready", &level),
-        .untold = c->kind == CHILD_NETD && text.len == 0,
+        .told = stats->bucket.is_replicated,
+        .level = stats->bucket.is_ready,
+        .stale = stats->bucket.is_stale,
+        .damaged = stats->bucket.is_damaged,
+        .holed = stats->bucket.is_holed,
+        .full = stats->bucket.is_disk_full,
+        .untold = c->kind == CHILD_NETD && stats->text.len == 0,
+        .flush_waits_ms = stats->bucket.flush_waits_ms,
     };
-    stats_find(text, "stale", &stale);
-    stats_find(text, "damaged", &damaged);
-    stats_find(text, "holed", &holed);
-    stats_find(text, "disk_full", &full);
-    stats_find(text, "flush_waits_ms", &word.flush_waits_ms);
-    word.level = level != 0;
-    word.stale = stale != 0;
-    word.damaged = damaged != 0;
-    word.holed = holed != 0;
-    word.full = full != 0;
-    return word;
 }
 
 /* Returns the node's state. */
