@@ -46,6 +46,7 @@ struct config {
         char *credentials_provider, *credentials_url, *proxy, *sse, *sse_kms_key_id;
         bool virtual_hosted;
         uint64_t timeout_ms, interval_ms, bytes_per_s, undo_ms, storage_keeps_ms;
+        uint64_t scrub_bytes_per_s, scrub_interval_ms;
     } archive;
     struct {
         uint32_t count;
