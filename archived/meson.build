@@ -6,7 +6,7 @@ archive_core_lib = static_library('archive_core',
 # Formats and files, without a network.
 archive_formats_lib = static_library('archive_formats',
   'object/key.c', 'object/object.c', 'storage/access.c', 'storage/credentials.c', 'storage/reply.c',
-  'storage/sign.c',
+  'storage/retry.c', 'storage/sign.c',
   include_directories: root, dependencies: [crypto, expat, lz4, threads],
   link_with: [archive_core_lib, bucket_core_lib, common_lib])
 archived = executable('sierradb-archived', 'main.c',

@@ -4,17 +4,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
+#include "archived/storage/retry.h"
 #include "common/archive_url.h"
 #include "common/clock.h"
 
-#define BUCKET_DIGITS  5U
-#define TRIES_MAX      6U
-#define FIRST_PAUSE_US 100000U
+#define BUCKET_DIGITS 5U
 
-static bool is_repeated(struct storage *storage, enum request_method method, enum err err,
-                        unsigned *tries);
 static enum err list(struct storage *storage, const char *folder, storage_each_fn *each,
                      struct buf *found);
 static enum err has_objects(struct storage *storage, uint64_t generation, bool *ret_has);
@@ -51,41 +47,31 @@ struct storage_key storage_object_key(uint64_t generation, uint32_t bucket,
 enum err storage_put(struct storage *storage, const char *key, struct span bytes)
 {
     enum err err;
-    unsigned tries = 0;
+    struct retry retry = {0};
     do
         err = storage->ops->put(storage, key, bytes);
-    while (is_repeated(storage, REQUEST_PUT, err, &tries));
+    while (retry_after(&retry, storage, REQUEST_PUT, err));
     return err;
 }
 
 enum err storage_get(struct storage *storage, const char *key, uint64_t bytes_max, struct buf *to)
 {
     enum err err;
-    unsigned tries = 0;
+    struct retry retry = {0};
     do
         err = storage->ops->get(storage, key, bytes_max, to);
-    while (is_repeated(storage, REQUEST_GET, err, &tries));
+    while (retry_after(&retry, storage, REQUEST_GET, err));
     return err;
 }
 
 enum err storage_remove(struct storage *storage, const char *key)
 {
     enum err err;
-    unsigned tries = 0;
+    struct retry retry = {0};
     do
         err = storage->ops->remove(storage, key);
-    while (is_repeated(storage, REQUEST_DELETE, err, &tries));
+    while (retry_after(&retry, storage, REQUEST_DELETE, err));
     return err;
-}
-
-static bool is_repeated(struct storage *storage, enum request_method method, enum err err,
-                        unsigned *tries)
-{
-    access_count(storage->access, method, err == ERR_OK);
-    if (err != ERR_AGAIN || !storage->is_patient || ++*tries == TRIES_MAX)
-        return false;
-    usleep(FIRST_PAUSE_US << (*tries - 1));
-    return true;
 }
 
 /* `each` adds to `found`. Other threads may be writing to this folder. */
@@ -93,13 +79,13 @@ static enum err list(struct storage *storage, const char *folder, storage_each_f
                      struct buf *found)
 {
     enum err err;
-    unsigned tries = 0;
+    struct retry retry = {0};
     const bool writes = storage->writes;
     storage->writes = false;
     do {
         found->len = 0;
         err = storage->ops->list(storage, folder, each, found);
-    } while (is_repeated(storage, REQUEST_LIST, err, &tries));
+    } while (retry_after(&retry, storage, REQUEST_LIST, err));
     storage->writes = writes;
     return err;
 }
@@ -118,12 +104,12 @@ enum err storage_read_listing(struct storage *storage, uint64_t generation, uint
                               struct listing *listing)
 {
     enum err err;
-    unsigned tries = 0;
+    struct retry retry = {0};
     do {
         listing_release(listing);
         err = storage->ops->list(storage, storage_key(generation, bucket, "").text, on_listed,
                                  listing);
-    } while (is_repeated(storage, REQUEST_LIST, err, &tries));
+    } while (retry_after(&retry, storage, REQUEST_LIST, err));
     listing_sort(listing);
     return err;
 }
