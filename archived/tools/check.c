@@ -72,7 +72,7 @@ static void check_cuts(struct checking *checking)
 }
 
 static enum err check_object(struct checking *checking, uint32_t bucket,
-                             const struct object_name *name, struct ends *ends,
+                             const struct object_name *name, struct boundaries *boundaries,
                              struct archive_text *problem)
 {
     const struct archive *archive = checking->archive;
@@ -80,16 +80,16 @@ static enum err check_object(struct checking *checking, uint32_t bucket,
     struct wal_record record;
     bool agrees = true;
     enum err err = archive_fetch(archive, archive->storage, bucket, name, reader, problem);
-    ends_seek(ends, name->after + 1);
+    boundaries_seek(boundaries, name->after + 1);
     while (err == ERR_OK && reader->point.idx < name->last) {
         err = archive_next(archive, bucket, reader, &record, problem);
-        agrees &= ends_agree(ends, &archive->access->key, &reader->point);
+        agrees &= err != ERR_OK || boundaries_match(boundaries, &archive->access->key, &reader->point);
     }
     return err == ERR_OK && !agrees ? ERR_EXISTS : err;
 }
 
 /* `content` marks the objects that were read. */
-static enum err list_again(struct checking *checking, uint32_t bucket, struct ends *ends)
+static enum err list_again(struct checking *checking, uint32_t bucket, struct boundaries *boundaries)
 {
     struct archive *archive = checking->archive;
     struct listing before = archive->listings[bucket];
@@ -102,8 +102,7 @@ static enum err list_again(struct checking *checking, uint32_t bucket, struct en
         listing_at(listing, i)->content = known != NULL ? known->content : CONTENT_UNKNOWN;
     }
     listing_release(&before);
-    ends_release(ends);
-    ends_init(ends, listing);
+    boundaries_collect(boundaries, listing);
     return err != ERR_OK && !archive_fail(archive) ? err : ERR_OK;
 }
 
@@ -112,20 +111,20 @@ static enum err check_objects(struct checking *checking, uint32_t bucket)
 {
     const struct listing *listing = &checking->archive->listings[bucket];
     struct archive_text problem;
-    struct ends ends;
-    bool has_fork = forks_are_evident(listing);
+    struct boundaries boundaries = {0};
+    bool has_fork = forks_show_in_names(listing);
     enum err failed = ERR_OK;
-    ends_init(&ends, listing);
+    boundaries_collect(&boundaries, listing);
     for (size_t i = 0; i < listing_count(listing) && failed == ERR_OK;) {
         const struct listed object = *listing_at(listing, i);
         listing_at(listing, i++)->content = CONTENT_SAME;
         if (object.content != CONTENT_UNKNOWN)
             continue;
-        const enum err err = check_object(checking, bucket, &object.name, &ends, &problem);
+        const enum err err = check_object(checking, bucket, &object.name, &boundaries, &problem);
         progress_add(&checking->progress, object.bytes);
         has_fork |= err == ERR_EXISTS;
         if (err == ERR_NOTFOUND) {
-            failed = list_again(checking, bucket, &ends);
+            failed = list_again(checking, bucket, &boundaries);
             i = 0;
         }
         if (err == ERR_CORRUPT || (err == ERR_NOTFOUND && listing_find(listing, &object.name)))
@@ -135,7 +134,7 @@ static enum err check_objects(struct checking *checking, uint32_t bucket)
             failed = err;
         }
     }
-    ends_release(&ends);
+    boundaries_release(&boundaries);
     if (archive_find_gap(checking->archive, bucket, &problem))
         json_array_append_new(checking->problems, json_string(problem.text));
     if (has_fork)

@@ -1,25 +1,37 @@
-/* A bucket may have objects of two histories, if two stores have written to one generation. */
+/* Forks: a bucket has objects of two histories if two stores have written to one generation.
+ *
+ * The log's hash chain identifies a history up to an entry. Each name has the chain at both
+ * boundaries of its object. So a bucket has one history if and only if every boundary lies on the
+ * log that its objects make up. Two tests follow from that:
+ *
+ * 1. Without a download: two boundaries at the same entry have different chains.
+ * 2. While entries are read: the chain after an entry differs from that of a boundary there. This
+ *    also finds forks whose objects never end at the same entry.
+ *
+ * A restore refuses a fork, unless `--end` selects one history (forks_select). */
 #pragma once
 
 #include "archived/tools/archive.h"
 
-/* The ends of all objects. Each must lie in the log that is read. */
-struct ends {
-    struct buf points; /* struct wal_point, ascending; chains are as in names */
-    size_t next;
+/* The boundaries of all objects that aren't foreign, and a cursor that moves with a reader. */
+struct boundaries {
+    struct buf points; /* struct wal_point, by idx; their chains are as in names */
+    size_t next;       /* the first one that the reader hasn't passed */
 };
 
-void ends_init(struct ends *ends, const struct listing *listing);
-void ends_release(struct ends *ends);
-/* The entries from this one on follow. */
-void ends_seek(struct ends *ends, uint64_t idx);
-/* For each entry in turn. False: an object of another history ends here. */
-bool ends_agree(struct ends *ends, const struct archive_key *key, const struct wal_point *point);
+/* Replaces what it had. Zeroed is valid for this and for boundaries_release. */
+void boundaries_collect(struct boundaries *boundaries, const struct listing *listing);
+void boundaries_release(struct boundaries *boundaries);
+/* The reader's next entry is this one. */
+void boundaries_seek(struct boundaries *boundaries, uint64_t idx);
+/* Test 2, for each entry in turn. False: an object of another history begins or ends here. */
+bool boundaries_match(struct boundaries *boundaries, const struct archive_key *key,
+                      const struct wal_point *point);
 
-/* The names alone prove a fork. Otherwise it may still show when the objects are read. */
-bool forks_are_evident(const struct listing *listing);
+/* Test 1. */
+bool forks_show_in_names(const struct listing *listing);
 /* Lists on stderr where the bucket's histories end. */
-void forks_explain(const struct archive *archive, uint32_t bucket);
-/* `--end`: chains with commas between. In each bucket that has an object with one of them, all that
- * doesn't lead there becomes foreign. False: a message went to stderr. */
-bool forks_follow(struct archive *archive, struct span list);
+void forks_print_tips(const struct archive *archive, uint32_t bucket);
+/* Applies `--end`, a list of chains with commas between. Each is the tip of a history in some
+ * bucket, whose other objects become foreign. False: a message went to stderr. */
+bool forks_select(struct archive *archive, struct span list);

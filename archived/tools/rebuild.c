@@ -18,7 +18,7 @@ struct work {
     const struct archive *archive;
     struct storage *storage;
     struct listing *listing;
-    struct ends ends;
+    struct boundaries boundaries;
     struct object_reader reader;
     struct buf copies; /* struct object_reader: other objects with the entries at hand */
     struct disk *disk;
@@ -53,7 +53,7 @@ void rebuild_log(struct rebuilding *rebuilding, struct storage *storage, const s
     enum err err = work.disk != NULL ? work.disk->ops->mkdir(work.disk, "segments") : ERR_IO;
     if (err == ERR_OK)
         err = wal_start_read(work.disk, &work.wal, 0, &work.start.state, &work.start.config);
-    ends_init(&work.ends, work.listing);
+    boundaries_collect(&work.boundaries, work.listing);
     if (err == ERR_OK)
         err = take_objects(&work);
     const enum err sealed = err == ERR_OK || err == ERR_CORRUPT ? seal_segment(&work) : ERR_OK;
@@ -68,7 +68,7 @@ void rebuild_log(struct rebuilding *rebuilding, struct storage *storage, const s
     if (work.disk != NULL)
         disk_posix_close(work.disk);
     free(work.start.state.next_seq);
-    ends_release(&work.ends);
+    boundaries_release(&work.boundaries);
     object_reader_release(&work.reader);
     buf_release(&work.copies);
     buf_release(&work.entry);
@@ -100,8 +100,7 @@ static enum err take_objects(struct work *work)
             memcpy(out->problem.text, work->storage->error, sizeof work->storage->error);
             return err;
         }
-        ends_release(&work->ends);
-        ends_init(&work->ends, work->listing);
+        boundaries_collect(&work->boundaries, work->listing);
     }
     out->problem.text[0] = '\0';
     return ERR_OK;
@@ -113,7 +112,7 @@ static enum err take_piece(struct work *work, struct object_name name, uint64_t 
     struct object_reader *reader = &work->reader;
     enum err err =
         archive_fetch(work->archive, work->storage, out->bucket, &name, reader, &out->problem);
-    ends_seek(&work->ends, out->last.idx + 1);
+    boundaries_seek(&work->boundaries, out->last.idx + 1);
     uint64_t bytes = 0;
     while (err == ERR_OK && reader->point.idx < last) {
         struct wal_record record;
@@ -122,7 +121,7 @@ static enum err take_piece(struct work *work, struct object_name name, uint64_t 
         err = archive_next(work->archive, out->bucket, reader, &record, &out->problem);
         if (err != ERR_OK || reader->point.idx <= out->last.idx)
             continue;
-        if (!ends_agree(&work->ends, &work->archive->access->key, &reader->point))
+        if (!boundaries_match(&work->boundaries, &work->archive->access->key, &reader->point))
             return ERR_EXISTS;
         out->data_format = max_u64(out->data_format, reader->head.data_format);
         bytes += record.bytes.len;

@@ -49,7 +49,7 @@ int unpack_run(struct archive *archive, const struct log *log)
                                   .dir = strndup((const char *)task->dir.ptr, task->dir.len)};
     pthread_mutex_init(&unpacking.lock, NULL);
     bool is_done = archive_choose(archive) && archive_list(archive) &&
-                   forks_follow(archive, task->end) && archive_identify(archive) &&
+                   forks_select(archive, task->end) && archive_identify(archive) &&
                    check_buckets(&unpacking) && find_cut(&unpacking);
     if (is_done && task->task == ARCHIVE_TASK_UNPACK)
         is_done = rebuild_all(&unpacking) && write_facts(&unpacking);
@@ -85,8 +85,8 @@ static bool check_buckets(const struct unpacking *unpacking)
     bool is_whole = true;
     for (uint32_t i = 0; i < archive->head.bucket_count; i++) {
         struct archive_text gap;
-        if (forks_are_evident(&archive->listings[i])) {
-            forks_explain(archive, i);
+        if (forks_show_in_names(&archive->listings[i])) {
+            forks_print_tips(archive, i);
             has_fork = true;
         } else if (archive_find_gap(archive, i, &gap) && !truncates(unpacking, i)) {
             is_whole = refuse_damage(gap.text, i);
@@ -272,7 +272,7 @@ static bool rebuild_all(struct unpacking *unpacking)
         }
         is_whole = false;
         if (bucket->err == ERR_EXISTS) {
-            forks_explain(archive, i);
+            forks_print_tips(archive, i);
             refuse_fork();
         } else if (bucket->err == ERR_CORRUPT) {
             (void)refuse_damage(bucket->problem.text, i);
