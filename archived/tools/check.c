@@ -83,13 +83,15 @@ static enum err check_object(struct checking *checking, uint32_t bucket,
     boundaries_seek(boundaries, name->after + 1);
     while (err == ERR_OK && reader->point.idx < name->last) {
         err = archive_next(archive, bucket, reader, &record, problem);
-        agrees &= err != ERR_OK || boundaries_match(boundaries, &archive->access->key, &reader->point);
+        agrees &=
+            err != ERR_OK || boundaries_match(boundaries, &archive->access->key, &reader->point);
     }
     return err == ERR_OK && !agrees ? ERR_EXISTS : err;
 }
 
 /* `content` marks the objects that were read. */
-static enum err list_again(struct checking *checking, uint32_t bucket, struct boundaries *boundaries)
+static enum err list_again(struct checking *checking, uint32_t bucket,
+                           struct boundaries *boundaries)
 {
     struct archive *archive = checking->archive;
     struct listing before = archive->listings[bucket];
