@@ -22,7 +22,7 @@ operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'opera
   include_directories: root, dependencies: [jansson, crypto], link_with: [link_lib, proto_lib, common_lib])
 # Reads and writes logs beside a bucket's own process.
 log_files_lib = static_library('log_files', '../bucketd/disk_direct.c', '../bucketd/disk_posix.c',
-  'backup/horizon.c', 'files/disk_read.c',
+  'backup/cut_point.c', 'files/disk_read.c',
   include_directories: root, link_with: [bucket_core_lib, common_lib])
 sierradb = executable('sierradb', 'main.c', 'check_files.c',
   '../archived/object/key.c', '../archived/storage/access.c', '../archived/storage/credentials.c',

@@ -84,7 +84,7 @@ ROOMS = {
     "archived/core": "",
     "archived/object": "archived/core/name.h bucketd/core/log",
     "archived/storage": "archived/core/listing.h archived/object/key.h",
-    "archived/ship": "archived/core archived/object archived/storage bucketd/core/log supervisor/backup/horizon.h"
+    "archived/ship": "archived/core archived/object archived/storage bucketd/core/log supervisor/backup/cut_point.h"
                      " supervisor/files/disk_read.h supervisor/operator/control_client.h",
     "archived/tools": "archived/object archived/storage bucketd/core/log bucketd/core/repair/rewrite.h"
                       " bucketd/disk_posix.h supervisor/node/datadir.h supervisor/operator",

@@ -4,7 +4,7 @@
 
 #include "bucketd/core/log/prepare.h"
 #include "bucketd/core/log/segment.h"
-#include "supervisor/backup/horizon.h"
+#include "supervisor/backup/cut_point.h"
 #include "supervisor/files/disk_read.h"
 
 /* One reading on its way. */
@@ -271,7 +271,7 @@ static enum err look_ahead(struct pass *pass, uint64_t last,
 static bool find_cut(struct pass *pass, const struct wal_entry *entry, uint64_t *end)
 {
     uint64_t position;
-    if (!horizon_position(entry, &position))
+    if (!cut_point_position(entry, &position))
         return true;
     if (position <= pass->reading->step->cut.position)
         *end = entry->head->idx;

@@ -6,7 +6,7 @@
 
 #include "bucketd/core/log/segment.h"
 #include "common/layout.h"
-#include "supervisor/backup/horizon.h"
+#include "supervisor/backup/cut_point.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/operator/connection.h"
 
@@ -18,7 +18,7 @@ static bool are_committed(const struct points *points);
 static const char *ask_position(const struct options *options, uint64_t *ret_position);
 static const char *read_position(struct resp_client *client, uint64_t *ret_position);
 static bool are_of_same_buckets(const struct points *one, const struct points *other);
-static enum err move_point(struct horizon_search search, const struct point *second,
+static enum err move_point(struct cut_point_search search, const struct point *second,
                            struct point *point);
 
 void align_ask(const struct options *options, const struct config *config,
@@ -46,7 +46,7 @@ void align_points(struct alignment *alignment, const char *dir, const struct wal
         struct wal_config config = *wal;
         config.bucket = first->list[i].bucket;
         const struct layout_path path = layout_bucket(dir, config.bucket);
-        const struct horizon_search search = {
+        const struct cut_point_search search = {
             .disk = disk_read_open(path.text), .wal = &config, .position = alignment->position};
         enum err err = ERR_AGAIN;
         for (unsigned searches = 0; searches < SEARCHES_MAX && err != ERR_OK; searches++)
@@ -119,26 +119,26 @@ static bool are_of_same_buckets(const struct points *one, const struct points *o
 }
 
 /* The chain of the second point proves that the entries before it are the committed ones. */
-static enum err move_point(struct horizon_search search, const struct point *second,
+static enum err move_point(struct cut_point_search search, const struct point *second,
                            struct point *point)
 {
     if (second->idx <= point->idx)
         return ERR_OK;
     const struct format_salt salt = wal_salt(search.wal, 0);
     struct newest_record newest;
-    struct horizon horizon;
+    struct cut_point cut;
     enum err err = wal_newest_read(search.disk, &salt, &newest);
     if (err != ERR_OK)
         return err;
     search.segment = newest.segment;
     search.after_idx = point->idx;
     search.last_idx = second->idx;
-    err = horizon_find(&search, &horizon);
-    if (err == ERR_OK && horizon.last_chain != second->chain)
+    err = cut_point_find(&search, &cut);
+    if (err == ERR_OK && cut.last_chain != second->chain)
         err = ERR_CORRUPT;
-    if (err == ERR_OK && horizon.last.idx != 0) {
-        point->idx = horizon.last.idx;
-        point->chain = horizon.last.chain;
+    if (err == ERR_OK && cut.last.idx != 0) {
+        point->idx = cut.last.idx;
+        point->chain = cut.last.chain;
     }
     return err;
 }

@@ -7,7 +7,7 @@
 #include "bucketd/core/groups/changes.h"
 #include "bucketd/core/log/entries.h"
 #include "proto/key.h"
-#include "supervisor/backup/horizon.h"
+#include "supervisor/backup/cut_point.h"
 
 struct reading {
     struct lifetimes *lifetimes;
@@ -78,7 +78,7 @@ static bool read_segment(struct reading *reading, struct entries *entries, uint6
             .bytes = span_of(bytes.ptr + sizeof head, bytes.len - sizeof head)};
         if (head.kind == ENTRY_GROUP)
             note_edges(reading, &entry);
-        if (!horizon_position(&entry, &position))
+        if (!cut_point_position(&entry, &position))
             continue;
         if (position > reading->position)
             return false;

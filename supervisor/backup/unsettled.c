@@ -8,7 +8,7 @@
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/prepare.h"
 #include "bucketd/core/repair/rewrite.h"
-#include "supervisor/backup/horizon.h"
+#include "supervisor/backup/cut_point.h"
 
 /* adopt_log gives the disk its id. */
 #define DISK_ID_FOR_NOW 1U
@@ -88,21 +88,21 @@ enum err unsettled_decide(struct unsettled *unsettled, const struct unsettled_lo
                           uint64_t last_idx)
 {
     const struct wal_config *wal = deciding->wal;
-    struct horizon horizon;
-    struct horizon_search search = {.disk = deciding->disk,
-                                    .wal = wal,
-                                    .position = UINT64_MAX,
-                                    .last_idx = last_idx,
-                                    .segment = deciding->segments - 1,
-                                    .on_beyond = note_part,
-                                    .ctx = unsettled};
+    struct cut_point cut;
+    struct cut_point_search search = {.disk = deciding->disk,
+                                      .wal = wal,
+                                      .position = UINT64_MAX,
+                                      .last_idx = last_idx,
+                                      .segment = deciding->segments - 1,
+                                      .on_beyond = note_part,
+                                      .ctx = unsettled};
     for (size_t i = 0; i < count_of(unsettled); i++) {
         const struct unsettled_prepare *prepare = prepare_at(unsettled, i);
         const uint32_t partition = uuid_hash(&prepare->commit_event) % wal->partition_count;
         if (prepare->ends_well && bucket_of(partition, wal->bucket_count) == wal->bucket)
             search.position = min_u64(search.position, prepare->position);
     }
-    return search.position == UINT64_MAX ? ERR_OK : horizon_find(&search, &horizon);
+    return search.position == UINT64_MAX ? ERR_OK : cut_point_find(&search, &cut);
 }
 
 enum err unsettled_write(const struct unsettled *unsettled, const struct unsettled_log *log,

@@ -11,7 +11,7 @@
 #include "common/data_format.h"
 #include "common/stream_name.h"
 #include "common/time_unit.h"
-#include "supervisor/backup/horizon.h"
+#include "supervisor/backup/cut_point.h"
 #include "supervisor/backup/prefix.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/escaped.h"
@@ -263,46 +263,46 @@ static bool parse_time(const char *text, uint64_t *ret_position)
 static enum err cut_segments(struct until *until, struct disk *disk, const struct wal_config *wal,
                              struct choice *choice)
 {
-    const struct horizon_search search = {.disk = disk,
-                                          .wal = wal,
-                                          .position = until->position,
-                                          .after_idx = LOG_BEGUN_IDX - 1,
-                                          .last_idx = choice->idx,
-                                          .segment = choice->segments - 1,
-                                          .on_beyond = note_erasures,
-                                          .ctx = until};
-    struct horizon horizon;
+    const struct cut_point_search search = {.disk = disk,
+                                            .wal = wal,
+                                            .position = until->position,
+                                            .after_idx = LOG_BEGUN_IDX - 1,
+                                            .last_idx = choice->idx,
+                                            .segment = choice->segments - 1,
+                                            .on_beyond = note_erasures,
+                                            .ctx = until};
+    struct cut_point cut;
     struct log_end end;
     if (choice->idx <= LOG_BEGUN_IDX)
         return ERR_OK;
-    enum err err = horizon_find(&search, &horizon);
+    enum err err = cut_point_find(&search, &cut);
     if (err != ERR_OK)
         return err;
-    if (horizon.last.idx == 0)
-        horizon.last = (struct wal_point){.idx = LOG_BEGUN_IDX, .chain = horizon.first_chain};
+    if (cut.last.idx == 0)
+        cut.last = (struct wal_point){.idx = LOG_BEGUN_IDX, .chain = cut.first_chain};
     const struct lifetime_edge *edge =
         lifetimes_last_kept(&until->lifetimes, wal->bucket, choice->idx);
-    if (edge != NULL && edge->entry.idx > horizon.last.idx) {
-        horizon.last = edge->entry;
-        horizon.segment = edge->segment;
+    if (edge != NULL && edge->entry.idx > cut.last.idx) {
+        cut.last = edge->entry;
+        cut.segment = edge->segment;
     }
-    if (choice->kept.idx > horizon.last.idx) {
-        horizon.last = choice->kept;
-        horizon.segment = choice->kept_segment;
+    if (choice->kept.idx > cut.last.idx) {
+        cut.last = choice->kept;
+        cut.segment = choice->kept_segment;
     }
     if (until->has_prepares && !choice->lacks_emptied_prepares)
         unsettled_read(&until->unsettled[wal->bucket],
-                       &(struct unsettled_log){disk, wal, choice->segments}, horizon.last.idx);
-    if (horizon.last.idx == choice->idx && choice->source->is_unpacked)
+                       &(struct unsettled_log){disk, wal, choice->segments}, cut.last.idx);
+    if (cut.last.idx == choice->idx && choice->source->is_unpacked)
         return ERR_OK;
     const struct prefix prefix = {.from = disk,
                                   .to = disk,
                                   .wal = wal,
-                                  .segment = horizon.segment,
-                                  .idx = horizon.last.idx,
-                                  .chain = horizon.last.chain};
+                                  .segment = cut.segment,
+                                  .idx = cut.last.idx,
+                                  .chain = cut.last.chain};
     err = prefix_write(&prefix, &end);
-    while (err == ERR_OK && choice->segments > horizon.segment + 1) {
+    while (err == ERR_OK && choice->segments > cut.segment + 1) {
         char name[32];
         err = wal_dir_remove(disk, wal_segment_dir(--choice->segments, name), false);
     }

@@ -7,7 +7,7 @@
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/repair/rewrite.h"
 #include "proto/messages.h"
-#include "supervisor/backup/horizon.h"
+#include "supervisor/backup/cut_point.h"
 #include "tests/unit/bucketd/wal_support.h"
 
 #define PARTITIONS 4U
@@ -137,16 +137,16 @@ END_TEST
 START_TEST(a_prepare_counts_as_a_transaction_where_a_log_is_cut)
 {
     struct mem_disk *mem = mem_disk_new();
-    struct horizon horizon;
-    struct horizon_search search = {.disk = log_up_to(mem, SETTLED).disk,
-                                    .wal = &config,
-                                    .position = PREPARED,
-                                    .last_idx = SETTLED};
-    ck_assert_int_eq(horizon_find(&search, &horizon), ERR_OK);
-    ck_assert_uint_eq(horizon.last.idx, PREPARE);
+    struct cut_point cut;
+    struct cut_point_search search = {.disk = log_up_to(mem, SETTLED).disk,
+                                      .wal = &config,
+                                      .position = PREPARED,
+                                      .last_idx = SETTLED};
+    ck_assert_int_eq(cut_point_find(&search, &cut), ERR_OK);
+    ck_assert_uint_eq(cut.last.idx, PREPARE);
     search.position--;
-    ck_assert_int_eq(horizon_find(&search, &horizon), ERR_OK);
-    ck_assert_uint_eq(horizon.last.idx, 0);
+    ck_assert_int_eq(cut_point_find(&search, &cut), ERR_OK);
+    ck_assert_uint_eq(cut.last.idx, 0);
     mem_disk_free(mem);
 }
 END_TEST

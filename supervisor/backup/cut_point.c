@@ -1,14 +1,14 @@
 /* Searches a log for a position. */
-#include "supervisor/backup/horizon.h"
+#include "supervisor/backup/cut_point.h"
 
 #include "bucketd/core/log/entries.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/prepare.h"
 
-static enum err search_segment(const struct horizon_search *search, struct entries *entries,
-                               uint64_t last_idx, struct horizon *horizon);
+static enum err search_segment(const struct cut_point_search *search, struct entries *entries,
+                               uint64_t last_idx, struct cut_point *cut);
 
-bool horizon_position(const struct wal_entry *entry, uint64_t *ret_position)
+bool cut_point_position(const struct wal_entry *entry, uint64_t *ret_position)
 {
     struct event_read first;
     struct prepare prepare;
@@ -33,31 +33,31 @@ bool horizon_position(const struct wal_entry *entry, uint64_t *ret_position)
     return false;
 }
 
-enum err horizon_find(const struct horizon_search *search, struct horizon *ret_horizon)
+enum err cut_point_find(const struct cut_point_search *search, struct cut_point *ret_cut)
 {
-    struct horizon horizon = {.segment = search->segment + 1};
+    struct cut_point cut = {.segment = search->segment + 1};
     uint64_t last_idx = search->last_idx;
     enum err err = ERR_OK;
-    while (err == ERR_OK && horizon.last.idx == 0 && last_idx > search->after_idx) {
+    while (err == ERR_OK && cut.last.idx == 0 && last_idx > search->after_idx) {
         struct entries entries;
-        if (horizon.segment-- == 0)
+        if (cut.segment-- == 0)
             return ERR_CORRUPT;
-        err = entries_open(&entries, search->disk, search->wal, horizon.segment);
+        err = entries_open(&entries, search->disk, search->wal, cut.segment);
         if (err != ERR_OK)
             break;
         const uint64_t before = entries.idx;
         entries.idx = max_u64(before, search->after_idx);
-        err = search_segment(search, &entries, last_idx, &horizon);
+        err = search_segment(search, &entries, last_idx, &cut);
         entries_close(&entries);
         last_idx = min_u64(last_idx, before);
     }
     if (err == ERR_OK)
-        *ret_horizon = horizon;
+        *ret_cut = cut;
     return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
 }
 
-static enum err search_segment(const struct horizon_search *search, struct entries *entries,
-                               uint64_t last_idx, struct horizon *horizon)
+static enum err search_segment(const struct cut_point_search *search, struct entries *entries,
+                               uint64_t last_idx, struct cut_point *cut)
 {
     while (entries->idx < last_idx) {
         struct entry_head head;
@@ -66,16 +66,16 @@ static enum err search_segment(const struct horizon_search *search, struct entri
         if (err != ERR_OK)
             return err;
         if (head.idx == search->after_idx + 1)
-            horizon->first_chain = head.chain;
+            cut->first_chain = head.chain;
         if (head.idx == search->last_idx)
-            horizon->last_chain = head.chain;
+            cut->last_chain = head.chain;
         const struct wal_entry entry = {
             .head = &head, .bytes = span_of(bytes.ptr + sizeof head, bytes.len - sizeof head)};
         uint64_t position;
-        if (!horizon_position(&entry, &position))
+        if (!cut_point_position(&entry, &position))
             continue;
         if (position <= search->position)
-            horizon->last = (struct wal_point){head.idx, head.term, head.chain};
+            cut->last = (struct wal_point){head.idx, head.term, head.chain};
         else if (search->on_beyond != NULL)
             search->on_beyond(search->ctx, &entry);
     }

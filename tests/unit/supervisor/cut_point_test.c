@@ -1,6 +1,6 @@
 /* Where a position cuts a log that has several segments, events without positions, and dead
  * entries. */
-#include "supervisor/backup/horizon.h"
+#include "supervisor/backup/cut_point.h"
 #include "tests/unit/bucketd/wal_support.h"
 
 #define ENTRIES   60U
@@ -40,13 +40,13 @@ static void count(void *ctx, const struct wal_entry *entry)
     ++*(uint64_t *)ctx;
 }
 
-static struct horizon_search search_of(const struct run *run, uint64_t position)
+static struct cut_point_search search_of(const struct run *run, uint64_t position)
 {
-    return (struct horizon_search){.disk = &run->mem->disk,
-                                   .wal = &run->config,
-                                   .position = position,
-                                   .last_idx = wal_last_idx(run->wal),
-                                   .segment = wal_segment(run->wal)};
+    return (struct cut_point_search){.disk = &run->mem->disk,
+                                     .wal = &run->config,
+                                     .position = position,
+                                     .last_idx = wal_last_idx(run->wal),
+                                     .segment = wal_segment(run->wal)};
 }
 
 START_TEST(the_cut_is_behind_the_last_transaction_that_begins_at_or_below)
@@ -54,16 +54,16 @@ START_TEST(the_cut_is_behind_the_last_transaction_that_begins_at_or_below)
     struct run *run = log_new();
     for (uint64_t idx = RUN_FIRST_STAMPED; idx <= wal_last_idx(run->wal); idx++) {
         for (uint64_t below = 0; below < 2; below++) {
-            struct horizon_search search = search_of(run, first_position(run, idx) - below);
-            struct horizon horizon;
+            struct cut_point_search search = search_of(run, first_position(run, idx) - below);
+            struct cut_point cut;
             uint64_t beyond = 0;
             search.on_beyond = count;
             search.ctx = &beyond;
-            ck_assert_int_eq(horizon_find(&search, &horizon), ERR_OK);
-            ck_assert_uint_eq(horizon.last.idx, idx - below);
-            ck_assert_uint_eq(horizon.segment, run->segments[idx - below]);
-            ck_assert_uint_eq(horizon.last_chain, wal_last_chain(run->wal));
-            ck_assert_uint_eq(beyond, search.last_idx - horizon.last.idx);
+            ck_assert_int_eq(cut_point_find(&search, &cut), ERR_OK);
+            ck_assert_uint_eq(cut.last.idx, idx - below);
+            ck_assert_uint_eq(cut.segment, run->segments[idx - below]);
+            ck_assert_uint_eq(cut.last_chain, wal_last_chain(run->wal));
+            ck_assert_uint_eq(beyond, search.last_idx - cut.last.idx);
         }
     }
     run_free(run);
@@ -73,17 +73,17 @@ END_TEST
 START_TEST(only_the_given_entries_count)
 {
     struct run *run = log_new();
-    struct horizon_search search = search_of(run, POSITION_MAX);
-    struct horizon horizon;
+    struct cut_point_search search = search_of(run, POSITION_MAX);
+    struct cut_point cut;
     search.after_idx = 10;
     search.last_idx = 20;
-    ck_assert_int_eq(horizon_find(&search, &horizon), ERR_OK);
-    ck_assert_uint_eq(horizon.last.idx, 20);
+    ck_assert_int_eq(cut_point_find(&search, &cut), ERR_OK);
+    ck_assert_uint_eq(cut.last.idx, 20);
     search.position = first_position(run, 10);
-    ck_assert_int_eq(horizon_find(&search, &horizon), ERR_OK);
-    ck_assert_uint_eq(horizon.last.idx, 0);
+    ck_assert_int_eq(cut_point_find(&search, &cut), ERR_OK);
+    ck_assert_uint_eq(cut.last.idx, 0);
     search.last_idx = wal_last_idx(run->wal) + 1;
-    ck_assert_int_eq(horizon_find(&search, &horizon), ERR_CORRUPT);
+    ck_assert_int_eq(cut_point_find(&search, &cut), ERR_CORRUPT);
     run_free(run);
 }
 END_TEST
@@ -91,15 +91,15 @@ END_TEST
 START_TEST(corruption_matters_only_on_the_way_to_the_cut)
 {
     struct run *run = log_new();
-    struct horizon horizon;
+    struct cut_point cut;
     const uint64_t idx = RUN_FIRST_STAMPED;
     char path[48];
     wal_data_path(run->segments[idx], false, path);
     mem_disk_bytes(run->mem, path)->ptr[run->positions[idx][0]] ^= 1;
-    struct horizon_search search = search_of(run, POSITION_MAX);
-    ck_assert_int_eq(horizon_find(&search, &horizon), ERR_OK);
+    struct cut_point_search search = search_of(run, POSITION_MAX);
+    ck_assert_int_eq(cut_point_find(&search, &cut), ERR_OK);
     search.position = first_position(run, idx - 1);
-    ck_assert_int_eq(horizon_find(&search, &horizon), ERR_CORRUPT);
+    ck_assert_int_eq(cut_point_find(&search, &cut), ERR_CORRUPT);
     run_free(run);
 }
 END_TEST
@@ -109,5 +109,5 @@ int main(void)
     const TTest *const all[] = {the_cut_is_behind_the_last_transaction_that_begins_at_or_below,
                                 only_the_given_entries_count,
                                 corruption_matters_only_on_the_way_to_the_cut};
-    return run_tests("horizon", all, sizeof all / sizeof all[0]);
+    return run_tests("cut_point", all, sizeof all / sizeof all[0]);
 }

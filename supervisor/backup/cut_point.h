@@ -5,7 +5,7 @@
 
 #include "bucketd/core/log/log.h"
 
-struct horizon_search {
+struct cut_point_search {
     struct disk *disk; /* the bucket's directory */
     const struct wal_config *wal;
     uint64_t position;
@@ -17,7 +17,7 @@ struct horizon_search {
     void *ctx;
 };
 
-struct horizon {
+struct cut_point {
     struct wal_point last; /* that transaction; idx 0: it isn't among these entries */
     uint64_t segment;      /* in which it stands */
     /* The chains behind the first and the last entry that were looked at. */
@@ -25,7 +25,8 @@ struct horizon {
 };
 
 /* Where a transaction begins, or a prepare's position. False: it is another kind of entry. */
-bool horizon_position(const struct wal_entry *entry, uint64_t *ret_position);
+bool cut_point_position(const struct wal_entry *entry, uint64_t *ret_position);
 /* Reads from the newest segment back to the one with the cut. Events without a position are below
  * every position. ERR_CORRUPT: an entry on the way is corrupt or missing; ERR_IO. */
-enum err horizon_find(const struct horizon_search *search, struct horizon *ret_horizon) MUST_CHECK;
+enum err cut_point_find(const struct cut_point_search *search,
+                        struct cut_point *ret_cut) MUST_CHECK;
