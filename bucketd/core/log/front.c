@@ -132,6 +132,17 @@ static enum err header_compare(const struct segment_header *header, const struct
     return ERR_OK;
 }
 
+/* bytes: one copy, of checkpoint_len(slots). False: it is corrupt. */
+static bool checkpoint_decode(const uint8_t *bytes, uint32_t base, uint32_t slots,
+                              struct checkpoint *checkpoint)
+{
+    memcpy(checkpoint, bytes, sizeof *checkpoint);
+    return checkpoint->magic == CHECKPOINT_MAGIC && checkpoint->partitions == slots &&
+           checkpoint->crc == wal_crc_struct(base, FORMAT_BLOCK, bytes, checkpoint_len(slots),
+                                             offsetof(struct checkpoint, crc)) &&
+           checkpoint_plausible(checkpoint);
+}
+
 static enum err checkpoint_read(struct wal_reader *reader, uint32_t base, struct wal_front *ret,
                                 uint64_t **ret_next_seq, struct buf *what)
 {
@@ -144,13 +155,8 @@ static enum err checkpoint_read(struct wal_reader *reader, uint32_t base, struct
             wal_reader_get(reader, FORMAT_BLOCK + copy * align_up(len, FORMAT_BLOCK), len, &bytes);
         if (err != ERR_OK && err != ERR_TRUNCATED)
             return err;
-        struct checkpoint checkpoint = {0};
-        if (err == ERR_OK)
-            memcpy(&checkpoint, bytes, sizeof checkpoint);
-        if (checkpoint.magic != CHECKPOINT_MAGIC || checkpoint.partitions != slots ||
-            checkpoint.crc !=
-                wal_crc_struct(base, FORMAT_BLOCK, bytes, len, offsetof(struct checkpoint, crc)) ||
-            !checkpoint_plausible(&checkpoint)) {
+        struct checkpoint checkpoint;
+        if (err != ERR_OK || !checkpoint_decode(bytes, base, slots, &checkpoint)) {
             ret->checkpoint_bad[copy] = true;
             continue;
         }
@@ -226,30 +232,7 @@ enum err wal_header_peek(struct disk *disk, const struct format_salt *salt,
     return err;
 }
 
-enum err wal_read_reached(struct disk *disk, const struct wal_config *config, uint64_t segment,
-                          uint64_t *ret_reached)
-{
-    char path[48];
-    const struct format_salt salt = wal_salt(config, segment);
-    struct wal_front front = {.header = wal_header_make(config, segment, 0)};
-    struct wal_reader reader;
-    struct buf what = {0};
-    uint64_t *next_seq = NULL;
-    wal_data_path(segment, false, path);
-    enum err err = wal_reader_open(&reader, disk, path);
-    if (err != ERR_OK)
-        return err;
-    reader.size = min_u64(reader.size, front.header.data_start); /* nothing is read ahead */
-    err = checkpoint_read(&reader, wal_salt_base(&salt), &front, &next_seq, &what);
-    if (err == ERR_OK)
-        *ret_reached = wal_checkpoint_stamps(&front.checkpoint).reached;
-    free(next_seq);
-    buf_release(&what);
-    wal_reader_close(&reader);
-    return err;
-}
-
-/* Bytes of the checkpoint's first copy. */
+/* The offset counts from the checkpoint's first copy. */
 static enum err peek_checkpoint(struct disk *disk, uint64_t segment, uint64_t offset, void *to,
                                 size_t len)
 {
@@ -263,6 +246,29 @@ static enum err peek_checkpoint(struct disk *disk, uint64_t segment, uint64_t of
     err = disk->ops->pread(disk, file, FORMAT_BLOCK + offset, to, len, &got);
     disk->ops->close(disk, file);
     return err == ERR_OK && got < len ? ERR_CORRUPT : err;
+}
+
+/* A search for a position calls this for ten segments, so it reads no more than one copy. */
+enum err wal_read_reached(struct disk *disk, const struct wal_config *config, uint64_t segment,
+                          uint64_t *ret_reached)
+{
+    const struct format_salt salt = wal_salt(config, segment);
+    const uint32_t slots =
+        slot_count(config->bucket, config->bucket_count, config->partition_count);
+    const size_t len = checkpoint_len(slots);
+    struct checkpoint checkpoint = {0};
+    uint8_t *bytes = malloc(len);
+    ASSERT(bytes != NULL);
+    enum err err = ERR_CORRUPT;
+    for (unsigned copy = 0; copy < 2 && err == ERR_CORRUPT; copy++) {
+        err = peek_checkpoint(disk, segment, copy * align_up(len, FORMAT_BLOCK), bytes, len);
+        if (err == ERR_OK && !checkpoint_decode(bytes, wal_salt_base(&salt), slots, &checkpoint))
+            err = ERR_CORRUPT;
+    }
+    free(bytes);
+    if (err == ERR_OK)
+        *ret_reached = wal_checkpoint_stamps(&checkpoint).reached;
+    return err;
 }
 
 enum err wal_peek_next_seq(struct disk *disk, uint64_t segment, uint32_t partition,
