@@ -84,6 +84,17 @@ enum err fetch_alone(struct scans *scans, struct fetcher *fetcher, struct event_
     return fetch_event(scans, fetcher, place, ret_event);
 }
 
+enum err fetch_window(struct scans *scans, struct fetcher *fetcher, struct event_address place,
+                      uint32_t bytes)
+{
+    struct plan plan = {.planner.plan = plan_read, .scans = scans, .place = place};
+    const uint8_t *window;
+    (void)cursor_move(scans->pager, &fetcher->cursor, place.segment, place.position);
+    if (place.position + (uint64_t)bytes > wal_durable_end(scans->wal, place.segment))
+        return ERR_OK;
+    return get_bytes(fetcher, &plan, bytes, &window);
+}
+
 enum err fetch_copy(struct scans *scans, struct fetcher *fetcher, struct span record,
                     struct event_view *ret_event)
 {

@@ -37,7 +37,11 @@ enum err fetch_event(struct scans *scans, struct fetcher *fetcher, struct event_
 /* The same without a source. count: so many may be wanted from it on, as they stand in the log. */
 enum err fetch_alone(struct scans *scans, struct fetcher *fetcher, struct event_address place,
                      uint64_t count, struct event_view *ret_event) MUST_CHECK;
-/* The same from a record that the source has at hand, and has checked. ERR_CORRUPT. */
+/* Reads so many bytes of the log from this place on, if they are in the file. fetch_event then
+ * needs no read for the events in them. Errors as of fetch_event. */
+enum err fetch_window(struct scans *scans, struct fetcher *fetcher, struct event_address place,
+                      uint32_t bytes) MUST_CHECK;
+/* As fetch_event, from a record that the source has at hand, and has checked. ERR_CORRUPT. */
 enum err fetch_copy(struct scans *scans, struct fetcher *fetcher, struct span record,
                     struct event_view *ret_event) MUST_CHECK;
 /* After a seek: the offsets in the source's cursor will be fetched. */

@@ -6,6 +6,8 @@
 /* Half of them are sure to be the newest ones. A chunk leaves two, so a thousand readers can take
  * turns. */
 #define LANDMARKS_MAX 4096u
+/* A bracket of this size is read at once. Its bisection would take ten more reads. */
+#define WINDOW_BYTES_MAX (12u << 10)
 
 struct kept_landmark {
     struct landmark landmark;
@@ -16,33 +18,72 @@ struct search {
     struct scans *scans;
     uint64_t position;
     struct bracket *bracket;
+    struct fetcher fetcher;
+    bool has_window; /* the fetcher has read all that lies within the bracket */
 };
 
 static void recall(struct search *search);
 static void narrow(struct search *search, struct landmark landmark);
 static bool is_exact(const struct search *search);
-static enum err search_parts(struct search *search);
+static enum err search_log(struct search *search);
+static enum err search_guessed(struct search *search, uint32_t *ret_guess);
+static enum err search_parts(struct search *search, uint32_t guess);
 static uint32_t pick_part(uint32_t guess, uint32_t from, uint32_t below);
 static enum err search_part(struct search *search, uint32_t part, bool wants_one);
 static enum err find_readable(struct search *search, uint32_t part, struct share *share,
                               uint32_t end, bool *ret_is_below);
 static enum err compare(struct search *search, uint32_t part, uint32_t offset, bool *ret_is_below);
+static enum err read_window(struct search *search);
+static enum err probe(struct scans *scans, struct fetcher *fetcher, uint32_t part, uint32_t offset,
+                      struct landmark *ret_landmark);
 static size_t find_kept(struct scans *scans, uint64_t position);
 static void drop_old_landmark(struct landmarks *landmarks);
 
 enum err seek_position(struct scans *scans, uint64_t position, struct bracket *bracket)
 {
-    struct search search = {scans, position, bracket};
+    struct search search = {.scans = scans, .position = position, .bracket = bracket};
     recall(&search);
-    if (is_exact(&search))
-        return ERR_OK;
-    enum err err = search_parts(&search);
-    if (err == ERR_OK && bracket->below.position != 0)
-        err = search_part(&search, bracket->below.part, false);
-    if (err == ERR_OK && bracket->above.position != 0 &&
-        (bracket->below.position == 0 || bracket->below.part != bracket->above.part))
-        err = search_part(&search, bracket->above.part, false);
+    const enum err err = is_exact(&search) ? ERR_OK : search_log(&search);
+    fetcher_release(&search.fetcher);
     return err;
+}
+
+static bool is_in_one_part(const struct bracket *bracket)
+{
+    return bracket->below.position != 0 && bracket->above.position != 0 &&
+           bracket->below.part == bracket->above.part;
+}
+
+static enum err search_log(struct search *search)
+{
+    const struct bracket *bracket = search->bracket;
+    if (is_in_one_part(bracket))
+        return search_part(search, bracket->below.part, false);
+    uint32_t guess = 0;
+    enum err err = search_guessed(search, &guess);
+    if (err != ERR_OK || (is_in_one_part(bracket) && bracket->below.part == guess))
+        return err;
+    err = search_parts(search, guess);
+    if (err == ERR_OK && bracket->below.position != 0)
+        err = search_part(search, bracket->below.part, false);
+    if (err == ERR_OK && bracket->above.position != 0 && !is_in_one_part(bracket))
+        err = search_part(search, bracket->above.part, false);
+    return err;
+}
+
+/* The checkpoints name the part. It usually has both sides, so no other index is opened. */
+static enum err search_guessed(struct search *search, uint32_t *ret_guess)
+{
+    const struct bracket *bracket = search->bracket;
+    struct segments *segments = search->scans->segments;
+    const uint32_t first = bracket->below.position != 0 ? bracket->below.part : 0;
+    const uint32_t last = bracket->above.position != 0 ? bracket->above.part : segments->count - 1;
+    *ret_guess = first;
+    const enum err err =
+        first < last ? segments_guess_position(segments, search->position, ret_guess) : ERR_OK;
+    if (err != ERR_OK || first == last || *ret_guess < first || *ret_guess > last)
+        return err;
+    return search_part(search, *ret_guess, false);
 }
 
 /* Begins with the closest of the landmarks that the bracket and the bucket have. */
@@ -83,16 +124,13 @@ static bool is_exact(const struct search *search)
 }
 
 /* Reads one event in each of a few parts, until no part with events lies within the bracket. */
-static enum err search_parts(struct search *search)
+static enum err search_parts(struct search *search, uint32_t guess)
 {
     const struct bracket *bracket = search->bracket;
-    struct segments *segments = search->scans->segments;
+    const struct segments *segments = search->scans->segments;
     uint32_t from = bracket->below.position != 0 ? bracket->below.part + 1 : 0;
     uint32_t below = bracket->above.position != 0 ? bracket->above.part : segments->count;
-    uint32_t guess = from;
     enum err err = ERR_OK;
-    if (from + 1 < below)
-        err = segments_guess_position(segments, search->position, &guess);
     while (err == ERR_OK && from < below && !is_exact(search)) {
         const uint32_t picked = pick_part(guess, from, below);
         uint32_t part = picked;
@@ -177,7 +215,9 @@ static enum err compare(struct search *search, uint32_t part, uint32_t offset, b
     } else if (above->position != 0 && part == above->part && offset >= above->offset) {
         met = *above;
     } else {
-        const enum err err = seek_probe(search->scans, part, offset, &met);
+        enum err err = read_window(search);
+        if (err == ERR_OK)
+            err = probe(search->scans, &search->fetcher, part, offset, &met);
         if (err != ERR_OK)
             return err;
         narrow(search, met);
@@ -186,17 +226,40 @@ static enum err compare(struct search *search, uint32_t part, uint32_t offset, b
     return ERR_OK;
 }
 
-enum err seek_probe(struct scans *scans, uint32_t part, uint32_t offset,
-                    struct landmark *ret_landmark)
+/* Reads the whole bracket once it is small. ERR_AGAIN; the probes meet any other error again. */
+static enum err read_window(struct search *search)
+{
+    const struct landmark *below = &search->bracket->below, *above = &search->bracket->above;
+    if (search->has_window || !is_in_one_part(search->bracket) ||
+        above->offset - below->offset > WINDOW_BYTES_MAX)
+        return ERR_OK;
+    const struct event_address place = {search->scans->segments->list[below->part].number,
+                                        below->offset};
+    search->has_window = true;
+    const enum err err =
+        fetch_window(search->scans, &search->fetcher, place, above->offset - below->offset);
+    return err == ERR_AGAIN ? err : ERR_OK;
+}
+
+static enum err probe(struct scans *scans, struct fetcher *fetcher, uint32_t part, uint32_t offset,
+                      struct landmark *ret_landmark)
 {
     const struct event_address place = {scans->segments->list[part].number, offset};
     struct event_view event;
-    struct fetcher fetcher = {0};
-    const enum err err = fetch_alone(scans, &fetcher, place, 1, &event);
+    fetcher->count = 1;
+    const enum err err = fetch_event(scans, fetcher, place, &event);
     if (err == ERR_OK) {
         scans_note_progress(scans);
         *ret_landmark = landmark_of(&event, part, offset);
     }
+    return err;
+}
+
+enum err seek_probe(struct scans *scans, uint32_t part, uint32_t offset,
+                    struct landmark *ret_landmark)
+{
+    struct fetcher fetcher = {0};
+    const enum err err = probe(scans, &fetcher, part, offset, ret_landmark);
     fetcher_release(&fetcher);
     return err;
 }

@@ -262,6 +262,7 @@ START_TEST(a_seek_reads_little_and_the_next_page_less)
     open_bucket(8, 16u << 10);
     fill(1500, true, 1500);
     ck_assert_uint_gt(bucket_run_segments(run), 150);
+    let_pass(run, WITHIN_NS); /* the lookup tables are built from indexes, too */
     run->config.cache_bytes = 0;
     restart(run);
     bucket_run_settle(run);
@@ -269,8 +270,8 @@ START_TEST(a_seek_reads_little_and_the_next_page_less)
     run->index_opens = 0;
     struct msg_scan_order_req req = {
         .from = known[700].position - 1, .to = _i ? 0 : UINT64_MAX, .reverse = _i, .count = 2};
-    ck_assert_uint_le(bytes_read_by(req), 40 * FORMAT_BLOCK);
-    ck_assert_uint_le(run->index_opens, 3 * INDEX_FILES);
+    ck_assert_uint_le(bytes_read_by(req), 12 * FORMAT_BLOCK);
+    ck_assert_uint_le(run->index_opens, 3);
 
     req.count = 0;
     req.from = known[300].position;
@@ -278,6 +279,24 @@ START_TEST(a_seek_reads_little_and_the_next_page_less)
     req.count = 2;
     (void)bytes_read_by(req);
     ck_assert_uint_le(run->mem->reads.jobs, 4);
+}
+END_TEST
+
+START_TEST(a_cold_seek_opens_one_index_and_reads_a_small_bracket_at_once)
+{
+    open_bucket(8, 64U << 10);
+    fill(2000, true, 100);
+    ck_assert_uint_gt(bucket_run_segments(run), 4);
+    run->config.cache_bytes = 0;
+    restart(run);
+    bucket_run_settle(run);
+    run->mem->cold = true;
+    run->index_opens = 0;
+    const uint64_t from = known[500 + 97 * _i].position - 1;
+    (void)bytes_read_by((struct msg_scan_order_req){.from = from, .to = UINT64_MAX, .count = 1});
+    ck_assert_uint_eq(run->index_opens, 1);
+    ck_assert_uint_le(run->mem->reads.jobs, 12);
+    ck_assert_uint_le(run->mem->reads.bytes, 10 * FORMAT_BLOCK);
 }
 END_TEST
 
@@ -514,6 +533,7 @@ int main(void)
     tcase_add_loop_test(tcase, a_scan_waits_until_the_replica_has_reached_what_it_asks, 0, 2);
     tcase_add_test(tcase, an_erased_event_keeps_its_position_through_compaction);
     SLOW(tcase_add_loop_test(tcase, a_seek_reads_little_and_the_next_page_less, 0, 2));
+    tcase_add_loop_test(tcase, a_cold_seek_opens_one_index_and_reads_a_small_bracket_at_once, 0, 3);
     tcase_add_loop_test(tcase, a_cold_scan_reads_in_large_pieces, 0, 4);
     tcase_add_loop_test(tcase, segments_without_a_wanted_name_are_hardly_read, 0, 2);
     tcase_add_loop_test(tcase, a_gentle_scan_that_finds_nothing_rests_and_gets_on, 0, 2);
