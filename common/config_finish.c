@@ -107,26 +107,17 @@ static void resolve_node_count(struct config *config)
 
 enum err config_finish_archive(struct config *config, struct buf *error)
 {
-    static const char *const names[] = {"ca_file", "credentials_file", "key_file", "url"};
+    static const char *const names[] = {"ca_file", "credentials_file", "key_file", "old_keys_file",
+                                        "url"};
     char **const paths[] = {&config->archive.ca_file, &config->archive.credentials_file,
-                            &config->archive.key_file, &config->archive.url};
-    const bool is_s3 = archive_url_is_s3(config->archive.url);
-    const char *region = config->archive.region;
-    struct archive_url url;
-    struct span host;
-    const char *expected = archive_url_parse(config->archive.url, &url);
-    if (expected != NULL)
-        return config_refuse(config, error, "archive", "url", "%s", expected);
-    if (is_s3 && config->archive.endpoint[0] == '\0')
-        expected = "the storage's address, such as https://HOST, got nothing: an s3:// URL names "
-                   "only the bucket. Set it in the configuration, or as SIERRADB_ARCHIVE_ENDPOINT";
-    else if (config->archive.endpoint[0] != '\0')
-        expected = archive_endpoint_parse(config->archive.endpoint, &host);
-    if (expected != NULL)
-        return config_refuse(config, error, "archive", "endpoint", "%s", expected);
-    if (region[strspn(region, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-")])
-        return config_refuse(config, error, "archive", "region", "a name such as eu-central-1");
-    for (unsigned i = 0; i < (is_s3 ? 3 : 4); i++) {
+                            &config->archive.key_file, &config->archive.old_keys_file,
+                            &config->archive.url};
+    if (config_take_aws_variables(config, error) != ERR_OK)
+        return ERR_CONFIG;
+    const struct config_refusal refusal = config_check_archive(config);
+    if (refusal.expected != NULL)
+        return config_refuse(config, error, "archive", refusal.name, "%s", refusal.expected);
+    for (unsigned i = 0; i < (archive_url_is_s3(config->archive.url) ? 4 : 5); i++) {
         if ((*paths[i])[0] == '\0')
             continue;
         if (check_path(config, error, "archive", names[i], *paths[i]) != ERR_OK)

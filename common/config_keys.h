@@ -1,6 +1,6 @@
 /* The configuration's keys and how values get into them: shared by config.c (keys, and what each
- * takes), config_value.c (values from text), config_file.c (the file) and config_finish.c (what
- * values may stand together). Nobody else includes it. */
+ * takes), config_value.c (values from text), config_file.c (the file) and config_finish.c with
+ * config_archive.c (what values may stand together). Nobody else includes it. */
 #pragma once
 
 #include "common/config.h"
@@ -61,6 +61,14 @@ unsigned config_node_entries(const struct config *config);
 /* "where: key: expected <what the key takes>, got <got>" */
 enum err config_mismatch(const struct config_key *key, const char *got, const char *where,
                          struct buf *error) MUST_CHECK;
+
+/* --- the section `archive` (config_archive.c) --- */
+struct config_refusal {
+    const char *name;     /* of a key with a wrong value */
+    const char *expected; /* NULL: nothing is wrong */
+};
+enum err config_take_aws_variables(struct config *config, struct buf *error) MUST_CHECK;
+struct config_refusal config_check_archive(const struct config *config);
 
 /* --- values (config_value.c): false where the text is none --- */
 bool config_parse_u64(const char *text, uint64_t *ret_value);

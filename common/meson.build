@@ -1,6 +1,6 @@
 common_lib = static_library('common',
-  'address.c', 'archive_url.c', 'buf.c', 'config.c', 'config_file.c', 'config_finish.c', 'config_toml.c',
-  'config_value.c', 'crc32c.c', 'err.c', 'event_tags.c', 'generation.c', 'glob.c', 'heap.c', 'merge.c',
+  'address.c', 'archive_url.c', 'buf.c', 'config.c', 'config_archive.c', 'config_file.c', 'config_finish.c',
+  'config_toml.c', 'config_value.c', 'crc32c.c', 'err.c', 'event_tags.c', 'generation.c', 'glob.c', 'heap.c', 'merge.c',
   'hash_index.c', 'json_quote.c', 'log.c', 'opener.c', 'operator_key.c', 'placement.c', 'priority.c', 'retention.c',
   'placement_zones.c', 'portable.c', 'resources.c', 'roster.c', 'sandbox.c', 'stream_name.c', 'timers.c', 'utf8.c',
   'uuid.c',

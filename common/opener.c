@@ -9,6 +9,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "common/archive_url.h"
 #include "common/assert.h"
 
 #define REPLY_MS_MAX 1000
@@ -38,10 +39,22 @@ struct opener_paths opener_paths_of(const struct config *config, bool with_users
 
 struct opener_paths opener_paths_of_archive(const struct config *config)
 {
+    const char *variable = opener_token_variable(config);
     return (struct opener_paths){
         .of = {[OPENER_ARCHIVE_CA] = config->archive.ca_file,
                [OPENER_ARCHIVE_CREDENTIALS] = config->archive.credentials_file,
-               [OPENER_ARCHIVE_KEY] = config->archive.key_file}};
+               [OPENER_ARCHIVE_KEY] = config->archive.key_file,
+               [OPENER_ARCHIVE_OLD_KEYS] = config->archive.old_keys_file,
+               [OPENER_ARCHIVE_TOKEN] = variable != NULL ? getenv(variable) : NULL}};
+}
+
+const char *opener_token_variable(const struct config *config)
+{
+    static const char *const variables[] = {
+        [ARCHIVE_PROVIDER_WEB_IDENTITY] = "AWS_WEB_IDENTITY_TOKEN_FILE",
+        [ARCHIVE_PROVIDER_CONTAINER] = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+        [ARCHIVE_PROVIDER_INSTANCE] = NULL};
+    return variables[archive_provider_of(config->archive.credentials_provider)];
 }
 
 int opener_start(const struct opener_paths *paths)

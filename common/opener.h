@@ -13,6 +13,8 @@ enum opener_file {
     OPENER_ARCHIVE_CA,
     OPENER_ARCHIVE_CREDENTIALS,
     OPENER_ARCHIVE_KEY,
+    OPENER_ARCHIVE_OLD_KEYS,
+    OPENER_ARCHIVE_TOKEN,
     OPENER_FILES
 };
 
@@ -29,6 +31,9 @@ struct opener {
 
 struct opener_paths opener_paths_of(const struct config *config, bool with_users);
 struct opener_paths opener_paths_of_archive(const struct config *config);
+/* The variable that names OPENER_ARCHIVE_TOKEN. NULL: the provider of credentials takes no token.
+ */
+const char *opener_token_variable(const struct config *config);
 /* Starts a thread that answers one process, so that a file system that hangs doesn't stop the
  * supervisor. Returns that process's socket; the thread ends when it is closed everywhere. -1:
  * errno says why, and is 0 if there are no paths. The paths must outlive the thread. */

@@ -4,6 +4,7 @@
 #include <openssl/hmac.h>
 
 #include "common/assert.h"
+#include "common/lines.h"
 
 static void mac(struct span secret, struct span text, uint8_t ret_mac[static ARCHIVE_KEY_BYTES])
 {
@@ -47,6 +48,33 @@ bool archive_key_parse(struct span text, struct archive_key *ret_key)
     explicit_bzero(kept.ptr, kept.len);
     buf_release(&kept);
     return is_long;
+}
+
+/* The zeros are those of UTF-16. */
+static bool has_no_key(struct span line)
+{
+    size_t at = 0;
+    while (at < line.len && strchr(" \t\r\xfe\xff", line.ptr[at]) != NULL)
+        at++;
+    return at == line.len || line.ptr[at] == '#';
+}
+
+unsigned archive_key_parse_list(struct span text, struct buf *keys)
+{
+    keys->len = 0;
+    for (unsigned number = 1; text.len > 0; number++) {
+        const struct span line = lines_take(&text);
+        struct archive_key key;
+        if (has_no_key(line))
+            continue;
+        if (!archive_key_parse(line, &key))
+            return number;
+        BUF_PUSH(struct archive_key, keys, key);
+    }
+    struct archive_key *all = BUF_ITEMS(struct archive_key, keys);
+    for (size_t i = 1; i < BUF_COUNT(struct archive_key, keys); i++)
+        all[i - 1].next = &all[i];
+    return 0;
 }
 
 const struct archive_key *archive_key_find(const struct archive_key *first, uint64_t id)

@@ -15,6 +15,9 @@ struct archive_key {
 
 /* text: the file, whose white space and byte order mark don't count. False: it is too short. */
 bool archive_key_parse(struct span text, struct archive_key *ret_key);
+/* text: a key on each line, but for empty lines and those that begin with #. Replaces *keys by
+ * them (struct archive_key), each linked to the next. Returns 0, or the number of a wrong line. */
+unsigned archive_key_parse_list(struct span text, struct buf *keys);
 /* The key of this id in the list that `first` heads. NULL: the list has none. */
 const struct archive_key *archive_key_find(const struct archive_key *first, uint64_t id);
 /* Each object has its own. */

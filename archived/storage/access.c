@@ -1,40 +1,50 @@
-/* Reads the key, the credentials and the CA certificates. */
+/* Reads the keys, the credentials or what a role needs, and the CA certificates. */
 #include "archived/storage/access.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "common/archive_url.h"
+#include "common/clock.h"
 
 #define FILE_BYTES_MAX (4U << 20)
 #define READ_BYTES     16384U
 
-static bool load_key(struct access *access, struct buf *error);
-static bool load_credentials(struct access *access, struct buf *error);
+static bool load_keys(struct access *access, struct buf *error);
+static bool check_role(struct access *access, struct buf *error);
 static bool load_certificates(struct access *access, struct buf *error);
 static bool read_file(struct access *access, enum opener_file file, const char *name,
                       struct buf *text, struct buf *error);
-static void forget(struct buf *text);
 
 void access_init(struct access *access, const struct config *config, struct opener *opener)
 {
-    *access = (struct access){.config = config, .opener = opener};
+    *access = (struct access){.config = config,
+                              .provider = archive_provider_of(config->archive.credentials_provider),
+                              .opener = opener};
+    pthread_mutex_init(&access->opening, NULL);
+    pthread_mutex_init(&access->renewing, NULL);
     pthread_mutex_init(&access->lock, NULL);
 }
 
 void access_release(struct access *access)
 {
+    pthread_mutex_destroy(&access->opening);
+    pthread_mutex_destroy(&access->renewing);
     pthread_mutex_destroy(&access->lock);
+    secret_release(&access->old_keys);
     buf_release(&access->certificates);
     explicit_bzero(access, sizeof *access);
 }
 
 bool access_load(struct access *access, struct buf *error)
 {
-    return load_key(access, error) &&
-           (!archive_url_is_s3(access->config->archive.url) ||
-            (load_credentials(access, error) && load_certificates(access, error)));
+    if (!load_keys(access, error))
+        return false;
+    if (!archive_url_is_s3(access->config->archive.url))
+        return true;
+    if (access->provider != ARCHIVE_PROVIDER_NONE)
+        return load_certificates(access, error) && check_role(access, error);
+    return access_reload_credentials(access, error) && load_certificates(access, error);
 }
 
 void access_count(struct access *access, enum request_method method, bool is_done)
@@ -51,21 +61,54 @@ void access_print_stats(struct access *access, struct buf *out)
     buf_printf(out, "sent_bytes %lu\n", (uint64_t)access->sent_bytes);
 }
 
-static bool load_key(struct access *access, struct buf *error)
+/* --- Keys --- */
+
+static bool read_key(struct access *access, struct archive_key *ret_key, struct buf *error)
 {
-    const char *path = access->config->archive.key_file;
     struct buf text = {0};
-    if (path[0] == '\0' || access->key.id != 0)
-        return true;
-    if (read_file(access, OPENER_ARCHIVE_KEY, "key_file", &text, error) &&
-        !archive_key_parse(buf_span(&text), &access->key))
+    const bool is_read = read_file(access, OPENER_ARCHIVE_KEY, "archive.key_file", &text, error);
+    const bool is_key = is_read && archive_key_parse(buf_span(&text), ret_key);
+    if (is_read && !is_key)
         buf_printf(error,
                    "archive.key_file: %s: expected at least %u random characters, for example from "
                    "`openssl rand -hex 32`",
-                   path, ARCHIVE_KEY_TEXT_MIN);
-    forget(&text);
+                   access->config->archive.key_file, ARCHIVE_KEY_TEXT_MIN);
+    secret_release(&text);
+    return is_key;
+}
+
+static bool read_old_keys(struct access *access, struct buf *error)
+{
+    const char *path = access->config->archive.old_keys_file;
+    struct buf text = {0};
+    if (path[0] == '\0')
+        return true;
+    const bool is_read =
+        read_file(access, OPENER_ARCHIVE_OLD_KEYS, "archive.old_keys_file", &text, error);
+    const unsigned line = is_read ? archive_key_parse_list(buf_span(&text), &access->old_keys) : 0;
+    if (line != 0)
+        buf_printf(error, "archive.old_keys_file: %s:%u: expected a key of at least %u characters",
+                   path, line, ARCHIVE_KEY_TEXT_MIN);
+    secret_release(&text);
+    return is_read && line == 0;
+}
+
+/* All or none: with a part of the list, a leader would take its own objects for foreign ones. */
+static bool load_keys(struct access *access, struct buf *error)
+{
+    struct archive_key key;
+    if (access->config->archive.key_file[0] == '\0' || access->key.id != 0)
+        return true;
+    if (read_key(access, &key, error) && read_old_keys(access, error)) {
+        key.next =
+            access->old_keys.len > 0 ? BUF_ITEMS(struct archive_key, &access->old_keys) : NULL;
+        access->key = key;
+    }
+    explicit_bzero(&key, sizeof key);
     return access->key.id != 0;
 }
+
+/* --- Credentials --- */
 
 static struct span variable(const char *name)
 {
@@ -73,7 +116,7 @@ static struct span variable(const char *name)
     return span_str(value != NULL ? value : "");
 }
 
-static bool load_credentials(struct access *access, struct buf *error)
+bool access_reload_credentials(struct access *access, struct buf *error)
 {
     const char *path = access->config->archive.credentials_file;
     const struct span profile = variable("AWS_PROFILE");
@@ -84,9 +127,11 @@ static bool load_credentials(struct access *access, struct buf *error)
         is_read = credentials_set(&credentials, variable("AWS_ACCESS_KEY_ID"),
                                   variable("AWS_SECRET_ACCESS_KEY"), variable("AWS_SESSION_TOKEN"));
         if (!is_read)
-            buf_printf(error, "s3:// needs credentials: set archive.credentials_file, or the "
-                              "variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
-    } else if (read_file(access, OPENER_ARCHIVE_CREDENTIALS, "credentials_file", &text, error)) {
+            buf_printf(error, "s3:// needs credentials: set archive.credentials_file, "
+                              "archive.credentials_provider, or the variables "
+                              "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
+    } else if (read_file(access, OPENER_ARCHIVE_CREDENTIALS, "archive.credentials_file", &text,
+                         error)) {
         const struct span name = profile.len > 0 ? profile : span_str("default");
         is_read = credentials_parse(buf_span(&text), name, &credentials);
         if (!is_read)
@@ -96,20 +141,118 @@ static bool load_credentials(struct access *access, struct buf *error)
                        path, (int)name.len, (const char *)name.ptr);
     }
     pthread_mutex_lock(&access->lock);
-    if (is_read)
+    if (is_read) {
         access->credentials = credentials;
+        access->validity = validity_of_file(clock_monotonic_ms());
+    }
     pthread_mutex_unlock(&access->lock);
     explicit_bzero(&credentials, sizeof credentials);
-    forget(&text);
+    secret_release(&text);
     return is_read;
 }
+
+/* --- Roles --- */
+
+/* ECS tells only a path, which follows the address of its agent. EKS tells the whole URL. */
+static bool read_url(const struct access *access, struct role *role, struct buf *error)
+{
+    const char *name = "archive.credentials_url";
+    const struct span path = variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
+    struct span url = span_str(access->config->archive.credentials_url);
+    struct span origin;
+    if (url.len == 0) {
+        name = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
+        url = variable(name);
+    }
+    if (url.len == 0) {
+        buf_printf(error, "archive.credentials_url: expected the address of the container's "
+                          "agent, got nothing: none is built in");
+        return false;
+    }
+    buf_append_span(&role->url, url);
+    if (role->provider == ARCHIVE_PROVIDER_CONTAINER && path.len > 0 &&
+        archive_provider_url_parse((const char *)url.ptr, &origin) == NULL &&
+        url.len <= origin.len + 1) {
+        name = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
+        role->url.len = origin.len;
+        buf_printf(&role->url, "%s%s", path.ptr[0] == '/' ? "" : "/", (const char *)path.ptr);
+    }
+    *buf_reserve(&role->url, 1) = '\0';
+    const char *expected = archive_provider_url_parse((char *)role->url.ptr, &origin);
+    if (expected != NULL)
+        buf_printf(error, "%s: expected %s", name, expected);
+    else
+        role->origin_len = origin.len;
+    return expected == NULL;
+}
+
+/* The file is replaced long before its token expires, so each renewal reads it. */
+static bool read_token(struct access *access, struct role *role, struct buf *error)
+{
+    const char *name = opener_token_variable(access->config);
+    struct buf text = {0};
+    bool is_read = true;
+    if (name == NULL)
+        return true;
+    if (variable(name).len > 0) {
+        is_read = read_file(access, OPENER_ARCHIVE_TOKEN, name, &text, error);
+    } else {
+        name = "AWS_CONTAINER_AUTHORIZATION_TOKEN";
+        buf_append_span(&text, variable(name));
+    }
+    if (is_read && text.len > 0 && !credentials_take_token(buf_span(&text), &role->token)) {
+        buf_printf(error, "%s: expected a token, as one line of ASCII", name);
+        is_read = false;
+    }
+    secret_release(&text);
+    return is_read;
+}
+
+bool access_read_role(struct access *access, struct role *role, struct buf *error)
+{
+    role->provider = access->provider;
+    role->arn = variable("AWS_ROLE_ARN");
+    role->session_name = variable("AWS_ROLE_SESSION_NAME");
+    if (role->provider == ARCHIVE_PROVIDER_WEB_IDENTITY &&
+        (role->arn.len == 0 || variable(opener_token_variable(access->config)).len == 0)) {
+        buf_printf(error, "archive.credentials_provider: web_identity needs the variables "
+                          "AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE");
+        return false;
+    }
+    return read_url(access, role, error) && read_token(access, role, error);
+}
+
+void role_release(struct role *role)
+{
+    secret_release(&role->url);
+    secret_release(&role->token);
+}
+
+/* A renewal that fails is told while the old credentials last. Afterwards, requests tell it. */
+static bool check_role(struct access *access, struct buf *error)
+{
+    struct role role = {0};
+    const bool is_read = access_read_role(access, &role, error);
+    role_release(&role);
+    if (!is_read)
+        return false;
+    pthread_mutex_lock(&access->lock);
+    const bool fails =
+        access->validity.failed_ms != 0 && clock_monotonic_ms() < access->validity.end_ms;
+    if (fails)
+        buf_printf(error, "the credentials expire soon, and %s", access->renewal_error);
+    pthread_mutex_unlock(&access->lock);
+    return !fails;
+}
+
+/* --- Files --- */
 
 static bool load_certificates(struct access *access, struct buf *error)
 {
     struct buf text = {0};
     if (access->config->archive.ca_file[0] == '\0')
         return true;
-    const bool is_read = read_file(access, OPENER_ARCHIVE_CA, "ca_file", &text, error);
+    const bool is_read = read_file(access, OPENER_ARCHIVE_CA, "archive.ca_file", &text, error);
     pthread_mutex_lock(&access->lock);
     if (is_read) {
         access->certificates.len = 0;
@@ -124,24 +267,20 @@ static bool read_file(struct access *access, enum opener_file file, const char *
                       struct buf *text, struct buf *error)
 {
     const char *path = opener_paths_of_archive(access->config).of[file];
+    pthread_mutex_lock(&access->opening);
     const int fd = opener_open(access->opener, file, path);
+    pthread_mutex_unlock(&access->opening);
     ssize_t len = fd < 0 ? -1 : 1;
     while (len > 0 && text->len <= FILE_BYTES_MAX) {
         len = read(fd, buf_reserve(text, READ_BYTES), READ_BYTES);
         text->len += len > 0 ? (size_t)len : 0;
     }
     const char *why = len < 0 ? strerror(errno) : len > 0 ? "it is too large" : "it is empty";
-    const bool is_read = len == 0 && text->len > 0;
+    /* The list of old keys is empty once the last one is retired. */
+    const bool is_read = len == 0 && (text->len > 0 || file == OPENER_ARCHIVE_OLD_KEYS);
     if (!is_read)
-        buf_printf(error, "archive.%s: %s: %s", name, path, why);
+        buf_printf(error, "%s: %s: %s", name, path, why);
     if (fd >= 0)
         close(fd);
     return is_read;
-}
-
-static void forget(struct buf *text)
-{
-    if (text->len > 0)
-        explicit_bzero(text->ptr, text->len);
-    buf_release(text);
 }

@@ -1,9 +1,17 @@
-/* An INI file, as editors and shells of any system write it. */
+/* The file is an INI file, as editors and shells of any system write it. A role's credentials are
+ * renewed long before their end, so that its provider may be down for a while. */
 #include "archived/storage/credentials.h"
 
 #include <strings.h>
 
 #include "common/lines.h"
+
+#define RENEW_BEFORE_MS (15ULL * 60 * 1000)
+#define REREAD_MS       2000U
+/* Between tries. A pause after a failure is a share of the time that is left. */
+#define PAUSE_MS_MIN 500U
+#define PAUSE_MS_MAX 30000U
+#define PAUSE_SHARE  10U
 
 static struct span trimmed(struct span text)
 {
@@ -78,4 +86,58 @@ bool credentials_parse(struct span text, struct span profile, struct credentials
         }
     }
     return credentials_set(ret_credentials, values[0], values[1], values[2]);
+}
+
+bool credentials_equal(const struct credentials *one, const struct credentials *other)
+{
+    return strcmp(one->id, other->id) == 0 && strcmp(one->secret, other->secret) == 0 &&
+           strcmp(one->token, other->token) == 0;
+}
+
+bool credentials_take_token(struct span text, struct buf *token)
+{
+    text = trimmed(text);
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.ptr[i] < ' ' || text.ptr[i] > '~')
+            return false;
+    }
+    token->len = 0;
+    buf_append_span(token, text);
+    return text.len > 0;
+}
+
+void secret_release(struct buf *secret)
+{
+    if (secret->ptr != NULL)
+        explicit_bzero(secret->ptr, secret->cap);
+    buf_release(secret);
+}
+
+/* --- Validity --- */
+
+/* A provider may repeat the same credentials until shortly before their end. Halving the rest
+ * keeps such tries few. */
+struct validity validity_of_role(uint64_t now_ms, uint64_t lasts_ms)
+{
+    const uint64_t serves_ms = lasts_ms - min_u64(lasts_ms / 2, RENEW_BEFORE_MS);
+    return (struct validity){.renew_ms = now_ms + max_u64(serves_ms, PAUSE_MS_MIN),
+                             .end_ms = now_ms + lasts_ms};
+}
+
+struct validity validity_of_file(uint64_t now_ms)
+{
+    return (struct validity){.renew_ms = now_ms + REREAD_MS, .end_ms = UINT64_MAX};
+}
+
+void validity_on_refused(struct validity *validity)
+{
+    validity->renew_ms = validity->end_ms = 0;
+}
+
+bool validity_is_due(const struct validity *validity, uint64_t now_ms)
+{
+    const uint64_t failed_ms = validity->failed_ms;
+    const uint64_t left_ms = validity->end_ms - min_u64(validity->end_ms, failed_ms);
+    const uint64_t pause_ms = min_u64(max_u64(left_ms / PAUSE_SHARE, PAUSE_MS_MIN), PAUSE_MS_MAX);
+    return now_ms >= validity->renew_ms && (failed_ms == 0 || now_ms >= failed_ms + pause_ms);
 }

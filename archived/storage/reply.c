@@ -1,85 +1,211 @@
-/* expat does the XML. Servers differ in the order of fields, so an item is told at its end. */
+/* expat does the XML, and jansson the JSON. Servers differ in the order of fields, so an item is
+ * told at its end. */
 #include "archived/storage/reply.h"
 
 #include <expat.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
 #include "common/assert.h"
+#include "common/lines.h"
+
+/* So many bytes in a row don't agree with a secret by chance. */
+#define QUOTE_LEN    16U
+#define ROLE_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_+=,.@-"
+
+/* An element has ended. The root's depth is 1. */
+typedef void element_fn(void *ctx, unsigned depth, const char *name, const char *text);
+
+struct walk {
+    XML_Parser parser;
+    element_fn *on_element;
+    void *ctx;
+    unsigned depth;
+    struct buf text; /* since the last tag */
+};
 
 struct parsing {
-    XML_Parser parser;
     struct reply *reply;
-    unsigned depth;
-    char text[REPLY_TEXT_SIZE]; /* of the element that is open; longer ones are cut */
-    size_t len;
     struct reply_item item;
 };
 
-/* 2026-12-30T04:32:39.123Z */
-static uint64_t parse_time(const char *text)
-{
-    struct tm utc = {0};
-    const char *rest = strptime(text, "%Y-%m-%dT%H:%M:%S", &utc);
-    const time_t seconds = rest != NULL ? timegm(&utc) : 0;
-    return seconds > 0 ? (uint64_t)seconds * 1000 : 0;
-}
+enum part { PART_ID, PART_SECRET, PART_TOKEN, PART_END, PARTS };
 
-static void on_start(void *ctx, const char *name, const char **attributes)
-{
-    (void)attributes;
-    struct parsing *parsing = ctx;
-    parsing->len = 0;
-    if (++parsing->depth == 1)
-        (void)snprintf(parsing->reply->root, REPLY_TEXT_SIZE, "%s", name);
-    if (parsing->depth == 2)
-        parsing->item = (struct reply_item){0};
-}
+static const char *const xml_parts[PARTS] = {"AccessKeyId", "SecretAccessKey", "SessionToken",
+                                             "Expiration"};
+static const char *const json_parts[PARTS] = {"AccessKeyId", "SecretAccessKey", "Token",
+                                              "Expiration"};
 
-static void on_text(void *ctx, const char *text, int len)
-{
-    struct parsing *parsing = ctx;
-    const size_t taken = min_u64((size_t)len, REPLY_TEXT_SIZE - 1 - parsing->len);
-    memcpy(parsing->text + parsing->len, text, taken);
-    parsing->len += taken;
-}
+static bool walk_xml(struct span xml, element_fn *on_element, void *ctx);
+static json_t *load_json(struct span body);
+static const char *json_text(const json_t *object, const char *name);
+static uint64_t parse_time(const char *text);
+
+/* --- Listings and errors --- */
 
 static void end_item_field(struct reply_item *item, const char *name, const char *text)
 {
     if (strcmp(name, "Key") == 0 || strcmp(name, "Prefix") == 0)
-        memcpy(item->key, text, strlen(text) + 1);
+        (void)snprintf(item->key, sizeof item->key, "%s", text);
     else if (strcmp(name, "Size") == 0)
         item->bytes = strtoull(text, NULL, 10);
     else if (strcmp(name, "LastModified") == 0)
         item->modified_ms = parse_time(text);
     else if (strcmp(name, "StorageClass") == 0)
         item->is_cold = strcmp(text, "GLACIER") == 0 || strcmp(text, "DEEP_ARCHIVE") == 0;
+    else if (strcmp(name, "IsLatest") == 0)
+        item->is_latest = strcmp(text, "true") == 0;
+}
+
+/* STS wraps its errors in one more element. */
+static void end_field(struct reply *reply, unsigned depth, const char *name, const char *text)
+{
+    const struct {
+        const char *name;
+        unsigned depth_max;
+        char *to;
+        size_t size;
+    } fields[] = {{"Code", 3, reply->code, sizeof reply->code},
+                  {"Message", 3, reply->message, sizeof reply->message},
+                  {"IsTruncated", 2, reply->is_truncated, sizeof reply->is_truncated},
+                  {"NextContinuationToken", 2, reply->token, sizeof reply->token},
+                  {"NextKeyMarker", 2, reply->token, sizeof reply->token},
+                  {"NextVersionIdMarker", 2, reply->version_id, sizeof reply->version_id},
+                  {"Status", 2, reply->status, sizeof reply->status}};
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+        if (depth <= fields[i].depth_max && strcmp(name, fields[i].name) == 0)
+            (void)snprintf(fields[i].to, fields[i].size, "%s", text);
+    }
+}
+
+static void on_reply_element(void *ctx, unsigned depth, const char *name, const char *text)
+{
+    struct parsing *parsing = ctx;
+    struct reply *reply = parsing->reply;
+    struct reply_item *item = &parsing->item;
+    if (depth == 1) {
+        (void)snprintf(reply->root, sizeof reply->root, "%s", name);
+        return;
+    }
+    end_field(reply, depth, name, text);
+    if (depth == 3)
+        end_item_field(item, name, text);
+    if (depth != 2)
+        return;
+    item->is_delete_marker = strcmp(name, "DeleteMarker") == 0;
+    if (reply->on_item != NULL &&
+        (item->is_delete_marker || strcmp(name, "Version") == 0 || strcmp(name, "Contents") == 0 ||
+         strcmp(name, "CommonPrefixes") == 0))
+        reply->on_item(reply->ctx, item);
+    *item = (struct reply_item){0};
+}
+
+bool reply_parse(struct span xml, struct reply *reply)
+{
+    return walk_xml(xml, on_reply_element, &(struct parsing){.reply = reply});
+}
+
+static bool quotes(const char *text, struct span secret)
+{
+    const size_t len = min_u64(secret.len, QUOTE_LEN);
+    const size_t end = strlen(text);
+    for (size_t at = 0; len > 0 && at + len <= end; at++) {
+        if (memmem(secret.ptr, secret.len, text + at, len) != NULL)
+            return true;
+    }
+    return false;
+}
+
+void reply_parse_error(struct span body, struct span secret, struct reply *reply)
+{
+    json_t *json = load_json(body);
+    if (json == NULL) {
+        (void)reply_parse(body, reply);
+    } else {
+        (void)snprintf(reply->code, sizeof reply->code, "%s", json_text(json, "Code"));
+        (void)snprintf(reply->message, sizeof reply->message, "%s", json_text(json, "Message"));
+        json_decref(json);
+    }
+    /* Callers decide by the code, so a short secret, which a word may contain, doesn't hide it. */
+    if (secret.len >= QUOTE_LEN && quotes(reply->code, secret))
+        reply->code[0] = '\0';
+    if (quotes(reply->message, secret))
+        reply->message[0] = '\0';
+}
+
+/* --- Credentials --- */
+
+static void set_part(struct buf *part, const char *text)
+{
+    secret_release(part);
+    buf_append(part, text, strlen(text) + 1);
+}
+
+/* STS has them in Response, Result, Credentials. */
+static void on_credentials_element(void *ctx, unsigned depth, const char *name, const char *text)
+{
+    struct buf *parts = ctx;
+    for (unsigned i = 0; i < PARTS && depth == 4; i++) {
+        if (strcmp(name, xml_parts[i]) == 0)
+            set_part(&parts[i], text);
+    }
+}
+
+bool reply_parse_credentials(struct span body, struct credentials *credentials,
+                             uint64_t *ret_end_ms)
+{
+    struct buf parts[PARTS] = {0};
+    json_t *json = load_json(body);
+    for (unsigned i = 0; i < PARTS; i++)
+        set_part(&parts[i], json_text(json, json_parts[i]));
+    const bool is_parsed = json != NULL || walk_xml(body, on_credentials_element, parts);
+    const uint64_t end_ms = parse_time((char *)parts[PART_END].ptr);
+    const bool is_complete = is_parsed && end_ms != 0 &&
+                             credentials_set(credentials, span_str((char *)parts[PART_ID].ptr),
+                                             span_str((char *)parts[PART_SECRET].ptr),
+                                             span_str((char *)parts[PART_TOKEN].ptr));
+    if (is_complete)
+        *ret_end_ms = end_ms;
+    json_decref(json);
+    for (unsigned i = 0; i < PARTS; i++)
+        secret_release(&parts[i]);
+    return is_complete;
+}
+
+struct span reply_role_name(struct span body)
+{
+    const struct span none = span_str("");
+    const struct span line = body.len > 0 ? lines_take(&body) : none;
+    for (size_t i = 0; i < line.len; i++) {
+        if (memchr(ROLE_LETTERS, line.ptr[i], sizeof ROLE_LETTERS - 1) == NULL)
+            return none;
+    }
+    return line;
+}
+
+/* --- Syntax --- */
+
+static void on_start(void *ctx, const char *name, const char **attributes)
+{
+    (void)name, (void)attributes;
+    struct walk *walk = ctx;
+    walk->text.len = 0;
+    walk->depth++;
+}
+
+static void on_text(void *ctx, const char *text, int len)
+{
+    buf_append(&((struct walk *)ctx)->text, text, (size_t)len);
 }
 
 static void on_end(void *ctx, const char *name)
 {
-    struct parsing *parsing = ctx;
-    struct reply *reply = parsing->reply;
-    const struct {
-        const char *name;
-        char *to;
-    } fields[] = {{"Code", reply->code},
-                  {"Message", reply->message},
-                  {"IsTruncated", reply->is_truncated},
-                  {"NextContinuationToken", reply->token},
-                  {"Status", reply->status}};
-    parsing->text[parsing->len] = '\0';
-    if (parsing->depth == 3)
-        end_item_field(&parsing->item, name, parsing->text);
-    for (size_t i = 0; i < sizeof fields / sizeof *fields && parsing->depth == 2; i++) {
-        if (strcmp(name, fields[i].name) == 0)
-            memcpy(fields[i].to, parsing->text, parsing->len + 1);
-    }
-    if (parsing->depth == 2 && reply->on_item != NULL &&
-        (strcmp(name, "Contents") == 0 || strcmp(name, "CommonPrefixes") == 0))
-        reply->on_item(reply->ctx, &parsing->item);
-    parsing->depth--;
+    struct walk *walk = ctx;
+    buf_append_zeros(&walk->text, 1);
+    walk->on_element(walk->ctx, walk->depth--, name, (char *)walk->text.ptr);
+    walk->text.len = 0;
 }
 
 /* Entities could make a small reply a huge one. */
@@ -87,20 +213,47 @@ static void on_doctype(void *ctx, const char *name, const char *system, const ch
                        int has_subset)
 {
     (void)name, (void)system, (void)public, (void)has_subset;
-    XML_StopParser(((struct parsing *)ctx)->parser, XML_FALSE);
+    XML_StopParser(((struct walk *)ctx)->parser, XML_FALSE);
 }
 
-bool reply_parse(struct span xml, struct reply *reply)
+static bool walk_xml(struct span xml, element_fn *on_element, void *ctx)
 {
-    struct parsing parsing = {.parser = XML_ParserCreate(NULL), .reply = reply};
-    ASSERT(parsing.parser != NULL);
-    XML_SetUserData(parsing.parser, &parsing);
-    XML_SetElementHandler(parsing.parser, on_start, on_end);
-    XML_SetCharacterDataHandler(parsing.parser, on_text);
-    XML_SetStartDoctypeDeclHandler(parsing.parser, on_doctype);
+    struct walk walk = {.parser = XML_ParserCreate(NULL), .on_element = on_element, .ctx = ctx};
+    ASSERT(walk.parser != NULL);
+    XML_SetUserData(walk.parser, &walk);
+    XML_SetElementHandler(walk.parser, on_start, on_end);
+    XML_SetCharacterDataHandler(walk.parser, on_text);
+    XML_SetStartDoctypeDeclHandler(walk.parser, on_doctype);
     const bool is_xml =
         xml.len > 0 && xml.len <= INT32_MAX &&
-        XML_Parse(parsing.parser, (const char *)xml.ptr, (int)xml.len, XML_TRUE) == XML_STATUS_OK;
-    XML_ParserFree(parsing.parser);
+        XML_Parse(walk.parser, (const char *)xml.ptr, (int)xml.len, XML_TRUE) == XML_STATUS_OK;
+    XML_ParserFree(walk.parser);
+    secret_release(&walk.text);
     return is_xml;
+}
+
+/* NULL: it isn't JSON. */
+static json_t *load_json(struct span body)
+{
+    return body.len > 0 ? json_loadb((const char *)body.ptr, body.len, 0, NULL) : NULL;
+}
+
+/* "": there is no such string, or no object. */
+static const char *json_text(const json_t *object, const char *name)
+{
+    const char *text = json_string_value(json_object_get(object, name));
+    return text != NULL ? text : "";
+}
+
+/* 2026-12-30T04:32:39.123Z, or with an offset such as +02:00, cut to seconds. 0: it is no time. */
+static uint64_t parse_time(const char *text)
+{
+    struct tm time = {0};
+    const char *rest = strptime(text, "%Y-%m-%dT%H:%M:%S", &time);
+    if (rest == NULL)
+        return 0;
+    (void)strptime(rest + strspn(rest, ".0123456789"), "%z", &time);
+    const long offset_s = time.tm_gmtoff;
+    const time_t seconds = timegm(&time) - offset_s;
+    return seconds > 0 ? (uint64_t)seconds * 1000 : 0;
 }

@@ -84,6 +84,9 @@ void sign_request(const struct signed_request *request, const struct credentials
         {"x-amz-content-sha256", span_str(body.text)},
         {"x-amz-date", span_str(time)},
         {"x-amz-security-token", span_str(credentials->token)},
+        {"x-amz-server-side-encryption", is_put ? request->sse : span_str("")},
+        {"x-amz-server-side-encryption-aws-kms-key-id",
+         is_put ? request->sse_kms_key_id : span_str("")},
     };
     struct buf text = {0};
     struct buf list = {0};

@@ -14,6 +14,7 @@ struct signed_request {
     const char *query; /* encoded and sorted; may be empty */
     struct span body;
     const char *region;
+    struct span sse, sse_kms_key_id; /* they go with a PUT; may be empty */
     time_t time;
 };
 

@@ -11,7 +11,6 @@
 #include "common/generation.h"
 #include "proto/archive.h"
 
-#define STORAGE_ERROR_SIZE 400U
 /* The object is in cold storage, and can't be read until an operator has thawed it. */
 #define ERR_COLD ERR_LOCKED
 

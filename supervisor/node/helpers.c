@@ -96,6 +96,8 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
                               .state.name = row->name};
     helper->spec.program = program;
     helper->spec.gets_credentials = row->gets_credentials;
+    if (row->gets_credentials)
+        helper->spec.config_fd = process_archived_config_fd(config, (struct span){0});
     helper->spec.opens = row->files(config);
     ASSERT(uv_timer_init(loop, &helper->timer) == 0);
     helper->timer.data = helper;
@@ -258,6 +260,8 @@ void helper_close(struct helper *helper)
     uv_timer_stop(&helper->timer);
     if (helper->spec.input_fd > 0)
         close(helper->spec.input_fd);
+    if (helper->row->gets_credentials)
+        close(helper->spec.config_fd);
     if (helper->process != NULL)
         process_kill(helper->process);
 }

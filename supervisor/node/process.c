@@ -16,7 +16,7 @@
 #include "proto/child.h"
 
 #define CONFIG_FD 3
-#define ENV_MAX   16
+#define ENV_MAX   24
 #define ARGS_MAX  20
 
 struct process {
@@ -137,8 +137,17 @@ static void make_env(const struct process_spec *spec, char *env[ENV_MAX])
         if (value != NULL)
             env[count++] = format("%s=%s", kept[i], value);
     }
-    static const char *const credentials[] = {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY",
-                                              "AWS_SESSION_TOKEN", "AWS_PROFILE"};
+    static const char *const credentials[] = {"AWS_ACCESS_KEY_ID",
+                                              "AWS_SECRET_ACCESS_KEY",
+                                              "AWS_SESSION_TOKEN",
+                                              "AWS_PROFILE",
+                                              "AWS_ROLE_ARN",
+                                              "AWS_ROLE_SESSION_NAME",
+                                              "AWS_WEB_IDENTITY_TOKEN_FILE",
+                                              "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+                                              "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+                                              "AWS_CONTAINER_AUTHORIZATION_TOKEN",
+                                              "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"};
     for (unsigned i = 0; i < sizeof credentials / sizeof *credentials; i++) {
         const char *value = getenv(credentials[i]);
         if (value != NULL && spec->gets_credentials)
@@ -264,7 +273,8 @@ enum err process_find_program(const char *name, const char *build_folder,
     return ERR_OK;
 }
 
-int process_config_fd(const struct config *config, bool secrets, struct span attached)
+/* proxy: in place of archive.proxy, the one secret that isn't netd's. */
+static int seal_config(const struct config *config, bool secrets, char *proxy, struct span attached)
 {
     static char instead[] = "only netd knows it";
     struct buf text = {0};
@@ -274,6 +284,7 @@ int process_config_fd(const struct config *config, bool secrets, struct span att
         if (config_keys[i].type == CONFIG_secret && (*value)[0] != '\0')
             *value = instead;
     }
+    shown.archive.proxy = proxy;
     config_print(&shown, &text);
     if (attached.len > 0) {
         buf_append_zeros(&text, 1);
@@ -290,4 +301,15 @@ int process_config_fd(const struct config *config, bool secrets, struct span att
     explicit_bzero(text.ptr, text.len);
     buf_release(&text);
     return fd;
+}
+
+int process_config_fd(const struct config *config, bool secrets, struct span attached)
+{
+    static char none[] = "";
+    return seal_config(config, secrets, none, attached);
+}
+
+int process_archived_config_fd(const struct config *config, struct span attached)
+{
+    return seal_config(config, false, config->archive.proxy, attached);
 }

@@ -28,7 +28,7 @@ struct process_spec {
     unsigned sharers;
     uint64_t directory, generation;
     bool gets_credentials; /* the variables AWS_* */
-    int config_fd; /* the resolved configuration; the child gets it as descriptor 3 */
+    int config_fd;         /* the resolved configuration; the child gets it as descriptor 3 */
     /* It gets them as descriptors from 4 on. */
     struct process_fds {
         const int *list;
@@ -60,3 +60,5 @@ enum err process_find_program(const char *name, const char *build_folder,
  * words stand for those that are set: a process may have to know that there is a password.
  * attached: a packed message, or nothing (proto/child.h). */
 int process_config_fd(const struct config *config, bool secrets, struct span attached);
+/* The same with archive.proxy, which no other process gets, and without netd's secrets. */
+int process_archived_config_fd(const struct config *config, struct span attached);

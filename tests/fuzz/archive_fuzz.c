@@ -1,6 +1,6 @@
 /* All that the archive's storage and its operator supply: each input is tried as a name, a URL, a
- * credentials file, an XML reply, and as the entries and the blocks of an object. Objects get a
- * right tag, as anybody can make without a key. */
+ * file of credentials or of keys, a reply of the storage or of a provider, and as the entries and
+ * the blocks of an object. Objects get a right tag, as anybody can make without a key. */
 #include <stdlib.h>
 
 #include "archived/object/object.h"
@@ -19,6 +19,7 @@ static void try_text(const char *text)
     struct object_name object;
     struct marker_name marker;
     struct archive_url url;
+    struct archive_proxy proxy;
     struct span host;
     uint64_t generation;
     char printed[OBJECT_NAME_SIZE];
@@ -36,6 +37,38 @@ static void try_text(const char *text)
         ASSERT(strpbrk(text, "?#@% \r\n") == NULL);
     if (archive_endpoint_parse(text, &host) == NULL)
         ASSERT(strpbrk(text, "?#@% \r\n") == NULL);
+    if (archive_provider_url_parse(text, &host) == NULL)
+        ASSERT(strpbrk(text, "#@\\ \r\n") == NULL);
+    if (archive_proxy_parse(text, &proxy) == NULL)
+        ASSERT(strpbrk(proxy.address, "?#@% \r\n") == NULL);
+}
+
+/* All this goes into headers or into a path. */
+static void try_credentials(struct span input)
+{
+    struct credentials credentials;
+    struct buf token = {0};
+    uint64_t end_ms;
+    if (credentials_parse(input, span_str("default"), &credentials) ||
+        reply_parse_credentials(input, &credentials, &end_ms))
+        ASSERT(strpbrk(credentials.id, "\r\n") == NULL &&
+               strpbrk(credentials.token, "\r\n") == NULL);
+    if (credentials_take_token(input, &token))
+        ASSERT(memchr(token.ptr, '\n', token.len) == NULL &&
+               memchr(token.ptr, '\0', token.len) == NULL);
+    const struct span name = reply_role_name(input);
+    ASSERT(memchr(name.ptr, '/', name.len) == NULL && memchr(name.ptr, '\0', name.len) == NULL);
+    buf_release(&token);
+}
+
+static void try_keys(struct span input)
+{
+    struct buf keys = {0};
+    if (archive_key_parse_list(input, &keys) == 0 && keys.len > 0) {
+        const struct archive_key *all = BUF_ITEMS(struct archive_key, &keys);
+        ASSERT(archive_key_find(all, all[BUF_COUNT(struct archive_key, &keys) - 1].id) != NULL);
+    }
+    buf_release(&keys);
 }
 
 static void on_item(void *ctx, const struct reply_item *item)
@@ -78,14 +111,13 @@ static void try_entries(struct span entries)
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     const struct span input = span_of(len > 0 ? bytes : (const uint8_t *)"", len);
-    struct credentials credentials;
     char *text = strndup((const char *)input.ptr, len);
     ASSERT(text != NULL);
     try_text(text);
     free(text);
-    if (credentials_parse(input, span_str("default"), &credentials))
-        ASSERT(strpbrk(credentials.id, "\r\n") == NULL &&
-               strpbrk(credentials.token, "\r\n") == NULL);
+    try_credentials(input);
+    try_keys(input);
+    reply_parse_error(input, span_of(input.ptr, min_u64(len, 64)), &(struct reply){0});
     (void)reply_parse(input, &(struct reply){.on_item = on_item});
     try_blocks(input);
     try_entries(input);

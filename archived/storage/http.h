@@ -1,0 +1,43 @@
+/* One HTTP request at a time, by libcurl, to the storage or to a provider of credentials. It
+ * follows no redirect, and takes no setting from the environment. */
+#pragma once
+
+#include <curl/curl.h>
+
+#include "archived/storage/storage.h"
+
+/* It keeps its connection between requests. */
+struct http {
+    CURL *curl;
+    struct storage *storage; /* has the settings, and gets the errors */
+    char reason[CURL_ERROR_SIZE];
+};
+
+struct http_request {
+    const char *method, *url;
+    struct span peer;    /* its name in errors */
+    struct span headers; /* each ends with a NUL */
+    struct span body;    /* of a PUT or a POST */
+    bool is_direct;      /* it bypasses archive.proxy */
+    uint64_t timeout_ms; /* each MiB that is transferred adds as much */
+    struct buf *to;      /* is replaced by the reply's body */
+    uint64_t bytes_max;  /* of a longer body more than these arrive, but not all */
+};
+
+struct http_reply {
+    long status;
+    uint64_t date_ms; /* since 1970, by the server's clock */
+};
+
+void http_init(struct http *http, struct storage *storage);
+void http_release(struct http *http);
+/* A reply of any status is ERR_OK. The errors are those of storage.h. */
+enum err http_send(struct http *http, const struct http_request *request,
+                   struct http_reply *ret_reply) MUST_CHECK;
+/* Of the last reply, until the next request. "": it has none. */
+const char *http_header(const struct http *http, const char *name);
+
+static inline bool http_is_success(long status)
+{
+    return status >= 200 && status < 300;
+}

@@ -1,0 +1,11 @@
+/* Keeps the credentials of all threads current, whether a role, a file or variables give them. */
+#pragma once
+
+#include "archived/storage/storage.h"
+
+/* The credentials for the next request, renewed first if that is due. Old ones serve while a
+ * renewal fails. ERR_AGAIN: there have never been any. */
+enum err renewal_take(struct storage *storage, struct credentials *ret_credentials) MUST_CHECK;
+/* The storage has refused *credentials. True: they are replaced by others, so the request is worth
+ * repeating at once. False: storage->error says why the renewal failed, if it did. */
+bool renewal_replace(struct storage *storage, struct credentials *credentials);
