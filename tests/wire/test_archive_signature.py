@@ -1,50 +1,74 @@
-"""The signature of requests to S3, checked by a storage in memory: this needs no real server."""
-
-import hashlib
-import urllib.parse
-from base64 import b64encode
+"""The signature of each kind of request to S3, as botocore computes it. This needs no real server."""
 
 import pytest
-from support import s3
-from support.archive import QUICK
+from support import cloud, s3
+from support.archive import QUICK, wait_archived
+from support.marks import Marks
 from support.node import wait_for
+from test_archive_erasure import ERASING, STREAMS
+
+KMS = {"archive.sse": "aws:kms", "archive.sse_kms_key_id": "arn:aws:kms:eu-west-3:123456789012:alias/shop"}
+OF_UPLOADS = {
+    "content-type": "application/octet-stream",
+    "x-amz-server-side-encryption": KMS["archive.sse"],
+    "x-amz-server-side-encryption-aws-kms-key-id": KMS["archive.sse_kms_key_id"],
+}
 
 
-class Storage:
-    """It takes any upload, and lists nothing."""
-
-    def __init__(self):
-        self.requests = []
-
-    def send(self, *parts):
-        request = s3.Request(*parts)
-        self.requests.append(request)
-        is_listing = "list-type" in urllib.parse.urlsplit(request.target).query
-        return s3.Reply(200, b"<ListBucketResult></ListBucketResult>" if is_listing else b"")
-
-
-@pytest.mark.parametrize("token", ["of-a-session", pytest.param("", marks=pytest.mark.slow)])
-def test_the_signature_covers_all_headers_that_describe_a_request(start, tmp_path, token):
-    storage, credentials = Storage(), tmp_path / "credentials"
+def settings(tmp_path, storage, token):
+    storage.credentials[s3.ACCESS_KEY].token = token
     lines = [f"aws_access_key_id={s3.ACCESS_KEY}", f"aws_secret_access_key={s3.SECRET_KEY}"]
-    credentials.write_text("\n".join(["[default]", *lines, f"aws_session_token={token}" if token else ""]))
+    (tmp_path / "credentials").write_text("\n".join(["[default]", *lines, f"aws_session_token={token}"]))
+    reach = {"archive.url": "s3://backups/shop", "archive.credentials_file": tmp_path / "credentials"}
+    return QUICK | reach | {"archive.region": storage.region, "bucket.count": 1}
+
+
+def test_the_signature_covers_all_headers_that_describe_a_request(start, tmp_path):
+    storage = cloud.Storage("eu-west-3")
     with s3.Proxy(storage) as proxy:
-        reach = {"archive.endpoint": f"http://127.0.0.1:{proxy.port}", "archive.credentials_file": credentials}
-        node = start(QUICK | reach | {"archive.url": "s3://backups/shop", "bucket.count": 1})
+        endpoint = {"archive.endpoint": f"http://127.0.0.1:{proxy.port}"}
+        node = start(settings(tmp_path, storage, "of-a-session") | KMS | endpoint, wait=False)
+        wait_for("a listing", lambda: storage.requests or "AccessDenied" in node.log_text())
+        assert storage.requests and not storage.wrongly_signed
+        node.wait_ready()
         with node.client() as client:
             client.ok("XADD", "order-1", "*", "event_name", "Placed")
-
-        def is_uploaded():
-            assert "AccessDenied" not in node.log_text()
-            return any(request.method == "PUT" for request in storage.requests)
-
-        wait_for("an upload", is_uploaded)
+        wait_for("an upload", lambda: storage.objects or storage.wrongly_signed or "AccessDenied" in node.log_text())
         node.kill()
-    assert {"LIST", "PUT"} <= {request.kind for request in storage.requests}
+    assert storage.objects and not storage.wrongly_signed
     for request in storage.requests:
-        headers = request.described_by
-        assert request.headers["Authorization"] == s3.authorization(request.method, request.target, headers)
-        assert headers.get("x-amz-security-token", "") == token
-        md5 = b64encode(hashlib.md5(request.body, usedforsecurity=False).digest()).decode()
-        content = {"content-md5": md5, "content-type": "application/octet-stream"} if request.method == "PUT" else {}
-        assert {name: value for name, value in headers.items() if name.startswith("content-")} == content
+        headers = {name: value for name, value in request.described_by.items() if name in OF_UPLOADS}
+        assert headers == (OF_UPLOADS if request.method == "PUT" else {})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_virtual_hosted", [False, True])
+def test_each_kind_of_request_through_a_proxy(start, tmp_path, is_virtual_hosted):
+    storage, marks = cloud.Storage(), Marks(STREAMS, 50)
+    with s3.Proxy(storage) as server, cloud.ForwardProxy("me:hush@1", {server.port}) as proxy:
+        config = settings(tmp_path, storage, "") | ERASING | {
+            "archive.endpoint": f"http://localhost:{server.port}",
+            "archive.proxy": f"http://me:hush%401@127.0.0.1:{proxy.port}",
+            "archive.virtual_hosted": is_virtual_hosted,
+            "archive.undo_ms": 0,
+        }
+        node = start(config)
+        for keeps_ms in 0, 1:
+            node.stop()
+            node.config["archive.storage_keeps_ms"] = keeps_ms
+            with node.start().client() as client:
+                for _ in range(cloud.PAGE_KEYS):
+                    client.ok("XADD", "order-1", "*", "event_name", "Placed")
+                    wait_archived(node)
+                if not keeps_ms:
+                    marks.store(client)
+                marks.erase(client, [keeps_ms])
+            wait_for("gone", lambda: "waits" not in node.cli("deletions", "-d", node.dir).stdout, every=0.1)
+        node.stop()
+        assert "All is well" in node.cli("verify", config["archive.url"]).stdout
+    assert not storage.wrongly_signed
+    assert {request.kind for request in storage.requests} >= {"PUT", "GET", "DELETE", "LIST"}
+    names = {name for request in storage.requests for name in cloud.query_of(request)}
+    assert names >= {"continuation-token", "versioning"}
+    assert proxy.asked == {f"{'backups.' * is_virtual_hosted}localhost:{server.port}"}
+    assert all(request.target.startswith("/backups") != is_virtual_hosted for request in storage.requests)
