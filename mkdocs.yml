@@ -53,6 +53,7 @@ nav:
       - Clusters and zones: operate/cluster.md
       - Security: operate/security.md
       - Continuous backup: operate/archive.md
+      - S3 and other storages: operate/s3.md
       - Backup and restore: operate/backup.md
       - Monitoring: operate/monitoring.md
       - Troubleshooting: operate/troubleshooting.md

@@ -18,6 +18,14 @@
 #       --from-literal=AWS_ACCESS_KEY_ID=... --from-literal=AWS_SECRET_ACCESS_KEY=...
 #   kubectl exec sierradb-0 -- sierradb archive restore        # once all volumes are lost
 #
+# The same secret takes the storage's other settings (docs/operate/s3.md), such as SIERRADB_ARCHIVE_PROXY or
+# SIERRADB_ARCHIVE_SSE. For a role in place of the two keys, set serviceAccountName below, and add one of these. EKS
+# gives the pods their token and its variables:
+#
+#       --from-literal=SIERRADB_ARCHIVE_CREDENTIALS_PROVIDER=container        # EKS Pod Identity
+#       --from-literal=SIERRADB_ARCHIVE_CREDENTIALS_PROVIDER=web_identity \
+#       --from-literal=SIERRADB_ARCHIVE_CREDENTIALS_URL=https://sts.REGION.amazonaws.com
+#
 # For a new image, other settings or more pods, edit this file, and let the script wait for a healthy cluster before
 # each pod. `kubectl apply` doesn't, and it undoes an earlier `kubectl scale`:
 #
@@ -86,6 +94,8 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: sierradb}
     spec:
+      # The account that is bound to the archive's role.
+      # serviceAccountName: sierradb
       automountServiceAccountToken: false
       enableServiceLinks: false
       # Longer than preStop and supervisor.stop_timeout_ms together.

@@ -45,4 +45,7 @@ cache:
 #   endpoint: https://s3.eu-central-1.amazonaws.com
 #   region: eu-central-1
 #   credentials_file: /etc/sierradb/credentials
+#   # Or a role (docs/operate/s3.md):
+#   # credentials_provider: web_identity
+#   # credentials_url: https://sts.eu-central-1.amazonaws.com
 #   key_file: /etc/sierradb/archive.key
