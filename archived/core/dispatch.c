@@ -1,62 +1,87 @@
 /* Workers take the buckets in turn, for one step each, so that no bucket's backlog holds up
- * another. A bucket with news or urgent work goes before all upkeep.
+ * another. Urgent work goes before upkeep. A bucket runs one step at a time, so that its log is
+ * read from front to back, but a step that is slow lets a further one begin beside it.
  *
  * Invariants:
- * 1. At most one worker has a bucket.
- * 2. At most UPKEEP_WORKERS do upkeep, so the others are left for new entries.
- * 3. Later news replaces earlier news that no worker has taken, but doesn't drop its cut. */
+ * 1. Urgent work and upkeep have their own shares of the workers, and upkeep leaves one slot of
+ *    each bucket free. So upkeep that hangs never stops new entries.
+ * 2. A shipper learns of a new term, or is released, only while none of its steps runs.
+ * 3. Later news replaces earlier news that no worker has read, but doesn't drop its cut. */
 #include "archived/core/dispatch.h"
 
 #include <stdlib.h>
 
-#define UPKEEP_WORKERS 2U
 /* Without news for so long, a node no longer assumes that it leads. */
 #define NEWS_MS_MAX 30000
 
-static struct dispatch_slot *find_slot(const struct dispatch *dispatch, int64_t now_ms,
-                                       int64_t *ret_until_ms);
+/* The arrays with two elements are indexed by is_urgent. */
+enum { UPKEEP, URGENT };
 
-void dispatch_init(struct dispatch *dispatch, uint32_t bucket_count)
+static bool take_of_class(struct dispatch *dispatch, bool is_urgent, int64_t now_ms,
+                          struct dispatch_task *ret_task, int64_t *until_ms);
+static int64_t ready_ms(const struct dispatch *dispatch, const struct dispatch_bucket *state,
+                        bool is_urgent);
+
+static unsigned count_slots(const struct dispatch_bucket *state, enum slot_use use)
 {
-    *dispatch = (struct dispatch){.slots = calloc(bucket_count, sizeof *dispatch->slots),
-                                  .count = bucket_count};
-    ASSERT(dispatch->slots != NULL);
+    unsigned count = 0;
+    for (unsigned i = 0; i < PLAN_SLOTS; i++)
+        count += state->slots[i].use == use;
+    return count;
+}
+
+static bool changes_term(const struct dispatch_bucket *state)
+{
+    return state->has_news && (!state->leads || state->news.point.term != state->read_term ||
+                               state->news.generation != state->read_generation);
+}
+
+void dispatch_init(struct dispatch *dispatch, uint32_t bucket_count, uint64_t interval_ms)
+{
+    *dispatch = (struct dispatch){.buckets = calloc(bucket_count, sizeof *dispatch->buckets),
+                                  .count = bucket_count,
+                                  .slow_ms = (int64_t)shipper_unit_ms(interval_ms) / 5};
+    ASSERT(dispatch->buckets != NULL);
+    for (uint32_t i = 0; i < bucket_count; i++)
+        dispatch->buckets[i].read_term = UINT64_MAX;
 }
 
 void dispatch_release(struct dispatch *dispatch)
 {
-    free(dispatch->slots);
+    free(dispatch->buckets);
     *dispatch = (struct dispatch){0};
 }
 
 void dispatch_tell(struct dispatch *dispatch, uint32_t bucket, const struct bucket_news *news,
                    int64_t now_ms)
 {
-    struct dispatch_slot *slot = &dispatch->slots[bucket];
+    struct dispatch_bucket *state = &dispatch->buckets[bucket];
     if (news != NULL) {
-        const struct cut waiting = slot->news.cut;
-        const bool keeps_cut = slot->has_news && slot->leads && news->cut.first_idx == 0 &&
-                               slot->news.point.term == news->point.term;
-        slot->news = *news;
-        slot->news.cut = keeps_cut ? waiting : news->cut;
-        slot->news_ms = now_ms;
+        const struct cut waiting = state->news.cut;
+        const bool keeps_cut = state->has_news && state->leads && news->cut.first_idx == 0 &&
+                               state->news.point.term == news->point.term;
+        state->news = *news;
+        state->news.cut = keeps_cut ? waiting : news->cut;
+        state->news_ms = now_ms;
     }
-    slot->has_news |= slot->leads || news != NULL;
-    slot->leads = news != NULL;
+    state->has_news |= state->leads || news != NULL;
+    state->leads = news != NULL;
 }
 
 bool dispatch_has_cut(const struct dispatch *dispatch, uint32_t bucket, uint64_t idx,
                       uint64_t position)
 {
-    const struct rec_shipped_bucket *shipped = &dispatch->slots[bucket].report.bucket;
+    const struct rec_shipped_bucket *shipped = &dispatch->buckets[bucket].report.bucket;
     return shipped->idx >= idx && shipped->position >= position;
 }
 
 bool dispatch_is_shipping(const struct dispatch *dispatch)
 {
     for (uint32_t i = 0; i < dispatch->count; i++) {
-        const struct dispatch_slot *slot = &dispatch->slots[i];
-        if (slot->leads && slot->report.error[0] == '\0' && (slot->has_news || slot->is_urgent))
+        const struct dispatch_bucket *state = &dispatch->buckets[i];
+        if (state->leads && state->report.error[0] == '\0' &&
+            (state->has_news || state->ready_ms[URGENT] == 0 ||
+             count_slots(state, SLOT_URGENT) > 0))
             return true;
     }
     return false;
@@ -65,70 +90,108 @@ bool dispatch_is_shipping(const struct dispatch *dispatch)
 bool dispatch_take(struct dispatch *dispatch, int64_t now_ms, struct dispatch_task *ret_task,
                    int64_t *ret_until_ms)
 {
-    struct dispatch_slot *slot = find_slot(dispatch, now_ms, ret_until_ms);
-    if (slot == NULL)
-        return false;
-    dispatch->last = (uint32_t)(slot - dispatch->slots);
-    *ret_task = (struct dispatch_task){.bucket = dispatch->last,
-                                       .leads = slot->leads,
-                                       .has_news = slot->has_news,
-                                       .news = slot->news,
-                                       .is_upkeep = !slot->has_news && !slot->is_urgent};
-    dispatch->upkeeping += ret_task->is_upkeep;
-    slot->is_busy = true;
-    slot->is_urgent |= slot->has_news;
-    slot->has_news = false;
-    return true;
+    *ret_until_ms = now_ms + NEWS_MS_MAX;
+    return take_of_class(dispatch, true, now_ms, ret_task, ret_until_ms) ||
+           take_of_class(dispatch, false, now_ms, ret_task, ret_until_ms);
 }
 
-static struct dispatch_slot *find_slot(const struct dispatch *dispatch, int64_t now_ms,
-                                       int64_t *ret_until_ms)
+static bool take_of_class(struct dispatch *dispatch, bool is_urgent, int64_t now_ms,
+                          struct dispatch_task *ret_task, int64_t *until_ms)
 {
-    struct dispatch_slot *upkeep = NULL;
-    *ret_until_ms = now_ms + NEWS_MS_MAX;
+    if (dispatch->busy[is_urgent] >= (is_urgent ? URGENT_WORKERS : UPKEEP_WORKERS))
+        return false;
     for (uint32_t i = 1; i <= dispatch->count; i++) {
-        struct dispatch_slot *slot = &dispatch->slots[(dispatch->last + i) % dispatch->count];
-        if (slot->is_busy || (!slot->leads && !slot->has_news))
+        const uint32_t number = (dispatch->last[is_urgent] + i) % dispatch->count;
+        struct dispatch_bucket *state = &dispatch->buckets[number];
+        const int64_t at_ms = ready_ms(dispatch, state, is_urgent);
+        if (at_ms > now_ms) {
+            *until_ms = at_ms < *until_ms ? at_ms : *until_ms;
             continue;
-        if (slot->has_news || slot->is_urgent)
-            return slot;
-        if (slot->ready_ms <= now_ms && upkeep == NULL && dispatch->upkeeping < UPKEEP_WORKERS)
-            upkeep = slot;
-        if (slot->ready_ms > now_ms && slot->ready_ms < *ret_until_ms)
-            *ret_until_ms = slot->ready_ms;
+        }
+        unsigned slot = 0;
+        while (slot < PLAN_SLOTS - 1 && state->slots[slot].use != SLOT_FREE)
+            slot++;
+        state->slots[slot] = (struct step_slot){is_urgent ? SLOT_URGENT : SLOT_UPKEEP, now_ms};
+        dispatch->last[is_urgent] = number;
+        dispatch->busy[is_urgent]++;
+        *ret_task = (struct dispatch_task){.bucket = number, .slot = slot, .is_urgent = is_urgent};
+        return true;
     }
-    return upkeep;
+    return false;
+}
+
+/* INT64_MAX: not before there is news, or a step has ended. */
+static int64_t ready_ms(const struct dispatch *dispatch, const struct dispatch_bucket *state,
+                        bool is_urgent)
+{
+    const unsigned free_slots = count_slots(state, SLOT_FREE);
+    if (changes_term(state))
+        return is_urgent && free_slots == PLAN_SLOTS ? 0 : INT64_MAX;
+    if (!state->leads || free_slots == 0 ||
+        (!is_urgent && count_slots(state, SLOT_UPKEEP) == PLAN_SLOTS - 1))
+        return INT64_MAX;
+    int64_t at_ms = is_urgent && state->has_news ? 0 : state->ready_ms[is_urgent];
+    for (unsigned i = 0; i < PLAN_SLOTS; i++) {
+        const int64_t slow_at_ms = state->slots[i].taken_ms + dispatch->slow_ms;
+        if (state->slots[i].use != SLOT_FREE && slow_at_ms > at_ms)
+            at_ms = slow_at_ms;
+    }
+    return at_ms;
+}
+
+enum dispatch_mail dispatch_read(struct dispatch *dispatch, const struct dispatch_task *task,
+                                 struct bucket_news *ret_news)
+{
+    struct dispatch_bucket *state = &dispatch->buckets[task->bucket];
+    if (changes_term(state) && count_slots(state, SLOT_FREE) < PLAN_SLOTS - 1)
+        return MAIL_PASS;
+    if (!state->has_news)
+        return MAIL_NONE;
+    state->has_news = false;
+    state->read_term = state->leads ? state->news.point.term : UINT64_MAX;
+    state->read_generation = state->news.generation;
+    state->ready_ms[UPKEEP] = state->ready_ms[URGENT] = 0;
+    *ret_news = state->news;
+    return state->leads ? MAIL_NEWS : MAIL_RELEASE;
 }
 
 bool dispatch_leads(const struct dispatch *dispatch, uint32_t bucket, uint64_t term, int64_t now_ms)
 {
-    const struct dispatch_slot *slot = &dispatch->slots[bucket];
-    return slot->leads && slot->news.point.term == term && now_ms - slot->news_ms < NEWS_MS_MAX;
+    const struct dispatch_bucket *state = &dispatch->buckets[bucket];
+    return state->leads && state->news.point.term == term && now_ms - state->news_ms < NEWS_MS_MAX;
 }
 
+/* A step may make work of either class possible. So may an urgent task that only judges objects. */
 bool dispatch_finish(struct dispatch *dispatch, const struct dispatch_task *task,
                      const struct step *step, const struct shipper_report *report)
 {
-    struct dispatch_slot *slot = &dispatch->slots[task->bucket];
+    struct dispatch_bucket *state = &dispatch->buckets[task->bucket];
     const bool has_changed =
-        memcmp(&slot->report.bucket, &report->bucket, sizeof report->bucket) != 0 ||
-        strcmp(slot->report.error, report->error) != 0;
-    ASSERT(slot->is_busy);
-    dispatch->upkeeping -= task->is_upkeep;
-    slot->is_busy = false;
-    slot->is_urgent = step->is_urgent && step->kind != STEP_WAIT;
-    slot->ready_ms = step->kind == STEP_WAIT ? step->until_ms : 0;
-    slot->report = *report;
+        memcmp(&state->report.bucket, &report->bucket, sizeof report->bucket) != 0 ||
+        strcmp(state->report.error, report->error) != 0;
+    ASSERT(state->slots[task->slot].use != SLOT_FREE);
+    state->slots[task->slot].use = SLOT_FREE;
+    dispatch->busy[task->is_urgent]--;
+    state->ready_ms[UPKEEP] = 0;
+    if (step->kind == STEP_WAIT)
+        state->ready_ms[task->is_urgent] = step->until_ms;
+    else
+        state->ready_ms[URGENT] = 0;
+    state->report = *report;
     return has_changed;
 }
 
 void dispatch_check_invariants(const struct dispatch *dispatch)
 {
-    unsigned busy = 0;
+    unsigned urgent = 0;
+    unsigned upkeep = 0;
     for (uint32_t i = 0; i < dispatch->count; i++) {
-        const struct dispatch_slot *slot = &dispatch->slots[i];
-        busy += slot->is_busy;
-        ASSERT(!slot->leads || slot->news.point.idx != 0);
+        const struct dispatch_bucket *state = &dispatch->buckets[i];
+        urgent += count_slots(state, SLOT_URGENT);
+        upkeep += count_slots(state, SLOT_UPKEEP);
+        ASSERT(count_slots(state, SLOT_UPKEEP) < PLAN_SLOTS);
+        ASSERT(!state->leads || state->news.point.idx != 0);
     }
-    ASSERT(busy <= DISPATCH_WORKERS && dispatch->upkeeping <= min_u64(busy, UPKEEP_WORKERS));
+    ASSERT(urgent == dispatch->busy[URGENT] && urgent <= URGENT_WORKERS);
+    ASSERT(upkeep == dispatch->busy[UPKEEP] && upkeep <= UPKEEP_WORKERS);
 }

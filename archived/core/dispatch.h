@@ -4,36 +4,53 @@
 
 #include "archived/core/shipper.h"
 
-#define DISPATCH_WORKERS 4U
+#define URGENT_WORKERS   4U
+#define UPKEEP_WORKERS   3U
+#define DISPATCH_WORKERS (URGENT_WORKERS + UPKEEP_WORKERS)
 
-struct dispatch_slot {
+enum slot_use { SLOT_FREE, SLOT_URGENT, SLOT_UPKEEP };
+
+struct step_slot {
+    enum slot_use use;
+    int64_t taken_ms;
+};
+
+struct dispatch_bucket {
     bool leads;
-    bool has_news; /* `news` or `leads` has changed since a worker last took the bucket */
+    bool has_news; /* `news` or `leads` has changed since a worker last read them */
     struct bucket_news news;
     int64_t news_ms;
-    bool is_busy;     /* a worker has the bucket */
-    bool is_urgent;   /* its last step was urgent, so the next one may be */
-    int64_t ready_ms; /* for its next step */
+    uint64_t read_term, read_generation; /* that the shipper works in; UINT64_MAX: there is none */
+    struct step_slot slots[PLAN_SLOTS];
+    int64_t ready_ms[2]; /* for the next step of upkeep, and for the next urgent one */
     struct shipper_report report;
 };
 
 struct dispatch {
-    struct dispatch_slot *slots; /* by bucket */
+    struct dispatch_bucket *buckets; /* by bucket */
     uint32_t count;
-    uint32_t last;      /* the bucket that was taken last */
-    unsigned upkeeping; /* workers with a task that isn't urgent */
+    int64_t slow_ms; /* a step that takes so long no longer keeps its bucket to itself */
+    /* For upkeep, and for urgent work. */
+    uint32_t last[2]; /* the bucket that was taken last */
+    unsigned busy[2]; /* workers */
 };
 
-/* One step of one bucket. The worker owns that bucket's shipper until dispatch_finish. */
+/* One step of one bucket. The worker calls dispatch_read, plan_next and dispatch_finish. Workers
+ * of one bucket must take turns, which change only while one waits within its step. */
 struct dispatch_task {
     uint32_t bucket;
-    bool leads; /* false: the worker releases the shipper */
-    bool has_news;
-    struct bucket_news news;
-    bool is_upkeep;
+    unsigned slot;
+    bool is_urgent;
 };
 
-void dispatch_init(struct dispatch *dispatch, uint32_t bucket_count);
+enum dispatch_mail {
+    MAIL_NONE,
+    MAIL_NEWS,    /* give it to the shipper, which is made first if there is none */
+    MAIL_RELEASE, /* the node no longer leads: release the shipper, and take no step */
+    MAIL_PASS,    /* take no step: the term ends when the other steps have */
+};
+
+void dispatch_init(struct dispatch *dispatch, uint32_t bucket_count, uint64_t interval_ms);
 void dispatch_release(struct dispatch *dispatch);
 
 /* news: NULL if the node doesn't lead the bucket. */
@@ -45,13 +62,16 @@ bool dispatch_has_cut(const struct dispatch *dispatch, uint32_t bucket, uint64_t
 /* Entries are on their way, without a failure. */
 bool dispatch_is_shipping(const struct dispatch *dispatch);
 
-/* False: there is no task before *ret_until_ms, unless there is news. */
+/* False: there is no task before *ret_until_ms, unless there is news or a task ends. */
 bool dispatch_take(struct dispatch *dispatch, int64_t now_ms, struct dispatch_task *ret_task,
                    int64_t *ret_until_ms);
+enum dispatch_mail dispatch_read(struct dispatch *dispatch, const struct dispatch_task *task,
+                                 struct bucket_news *ret_news);
 /* A worker asks before each upload: a former leader must not send what it has read long ago. */
 bool dispatch_leads(const struct dispatch *dispatch, uint32_t bucket, uint64_t term,
                     int64_t now_ms);
-/* step and report: zeroed after a release. True: the report has changed. */
+/* step: zeroed if none was taken. report: zeroed without a shipper. True: the report has changed.
+ */
 bool dispatch_finish(struct dispatch *dispatch, const struct dispatch_task *task,
                      const struct step *step, const struct shipper_report *report);
 

@@ -41,10 +41,10 @@ uint64_t erasure_clean_idx(const struct listed *object)
     return max_u64(name->after, max_u64(name->erased_idx, object->clean_idx));
 }
 
-void erasure_on_listed(struct plan *plan)
+void erasure_on_listed(struct plan *plan, const struct step *step)
 {
     plan->listed_erased_idx =
-        plan->listed_from_ms >= plan->in_flight_until_ms ? plan->log.erased_idx : 0;
+        plan->listed_from_ms >= plan->in_flight_until_ms ? step->erased_idx : 0;
     if (plan->retention_check == RETENTION_CHECKED)
         plan->retention_check = RETENTION_OUTDATED;
     if (plan->listed_from_ms < plan->in_flight_until_ms && plan->state == PLAN_JOINED)
@@ -64,7 +64,6 @@ void erasure_on_listed(struct plan *plan)
 bool erasure_step(struct plan *plan, struct step *step)
 {
     const int64_t now_ms = step->begun_ms;
-    const int64_t keeps_ms = (int64_t)plan->config.keeps_ms;
     const int64_t check_ms = plan->retention_checked_ms +
                              (RETENTION_CHECK_PERIODS * (int64_t)plan->config.in_flight_ms_max);
     const uint64_t clean_idx = min_u64(clean_idx_of_all(plan), plan->log.erased_idx);
@@ -83,14 +82,23 @@ bool erasure_step(struct plan *plan, struct step *step)
         ASSERT(plan->listed_from_ms >= plan->in_flight_until_ms);
         return step_propose(step, STEP_MARK, 0, 0);
     }
-    const uint64_t confirmed = marked_idx(plan, now_ms - keeps_ms);
-    for (size_t k = 0; k < marker_count(plan); k++) {
-        (void)step_is_due(step, marker_at(plan, k)->stored_ms + keeps_ms);
-        step->marker = marker_at(plan, k)->name;
-        if (step->marker.erased_idx < confirmed)
-            return step_propose(step, STEP_UNMARK, 0, 0);
-    }
     return false;
+}
+
+/* The highest needless marker goes first, so one that can't be deleted doesn't keep later ones. */
+bool erasure_unmark_step(struct plan *plan, struct step *step)
+{
+    const int64_t keeps_ms = (int64_t)plan->config.keeps_ms;
+    const uint64_t confirmed = marked_idx(plan, step->begun_ms - keeps_ms);
+    step->marker = (struct marker_name){0};
+    for (size_t k = 0; k < marker_count(plan); k++) {
+        const struct listed_marker *marker = marker_at(plan, k);
+        (void)step_is_due(step, marker->stored_ms + keeps_ms);
+        if (marker->name.erased_idx < confirmed &&
+            marker->name.erased_idx > step->marker.erased_idx)
+            step->marker = marker->name;
+    }
+    return step->marker.erased_idx != 0 && step_propose(step, STEP_UNMARK, 0, 0);
 }
 
 void plan_on_retention_checked(struct plan *plan, enum archive_wait kept, int64_t now_ms)

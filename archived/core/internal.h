@@ -3,6 +3,16 @@
 
 #include "archived/core/plan.h"
 
+/* --- work.c: backoff, and steps that run side by side --- */
+typedef bool work_propose_fn(struct plan *plan, struct step *step);
+/* Begins the step that `propose` finds, unless this work pauses or must wait for another step. */
+bool work_step(struct plan *plan, struct step *step, enum work work, work_propose_fn *propose);
+/* For deletions and rewrites: no step of this work has the object, and none has failed on it. */
+bool work_may_take(const struct plan *plan, enum work work, const struct listed *object);
+void work_on_ended(struct plan *plan, const struct step *step, const struct step_result *result,
+                   int64_t now_ms);
+void work_check_invariants(const struct plan *plan);
+
 /* --- lineage.c: which objects are of this log --- */
 bool lineage_step(struct plan *plan, struct step *step);
 /* The archive ends in this log, and each object is judged. */
@@ -12,13 +22,15 @@ uint64_t lineage_end(const struct plan *plan);
 enum archive_state lineage_state(const struct plan *plan);
 
 /* --- upkeep.c: fewer and smaller objects --- */
-bool upkeep_step(struct plan *plan, struct step *step);
+bool upkeep_delete_step(struct plan *plan, struct step *step);
+bool upkeep_rewrite_step(struct plan *plan, struct step *step);
 
 /* --- erasure.c: the proof that erased content has left the archive --- */
 /* The erasures up to this entry concern nothing in the object. */
 uint64_t erasure_clean_idx(const struct listed *object);
-void erasure_on_listed(struct plan *plan);
+void erasure_on_listed(struct plan *plan, const struct step *step);
 bool erasure_step(struct plan *plan, struct step *step);
+bool erasure_unmark_step(struct plan *plan, struct step *step);
 void erasure_status(const struct plan *plan, int64_t now_ms, struct plan_status *status);
 
 /* True: that time has come. Otherwise a waiting step ends by then. */

@@ -18,7 +18,9 @@ struct listed {
     uint64_t local_size; /* of the same entries in the log, where they differ */
     uint64_t clean_idx;  /* like name.erased_idx, but proven later */
     uint64_t usable_idx; /* a restore takes its entries up to this one */
-    uint64_t reach;      /* the highest `last` of this object and all before it */
+    /* When the last try to delete it, or to read and upload its entries, failed. 0: it didn't. */
+    int64_t delete_failed_ms, rewrite_failed_ms;
+    uint64_t reach; /* the highest `last` of this object and all before it */
 };
 
 struct listed_marker {

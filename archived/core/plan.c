@@ -8,15 +8,17 @@
  * 5. Delete, compare, merge and replace objects (upkeep.c).
  * 6. Prove erasures (erasure.c).
  *
- * The first three are urgent. Invariants:
+ * The first three are urgent. What fails or still runs is skipped (work.c).
+ *
+ * Invariants:
  * 1. Nothing is written or deleted unless the archive ends in this log, and each object is judged.
  * 2. A new object has a higher number than any that the plan knows of.
  * 3. An object has a position only if it ends exactly at that cut. */
 #include "archived/core/internal.h"
 
-static bool urgent_step(struct plan *plan, struct step *step);
 static bool ship_step(struct plan *plan, struct step *step);
-static bool fill_step(const struct plan *plan, struct step *step);
+static bool fill_step(struct plan *plan, struct step *step);
+static bool list_step(struct plan *plan, struct step *step);
 static void take_known(const struct plan *plan, struct object_name *name);
 static void end_cut(struct plan *plan);
 
@@ -27,12 +29,17 @@ void plan_release(struct plan *plan)
 
 void plan_on_lead(struct plan *plan, int64_t now_ms)
 {
+    for (unsigned i = 0; i < PLAN_SLOTS; i++)
+        ASSERT(plan->running[i].kind == STEP_WAIT);
     *plan = (struct plan){.config = plan->config,
                           .listing = plan->listing,
                           .number = plan->number,
                           .in_flight_until_ms = now_ms + (int64_t)plan->config.in_flight_ms_max};
-    for (size_t i = 0; i < listing_count(&plan->listing); i++)
-        listing_at(&plan->listing, i)->lineage = LINEAGE_UNKNOWN;
+    for (size_t i = 0; i < listing_count(&plan->listing); i++) {
+        struct listed *object = listing_at(&plan->listing, i);
+        object->lineage = LINEAGE_UNKNOWN;
+        object->delete_failed_ms = object->rewrite_failed_ms = 0;
+    }
 }
 
 void plan_on_rewritten(struct plan *plan, uint64_t after, uint64_t last)
@@ -42,6 +49,11 @@ void plan_on_rewritten(struct plan *plan, uint64_t after, uint64_t last)
     for (size_t i = listing_first_reaching(listing, after); i < end; i++) {
         if (listing_at(listing, i)->name.last > after)
             listing_at(listing, i)->content = CONTENT_UNKNOWN;
+    }
+    for (unsigned i = 0; i < PLAN_SLOTS; i++) {
+        struct step *step = &plan->running[i];
+        step->is_outdated |= step->kind != STEP_WAIT && step->after < last &&
+                             after < max_u64(step->last, step->cut.second_idx);
     }
 }
 
@@ -69,22 +81,31 @@ void plan_on_cut(struct plan *plan, const struct cut *cut)
     }
 }
 
-struct step plan_next(struct plan *plan, int64_t now_ms)
+struct step plan_next(struct plan *plan, unsigned slot, bool is_urgent, int64_t now_ms)
 {
-    struct step step = {.begun_ms = now_ms, .until_ms = INT64_MAX, .is_urgent = true};
-    if (!step_is_due(&step, plan->urgent_at_ms) || urgent_step(plan, &step))
+    struct step step = {.slot = slot,
+                        .is_urgent = is_urgent,
+                        .erased_idx = plan->log.erased_idx,
+                        .begun_ms = now_ms,
+                        .until_ms = INT64_MAX};
+    ASSERT(plan->running[slot].kind == STEP_WAIT);
+    if (is_urgent ? work_step(plan, &step, WORK_SHIP, ship_step)
+                  : work_step(plan, &step, WORK_LIST, list_step))
         return step;
-    step.is_urgent = false;
-    if (!step_is_due(&step, plan->upkeep_at_ms))
+    if (!lineage_allows_writes(plan))
         return step;
-    if (step_is_due(&step, plan->list_at_ms))
-        step.kind = STEP_LIST;
-    else if (lineage_allows_writes(plan) && !upkeep_step(plan, &step))
-        (void)erasure_step(plan, &step);
+    step.settled_by_idx = lineage_end(plan);
+    if (is_urgent)
+        (void)work_step(plan, &step, WORK_FILL, fill_step);
+    else
+        (void)(work_step(plan, &step, WORK_DELETE, upkeep_delete_step) ||
+               work_step(plan, &step, WORK_REWRITE, upkeep_rewrite_step) ||
+               work_step(plan, &step, WORK_PROVE, erasure_step) ||
+               work_step(plan, &step, WORK_UNMARK, erasure_unmark_step));
     return step;
 }
 
-static bool urgent_step(struct plan *plan, struct step *step)
+static bool ship_step(struct plan *plan, struct step *step)
 {
     if (plan->state == PLAN_UNLISTED)
         return step_propose(step, STEP_LIST, 0, 0);
@@ -92,13 +113,7 @@ static bool urgent_step(struct plan *plan, struct step *step)
         return true;
     if (!lineage_allows_writes(plan))
         return false;
-    step->settled_by_idx = lineage_end(plan);
-    return ship_step(plan, step) || fill_step(plan, step);
-}
-
-static bool ship_step(struct plan *plan, struct step *step)
-{
-    const uint64_t end = step->settled_by_idx;
+    const uint64_t end = lineage_end(plan);
     while (plan->cut.first_idx != 0) {
         struct cut *cut = &plan->cut;
         const struct listed *latest = listing_latest_cut(&plan->listing, end);
@@ -120,7 +135,7 @@ static bool ship_step(struct plan *plan, struct step *step)
     return false;
 }
 
-static bool fill_step(const struct plan *plan, struct step *step)
+static bool fill_step(struct plan *plan, struct step *step)
 {
     const struct listing *listing = &plan->listing;
     const uint64_t idx = listing_gapless_idx(listing);
@@ -132,6 +147,13 @@ static bool fill_step(const struct plan *plan, struct step *step)
     return false;
 }
 
+static bool list_step(struct plan *plan, struct step *step)
+{
+    return plan->state != PLAN_UNLISTED && step_is_due(step, plan->list_at_ms) &&
+           step_propose(step, STEP_LIST, 0, 0);
+}
+
+/* The listing may lack the objects that this plan has stored while it was made. */
 void plan_on_listed(struct plan *plan, const struct step *step, struct listing *listing,
                     int64_t now_ms)
 {
@@ -145,6 +167,13 @@ void plan_on_listed(struct plan *plan, const struct step *step, struct listing *
         object->content = known->content;
         object->local_size = known->local_size;
         object->clean_idx = known->clean_idx;
+        object->delete_failed_ms = known->delete_failed_ms;
+        object->rewrite_failed_ms = known->rewrite_failed_ms;
+    }
+    for (size_t i = 0; i < listing_count(&plan->listing) && plan->state != PLAN_UNLISTED; i++) {
+        const struct listed *known = listing_at(&plan->listing, i);
+        if (known->stored_ms >= step->begun_ms && listing_find(listing, &known->name) == NULL)
+            listing_insert(listing, known);
     }
     listing_release(&plan->listing);
     plan->listing = *listing;
@@ -154,13 +183,15 @@ void plan_on_listed(struct plan *plan, const struct step *step, struct listing *
     plan->listed_from_ms = step->begun_ms;
     plan->listed_ms = now_ms;
     plan->list_at_ms = now_ms + (int64_t)plan->config.list_ms;
-    erasure_on_listed(plan);
+    erasure_on_listed(plan, step);
 }
 
 bool plan_on_read(struct plan *plan, const struct step *step, struct reading *reading)
 {
     struct object_name *name = &reading->name;
     ASSERT(plan->state == PLAN_JOINED && name->after <= name->last);
+    if (plan->running[step->slot].is_outdated) /* nobody knows which edition was read */
+        return false;
     /* The prepare was settled before it was emptied, so the next cut has its parts. */
     if (reading->lacks_parts) {
         plan->rewrites_wait = true;
@@ -168,7 +199,7 @@ bool plan_on_read(struct plan *plan, const struct step *step, struct reading *re
             plan->cut = plan->next_cut = (struct cut){0};
         return false;
     }
-    name->position = step->ships && reading->is_complete ? plan->cut.position : 0;
+    name->position = step->ships && reading->is_complete ? step->cut.position : 0;
     name->number = ++plan->number;
     name->level = step->level;
     name->erased_idx = plan->log.erased_idx;
@@ -195,13 +226,19 @@ static void take_known(const struct plan *plan, struct object_name *name)
 void plan_on_stored(struct plan *plan, const struct step *step, const struct reading *reading,
                     uint64_t bytes, int64_t now_ms)
 {
-    listing_insert(&plan->listing, &(struct listed){.name = reading->name,
-                                                    .stored_ms = now_ms,
-                                                    .bytes = bytes,
-                                                    .lineage = LINEAGE_OWN,
-                                                    .content = CONTENT_SAME,
-                                                    .usable_idx = reading->name.last});
-    if (step->ships && reading->is_complete)
+    const bool is_outdated = plan->running[step->slot].is_outdated;
+    listing_remove(&plan->listing, &reading->name); /* a listing may have shown it already */
+    listing_insert(&plan->listing,
+                   &(struct listed){.name = reading->name,
+                                    .stored_ms = now_ms,
+                                    .bytes = bytes,
+                                    .lineage = LINEAGE_OWN,
+                                    .content = is_outdated ? CONTENT_UNKNOWN : CONTENT_SAME,
+                                    .usable_idx = reading->name.last});
+    if (!step->ships || !reading->is_complete)
+        return;
+    plan->current_ms = step->cut.taken_ms;
+    if (plan->is_cut_begun) /* otherwise a later cut has taken its place */
         end_cut(plan);
 }
 
@@ -213,10 +250,11 @@ static void end_cut(struct plan *plan)
     plan->is_cut_begun = plan->rewrites_wait = false;
 }
 
-void plan_on_failed(struct plan *plan, const struct step *step, int64_t now_ms, uint64_t pause_ms)
+void plan_on_ended(struct plan *plan, const struct step *step, const struct step_result *result,
+                   int64_t now_ms)
 {
-    *(step->is_urgent ? &plan->urgent_at_ms : &plan->upkeep_at_ms) = now_ms + (int64_t)pause_ms;
-    if (step->kind != STEP_WRITE)
+    work_on_ended(plan, step, result, now_ms);
+    if (step->kind != STEP_WRITE || result->err == ERR_OK || result->err == ERR_READ)
         return;
     plan->in_flight_until_ms = now_ms + (int64_t)plan->config.in_flight_ms_max;
     plan->listed_erased_idx = 0;
@@ -245,6 +283,7 @@ void plan_check_invariants(const struct plan *plan)
     const struct listing *listing = &plan->listing;
     bool has_foreign = false;
     listing_check_invariants(listing);
+    work_check_invariants(plan);
     for (size_t i = 0; i < listing_count(listing) && plan->state != PLAN_UNLISTED; i++) {
         const struct listed *object = listing_at(listing, i);
         ASSERT(object->name.number <= plan->number);

@@ -1,5 +1,5 @@
 /* Makes one bucket's objects agree with the log of its leader. Pure: facts and results go in, and
- * one step at a time comes out. docs/internals/archive-format.md gives the reasons for its rules.
+ * steps come out. docs/internals/archive-format.md gives the reasons for its rules.
  *
  * It needs no lease. Former leaders may run their own plans meanwhile, with outdated listings, and
  * their requests may arrive late. All times are milliseconds of one monotonic clock. */
@@ -9,11 +9,15 @@
 #include "common/assert.h"
 #include "proto/archive.h"
 
+/* So many steps of a plan may run side by side. */
+#define PLAN_SLOTS 3U
+
 struct plan_config {
     uint64_t object_bytes;     /* of plain entries, unless one entry alone has more */
     uint64_t merge_count;      /* so many small objects become one */
     uint64_t list_ms;          /* between listings that nothing calls for */
     uint64_t in_flight_ms_max; /* a request without a reply may still take effect for so long */
+    uint64_t interval_ms;      /* the unit of the pauses after failures */
     uint64_t undo_ms, keeps_ms;
     uint64_t key_id;
 };
@@ -46,9 +50,26 @@ enum step_kind {
     STEP_UNMARK,          /* delete `marker`; plan_on_unmarked */
 };
 
+/* The kinds of work, by priority. Each fails and backs off by itself. The first two are urgent. */
+enum work {
+    WORK_SHIP, /* new entries, and the listing and judging that they wait for */
+    WORK_FILL,
+    WORK_LIST,
+    WORK_DELETE,
+    WORK_REWRITE, /* comparing, merging and replacing */
+    WORK_PROVE,   /* erasures */
+    WORK_UNMARK,
+    WORKS
+};
+
 struct step {
     enum step_kind kind;
-    bool is_urgent; /* new entries wait for it */
+    enum work work;
+    unsigned slot;
+    bool is_urgent;
+    bool is_retry;       /* of a piece that was marked as failed */
+    bool is_outdated;    /* only in plan.running: its entries were rewritten since it began */
+    uint64_t erased_idx; /* of the log, when it began */
     int64_t begun_ms, until_ms;
     uint64_t after, last; /* the entries to read */
     struct cut cut;       /* with a position: read on behind `last` to the end of this cut */
@@ -66,6 +87,22 @@ struct reading {
     struct object_name name; /* after, last, their chains, size and hash */
     bool is_complete;        /* it didn't end early */
     bool lacks_parts;        /* see settled_by_idx */
+};
+
+/* How a step has ended. */
+struct step_result {
+    /* ERR_READ: no request was made. ERR_IO: an operator is needed. Others: it may work soon. */
+    enum err err;
+    const char *error;
+    uint32_t random; /* spreads the retries of many buckets */
+};
+
+/* Of one kind of work. Zeroed: nothing fails. */
+struct backoff {
+    int64_t failing_since_ms;
+    unsigned failures; /* in a row */
+    int64_t resume_ms; /* no step begins before */
+    int64_t retry_ms;  /* no failed piece is retried before */
 };
 
 enum plan_state {
@@ -91,7 +128,9 @@ struct plan {
 
     enum plan_state state;
     int64_t listed_from_ms, listed_ms, list_at_ms;
-    int64_t urgent_at_ms, upkeep_at_ms; /* pauses after failures */
+
+    struct step running[PLAN_SLOTS]; /* zeroed where a slot is free */
+    struct backoff backoffs[WORKS];
 
     struct cut cut, next_cut; /* first_idx 0: there is none */
     bool is_cut_begun;
@@ -116,7 +155,7 @@ struct plan_status {
 };
 
 void plan_release(struct plan *plan);
-/* This replica has become the leader. */
+/* This replica has become the leader. No step may be running. */
 void plan_on_lead(struct plan *plan, int64_t now_ms);
 /* The bytes of these entries may have changed. Tell it before the facts that follow from that, and
  * before any reading of the new bytes. */
@@ -124,7 +163,9 @@ void plan_on_rewritten(struct plan *plan, uint64_t after, uint64_t last);
 void plan_on_log(struct plan *plan, const struct log_facts *facts);
 void plan_on_cut(struct plan *plan, const struct cut *cut);
 
-struct step plan_next(struct plan *plan, int64_t now_ms);
+/* Begins the next urgent step, or the next one of upkeep, in a slot that is free. Unless it is a
+ * STEP_WAIT, its results follow, and then plan_on_ended. */
+struct step plan_next(struct plan *plan, unsigned slot, bool is_urgent, int64_t now_ms);
 /* Takes the listing, which is sorted. */
 void plan_on_listed(struct plan *plan, const struct step *step, struct listing *listing,
                     int64_t now_ms);
@@ -139,8 +180,9 @@ void plan_on_deleted(struct plan *plan, const struct step *step);
 void plan_on_retention_checked(struct plan *plan, enum archive_wait kept, int64_t now_ms);
 void plan_on_marked(struct plan *plan, const struct step *step, int64_t now_ms);
 void plan_on_unmarked(struct plan *plan, const struct step *step);
-/* Instead of any of these. The step may have taken effect, or still do so. */
-void plan_on_failed(struct plan *plan, const struct step *step, int64_t now_ms, uint64_t pause_ms);
+/* A step that has failed has no results, but it may have taken effect, or still do so. */
+void plan_on_ended(struct plan *plan, const struct step *step, const struct step_result *result,
+                   int64_t now_ms);
 
 struct plan_status plan_status(const struct plan *plan, int64_t now_ms);
 /* Aborts if the plan contradicts itself. It looks at every object, so it is for tests. */

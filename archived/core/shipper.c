@@ -1,5 +1,4 @@
-/* Feeds a plan with the news of the rounds, and retries its failed steps with exponential backoff.
- * Urgent steps and upkeep have a backoff each. */
+/* Feeds a plan with the news of the rounds, and reports how it stands. */
 #include "archived/core/shipper.h"
 
 #include <stdio.h>
@@ -10,24 +9,26 @@
 #define INTERVAL_MS_MAX     5000U
 #define LIST_INTERVALS      720U
 #define IN_FLIGHT_INTERVALS 12U
-#define PAUSES_PER_INTERVAL 5U
 /* A segment may have been replaced since the bucket's report. These pauses outlast the next one. */
 #define READ_FAILURES_QUIET 4U
 
 static bool begins_term(const struct bucket_shipper *shipper, const struct bucket_news *news);
-static void on_failed(struct bucket_shipper *shipper, const struct step *step,
-                      const struct step_result *result, int64_t now_ms);
+
+uint64_t shipper_unit_ms(uint64_t interval_ms)
+{
+    return min_u64(interval_ms, INTERVAL_MS_MAX);
+}
 
 void shipper_init(struct bucket_shipper *shipper, const struct shipper_config *config)
 {
-    const uint64_t unit_ms = min_u64(config->interval_ms, INTERVAL_MS_MAX);
+    const uint64_t unit_ms = shipper_unit_ms(config->interval_ms);
     *shipper =
         (struct bucket_shipper){.bucket = config->bucket,
-                                .unit_ms = unit_ms,
                                 .plan.config = {.object_bytes = OBJECT_BYTES,
                                                 .merge_count = MERGE_COUNT,
                                                 .list_ms = LIST_INTERVALS * unit_ms,
                                                 .in_flight_ms_max = IN_FLIGHT_INTERVALS * unit_ms,
+                                                .interval_ms = unit_ms,
                                                 .undo_ms = config->undo_ms,
                                                 .keeps_ms = config->keeps_ms,
                                                 .key_id = config->key_id}};
@@ -70,35 +71,15 @@ static bool begins_term(const struct bucket_shipper *shipper, const struct bucke
 void shipper_on_step(struct bucket_shipper *shipper, const struct step *step,
                      const struct step_result *result, int64_t now_ms)
 {
-    const struct plan *plan = &shipper->plan;
-    const bool pauses = plan->urgent_at_ms > step->begun_ms || plan->upkeep_at_ms > step->begun_ms;
-    if (result->err != ERR_OK) {
-        on_failed(shipper, step, result, now_ms);
-    } else if (!pauses && (step->kind == STEP_WAIT || step->kind == shipper->failed)) {
-        shipper->error[0] = '\0';
-        shipper->failures[step->is_urgent] = 0;
-    } else if (step->is_urgent && step->kind != STEP_WAIT) {
-        shipper->failures[true] = 0;
-    }
-}
-
-/* Pauses double from a fifth of an interval to twelve of them, less up to half at random. What
- * needs an operator gets the longest at once. */
-static void on_failed(struct bucket_shipper *shipper, const struct step *step,
-                      const struct step_result *result, int64_t now_ms)
-{
-    const unsigned failures = shipper->failures[step->is_urgent]++;
-    const uint64_t doubled = (shipper->unit_ms / PAUSES_PER_INTERVAL) << min_u64(failures, 10);
-    const uint64_t pause_ms = min_u64(result->err == ERR_IO ? UINT64_MAX : doubled,
-                                      IN_FLIGHT_INTERVALS * shipper->unit_ms);
-    struct step failed = *step;
-    if (result->err == ERR_READ) /* no request was made */
-        failed.kind = STEP_WAIT;
-    plan_on_failed(&shipper->plan, &failed, now_ms, pause_ms - (result->random % (pause_ms / 2)));
-    if (result->err == ERR_READ && failures < READ_FAILURES_QUIET)
+    const struct backoff *backoff = &shipper->plan.backoffs[step->work];
+    if (step->kind == STEP_WAIT)
         return;
-    shipper->failed = step->kind;
-    (void)snprintf(shipper->error, sizeof shipper->error, "%s", result->error);
+    if (backoff->failing_since_ms == 0)
+        shipper->errors[step->work][0] = '\0';
+    if (result->err != ERR_OK &&
+        (result->err != ERR_READ || backoff->failures >= READ_FAILURES_QUIET))
+        (void)snprintf(shipper->errors[step->work], SHIPPER_ERROR_SIZE, "%s", result->error);
+    plan_on_ended(&shipper->plan, step, result, now_ms);
 }
 
 struct shipper_report shipper_report(const struct bucket_shipper *shipper, int64_t now_ms)
@@ -113,6 +94,14 @@ struct shipper_report shipper_report(const struct bucket_shipper *shipper, int64
                                                .erased_idx = status.erased_idx,
                                                .waits = status.waits},
                                     .stored_bytes = status.stored_bytes};
-    memcpy(report.error, shipper->error, sizeof report.error);
+    for (enum work work = WORKS; work-- > 0;) {
+        const int64_t since_ms = shipper->plan.backoffs[work].failing_since_ms;
+        if (since_ms == 0 || shipper->errors[work][0] == '\0')
+            continue;
+        memcpy(report.error, shipper->errors[work], sizeof report.error);
+        if (work > WORK_FILL)
+            report.upkeep_failing_ms =
+                max_u64(report.upkeep_failing_ms, (uint64_t)(now_ms - since_ms));
+    }
     return report;
 }

@@ -1,6 +1,6 @@
-/* The decisions of one bucket's shipper around its plan: when a term of leadership begins, how long
- * a failed step pauses, and which error is reported. Pure. The caller carries out each step of
- * `plan`, gives the result to the plan, and then calls shipper_on_step. */
+/* One bucket's plan, with what a node adds to it: its periods, its terms of leadership, and the
+ * errors to report. Pure. The caller takes steps from `plan`, gives it their results, and ends each
+ * with shipper_on_step. */
 #pragma once
 
 #include "archived/core/plan.h"
@@ -23,28 +23,20 @@ struct bucket_news {
 
 struct bucket_shipper {
     uint32_t bucket;
-    uint64_t unit_ms; /* all pauses and periods are multiples of it */
     struct bucket_news news;
     struct plan plan;
-    unsigned failures[2]; /* in a row: of upkeep, and of urgent steps */
-    enum step_kind failed;
-    char error[SHIPPER_ERROR_SIZE]; /* of that step, until it has worked or isn't needed */
-};
-
-/* How a step has ended. */
-struct step_result {
-    /* ERR_READ: no request was made. ERR_IO: an operator is needed. Others: it may work soon. */
-    enum err err;
-    const char *error;
-    uint32_t random; /* spreads the retries of many buckets */
+    char errors[WORKS][SHIPPER_ERROR_SIZE]; /* the last ones; they count while the work fails */
 };
 
 struct shipper_report {
     struct rec_shipped_bucket bucket;
     uint64_t stored_bytes;
-    char error[SHIPPER_ERROR_SIZE];
+    uint64_t upkeep_failing_ms; /* for so long some upkeep, such as a deletion, has kept failing */
+    char error[SHIPPER_ERROR_SIZE]; /* of the most urgent work that fails */
 };
 
+/* All periods and pauses are multiples of this time. */
+uint64_t shipper_unit_ms(uint64_t interval_ms);
 void shipper_init(struct bucket_shipper *shipper, const struct shipper_config *config);
 void shipper_release(struct bucket_shipper *shipper);
 /* True: the caller must look for rewritten segments (plan_on_rewritten) before it tells `news`. */

@@ -10,7 +10,7 @@
  * 5. Replace an object that has erased content, or that has shrunk by a quarter.
  *
  * Merges and replacements read the log, never the archive. They only add an object of higher rank,
- * and leave the deleting to step 1.
+ * and leave the deleting to step 1. Each step skips the objects that work.c keeps from it.
  *
  * Invariants, which assert_deletable checks before each deletion:
  * 1. Only objects of this log are deleted, and only objects of this log count as a cover.
@@ -34,7 +34,6 @@ struct run {
     uint64_t after, last, level, count, size;
 };
 
-static bool delete_step(const struct plan *plan, struct step *step);
 static bool is_obsolete(const struct plan *plan, const struct listed *object, struct step *step);
 static bool shields_another(const struct listing *listing, const struct listed *object);
 static void assert_deletable(const struct plan *plan, const struct listed *object);
@@ -59,32 +58,31 @@ static bool overlaps(const struct listing *listing, size_t i)
 }
 
 /* Comparisons come before replacements, so that both read the log from front to back. */
-bool upkeep_step(struct plan *plan, struct step *step)
+bool upkeep_rewrite_step(struct plan *plan, struct step *step)
 {
     const uint64_t changed_idx = max_u64(plan->log.erased_idx, plan->log.rewritten_idx);
-    return delete_step(plan, step) || compare_step(plan, step, 0) ||
-           (!plan->rewrites_wait && merge_step(plan, step)) ||
+    return compare_step(plan, step, 0) || (!plan->rewrites_wait && merge_step(plan, step)) ||
            compare_step(plan, step, changed_idx) ||
            (!plan->rewrites_wait && replace_step(plan, step));
 }
 
 /* --- Deleting --- */
 
-static bool delete_step(const struct plan *plan, struct step *step)
+bool upkeep_delete_step(struct plan *plan, struct step *step)
 {
     const struct listing *listing = &plan->listing;
     const struct listed *latest = listing_latest_cut(listing, UINT64_MAX);
     for (size_t i = 0; i < listing_count(listing); i++) {
         const struct listed *object = listing_at(listing, i);
         const struct object_name *name = &object->name;
-        if (object->lineage != LINEAGE_OWN ||
+        if (object->lineage != LINEAGE_OWN || !work_may_take(plan, WORK_DELETE, object) ||
             (object_is_empty(name) ? object == latest
                                    : !overlaps(listing, i) || !is_obsolete(plan, object, step)))
             continue;
+        step->object = *name;
         if (object == latest) /* an empty object takes over its cut */
             return step_propose(step, STEP_WRITE, name->last, name->last);
         assert_deletable(plan, object);
-        step->object = *name;
         return step_propose(step, STEP_DELETE, name->after, name->last);
     }
     return false;
@@ -180,7 +178,8 @@ static bool compare_step(const struct plan *plan, struct step *step, uint64_t be
     for (size_t i = 0; i < listing_count(listing); i++) {
         const struct listed *object = listing_at(listing, i);
         if (has_own_entries(object) && object->content == CONTENT_UNKNOWN &&
-            (object->name.after < below_idx || overlaps(listing, i))) {
+            (object->name.after < below_idx || overlaps(listing, i)) &&
+            work_may_take(plan, WORK_REWRITE, object)) {
             step->object = object->name;
             return step_propose(step, STEP_COMPARE, object->name.after, object->name.last);
         }
@@ -192,6 +191,8 @@ void plan_on_compared(struct plan *plan, const struct step *step, const struct r
 {
     struct listed *object = listing_find(&plan->listing, &step->object);
     const struct object_name *local = &reading->name;
+    if (object == NULL || plan->running[step->slot].is_outdated)
+        return;
     const bool is_same = local->size == object->name.size &&
                          memcmp(local->hash, object->name.hash, sizeof local->hash) == 0;
     object->content = is_same ? CONTENT_SAME : CONTENT_DIFFERS;
@@ -206,7 +207,8 @@ static bool replace_step(const struct plan *plan, struct step *step)
     for (size_t i = 0; i < listing_count(listing); i++) {
         const struct listed *object = listing_at(listing, i);
         const struct object_name *name = &object->name;
-        if (!has_own_entries(object) || object->content != CONTENT_DIFFERS)
+        if (!has_own_entries(object) || object->content != CONTENT_DIFFERS ||
+            !work_may_take(plan, WORK_REWRITE, object))
             continue;
         const bool has_shrunk = object->local_size <= name->size - (name->size / 4);
         const uint64_t after = uncovered_from(listing, i);
@@ -237,6 +239,10 @@ static bool merge_step(const struct plan *plan, struct step *step)
         const uint64_t after = uncovered_from(listing, i);
         if (!has_own_entries(listing_at(listing, i)) || after >= name->last)
             continue;
+        if (!work_may_take(plan, WORK_REWRITE, listing_at(listing, i))) {
+            run = (struct run){0};
+            continue;
+        }
         const bool is_final = name->level >= LEVEL_MAX || name->size >= config->object_bytes / 2;
         const bool goes_on =
             run.count > 0 && !is_final && name->level == run.level && name->after <= run.last;

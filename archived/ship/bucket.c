@@ -22,13 +22,39 @@ static int64_t now_ms(void)
     return (int64_t)clock_monotonic_ms();
 }
 
+static enum err put_key(struct bucket_io *io, struct storage *storage, struct storage_key key,
+                        struct span bytes)
+{
+    pthread_mutex_unlock(io->lock);
+    const enum err err = storage_put(storage, key.text, bytes);
+    pthread_mutex_lock(io->lock);
+    return err;
+}
+
+static enum err remove_key(struct bucket_io *io, struct storage *storage, struct storage_key key)
+{
+    pthread_mutex_unlock(io->lock);
+    const enum err err = storage_remove(storage, key.text);
+    pthread_mutex_lock(io->lock);
+    return err;
+}
+
+static void on_read(void *ctx, uint64_t bytes)
+{
+    const struct bucket_io *io = ctx;
+    pthread_mutex_unlock(io->lock);
+    io->env->on_read(io->env->ctx, bytes);
+    pthread_mutex_lock(io->lock);
+}
+
 struct bucket_io *bucket_io_new(const struct bucket_env *env, uint32_t bucket,
-                                const struct archive_key *key)
+                                pthread_mutex_t *lock, const struct archive_key *key)
 {
     const struct config *config = env->config;
     struct bucket_io *io = calloc(1, sizeof *io);
     ASSERT(io != NULL);
     io->env = env;
+    io->lock = lock;
     shipper_init(&io->shipper,
                  &(struct shipper_config){.bucket = bucket,
                                           .interval_ms = config->archive.interval_ms,
@@ -53,14 +79,15 @@ void bucket_io_on_news(struct bucket_io *io, const struct bucket_news *news)
 {
     local_set_end(&io->log, (struct lsn){news->point.segment, news->point.offset});
     if (shipper_suspects_rewrites(&io->shipper, news))
-        (void)local_look(&io->log, 0, UINT64_MAX, &io->shipper.plan);
+        local_look(&io->log, 0, UINT64_MAX, &io->shipper.plan);
     shipper_on_news(&io->shipper, news, local_rewritten_idx(&io->log), now_ms());
 }
 
-struct step bucket_io_work(struct bucket_io *io, struct storage *storage, struct buf *object)
+struct step bucket_io_work(struct bucket_io *io, const struct dispatch_task *task,
+                           struct storage *storage, struct buf *object)
 {
     struct plan *plan = &io->shipper.plan;
-    const struct step step = plan_next(plan, now_ms());
+    const struct step step = plan_next(plan, task->slot, task->is_urgent, now_ms());
     struct step_result result = {.err = carry_out(io, &step, storage, object),
                                  .error = storage->error};
     if (result.err != ERR_OK)
@@ -93,7 +120,9 @@ static enum err carry_out(struct bucket_io *io, const struct step *step, struct 
     case STEP_WAIT:
         break;
     case STEP_LIST:
+        pthread_mutex_unlock(io->lock);
         err = storage_read_listing(storage, generation, io->shipper.bucket, &listing);
+        pthread_mutex_lock(io->lock);
         if (err == ERR_OK)
             plan_on_listed(plan, step, &listing, now_ms());
         listing_release(&listing);
@@ -107,26 +136,26 @@ static enum err carry_out(struct bucket_io *io, const struct step *step, struct 
         return write_object(io, step, storage, object);
     case STEP_COMPARE:
         err = read_entries(io, step, storage, NULL, &reading, &before);
+        local_look(&io->log, step->after, step->last, plan);
         if (err == ERR_OK)
             plan_on_compared(plan, step, &reading);
-        (void)local_look(&io->log, step->after, step->last, plan);
         io->has_compared = true;
         break;
     case STEP_DELETE:
-        err = storage_remove(storage, key.text);
+        err = remove_key(io, storage, key);
         if (err == ERR_OK)
             plan_on_deleted(plan, step);
         break;
     case STEP_CHECK_RETENTION:
         return check_retention(io, storage);
     case STEP_MARK:
-        err = storage_put(storage, key.text, span_str("\n"));
+        err = put_key(io, storage, key, span_str("\n"));
         if (err == ERR_OK)
             plan_on_marked(plan, step, now_ms());
         io->has_compared = true;
         break;
     case STEP_UNMARK:
-        err = storage_remove(storage, key.text);
+        err = remove_key(io, storage, key);
         if (err == ERR_OK)
             plan_on_unmarked(plan, step);
         break;
@@ -145,8 +174,8 @@ static enum err read_entries(struct bucket_io *io, const struct step *step, stru
                                   .bytes_max = object != NULL ? io->shipper.plan.config.object_bytes
                                                               : UINT64_MAX,
                                   .writer = &writer,
-                                  .on_read = io->env->on_read,
-                                  .ctx = io->env->ctx};
+                                  .on_read = on_read,
+                                  .ctx = io};
     object_writer_begin(&writer, key, object);
     const enum err err = local_read(&io->log, &local);
     *reading =
@@ -175,9 +204,8 @@ static enum err write_object(struct bucket_io *io, const struct step *step, stru
     struct reading reading;
     struct wal_point before;
     enum err err = read_entries(io, step, storage, object, &reading, &before);
-    /* If a segment was replaced meanwhile, nobody knows which edition was read. */
-    if (local_look(&io->log, step->after, reading.name.last, plan) || err != ERR_OK ||
-        !plan_on_read(plan, step, &reading))
+    local_look(&io->log, step->after, reading.name.last, plan);
+    if (err != ERR_OK || !plan_on_read(plan, step, &reading))
         return err;
     if (!env->leads(env->ctx, io->shipper.bucket, io->shipper.news.point.term))
         return storage_fail(storage, ERR_READ, "the supervisor doesn't confirm the leader");
@@ -191,10 +219,10 @@ static enum err write_object(struct bucket_io *io, const struct step *step, stru
                                       .written_ms = clock_wall_ms(),
                                       .after_term = before.term,
                                       .after_chain = before.chain});
-    err = storage_put(
-        storage,
-        storage_object_key(io->shipper.news.generation, io->shipper.bucket, &reading.name).text,
-        buf_span(object));
+    err =
+        put_key(io, storage,
+                storage_object_key(io->shipper.news.generation, io->shipper.bucket, &reading.name),
+                buf_span(object));
     if (err != ERR_OK)
         return err;
     storage->access->sent_bytes += object->len;
@@ -206,14 +234,17 @@ static enum err check_retention(struct bucket_io *io, struct storage *storage)
 {
     struct buf generations = {0};
     enum archive_wait kept = ARCHIVE_WAIT_NONE;
+    const uint64_t generation = io->shipper.news.generation;
+    pthread_mutex_unlock(io->lock);
     enum err err = storage_read_generations(storage, &generations);
     for (size_t i = 0; i < BUF_COUNT(uint64_t, &generations); i++) {
-        if (BUF_ITEMS(uint64_t, &generations)[i] != io->shipper.news.generation)
+        if (BUF_ITEMS(uint64_t, &generations)[i] != generation)
             kept = ARCHIVE_WAIT_GENERATION;
     }
     buf_release(&generations);
     if (err == ERR_OK && kept == ARCHIVE_WAIT_NONE && io->shipper.plan.config.keeps_ms == 0)
         err = storage->ops->ask_versioning(storage, &kept);
+    pthread_mutex_lock(io->lock);
     if (err == ERR_OK)
         plan_on_retention_checked(&io->shipper.plan, kept, now_ms());
     return err;

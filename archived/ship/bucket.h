@@ -1,7 +1,10 @@
-/* Carries out one bucket's plan, with its log and a storage. One thread at a time uses it. */
+/* Carries out one bucket's plan, with its log and a storage. Its caller holds the bucket's
+ * lock, which is released while a step waits for the storage or for the rate limit. */
 #pragma once
 
-#include "archived/core/shipper.h"
+#include <pthread.h>
+
+#include "archived/core/dispatch.h"
 #include "archived/ship/local.h"
 #include "archived/storage/storage.h"
 
@@ -15,6 +18,7 @@ struct bucket_env {
 
 struct bucket_io {
     const struct bucket_env *env;
+    pthread_mutex_t *lock;
     struct bucket_shipper shipper;
     struct local_log log;
     bool has_compared; /* since the cache was written */
@@ -22,8 +26,9 @@ struct bucket_io {
 };
 
 struct bucket_io *bucket_io_new(const struct bucket_env *env, uint32_t bucket,
-                                const struct archive_key *key);
+                                pthread_mutex_t *lock, const struct archive_key *key);
 void bucket_io_free(struct bucket_io *io);
 void bucket_io_on_news(struct bucket_io *io, const struct bucket_news *news);
 /* Carries out one step, and returns it. `object` is memory to work in. */
-struct step bucket_io_work(struct bucket_io *io, struct storage *storage, struct buf *object);
+struct step bucket_io_work(struct bucket_io *io, const struct dispatch_task *task,
+                           struct storage *storage, struct buf *object);

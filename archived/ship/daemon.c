@@ -202,8 +202,8 @@ static struct shipper_report collect_reports(struct daemon *daemon, struct buf *
     struct shipper_report sum = {0};
     const struct dispatch *dispatch = workers_lock(daemon->workers);
     for (uint32_t i = 0; i < dispatch->count; i++) {
-        struct shipper_report one = dispatch->slots[i].report;
-        if (!dispatch->slots[i].leads)
+        struct shipper_report one = dispatch->buckets[i].report;
+        if (!dispatch->buckets[i].leads)
             continue;
         one.bucket.bucket = i;
         rec_pack_shipped_bucket(buckets, &one.bucket);

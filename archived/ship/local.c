@@ -56,13 +56,13 @@ void local_open(struct local_log *log, const struct config *config, const struct
                               .front_bytes = wal_data_start(slot_count(bucket, config->bucket.count,
                                                                        config->partition.count))};
     log->disk = disk_read_open(log->dir.text);
-    for (unsigned i = 0; i < 2; i++)
+    for (unsigned i = 0; i < PLAN_SLOTS; i++)
         history_init(&log->cursors[i], &log->salt);
 }
 
 void local_close(struct local_log *log)
 {
-    for (unsigned i = 0; i < 2; i++)
+    for (unsigned i = 0; i < PLAN_SLOTS; i++)
         history_release(&log->cursors[i]);
     disk_read_close(log->disk);
     buf_release(&log->segments);
@@ -85,9 +85,8 @@ void local_set_end(struct local_log *log, struct lsn durable)
     }
 }
 
-bool local_look(struct local_log *log, uint64_t after, uint64_t last, struct plan *plan)
+void local_look(struct local_log *log, uint64_t after, uint64_t last, struct plan *plan)
 {
-    bool has_changed = false;
     for (size_t number = after == 0 ? 0 : find_segment(log, after);
          number < count_of(log) && segment_at(log, number)->after < last; number++) {
         struct local_segment *known = segment_at(log, number);
@@ -96,12 +95,10 @@ bool local_look(struct local_log *log, uint64_t after, uint64_t last, struct pla
             continue;
         plan_on_rewritten(plan, known->after, end_of(log, number));
         *known = segment;
-        has_changed = true;
     }
     /* A replica that was filled anew has other segments. */
     if (last == UINT64_MAX)
         log->segments.len = (log->durable.segment + 1) * sizeof(struct local_segment);
-    return has_changed;
 }
 
 static struct local_segment read_segment(const struct local_log *log, uint64_t number,
@@ -150,8 +147,11 @@ uint64_t local_rewritten_idx(const struct local_log *log)
 enum err local_read(struct local_log *log, struct local_reading *reading)
 {
     const struct step *step = reading->step;
-    const bool ships = step->ships || step->kind == STEP_LOCATE;
-    struct pass pass = {.log = log, .cursor = &log->cursors[ships], .reading = reading};
+    unsigned cursor = step->work == WORK_SHIP ? 0 : 1;
+    while (log->is_reading[cursor])
+        cursor = (cursor + 1) % PLAN_SLOTS;
+    log->is_reading[cursor] = true;
+    struct pass pass = {.log = log, .cursor = &log->cursors[cursor], .reading = reading};
     uint64_t last = step->last;
     uint64_t open = 0;
     reading->before = reading->last = (struct wal_point){.idx = step->after};
@@ -167,6 +167,7 @@ enum err local_read(struct local_log *log, struct local_reading *reading)
     reading->damaged_segment = pass.cursor->damaged_segment;
     buf_release(&pass.emptied);
     buf_release(&pass.cursor->entries);
+    log->is_reading[cursor] = false;
     return err;
 }
 
@@ -228,16 +229,16 @@ static enum err take_up_to(struct pass *pass, uint64_t last)
     for (bool fits = true; fits && reading->last.idx < last;) {
         const uint64_t idx = reading->last.idx;
         const size_t number = find_segment(pass->log, idx);
-        const struct local_segment *segment = segment_at(pass->log, number);
+        const struct local_segment segment = *segment_at(pass->log, number);
         const enum err err = read_some(pass, idx, min_u64(last, end_of(pass->log, number)));
         if (err != ERR_OK)
             return err;
         if (idx == reading->step->after)
             reading->before = reading->last =
                 (struct wal_point){idx, pass->cursor->prev_term, pass->cursor->prev_chain};
-        const bool begins = segment->after == idx && segment->stamp != 0;
+        const bool begins = segment.after == idx && segment.stamp != 0;
         fits = take_block(
-            pass, (struct object_block){.begins_segment = begins, .begun_ms = segment->begun_ms});
+            pass, (struct object_block){.begins_segment = begins, .begun_ms = segment.begun_ms});
     }
     return ERR_OK;
 }

@@ -22,8 +22,10 @@ struct local_log {
     struct buf segments; /* struct local_segment, by number; may be set from a cache */
     struct lsn durable;
     char active_path[48];
-    /* Shipping and upkeep each go on where they were, because a search reads much of a segment. */
-    struct history_read cursors[2];
+    /* Shipping and upkeep each go on where they were, because a search reads much of a segment.
+     * Readings that overlap in time take the next free cursor. */
+    struct history_read cursors[PLAN_SLOTS];
+    bool is_reading[PLAN_SLOTS];
 };
 
 /* What a reading is for. */
@@ -31,7 +33,7 @@ struct local_reading {
     const struct step *step;
     uint64_t bytes_max;
     struct object_writer *writer;
-    void (*on_read)(void *ctx, uint64_t bytes); /* may wait, to limit the rate */
+    void (*on_read)(void *ctx, uint64_t bytes); /* may wait, while others use the log */
     void *ctx;
     /* What came of it; chains are plain. */
     struct wal_point before, last;
@@ -45,8 +47,8 @@ void local_open(struct local_log *log, const struct config *config, const struct
 void local_close(struct local_log *log);
 void local_set_end(struct local_log *log, struct lsn durable);
 /* Looks at the segments with these entries, and tells the plan of those that were written anew.
- * True: there was one. */
-bool local_look(struct local_log *log, uint64_t after, uint64_t last, struct plan *plan);
+ */
+void local_look(struct local_log *log, uint64_t after, uint64_t last, struct plan *plan);
 /* See struct log_facts. */
 uint64_t local_rewritten_idx(const struct local_log *log);
 /* The entries of a step. The errors of history.h. */

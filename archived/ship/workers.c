@@ -1,4 +1,5 @@
-/* One lock guards the dispatch. A bucket's own state belongs to the thread that has its task. */
+/* One lock guards the dispatch, and one each bucket. A thread that needs both takes the bucket's
+ * first. */
 #include "archived/ship/workers.h"
 
 #include <sys/eventfd.h>
@@ -9,6 +10,11 @@
 #define KEEP_BYTES (1U << 20) /* of a worker's memory, between objects */
 #define US_PER_S   1000000U
 
+struct guarded_bucket {
+    pthread_mutex_t lock;
+    struct bucket_io *io; /* NULL: the node doesn't lead the bucket */
+};
+
 struct workers {
     struct access *access;
     struct bucket_env env;
@@ -17,27 +23,28 @@ struct workers {
     pthread_mutex_t lock;
     pthread_cond_t changed;
     struct dispatch dispatch;
-    uint64_t read_at_us;         /* the rate limit allows the next bytes then */
-    struct bucket_io *buckets[]; /* NULL: the node doesn't lead that bucket */
+    uint64_t read_at_us; /* the rate limit allows the next bytes then */
+    struct guarded_bucket buckets[];
 };
 
 static void *work(void *ctx);
 static struct dispatch_task take_task(struct workers *workers);
-static struct step run_task(struct workers *workers, const struct dispatch_task *task,
-                            struct storage *storage, struct buf *object,
-                            struct shipper_report *ret_report);
+static void run_task(struct workers *workers, const struct dispatch_task *task,
+                     struct storage *storage, struct buf *object);
 static void on_read(void *ctx, uint64_t bytes);
 static bool leads(void *ctx, uint32_t bucket, uint64_t term);
 
 struct workers *workers_new(struct access *access, const struct uuid *cluster_id, int wake_fd)
 {
     const uint32_t count = access->config->bucket.count;
-    struct workers *workers = calloc(1, sizeof *workers + (count * sizeof(struct bucket_io *)));
+    struct workers *workers = calloc(1, sizeof *workers + (count * sizeof *workers->buckets));
     ASSERT(workers != NULL);
     workers->access = access;
     workers->env = (struct bucket_env){access->config, *cluster_id, workers, on_read, leads};
     workers->wake_fd = wake_fd;
-    dispatch_init(&workers->dispatch, count);
+    dispatch_init(&workers->dispatch, count, access->config->archive.interval_ms);
+    for (uint32_t i = 0; i < count; i++)
+        pthread_mutex_init(&workers->buckets[i].lock, NULL);
     pthread_mutex_init(&workers->lock, NULL);
     pthread_cond_init(&workers->changed, NULL);
     return workers;
@@ -62,7 +69,7 @@ struct dispatch *workers_lock(struct workers *workers)
 void workers_unlock(struct workers *workers)
 {
     for (uint32_t i = 0; i < workers->dispatch.count; i++) {
-        if (workers->dispatch.slots[i].has_news)
+        if (workers->dispatch.buckets[i].has_news)
             pthread_cond_signal(&workers->changed);
     }
     pthread_mutex_unlock(&workers->lock);
@@ -77,49 +84,56 @@ static void *work(void *ctx)
     struct buf object = {0};
     storage->writes = true;
     pthread_setname_np(pthread_self(), "shipper");
-    pthread_mutex_lock(&workers->lock);
     for (;;) {
-        struct shipper_report report = {0};
         const struct dispatch_task task = take_task(workers);
-        pthread_mutex_unlock(&workers->lock);
-        const struct step step = run_task(workers, &task, storage, &object, &report);
+        run_task(workers, &task, storage, &object);
         buf_clear(&object, KEEP_BYTES);
-        pthread_mutex_lock(&workers->lock);
-        if (dispatch_finish(&workers->dispatch, &task, &step, &report))
-            (void)eventfd_write(workers->wake_fd, 1);
     }
     return NULL;
 }
 
+/* Another thread is woken to take the next task, or to watch the time in this one's place. */
 static struct dispatch_task take_task(struct workers *workers)
 {
     struct dispatch_task task;
     int64_t until_ms;
+    pthread_mutex_lock(&workers->lock);
     while (!dispatch_take(&workers->dispatch, (int64_t)clock_monotonic_ms(), &task, &until_ms)) {
         const struct timespec until = {until_ms / 1000, until_ms % 1000 * 1000000};
         pthread_cond_clockwait(&workers->changed, &workers->lock, CLOCK_MONOTONIC, &until);
     }
+    pthread_cond_signal(&workers->changed);
+    pthread_mutex_unlock(&workers->lock);
     return task;
 }
 
-static struct step run_task(struct workers *workers, const struct dispatch_task *task,
-                            struct storage *storage, struct buf *object,
-                            struct shipper_report *ret_report)
+static void run_task(struct workers *workers, const struct dispatch_task *task,
+                     struct storage *storage, struct buf *object)
 {
-    struct bucket_io **io = &workers->buckets[task->bucket];
-    if (!task->leads) {
-        if (*io != NULL)
-            bucket_io_free(*io);
-        *io = NULL;
-        return (struct step){0};
+    struct guarded_bucket *bucket = &workers->buckets[task->bucket];
+    struct bucket_news news;
+    struct step step = {0};
+    struct shipper_report report = {0};
+    pthread_mutex_lock(&bucket->lock);
+    const enum dispatch_mail mail = dispatch_read(workers_lock(workers), task, &news);
+    pthread_mutex_unlock(&workers->lock);
+    if (mail == MAIL_RELEASE && bucket->io != NULL) {
+        bucket_io_free(bucket->io);
+        bucket->io = NULL;
     }
-    if (*io == NULL)
-        *io = bucket_io_new(&workers->env, task->bucket, &workers->access->key);
-    if (task->has_news)
-        bucket_io_on_news(*io, &task->news);
-    const struct step step = bucket_io_work(*io, storage, object);
-    *ret_report = shipper_report(&(*io)->shipper, (int64_t)clock_monotonic_ms());
-    return step;
+    if (mail == MAIL_NEWS && bucket->io == NULL)
+        bucket->io =
+            bucket_io_new(&workers->env, task->bucket, &bucket->lock, &workers->access->key);
+    if (mail == MAIL_NEWS)
+        bucket_io_on_news(bucket->io, &news);
+    if (mail == MAIL_NEWS || mail == MAIL_NONE)
+        step = bucket_io_work(bucket->io, task, storage, object);
+    if (bucket->io != NULL)
+        report = shipper_report(&bucket->io->shipper, (int64_t)clock_monotonic_ms());
+    if (dispatch_finish(workers_lock(workers), task, &step, &report))
+        (void)eventfd_write(workers->wake_fd, 1);
+    pthread_mutex_unlock(&workers->lock);
+    pthread_mutex_unlock(&bucket->lock);
 }
 
 static void on_read(void *ctx, uint64_t bytes)

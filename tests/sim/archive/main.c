@@ -8,6 +8,7 @@
 
 #define TICK_MS     1000
 #define FAULTS_MS   1500000
+#define CALM_MS     400000
 #define HOUR_MS     3600000
 #define PLANT_SEEDS 2000U
 
@@ -44,14 +45,25 @@ static void disturb(struct world *world)
     }
 }
 
+static void go_on_calmly(struct world *world)
+{
+    if (draw(world, 3) == 0)
+        log_append(world, &world->histories[0]);
+    if (world->now_ms > FAULTS_MS + (CALM_MS / 2))
+        oracle_on_calm(world);
+}
+
 static void run_for(struct world *world, int64_t ms)
 {
     const int64_t end_ms = world->now_ms + ms;
-    int64_t tick_ms = world->has_faults ? world->now_ms : end_ms;
+    int64_t tick_ms = world->has_faults || world->has_appends ? world->now_ms : end_ms;
     while (world->now_ms < end_ms && world->failure == NULL) {
         storage_turn(world);
         if (world->now_ms >= tick_ms) {
-            disturb(world);
+            if (world->has_faults)
+                disturb(world);
+            else
+                go_on_calmly(world);
             tick_ms += TICK_MS;
         }
         int64_t next_ms = earlier(tick_ms, end_ms);
@@ -79,11 +91,21 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
     world->has_laggards = world->has_deletions && draw(world, 4) == 0;
     world->undo_ms = draw(world, 2) == 0 ? UNDO_MS : 0;
     world->keeps_ms = draw(world, 3) == 0 ? 200000 : 0;
+    world->obstacle = draw(world, 2) == 0 ? OBSTACLE_NONE : (enum obstacle)draw(world, OBSTACLES);
+    world->obstacle_hangs = draw(world, 2) == 0;
     while (world->histories[0].position < 2)
         log_append(world, &world->histories[0]);
     node_lead(world, &world->nodes[0]);
     run_for(world, FAULTS_MS);
     world->has_faults = false;
+    if (world->obstacle != OBSTACLE_NONE && !world->has_fork && !world->has_losses) {
+        world->has_appends = true;
+        run_for(world, CALM_MS);
+        world->has_appends = false;
+        run_for(world, 3 * UNDO_MS);
+        oracle_beside_obstacle(world);
+    }
+    world->obstacle = OBSTACLE_NONE;
     for (unsigned i = 0; i < REPLICAS && world->has_deletions; i++)
         log_compact(world, &world->nodes[i]);
     run_for(world, HOUR_MS + (3 * UNDO_MS)); /* a listing finds losses and late objects */

@@ -15,7 +15,7 @@ void node_lead(struct world *world, struct node *node)
         return;
     node_exit(node);
     node->runs = true;
-    dispatch_init(&node->dispatch, 1);
+    dispatch_init(&node->dispatch, 1, INTERVAL_MS);
     rounds_init(&node->rounds, &(struct rounds_config){1, INTERVAL_MS, ELECTION_MS},
                 &node->dispatch, world->now_ms);
     node->rounds_ms = world->now_ms;
@@ -26,9 +26,11 @@ void node_exit(struct node *node)
 {
     rounds_release(&node->rounds);
     dispatch_release(&node->dispatch);
-    listing_release(&node->worker.listing);
-    node->worker.is_busy = false;
-    node->shipper.unit_ms = 0;
+    for (unsigned i = 0; i < PLAN_SLOTS; i++) {
+        listing_release(&node->workers[i].listing);
+        node->workers[i].is_busy = false;
+    }
+    node->has_shipper = false;
     node->runs = false;
 }
 
@@ -109,6 +111,7 @@ static void answer_points(struct world *world, struct node *node)
                                                                            : 0);
     }
     point->erased_idx = node->edition.erased_idx;
+    point->rewrites = node->edition.erased_idx + node->edition.trimmed_idx;
     struct rec_archive_point told = *point;
     if (world->has_faults && draw(world, 20) == 0)
         told.idx = 0;

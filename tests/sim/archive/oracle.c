@@ -124,8 +124,39 @@ void oracle_on_report(struct world *world, const struct rec_shipped_bucket *repo
     if (report->erased_idx <= world->confirmed_idx)
         return;
     world->confirmed_idx = report->erased_idx;
+    for (unsigned i = 0; i < REPLICAS; i++)
+        expect(world, world->nodes[i].edition.erased_idx >= world->confirmed_idx,
+               "an erasure is confirmed while a replica may upload its content");
     for (size_t i = 0; i < stored_count(world); i++)
         check_erasures(world, stored_at(world, i));
+}
+
+void oracle_on_calm(struct world *world)
+{
+    const struct shipper_report *report = &world->nodes[world->leader].dispatch.buckets[0].report;
+    expect(world, world->now_ms - (int64_t)report->bucket.current_ms <= INTERVAL_MS + 3000,
+           "work that fails or is slow holds up new entries");
+}
+
+/* Objects with the first entries may stay as they are. */
+void oracle_beside_obstacle(struct world *world)
+{
+    const struct history *history = &world->histories[0];
+    const struct node *leader = &world->nodes[world->leader];
+    const struct shipper_report *report = &leader->dispatch.buckets[0].report;
+    const struct listing *listing = &leader->shipper.plan.listing;
+    uint64_t count = 0;
+    uint64_t entries = 0;
+    for (size_t i = listing_first_from(listing, OBSTACLE_IDX); i < listing_count(listing); i++) {
+        count++;
+        entries += listing_at(listing, i)->name.last - listing_at(listing, i)->name.after;
+    }
+    expect(world,
+           entries <= history->last + (history->last / 2) && count <= 30 + (history->last / 8),
+           "work that fails or is slow holds up merges or deletions");
+    if (world->now_ms - world->obstacle_ms < 3 * IN_FLIGHT_MS_MAX)
+        expect(world, report->upkeep_failing_ms > 0 && report->error[0] != '\0',
+               "upkeep keeps failing, and the report doesn't say so");
 }
 
 void oracle_at_rest(struct world *world)
@@ -156,6 +187,8 @@ void oracle_at_rest(struct world *world)
     expect(world, latest != NULL && latest->name.position == history->position,
            "the archive hasn't reached the last cut");
     expect(world, status.erased_idx == leader->edition.erased_idx, "an erasure isn't confirmed");
+    expect(world, leader->dispatch.buckets[0].report.error[0] == '\0',
+           "an error is still reported");
     expect(world, entries <= 2 * history->last, "duplicates stay");
     expect(world, listing_count(&listing) <= 30 + (history->last / 6), "small objects stay");
     expect(world, BUF_COUNT(struct listed_marker, &listing.markers) <= 3, "markers stay");

@@ -10,24 +10,39 @@
 static void begin_task(struct world *world, struct node *node, struct worker *worker);
 static void tell_rewrites(const struct world *world, struct node *node);
 static void begin_step(struct world *world, struct node *node, struct worker *worker);
+static bool meets_obstacle(const struct world *world, const struct step *step);
+static void upload(struct world *world, struct node *node, struct worker *worker);
 static void send(struct world *world, const struct worker *worker, struct request *request);
 static void end_step(struct world *world, struct node *node, struct worker *worker);
 static void end_task(struct world *world, struct node *node, struct worker *worker);
 static void list_page(struct world *world, struct worker *worker, bool is_last);
 
+static bool draw_is_slow(struct world *world)
+{
+    return world->has_faults && draw(world, 30) == 0;
+}
+
 int64_t worker_turn(struct world *world, struct node *node)
 {
-    struct worker *worker = &node->worker;
+    struct dispatch_task task;
     int64_t until_ms;
-    for (;;) {
-        if (worker->is_busy && world->now_ms < worker->wake_ms)
-            return worker->wake_ms;
-        if (worker->is_busy)
+    for (unsigned i = 0; i < PLAN_SLOTS; i++) {
+        struct worker *worker = &node->workers[i];
+        if (worker->is_busy && worker->read_ms != 0 && world->now_ms >= worker->read_ms)
+            upload(world, node, worker);
+        if (worker->is_busy && worker->read_ms == 0 && world->now_ms >= worker->wake_ms)
             end_task(world, node, worker);
-        if (!dispatch_take(&node->dispatch, world->now_ms, &worker->task, &until_ms))
-            return until_ms;
-        begin_task(world, node, worker);
     }
+    while (dispatch_take(&node->dispatch, world->now_ms, &task, &until_ms)) {
+        node->workers[task.slot].task = task;
+        begin_task(world, node, &node->workers[task.slot]);
+    }
+    for (unsigned i = 0; i < PLAN_SLOTS; i++) {
+        const struct worker *worker = &node->workers[i];
+        if (worker->is_busy)
+            until_ms = earlier(until_ms, worker->read_ms != 0 ? worker->read_ms : worker->wake_ms);
+    }
+    return until_ms;
 }
 
 static void open_shipper(struct world *world, struct node *node)
@@ -40,6 +55,7 @@ static void open_shipper(struct world *world, struct node *node)
                                                                          : (uint64_t)world->undo_ms,
                                                           .keeps_ms = world->keeps_ms});
     plan->listing = cached;
+    node->has_shipper = true;
     if (draw(world, 3) == 0) /* the cache is lost */
         listing_release(&plan->listing);
     plan->config.object_bytes = 800;
@@ -50,20 +66,25 @@ static void open_shipper(struct world *world, struct node *node)
 
 static void begin_task(struct world *world, struct node *node, struct worker *worker)
 {
-    const struct dispatch_task *task = &worker->task;
-    if (!task->leads) {
-        node->shipper.unit_ms = 0;
-        (void)dispatch_finish(&node->dispatch, task, &(struct step){0},
+    struct bucket_news news;
+    const enum dispatch_mail mail = dispatch_read(&node->dispatch, &worker->task, &news);
+    ASSERT(mail != MAIL_PASS);
+    if (mail == MAIL_RELEASE) {
+        node->has_shipper = false;
+        (void)dispatch_finish(&node->dispatch, &worker->task, &(struct step){0},
                               &(struct shipper_report){0});
         return;
     }
-    if (node->shipper.unit_ms == 0)
+    if (!node->has_shipper)
         open_shipper(world, node);
-    tell_rewrites(world, node);
-    if (task->has_news)
-        shipper_on_news(&node->shipper, &task->news, node->edition.erased_idx, world->now_ms);
+    if (mail == MAIL_NEWS && shipper_suspects_rewrites(&node->shipper, &news))
+        tell_rewrites(world, node);
+    if (mail == MAIL_NEWS)
+        shipper_on_news(&node->shipper, &news, node->edition.erased_idx, world->now_ms);
     worker->is_busy = true;
     begin_step(world, node, worker);
+    if (worker->step.kind == STEP_WAIT)
+        end_task(world, node, worker);
 }
 
 static void end_task(struct world *world, struct node *node, struct worker *worker)
@@ -104,10 +125,17 @@ static void begin_step(struct world *world, struct node *node, struct worker *wo
     struct plan *plan = &node->shipper.plan;
     struct step *step = &worker->step;
     struct request request = {.stored = {.history = node->history, .edition = node->edition}};
-    *step = plan_next(plan, world->now_ms);
-    const bool is_slow = world->has_faults && draw(world, 30) == 0;
-    worker->wake_ms = world->now_ms + 1 + (int64_t)draw(world, is_slow ? LATE_MS_MAX : 100);
+    *step = plan_next(plan, worker->task.slot, worker->task.is_urgent, world->now_ms);
+    worker->wake_ms =
+        world->now_ms + 1 + (int64_t)draw(world, draw_is_slow(world) ? LATE_MS_MAX : 100);
     worker->err = world->has_faults && draw(world, 15) == 0 ? ERR_AGAIN : ERR_OK;
+    worker->read_ms = 0;
+    worker->has_sent = false;
+    if (meets_obstacle(world, step)) {
+        worker->err = ERR_IO;
+        worker->wake_ms = world->now_ms + (world->obstacle_hangs ? LATE_MS_MAX : 10);
+        world->obstacle_ms = world->now_ms;
+    }
     if (world->traces && step->kind != STEP_WAIT)
         printf("%" PRId64 " node %td: step %d (%" PRIu64 ", %" PRIu64 "]%s\n", world->now_ms,
                node - world->nodes, step->kind, step->after, step->last,
@@ -129,17 +157,8 @@ static void begin_step(struct world *world, struct node *node, struct worker *wo
         break;
     case STEP_WRITE:
         worker->reading = log_read(world, node, step);
-        if (!plan_on_read(plan, step, &worker->reading)) {
-            worker->err = ERR_OK;
-            break;
-        }
-        if (!dispatch_leads(&node->dispatch, 0, node->shipper.news.point.term, world->now_ms)) {
-            worker->err = ERR_READ;
-            break;
-        }
-        request.stored.object = worker->reading.name;
-        object_name_print(&worker->reading.name, request.stored.name);
-        send(world, worker, &request);
+        worker->edition = node->edition;
+        worker->read_ms = world->now_ms + 1 + (int64_t)draw(world, draw_is_slow(world) ? 8000 : 5);
         break;
     case STEP_DELETE:
         request.deletes = true;
@@ -155,13 +174,50 @@ static void begin_step(struct world *world, struct node *node, struct worker *wo
     }
 }
 
-/* One that fails is lost, or takes effect before or after its failure. */
+static bool meets_obstacle(const struct world *world, const struct step *step)
+{
+    const bool is_early = step->after < OBSTACLE_IDX;
+    switch (world->obstacle) {
+    case OBSTACLE_DELETE:
+        return step->kind == STEP_DELETE && is_early;
+    case OBSTACLE_MERGE:
+        return step->kind == STEP_WRITE && step->level > 0 && is_early;
+    case OBSTACLE_LIST:
+        return step->kind == STEP_LIST && !step->is_urgent;
+    case OBSTACLE_PROVE:
+        return step->kind == STEP_CHECK_RETENTION || step->kind == STEP_MARK;
+    case OBSTACLE_NONE:
+    case OBSTACLES:
+        break;
+    }
+    return false;
+}
+
+static void upload(struct world *world, struct node *node, struct worker *worker)
+{
+    struct request request = {.stored = {.history = node->history, .edition = worker->edition}};
+    worker->wake_ms += world->now_ms - worker->step.begun_ms;
+    worker->read_ms = 0;
+    tell_rewrites(world, node);
+    if (!plan_on_read(&node->shipper.plan, &worker->step, &worker->reading)) {
+        worker->err = ERR_OK;
+    } else if (!dispatch_leads(&node->dispatch, 0, node->shipper.news.point.term, world->now_ms)) {
+        worker->err = ERR_READ;
+    } else {
+        request.stored.object = worker->reading.name;
+        object_name_print(&worker->reading.name, request.stored.name);
+        send(world, worker, &request);
+        worker->has_sent = true;
+    }
+}
+
+/* A request that fails is refused or lost, or takes effect before or after its failure. */
 static void send(struct world *world, const struct worker *worker, struct request *request)
 {
     const uint64_t ms_max =
         worker->err != ERR_OK ? LATE_MS_MAX : (uint64_t)(worker->wake_ms - world->now_ms);
     request->at_ms = world->now_ms + 1 + (int64_t)draw(world, ms_max);
-    if (worker->err == ERR_OK || draw(world, 2) == 0)
+    if (worker->err == ERR_OK || (worker->err != ERR_IO && draw(world, 2) == 0))
         BUF_PUSH(struct request, &world->requests, *request);
 }
 
@@ -187,10 +243,11 @@ static void end_step(struct world *world, struct node *node, struct worker *work
         }
         break;
     case STEP_WRITE:
-        if (!worker->reading.lacks_parts)
+        if (worker->has_sent)
             plan_on_stored(plan, step, &worker->reading, worker->reading.name.size, now_ms);
         break;
     case STEP_COMPARE:
+        tell_rewrites(world, node);
         plan_on_compared(plan, step, &worker->reading);
         break;
     case STEP_DELETE:

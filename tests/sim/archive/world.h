@@ -5,12 +5,13 @@
 
 #include "archived/core/rounds.h"
 
-#define ENTRIES_MAX      1500U
+#define ENTRIES_MAX      2000U
 #define REPLICAS         3U
 #define NODES            (REPLICAS + 1) /* the last one is the copy's */
 #define INTERVAL_MS      5000
 #define ELECTION_MS      1000
 #define IN_FLIGHT_MS_MAX 60000
+#define OBSTACLE_IDX     20U
 #define UNDO_MS          600000
 
 /* Each is a mistake of the core's caller, or a wrong setting, which the oracles must find. */
@@ -25,6 +26,16 @@ enum plant {
     PLANT_FALSE_STORED, /* a failed put counts as stored */
     PLANT_STALE_POINT,  /* a leader claims to be sure of a commit index that is old */
     PLANTS
+};
+
+/* A fault that outlasts the others, and that concerns only some of the work. */
+enum obstacle {
+    OBSTACLE_NONE,
+    OBSTACLE_DELETE, /* the objects with one of the first entries can't be deleted */
+    OBSTACLE_MERGE,  /* those entries can't be merged */
+    OBSTACLE_LIST,   /* only a leader's first listing works */
+    OBSTACLE_PROVE,  /* markers and retention checks fail */
+    OBSTACLES
 };
 
 struct entry {
@@ -70,6 +81,9 @@ struct worker {
     int64_t wake_ms;
     struct dispatch_task task;
     struct step step;
+    int64_t read_ms;        /* an upload has read the log by then; 0: that is over */
+    struct edition edition; /* that it has read */
+    bool has_sent;
     struct reading reading;
     struct listing listing;
     char listed_to[OBJECT_NAME_SIZE];
@@ -87,9 +101,10 @@ struct node {
     struct rounds rounds;
     int64_t rounds_ms;
     struct dispatch dispatch;
-    struct bucket_shipper shipper; /* unit_ms 0: there is none */
+    bool has_shipper;
+    struct bucket_shipper shipper;
     struct edition told;
-    struct worker worker;
+    struct worker workers[PLAN_SLOTS];
 };
 
 struct world {
@@ -101,6 +116,10 @@ struct world {
 
     bool has_faults, has_fork, has_deletions, has_losses;
     bool has_laggards; /* only leaders compact, and lead long enough to confirm it */
+    bool has_appends;
+    enum obstacle obstacle;
+    bool obstacle_hangs; /* its requests fail only after a long time */
+    int64_t obstacle_ms; /* when it last made one fail */
     uint64_t keeps_ms;
     int64_t undo_ms;
     struct history histories[2];
@@ -159,5 +178,9 @@ void storage_turn(struct world *world);
 void oracle_on_change(struct world *world);
 void oracle_on_put(struct world *world, const struct stored *stored);
 void oracle_on_report(struct world *world, const struct rec_shipped_bucket *report);
+/* Only the obstacle is left, and appends go on. */
+void oracle_on_calm(struct world *world);
+/* The same, after a long time. */
+void oracle_beside_obstacle(struct world *world);
 /* The faults have ended, and enough time has passed. */
 void oracle_at_rest(struct world *world);

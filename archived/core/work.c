@@ -1,0 +1,189 @@
+/* Keeps work that fails or is slow from holding up the rest of its bucket.
+ *
+ * Each kind of work has a backoff of its own. Deletions and rewrites consist of many pieces, of
+ * which the storage or the disk may refuse only some. A piece that fails marks its objects, and the
+ * other pieces go on after a short pause. When none of them is left, the marked pieces are retried
+ * in turn, and only these retries back off.
+ *
+ * Invariants of the steps that run side by side:
+ * 1. Only deletions and rewrites run beside their own kind, and never for the same entries.
+ * 2. A listing begins only while no upload runs, so later uploads know all erasures that it does.
+ * 3. No step of the proof of erasures runs beside a listing. */
+#include "archived/core/internal.h"
+
+#define PAUSES_PER_INTERVAL 5U
+#define PAUSE_INTERVALS_MAX 12U
+/* Upkeep that fails slowly takes at most one part in so many of a worker's time. */
+#define SLOW_FAILURE_SHARE 5
+
+static bool propose_retry(struct plan *plan, struct step *step, work_propose_fn *propose);
+static int64_t oldest_failure_ms(const struct plan *plan, enum work work);
+static bool collides(const struct plan *plan, const struct step *step);
+static int64_t pause_ms(const struct plan *plan, const struct step *step,
+                        const struct step_result *result, int64_t now_ms);
+
+static bool has_pieces(enum work work)
+{
+    return work == WORK_DELETE || work == WORK_REWRITE;
+}
+
+static int64_t *failed_ms_of(struct listed *object, enum work work)
+{
+    return work == WORK_DELETE ? &object->delete_failed_ms : &object->rewrite_failed_ms;
+}
+
+static bool is_running(const struct plan *plan, enum work work)
+{
+    for (unsigned i = 0; i < PLAN_SLOTS; i++) {
+        if (plan->running[i].kind != STEP_WAIT && plan->running[i].work == work)
+            return true;
+    }
+    return false;
+}
+
+bool work_step(struct plan *plan, struct step *step, enum work work, work_propose_fn *propose)
+{
+    struct backoff *backoff = &plan->backoffs[work];
+    struct step proposed = *step;
+    proposed.work = work;
+    if ((is_running(plan, work) && !has_pieces(work)) || !step_is_due(step, backoff->resume_ms))
+        return false;
+    const bool has_step = propose(plan, &proposed) || propose_retry(plan, &proposed, propose);
+    if (has_step && !collides(plan, &proposed)) {
+        *step = plan->running[step->slot] = proposed;
+        return true;
+    }
+    step->until_ms = proposed.until_ms;
+    if (!has_step && backoff->failing_since_ms != 0 && !is_running(plan, work) &&
+        oldest_failure_ms(plan, work) == 0)
+        *backoff = (struct backoff){0}; /* what has failed is done, or no longer needed */
+    return false;
+}
+
+/* Takes the marks off the piece that has waited longest. */
+static bool propose_retry(struct plan *plan, struct step *step, work_propose_fn *propose)
+{
+    const struct backoff *backoff = &plan->backoffs[step->work];
+    while (has_pieces(step->work) && backoff->failing_since_ms != 0) {
+        const int64_t failed_ms = oldest_failure_ms(plan, step->work);
+        if (failed_ms == 0 || !step_is_due(step, backoff->retry_ms))
+            return false;
+        for (unsigned i = 0; i < PLAN_SLOTS; i++) {
+            if (plan->running[i].is_retry && plan->running[i].work == step->work)
+                return false;
+        }
+        for (size_t i = 0; i < listing_count(&plan->listing); i++) {
+            struct listed *object = listing_at(&plan->listing, i);
+            if (*failed_ms_of(object, step->work) == failed_ms)
+                *failed_ms_of(object, step->work) = 0;
+        }
+        step->is_retry = propose(plan, step);
+        if (step->is_retry)
+            return true;
+    }
+    return false;
+}
+
+/* 0: no object has a mark of this work. */
+static int64_t oldest_failure_ms(const struct plan *plan, enum work work)
+{
+    int64_t oldest_ms = 0;
+    for (size_t i = 0; i < listing_count(&plan->listing) && has_pieces(work); i++) {
+        const int64_t failed_ms = *failed_ms_of(listing_at(&plan->listing, i), work);
+        if (failed_ms != 0 && (oldest_ms == 0 || failed_ms < oldest_ms))
+            oldest_ms = failed_ms;
+    }
+    return oldest_ms;
+}
+
+static bool collides(const struct plan *plan, const struct step *step)
+{
+    for (unsigned i = 0; i < PLAN_SLOTS; i++) {
+        const struct step *other = &plan->running[i];
+        if (other->kind == STEP_LIST && (step->kind == STEP_LIST || step->work == WORK_PROVE))
+            return true;
+        if (step->kind == STEP_LIST && (other->kind == STEP_WRITE || other->work == WORK_PROVE))
+            return true;
+    }
+    return false;
+}
+
+static bool concerns(const struct step *step, const struct listed *object)
+{
+    if (step->work == WORK_DELETE)
+        return memcmp(&step->object, &object->name, sizeof object->name) == 0;
+    return object->name.after < step->last && step->after < object->name.last;
+}
+
+bool work_may_take(const struct plan *plan, enum work work, const struct listed *object)
+{
+    for (unsigned i = 0; i < PLAN_SLOTS; i++) {
+        if (plan->running[i].work == work && concerns(&plan->running[i], object))
+            return false;
+    }
+    return (work == WORK_DELETE ? object->delete_failed_ms : object->rewrite_failed_ms) == 0;
+}
+
+void work_on_ended(struct plan *plan, const struct step *step, const struct step_result *result,
+                   int64_t now_ms)
+{
+    struct backoff *backoff = &plan->backoffs[step->work];
+    ASSERT(plan->running[step->slot].kind == step->kind);
+    plan->running[step->slot] = (struct step){0};
+    if (result->err == ERR_OK) {
+        if (!has_pieces(step->work))
+            *backoff = (struct backoff){0};
+        else if (step->is_retry)
+            backoff->failures = 0;
+        return;
+    }
+    if (backoff->failing_since_ms == 0)
+        backoff->failing_since_ms = now_ms;
+    const int64_t again_ms = now_ms + pause_ms(plan, step, result, now_ms);
+    if (!has_pieces(step->work)) {
+        backoff->resume_ms = again_ms;
+        backoff->failures++;
+        return;
+    }
+    if (!step->is_retry)
+        backoff->resume_ms = now_ms + (int64_t)(plan->config.interval_ms / PAUSES_PER_INTERVAL);
+    if (step->is_retry || backoff->failures == 0) {
+        backoff->retry_ms = again_ms;
+        backoff->failures++;
+    }
+    for (size_t i = 0; i < listing_count(&plan->listing); i++) {
+        if (concerns(step, listing_at(&plan->listing, i)))
+            *failed_ms_of(listing_at(&plan->listing, i), step->work) = now_ms;
+    }
+}
+
+/* Pauses double from a fifth of an interval to twelve of them, less up to half at random. What
+ * needs an operator gets the longest at once. */
+static int64_t pause_ms(const struct plan *plan, const struct step *step,
+                        const struct step_result *result, int64_t now_ms)
+{
+    const uint64_t interval_ms = plan->config.interval_ms;
+    const unsigned failures = plan->backoffs[step->work].failures;
+    const uint64_t doubled_ms = (interval_ms / PAUSES_PER_INTERVAL) << min_u64(failures, 10);
+    const uint64_t full_ms =
+        min_u64(result->err == ERR_IO ? UINT64_MAX : doubled_ms, PAUSE_INTERVALS_MAX * interval_ms);
+    const int64_t taken_ms = step->is_urgent ? 0 : now_ms - step->begun_ms;
+    return (int64_t)(full_ms - (result->random % (full_ms / 2))) +
+           ((SLOW_FAILURE_SHARE - 1) * taken_ms);
+}
+
+void work_check_invariants(const struct plan *plan)
+{
+    for (unsigned i = 0; i < PLAN_SLOTS; i++) {
+        const struct step *one = &plan->running[i];
+        for (unsigned k = 0; k < PLAN_SLOTS && one->kind != STEP_WAIT; k++) {
+            const struct step *other = &plan->running[k];
+            if (k == i || other->kind == STEP_WAIT)
+                continue;
+            ASSERT(one->work != other->work || has_pieces(one->work));
+            ASSERT(one->kind != STEP_LIST || other->work != WORK_PROVE);
+            ASSERT(one->kind != STEP_LIST || other->kind != STEP_WRITE ||
+                   other->begun_ms >= one->begun_ms);
+        }
+    }
+}
