@@ -83,7 +83,7 @@ int tasks_run(const struct config *config, const struct msg_archive_task *task)
         return status;
     }
     msg_pack_archive_task(&attached, task);
-    spec.config_fd = process_config_fd(config, false, buf_span(&attached));
+    spec.config_fd = process_archived_config_fd(config, buf_span(&attached));
     ASSERT(uv_loop_init(&loop) == 0);
     (void)process_start(&loop, &spec, on_task_exit, &status, &log);
     uv_run(&loop, UV_RUN_DEFAULT);
