@@ -2,14 +2,18 @@
 #include "archived/tools/archive.h"
 
 #include <inttypes.h>
+#include <xxhash.h>
 
 #include "common/data_format.h"
 #include "supervisor/operator/time_text.h"
 
 /* A listing in pages may miss both a merged object and its parts. */
 #define LISTINGS_MAX 3U
+/* The storage may refuse single objects, but so many refusals are about all of them. */
+#define REFUSALS_MAX  4U
+#define DOWNLOADS_MAX 5U
 
-static bool list_bucket(struct archive *archive, uint32_t bucket);
+static enum err read_any_head(struct archive *archive, struct archive_text *ret_problem);
 static bool check_keys(const struct archive *archive);
 static const char *check_head(const struct archive *archive, const struct object_head *head);
 static void set_bucket_count(struct archive *archive, uint32_t count);
@@ -51,22 +55,24 @@ bool archive_list(struct archive *archive)
         const uint32_t bucket = BUF_ITEMS(uint32_t, &folders)[i];
         while (archive->bucket_count <= bucket && bucket < BUCKET_COUNT_MAX)
             set_bucket_count(archive, (uint32_t)max_u64(2ULL * archive->bucket_count, 1));
-        is_listed = bucket >= BUCKET_COUNT_MAX || list_bucket(archive, bucket);
+        is_listed = bucket >= BUCKET_COUNT_MAX ||
+                    archive_list_bucket(archive, archive->storage, bucket) == ERR_OK;
     }
     buf_release(&folders);
     return is_listed || archive_fail(archive);
 }
 
-static bool list_bucket(struct archive *archive, uint32_t bucket)
+enum err archive_list_bucket(const struct archive *archive, struct storage *storage,
+                             uint32_t bucket)
 {
     struct archive_text gap;
     unsigned listings = 0;
-    do {
-        if (storage_read_listing(archive->storage, archive->generation, bucket,
-                                 &archive->listings[bucket]) != ERR_OK)
-            return false;
-    } while (++listings < LISTINGS_MAX && archive_find_gap(archive, bucket, &gap));
-    return true;
+    enum err err;
+    do
+        err =
+            storage_read_listing(storage, archive->generation, bucket, &archive->listings[bucket]);
+    while (err == ERR_OK && ++listings < LISTINGS_MAX && archive_find_gap(archive, bucket, &gap));
+    return err;
 }
 
 static void set_bucket_count(struct archive *archive, uint32_t count)
@@ -77,30 +83,48 @@ static void set_bucket_count(struct archive *archive, uint32_t count)
         archive->listings[archive->bucket_count++] = (struct listing){0};
 }
 
-/* From the newest objects, which are small. One that can't be read is named when it is needed. */
 bool archive_identify(struct archive *archive)
 {
-    struct object_reader reader = {0};
     struct archive_text problem = {"it has no objects"};
-    enum err err = ERR_NOTFOUND;
     if (!check_keys(archive))
         return false;
-    for (uint32_t bucket = 0; bucket < archive->bucket_count; bucket++) {
-        const struct listing *listing = &archive->listings[bucket];
-        for (size_t i = listing_count(listing);
-             i-- > 0 && (err == ERR_NOTFOUND || err == ERR_CORRUPT);) {
-            if (listing_at(listing, i)->lineage != LINEAGE_FOREIGN)
-                err = archive_fetch(archive, archive->storage, bucket,
-                                    &listing_at(listing, i)->name, &reader, &problem);
-        }
+    enum err err = read_any_head(archive, &problem);
+    /* Leaders may have merged all objects since the listing. */
+    if (err == ERR_NOTFOUND && archive->tips.len == 0) {
+        if (!archive_list(archive))
+            return false;
+        err = read_any_head(archive, &problem);
     }
-    archive->head = reader.head;
-    object_reader_release(&reader);
     if (err != ERR_OK)
         fprintf(stderr, "sierradb: %s: %s\n", archive_name(archive).text, problem.text);
     else if (archive->head.bucket_count > archive->bucket_count)
         set_bucket_count(archive, archive->head.bucket_count);
     return err == ERR_OK;
+}
+
+/* The newest objects come first, because they are small. One that can't be read is skipped here,
+ * and named when it is needed. */
+static enum err read_any_head(struct archive *archive, struct archive_text *ret_problem)
+{
+    struct object_reader reader = {0};
+    enum err err = ERR_NOTFOUND;
+    unsigned refusals = 0;
+    bool goes_on = true;
+    for (uint32_t bucket = 0; bucket < archive->bucket_count; bucket++) {
+        const struct listing *listing = &archive->listings[bucket];
+        for (size_t i = listing_count(listing); goes_on && i-- > 0;) {
+            if (listing_at(listing, i)->lineage == LINEAGE_FOREIGN)
+                continue;
+            err = archive_fetch(archive, archive->storage, bucket, &listing_at(listing, i)->name,
+                                &reader, ret_problem);
+            refusals += err == ERR_COLD || err == ERR_IO;
+            goes_on = err != ERR_OK && err != ERR_AGAIN && refusals < REFUSALS_MAX;
+        }
+    }
+    if (err == ERR_OK)
+        archive->head = reader.head;
+    object_reader_release(&reader);
+    return err;
 }
 
 /* With a key, an object without one could be anybody's. */
@@ -110,13 +134,14 @@ static bool check_keys(const struct archive *archive)
     for (uint32_t bucket = 0; bucket < archive->bucket_count; bucket++) {
         for (size_t i = 0; i < listing_count(&archive->listings[bucket]); i++) {
             const uint64_t id = listing_at(&archive->listings[bucket], i)->name.key_id;
-            if (id == own)
+            if (archive_key_find(&archive->access->key, id) != NULL)
                 continue;
             fprintf(stderr, "sierradb: %s: bucket %" PRIu32 " %s\n", archive_name(archive).text,
                     bucket,
                     own == 0  ? "is encrypted: set archive.key_file (SIERRADB_ARCHIVE_KEY_FILE)"
                     : id == 0 ? "has objects that aren't encrypted, but archive.key_file is set"
-                              : "is encrypted with another key than that of archive.key_file");
+                              : "is encrypted with another key than those of archive.key_file and "
+                                "archive.old_keys_file");
             return false;
         }
     }
@@ -130,6 +155,14 @@ void archive_forget(struct archive *archive)
     free(archive->listings);
     archive->listings = NULL;
     archive->bucket_count = 0;
+    buf_release(&archive->tips);
+}
+
+struct storage *archive_open_storage(const struct archive *archive)
+{
+    struct storage *storage = storage_open(archive->access);
+    storage->is_patient = true;
+    return storage;
 }
 
 /* --- What the names say --- */
@@ -190,21 +223,36 @@ static enum err blame(const struct archive *archive, uint32_t bucket,
     return ERR_CORRUPT;
 }
 
+/* Bytes may be corrupted on their way, so an object is corrupt only if two downloads agree. */
 enum err archive_fetch(const struct archive *archive, struct storage *storage, uint32_t bucket,
                        const struct object_name *name, struct object_reader *reader,
                        struct archive_text *ret_problem)
 {
-    const struct storage_key key = storage_object_key(archive->generation, bucket, name);
-    const enum err err = storage_get(storage, key.text, object_bytes_max(name), &reader->bytes);
-    if (err != ERR_OK) {
-        (void)blame(archive, bucket, name, err == ERR_NOTFOUND ? "it is missing" : storage->error,
-                    ret_problem);
-        return err;
+    const struct storage_key path = storage_object_key(archive->generation, bucket, name);
+    const struct archive_key *key = archive_key_find(&archive->access->key, name->key_id);
+    const char *wrong = "it is encrypted with a key that isn't configured";
+    if (key == NULL) { /* Only a later listing can have such an object. */
+        (void)blame(archive, bucket, name, wrong, ret_problem);
+        return ERR_IO;
     }
-    const char *wrong = object_open(reader, &archive->access->key, bucket, name,
-                                    archive->task->task == ARCHIVE_TASK_VERIFY);
-    return blame(archive, bucket, name, wrong != NULL ? wrong : check_head(archive, &reader->head),
-                 ret_problem);
+    uint64_t last_hash = 0;
+    for (unsigned downloads = 0; downloads < DOWNLOADS_MAX; downloads++) {
+        const enum err err =
+            storage_get(storage, path.text, object_bytes_max(name), &reader->bytes);
+        if (err != ERR_OK) {
+            (void)blame(archive, bucket, name,
+                        err == ERR_NOTFOUND ? "it is missing" : storage->error, ret_problem);
+            return err;
+        }
+        wrong = object_open(reader, key, bucket, name, archive->task->task == ARCHIVE_TASK_VERIFY);
+        if (wrong == NULL)
+            return blame(archive, bucket, name, check_head(archive, &reader->head), ret_problem);
+        const uint64_t hash = XXH3_64bits(reader->bytes.ptr, reader->bytes.len);
+        if (hash == last_hash)
+            break;
+        last_hash = hash;
+    }
+    return blame(archive, bucket, name, wrong, ret_problem);
 }
 
 static const char *check_head(const struct archive *archive, const struct object_head *head)

@@ -12,6 +12,7 @@ struct archive {
     uint32_t bucket_count;
     struct listing *listings; /* by bucket */
     struct object_head head;  /* of one object, after archive_identify */
+    struct buf tips;          /* the histories that --end has selected (forks.h) */
 };
 
 struct archive_text {
@@ -22,9 +23,15 @@ struct archive_text {
 bool archive_choose(struct archive *archive);
 /* Lists archive->generation. It has as many buckets as its folders suggest. */
 bool archive_list(struct archive *archive);
-/* Checks the key, and learns from an object how many buckets there really are. */
+/* Replaces one bucket's listing. Any thread may call it for a bucket that no other reads. */
+enum err archive_list_bucket(const struct archive *archive, struct storage *storage,
+                             uint32_t bucket) MUST_CHECK;
+/* Checks the keys, and learns from an object how many buckets there really are. */
 bool archive_identify(struct archive *archive);
 void archive_forget(struct archive *archive);
+
+/* For a further thread. */
+struct storage *archive_open_storage(const struct archive *archive);
 
 /* The latest cut that the bucket has without a gap; 0: none. */
 uint64_t archive_bucket_cut(const struct archive *archive, uint32_t bucket);

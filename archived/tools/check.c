@@ -2,6 +2,7 @@
 #include <jansson.h>
 #include <unistd.h>
 
+#include "archived/tools/fetcher.h"
 #include "archived/tools/forks.h"
 #include "archived/tools/tools.h"
 #include "common/clock.h"
@@ -10,13 +11,12 @@
 #include "supervisor/operator/table.h"
 #include "supervisor/operator/terminal.h"
 
-#define EXIT_NOT_RUN 2
 /* By then all leaders have shipped a cut that one of them has. */
 #define CUT_MS_MAX 60000
 
 struct checking {
     struct archive *archive;
-    struct object_reader reader;
+    struct fetch_queue queue;
     struct progress progress;
     json_t *problems;
 };
@@ -32,6 +32,7 @@ int check_run(struct archive *archive)
         return EXIT_NOT_RUN;
     struct checking checking = {.archive = archive, .problems = json_array()};
     enum err err = ERR_OK;
+    fetch_queue_init(&checking.queue, fetcher_new(archive));
     check_cuts(&checking);
     progress_begin(&checking.progress, "verify", archive_bytes(archive));
     for (uint32_t i = 0; i < archive->bucket_count && err == ERR_OK; i++)
@@ -42,7 +43,7 @@ int check_run(struct archive *archive)
     }
     const bool is_intact = json_array_size(checking.problems) == 0;
     json_decref(checking.problems);
-    object_reader_release(&checking.reader);
+    fetcher_free(checking.queue.fetcher);
     return err != ERR_OK ? EXIT_NOT_RUN : is_intact ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
@@ -71,18 +72,17 @@ static void check_cuts(struct checking *checking)
     }
 }
 
-static enum err check_object(struct checking *checking, uint32_t bucket,
-                             const struct object_name *name, struct boundaries *boundaries,
-                             struct archive_text *problem)
+/* ERR_EXISTS: the object is of another history than some other one. */
+static enum err check_object(const struct archive *archive, struct fetch *fetch,
+                             struct boundaries *boundaries)
 {
-    const struct archive *archive = checking->archive;
-    struct object_reader *reader = &checking->reader;
+    struct object_reader *reader = &fetch->reader;
     struct wal_record record;
     bool agrees = true;
-    enum err err = archive_fetch(archive, archive->storage, bucket, name, reader, problem);
-    boundaries_seek(boundaries, name->after + 1);
-    while (err == ERR_OK && reader->point.idx < name->last) {
-        err = archive_next(archive, bucket, reader, &record, problem);
+    enum err err = fetch->err;
+    boundaries_seek(boundaries, fetch->name.after + 1);
+    while (err == ERR_OK && reader->point.idx < fetch->name.last) {
+        err = archive_next(archive, fetch->bucket, reader, &record, &fetch->problem);
         agrees &=
             err != ERR_OK || boundaries_match(boundaries, &archive->access->key, &reader->point);
     }
@@ -97,8 +97,8 @@ static enum err list_again(struct checking *checking, uint32_t bucket,
     struct listing before = archive->listings[bucket];
     struct listing *listing = &archive->listings[bucket];
     *listing = (struct listing){0};
-    const enum err err =
-        storage_read_listing(archive->storage, archive->generation, bucket, listing);
+    fetch_queue_clear(&checking->queue);
+    const enum err err = archive_list_bucket(archive, archive->storage, bucket);
     for (size_t i = 0; i < listing_count(listing); i++) {
         const struct listed *known = listing_find(&before, &listing_at(listing, i)->name);
         listing_at(listing, i)->content = known != NULL ? known->content : CONTENT_UNKNOWN;
@@ -108,7 +108,22 @@ static enum err list_again(struct checking *checking, uint32_t bucket,
     return err != ERR_OK && !archive_fail(archive) ? err : ERR_OK;
 }
 
-/* Errors are those of the storage. */
+/* Queues the unread objects from the place *ahead on, and returns the first in the queue. NULL: all
+ * are read. */
+static struct fetch *next_object(struct checking *checking, uint32_t bucket, size_t *ahead)
+{
+    const struct listing *listing = &checking->archive->listings[bucket];
+    for (; *ahead < listing_count(listing); ++*ahead) {
+        const struct listed *object = listing_at(listing, *ahead);
+        if (object->content == CONTENT_UNKNOWN &&
+            !fetch_queue_add(&checking->queue, bucket, &object->name))
+            break;
+    }
+    return fetch_queue_wait(&checking->queue);
+}
+
+/* An object that is missing was merged, unless the next listing still has it. Errors are those of
+ * the storage. */
 static enum err check_objects(struct checking *checking, uint32_t bucket)
 {
     const struct listing *listing = &checking->archive->listings[bucket];
@@ -117,25 +132,29 @@ static enum err check_objects(struct checking *checking, uint32_t bucket)
     bool has_fork = forks_show_in_names(listing);
     enum err failed = ERR_OK;
     boundaries_collect(&boundaries, listing);
-    for (size_t i = 0; i < listing_count(listing) && failed == ERR_OK;) {
-        const struct listed object = *listing_at(listing, i);
-        listing_at(listing, i++)->content = CONTENT_SAME;
-        if (object.content != CONTENT_UNKNOWN)
-            continue;
-        const enum err err = check_object(checking, bucket, &object.name, &boundaries, &problem);
-        progress_add(&checking->progress, object.bytes);
+    size_t ahead = 0;
+    for (struct fetch *fetch;
+         failed == ERR_OK && (fetch = next_object(checking, bucket, &ahead)) != NULL;) {
+        const struct object_name name = fetch->name;
+        const enum err err = check_object(checking->archive, fetch, &boundaries);
+        struct listed *object = listing_find(listing, &name);
+        problem = fetch->problem;
+        fetch_queue_pop(&checking->queue);
+        object->content = CONTENT_SAME;
+        progress_add(&checking->progress, object->bytes);
         has_fork |= err == ERR_EXISTS;
         if (err == ERR_NOTFOUND) {
             failed = list_again(checking, bucket, &boundaries);
-            i = 0;
+            ahead = 0;
         }
-        if (err == ERR_CORRUPT || (err == ERR_NOTFOUND && listing_find(listing, &object.name)))
+        if (err == ERR_CORRUPT || (err == ERR_NOTFOUND && listing_find(listing, &name)))
             json_array_append_new(checking->problems, json_string(problem.text));
-        if (err == ERR_AGAIN || err == ERR_IO) {
+        if (err == ERR_AGAIN || err == ERR_IO || err == ERR_COLD) {
             fprintf(stderr, "sierradb: %s\n", problem.text);
             failed = err;
         }
     }
+    fetch_queue_clear(&checking->queue);
     boundaries_release(&boundaries);
     if (archive_find_gap(checking->archive, bucket, &problem))
         json_array_append_new(checking->problems, json_string(problem.text));

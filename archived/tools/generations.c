@@ -49,6 +49,39 @@ static bool summarise(struct archive *archive, uint64_t generation, struct summa
 
 /* --- list --- */
 
+/* Returns the number of objects by the id of their key. */
+static json_t *count_by_key(const struct archive *archive)
+{
+    json_t *counts = json_object();
+    for (uint32_t bucket = 0; bucket < archive->bucket_count; bucket++) {
+        for (size_t i = 0; i < listing_count(&archive->listings[bucket]); i++) {
+            char id[20];
+            (void)snprintf(id, sizeof id, "%08" PRIx64,
+                           listing_at(&archive->listings[bucket], i)->name.key_id);
+            json_object_set_new(counts, id,
+                                json_integer(json_integer_value(json_object_get(counts, id)) + 1));
+        }
+    }
+    return counts;
+}
+
+/* An old key is needed until it has left this line. */
+static void describe_keys(const struct archive *archive, struct buf *out)
+{
+    json_t *counts = count_by_key(archive);
+    if (json_object_size(counts) > 1) {
+        buf_printf(out,
+                   "%s has objects of several keys:", generation_name(archive->generation).text);
+        const char *comma = "";
+        for (void *at = json_object_iter(counts); at != NULL;
+             at = json_object_iter_next(counts, at), comma = ",")
+            buf_printf(out, "%s %lld of %s", comma, json_integer_value(json_object_iter_value(at)),
+                       json_object_iter_key(at));
+        buf_printf(out, "\n");
+    }
+    json_decref(counts);
+}
+
 static void print_json(const struct archive *archive, const struct summary *summary)
 {
     json_t *row =
@@ -59,6 +92,8 @@ static void print_json(const struct archive *archive, const struct summary *summ
                   !summary->is_whole, "written_ms", (json_int_t)(clock_wall_ms() - summary->age_ms),
                   "objects", (json_int_t)summary->objects, "bytes", (json_int_t)summary->bytes,
                   "encrypted", summary->is_encrypted);
+    if (summary->is_encrypted)
+        json_object_set_new(row, "keys", count_by_key(archive));
     json_dumpf(row, stdout, JSON_COMPACT);
     putchar('\n');
     json_decref(row);
@@ -88,6 +123,7 @@ int generations_list(struct archive *archive)
                                          "OBJECTS",    "SIZE",         "NOTE"};
     struct buf found = {0};
     struct buf out = {0};
+    struct buf keys = {0};
     struct table table;
     table_init(&table, titles, sizeof titles / sizeof *titles, 1U | 2U | 4U | 32U);
     bool is_listed =
@@ -99,14 +135,17 @@ int generations_list(struct archive *archive)
             print_json(archive, &summary);
         else if (is_listed)
             add_row(&table, archive, &summary);
+        describe_keys(archive, &keys);
     }
     if (is_listed && found.len == 0) {
         fprintf(stderr, "%s has no archive.\n", archive->access->config->archive.url);
     } else if (is_listed && !archive->task->json) {
         table_print(&table, terminal_columns(STDOUT_FILENO), &out);
+        buf_append_span(&out, buf_span(&keys));
         (void)fwrite(out.ptr, 1, out.len, stdout);
     }
     table_release(&table);
+    buf_release(&keys);
     buf_release(&out);
     buf_release(&found);
     return is_listed ? EXIT_SUCCESS : EXIT_FAILURE;

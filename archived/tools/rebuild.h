@@ -1,27 +1,31 @@
-/* Writes one bucket's log from its objects, as the sealed segments of a backup. */
+/* Downloads one bucket's log from its objects, or the part of it that an earlier run hasn't. */
 #pragma once
 
-#include "archived/tools/archive.h"
-#include "bucketd/core/log/log.h"
+#include "archived/tools/fetcher.h"
+#include "archived/tools/journal.h"
+#include "archived/tools/log_writer.h"
 
 struct rebuilding {
     const struct archive *archive;
+    struct fetcher *fetcher;
     uint32_t bucket;
     const char *dir;
     /* Entries come from the highest object, or else from the one with the most content. */
     bool undoes_deletions;
-    uint64_t kept_idx;                          /* an entry whose place is wanted; 0: none */
-    void (*on_read)(void *ctx, uint64_t bytes); /* of plain entries; called in its thread */
+    uint64_t kept_idx; /* The place of this entry is wanted; 0: of none. */
+    /* It gets plain bytes, in the rebuilding thread. is_kept: an earlier run has downloaded them.
+     */
+    void (*on_progress)(void *ctx, uint64_t bytes, bool is_kept);
     void *ctx;
 
-    /* What came of it, also after an error. The log is whole up to `last`. */
-    enum err err; /* ERR_CORRUPT: an object is, or is missing; ERR_EXISTS: there is a fork */
+    /* These are the results. With ERR_OK and ERR_CORRUPT, the log is sealed and intact up to
+     * log.last. ERR_CORRUPT: no intact object has the next entry. ERR_EXISTS: there is a fork.
+     * Other errors are those of the storage or the disk. */
+    enum err err;
     struct archive_text problem;
-    struct wal_point last, kept;
-    uint64_t segments, kept_segment;
-    uint64_t events, reached, data_format;
-    bool has_groups, has_emptied_prepares;
+    struct log_facts log;
+    struct provenance provenance;
 };
 
-/* In any thread. It may list the bucket again. */
+/* Any thread may call it, with its own storage. It may replace the bucket's listing. */
 void rebuild_log(struct rebuilding *rebuilding, struct storage *storage, const struct log *log);

@@ -3,7 +3,12 @@
 
 #include "archived/tools/archive.h"
 
-/* Makes a directory that supervisor/backup/source.h reads as a backup, but without SHA256SUMS. */
+/* The storage or the disk has failed, so nothing is known against the archive. */
+#define EXIT_NOT_RUN 2
+
+/* Makes a directory that supervisor/backup/source.h reads as a backup, but without SHA256SUMS. It
+ * resumes what an earlier run has left there. After EXIT_FAILURE, this run has added nothing that
+ * is worth keeping; after EXIT_NOT_RUN, it may have. */
 int unpack_run(struct archive *archive, const struct log *log);
 int check_run(struct archive *archive);
 int generations_list(struct archive *archive);

@@ -1,5 +1,7 @@
 /* The first half of `sierradb restore URL`: finds the cut, and rebuilds all logs side by side. Each
- * log gets all its entries, because settling a transaction at the cut may need later ones. */
+ * log gets all its entries, because settling a transaction at the cut may need later ones.
+ *
+ * A resumed restore decides all of this again. Only the logs are kept (journal.h). */
 #include <jansson.h>
 
 #include "archived/tools/forks.h"
@@ -13,6 +15,8 @@
 #define THREADS 4U
 /* So much may be dropped behind the cut without asking. */
 #define BEYOND_POSITIONS_MAX (60000 * POSITIONS_PER_MS)
+/* Less than this is downloaded again in moments, so a refusal leaves none of it behind. */
+#define WORTH_KEEPING_BYTES_MIN (16U << 20)
 
 struct unpacking {
     struct archive *archive;
@@ -21,6 +25,7 @@ struct unpacking {
     char *dir;
     uint64_t cut; /* 0: with --all */
     struct rebuilding *buckets;
+    bool is_interrupted;  /* The storage or the disk has failed. */
     pthread_mutex_t lock; /* of the rest */
     uint32_t next_bucket;
     struct progress progress;
@@ -31,6 +36,7 @@ static bool find_cut(struct unpacking *unpacking);
 static bool check_beyond(const struct unpacking *unpacking, uint32_t bucket, uint64_t reached);
 static uint64_t peek_reached(const struct archive *archive, uint32_t bucket);
 static bool rebuild_all(struct unpacking *unpacking);
+static bool check_results(struct unpacking *unpacking);
 static bool write_meta(const struct unpacking *unpacking);
 static bool write_facts(const struct unpacking *unpacking);
 
@@ -56,7 +62,11 @@ int unpack_run(struct archive *archive, const struct log *log)
     is_done = is_done && write_meta(&unpacking);
     free(unpacking.buckets);
     free(unpacking.dir);
-    return is_done ? EXIT_SUCCESS : EXIT_FAILURE;
+    if (is_done)
+        return EXIT_SUCCESS;
+    return unpacking.is_interrupted || unpacking.progress.done >= WORTH_KEEPING_BYTES_MIN
+               ? EXIT_NOT_RUN
+               : EXIT_FAILURE;
 }
 
 /* --- Before anything is downloaded --- */
@@ -177,11 +187,16 @@ static bool check_beyond(const struct unpacking *unpacking, uint32_t bucket, uin
 
 /* --- The logs --- */
 
-static void on_read(void *ctx, uint64_t bytes)
+/* Kept bytes would spoil the rate, so they leave the total instead. */
+static void on_progress(void *ctx, uint64_t bytes, bool is_kept)
 {
     struct unpacking *unpacking = ctx;
+    struct progress *progress = &unpacking->progress;
     pthread_mutex_lock(&unpacking->lock);
-    progress_add(&unpacking->progress, bytes);
+    if (is_kept)
+        progress->total -= min_u64(bytes, progress->total);
+    else
+        progress_add(progress, bytes);
     pthread_mutex_unlock(&unpacking->lock);
 }
 
@@ -195,8 +210,7 @@ static void *rebuild_some(void *ctx)
 {
     struct unpacking *unpacking = ctx;
     const uint32_t count = unpacking->archive->head.bucket_count;
-    struct storage *storage = storage_open(unpacking->archive->access);
-    storage->is_patient = true;
+    struct storage *storage = archive_open_storage(unpacking->archive);
     pthread_mutex_lock(&unpacking->lock);
     while (unpacking->next_bucket < count) {
         struct rebuilding *bucket = &unpacking->buckets[unpacking->next_bucket++];
@@ -243,17 +257,19 @@ static bool rebuild_all(struct unpacking *unpacking)
 {
     const struct archive *archive = unpacking->archive;
     const uint32_t count = archive->head.bucket_count;
+    struct fetcher *fetcher = fetcher_new(archive);
     pthread_t threads[THREADS];
     uint64_t bytes = 0;
     unpacking->buckets = calloc(count, sizeof *unpacking->buckets);
     ASSERT(unpacking->buckets != NULL);
     for (uint32_t i = 0; i < count; i++) {
         unpacking->buckets[i] = (struct rebuilding){.archive = archive,
+                                                    .fetcher = fetcher,
                                                     .bucket = i,
                                                     .dir = unpacking->dir,
                                                     .undoes_deletions = unpacking->task->until != 0,
                                                     .kept_idx = find_kept_idx(unpacking, i),
-                                                    .on_read = on_read,
+                                                    .on_progress = on_progress,
                                                     .ctx = unpacking};
         bytes += count_bytes(&archive->listings[i]);
     }
@@ -262,12 +278,20 @@ static bool rebuild_all(struct unpacking *unpacking)
         ASSERT(pthread_create(&threads[i], NULL, rebuild_some, unpacking) == 0);
     for (unsigned i = 0; i < THREADS; i++)
         pthread_join(threads[i], NULL);
+    fetcher_free(fetcher);
     progress_end(&unpacking->progress);
+    return check_results(unpacking);
+}
+
+/* An error of the storage usually hits all buckets, and is printed once. */
+static bool check_results(struct unpacking *unpacking)
+{
+    const struct archive *archive = unpacking->archive;
     bool is_whole = true;
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < archive->head.bucket_count; i++) {
         const struct rebuilding *bucket = &unpacking->buckets[i];
         if (is_acceptable(unpacking, bucket)) {
-            is_whole = is_whole && check_beyond(unpacking, i, bucket->reached);
+            is_whole = is_whole && check_beyond(unpacking, i, bucket->log.reached);
             continue;
         }
         is_whole = false;
@@ -276,7 +300,8 @@ static bool rebuild_all(struct unpacking *unpacking)
             refuse_fork();
         } else if (bucket->err == ERR_CORRUPT) {
             (void)refuse_damage(bucket->problem.text, i);
-        } else {
+        } else if (!unpacking->is_interrupted) {
+            unpacking->is_interrupted = true;
             fprintf(stderr, "sierradb: %s\n", bucket->problem.text);
         }
     }
@@ -310,8 +335,8 @@ static bool write_meta(const struct unpacking *unpacking)
     uuid_format(&head->cluster_id, id);
     for (uint32_t i = 0; i < head->bucket_count; i++) {
         json_array_append_new(logs, json_integer(i));
-        format =
-            max_u64(format, unpacking->buckets != NULL ? unpacking->buckets[i].data_format : 0);
+        format = max_u64(
+            format, unpacking->buckets != NULL ? unpacking->buckets[i].provenance.data_format : 0);
     }
     return write_json(unpacking, "meta.json",
                       json_pack("{s:I, s:s, s:s%, s:{s:i}, s:{s:i}, s:{s:i, s:i}, s:{s:i}, s:o}",
@@ -322,29 +347,57 @@ static bool write_meta(const struct unpacking *unpacking)
                                 "replication", "factor", 1, "logs", logs));
 }
 
-static json_t *facts_of(const struct unpacking *unpacking, const struct rebuilding *bucket)
+/* The erasure of content that an older copy still has is itself an entry, later in the log. */
+static json_t *note_on_older_copy(const struct rebuilding *bucket)
 {
-    const bool is_begun = bucket->last.idx >= LOG_BEGUN_IDX;
+    const bool has_erasures = bucket->provenance.unerased_idx <= bucket->log.last.idx;
+    return json_sprintf("bucket %" PRIu32 " is in part from an older copy, which may have content "
+                        "that was erased since. %s",
+                        bucket->bucket,
+                        has_erasures ? "The restored node erases it again"
+                                     : "The restored log may end before those erasures: repeat "
+                                       "the latest ones before clients connect");
+}
+
+/* Each of them makes the restored data incomplete. */
+static json_t *warnings_of(const struct unpacking *unpacking, const struct rebuilding *bucket)
+{
     struct archive_text problem = bucket->problem;
-    json_t *facts =
-        json_pack("{s:i, s:I, s:I, s:I, s:b, s:b, s:{s:I, s:I, s:I}}", "bucket",
-                  (int)bucket->bucket, "idx", (json_int_t)(is_begun ? bucket->last.idx : 0), "term",
-                  (json_int_t)bucket->last.term, "events", (json_int_t)bucket->events, "has_groups",
-                  bucket->has_groups, "has_emptied_prepares", bucket->has_emptied_prepares, "kept",
-                  "idx", (json_int_t)bucket->kept.idx, "chain", (json_int_t)bucket->kept.chain,
-                  "segment", (json_int_t)bucket->kept_segment);
     json_t *warnings = json_array();
     if (bucket->err != ERR_OK || archive_find_gap(unpacking->archive, bucket->bucket, &problem))
         json_array_append_new(warnings,
                               json_sprintf("bucket %" PRIu32 " is truncated, and keeps its "
                                            "first %" PRIu64 " events: %s",
-                                           bucket->bucket, bucket->events, problem.text));
+                                           bucket->bucket, bucket->log.events, problem.text));
+    if (bucket->provenance.lacks_undo)
+        json_array_append_new(warnings,
+                              json_sprintf("bucket %" PRIu32 " may lack the content of events that "
+                                           "were deleted after --until: their older copy is "
+                                           "corrupt or missing",
+                                           bucket->bucket));
     if (unpacking->task->all && bucket->bucket == 0)
         json_array_append_new(warnings,
                               json_string("with --all, the buckets end at different times"));
+    return warnings;
+}
+
+static json_t *facts_of(const struct unpacking *unpacking, const struct rebuilding *bucket)
+{
+    const struct log_facts *log = &bucket->log;
+    const bool is_begun = log->last.idx >= LOG_BEGUN_IDX;
+    json_t *facts =
+        json_pack("{s:i, s:I, s:I, s:I, s:I, s:b, s:b, s:{s:I, s:I, s:I}}", "bucket",
+                  (int)bucket->bucket, "idx", (json_int_t)(is_begun ? log->last.idx : 0), "term",
+                  (json_int_t)log->last.term, "events", (json_int_t)log->events, "reached",
+                  (json_int_t)log->reached, "has_groups", log->has_groups, "has_emptied_prepares",
+                  log->has_emptied_prepares, "kept", "idx", (json_int_t)log->kept.idx, "chain",
+                  (json_int_t)log->kept.chain, "segment", (json_int_t)log->kept_segment);
+    json_t *warnings = warnings_of(unpacking, bucket);
     if (json_array_size(warnings) > 0)
         json_object_set(facts, "warnings", warnings);
     json_decref(warnings);
+    if (bucket->provenance.is_from_older_copy)
+        json_object_set_new(facts, "note", note_on_older_copy(bucket));
     return facts;
 }
 

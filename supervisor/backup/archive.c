@@ -24,6 +24,7 @@
 static bool ask_node(const struct config *config, bool only_asks, struct member *member);
 static bool check_peers(struct control_client *control);
 static bool hand_over(const struct config *config, const char *incoming);
+static void clean_up(const struct config *config, const struct member *member);
 
 /* GENERATION_NONE: there is no node's directory. */
 static uint64_t read_generation(const char *dir, uint32_t *ret_bucket_count)
@@ -134,12 +135,12 @@ int archive_restore_run(const struct options *options)
         const struct layout_path incoming = layout_path(config.dir, DATADIR_INCOMING_DIR);
         member.dir = incoming.text;
         member.hand_over = hand_over;
-        if (restored_remove_incoming(config.dir))
+        if (restored_reopen_incoming(config.dir))
             status = restore_member(options, &config, &member);
         else
             fprintf(stderr, "sierradb: another restore works on %s\n", config.dir);
         if (status != EXIT_SUCCESS && member.has_begun)
-            (void)tree_remove(incoming.text);
+            clean_up(&config, &member);
     }
     free(url);
     config_release(&config);
@@ -238,7 +239,8 @@ static bool hand_over(const struct config *config, const char *incoming)
         return false;
     }
     if (!ask_node(config, false, &member)) {
-        (void)tree_remove(restored.text);
+        if (rename(restored.text, incoming) != 0)
+            (void)tree_remove(restored.text);
         return false;
     }
     for (unsigned waited_ms = 0; waited_ms < RELOAD_MS_MAX && access(restored.text, F_OK) == 0;
@@ -248,4 +250,30 @@ static bool hand_over(const struct config *config, const char *incoming)
     if (!is_taken)
         fprintf(stderr, "sierradb: the node hasn't taken the restored data: see its log\n");
     return is_taken;
+}
+
+/* A node that doesn't answer decides at its next start (supervisor/files/restored.h). */
+static bool may_still_be_restored(const struct config *config)
+{
+    const struct msg question = {.tag = TAG_reload_req, .u.reload_req.only_asks = true};
+    struct control_client *control;
+    struct msg answer;
+    struct span refusal;
+    if (access(layout_path(config->dir, "meta.json").text, F_OK) != 0 ||
+        control_client_open(config, &control) != ERR_OK)
+        return true;
+    const bool may = control_client_try(control, &question, &answer, &refusal);
+    control_client_close(control);
+    return may;
+}
+
+/* After a failure. A download must not stay beside a store, because erasures wouldn't reach it. */
+static void clean_up(const struct config *config, const struct member *member)
+{
+    if (member->keeps_download && access(member->dir, F_OK) == 0 && may_still_be_restored(config)) {
+        (void)tree_give(member->dir, config->dir); /* The node must be able to remove it. */
+        restore_tell_kept(member->dir);
+    } else {
+        (void)tree_remove(member->dir);
+    }
 }

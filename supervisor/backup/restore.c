@@ -35,7 +35,6 @@ struct place {
 static bool parse(struct restore *restore, char *const *words, unsigned count);
 static bool run(struct restore *restore, const char *dir);
 static bool unpack(struct restore *restore);
-static bool check_config(const struct restore *restore);
 static bool is_used(const struct restore *restore, const struct source *source);
 static bool check_sources(struct restore *restore);
 static bool choose(struct restore *restore);
@@ -71,7 +70,7 @@ int restore_run(const struct options *options)
     struct restore restore = {.options = options, .config = &config};
     int status = 2;
     if (parse(&restore, options->words + 1, options->words_count - 1))
-        status = options_load_own(options, &config) == ERR_OK && check_config(&restore) &&
+        status = options_load_own(options, &config) == ERR_OK && target_check_config(&config) &&
                          run(&restore, config.dir)
                      ? EXIT_SUCCESS
                      : EXIT_FAILURE;
@@ -87,6 +86,7 @@ int restore_member(const struct options *options, struct config *config, struct 
     if (parse(&restore, member->words, member->words_count))
         status = run(&restore, member->dir) ? EXIT_SUCCESS : EXIT_FAILURE;
     member->has_begun = restore.is_taken;
+    member->keeps_download = restore.keeps_download;
     release(&restore);
     return status;
 }
@@ -127,7 +127,7 @@ static bool run(struct restore *restore, const char *dir)
     umask(077);
     restore->dir = dir;
     snprintf(restore->part, sizeof restore->part, "%s/" DATADIR_RESTORE_DIR, dir);
-    snprintf(restore->unpacked, sizeof restore->unpacked, "%s/unpacked", restore->part);
+    snprintf(restore->unpacked, sizeof restore->unpacked, "%s/" TARGET_DOWNLOAD_DIR, restore->part);
     bool good = !restore->sources[0].is_unpacked || unpack(restore);
     for (size_t i = 0; i < restore->count && good; i++)
         good = source_open(&restore->sources[i]);
@@ -135,12 +135,12 @@ static bool run(struct restore *restore, const char *dir)
            check_buckets(restore) && check_count(restore, restore->sources[0].meta) &&
            check_divisible(restore) && check_until(restore) && check_sources(restore) &&
            fill_dir(restore);
-    if (!good && restore->is_taken) {
-        (void)tree_remove(restore->part); /* its room may be needed */
-        fprintf(stderr, "Nothing was restored.\n");
-    }
+    if (!good && restore->is_taken)
+        unpacking_abandon(restore);
     good = good && target_publish(dir, restore->part) &&
            (restore->member == NULL || restore->member->hand_over(restore->config, dir));
+    if (good && restore->member == NULL) /* A member removes it when it takes the data. */
+        (void)tree_remove(restore->part);
     if (good)
         result_print(restore);
     return good;
@@ -160,6 +160,7 @@ static bool unpack(struct restore *restore)
     source->store.dir = restore->unpacked;
     if (!take_dir(restore))
         return false;
+    unpacking_resume(restore);
     if (restore->member == NULL && options_get(restore->options, "buckets") == NULL)
         return unpacking_run(restore, url, false);
     struct buf error = {0};
@@ -185,26 +186,6 @@ static void release(struct restore *restore)
     free(restore->buckets);
     buf_release(&restore->sequences);
     buf_release(&restore->warnings);
-}
-
-/* A replica with an old log can depose the leader of those that live, and newer events are lost. */
-static bool check_config(const struct restore *restore)
-{
-    const struct config *config = restore->config;
-    if (config_joins(config))
-        fprintf(stderr, "sierradb: only a single node can be restored, and this one is to "
-                        "join a cluster.\nIt needs no backup: the others send it everything.\n");
-    else if (config->node.count > 1)
-        fprintf(
-            stderr,
-            "sierradb: node.count is %" PRIu32
-            ": only a single node can be restored.\nIf all nodes are lost, start them with empty "
-            "directories, and run `sierradb archive restore` with the same arguments on one of "
-            "them. For a trial restore, leave out network.peers.\nOne lost node of a cluster "
-            "needs no backup: start it with an empty directory, and the others send it "
-            "everything.\n",
-            config->node.count);
-    return !config_joins(config) && config->node.count == 1;
 }
 
 /* --- the backups --- */
@@ -366,19 +347,22 @@ static bool fill_dir(struct restore *restore)
 {
     snprintf(restore->copies, sizeof restore->copies, "%s%s", restore->part,
              is_divided(restore) ? "/undivided" : "");
-    return take_dir(restore) && restore_buckets(restore) && tree_remove(restore->unpacked) &&
-           write_meta(restore) && tree_give(restore->part, restore->dir) &&
-           tree_sync(restore->part);
+    return take_dir(restore) &&
+           (restore->sources[0].is_unpacked || tree_remove(restore->unpacked)) &&
+           restore_buckets(restore) && write_meta(restore) &&
+           tree_give(restore->part, restore->dir) && tree_sync(restore->part);
 }
 
 static bool restore_buckets(struct restore *restore)
 {
     const uint32_t count = restore->sources[0].meta->bucket_count;
-    uint64_t due = 0;
+    uint64_t due = 0, total = 0;
     for (uint32_t i = 0; i < count; i++) {
-        if (restore->buckets[i].source != NULL)
-            due += bucket_bytes(restore, i) * count_readings(restore, i);
+        const uint64_t bytes = restore->buckets[i].source != NULL ? bucket_bytes(restore, i) : 0;
+        due += bytes > 0 ? bytes * count_readings(restore, i) : 0;
+        total += bytes;
     }
+    unpacking_plan_division(restore, total);
     progress_begin(&restore->progress, "restore", due);
     for (uint32_t i = 0; i < count && restore->until.position != 0; i++) {
         const struct choice *choice = &restore->buckets[i];
@@ -486,8 +470,9 @@ static bool finish_bucket(struct restore *restore, uint32_t bucket)
                                   .count = (uint32_t)restore->bucket_count,
                                   .log = &restore->log,
                                   .progress = &restore->progress};
-    return !is_divided(restore) || (divide_bucket(&divide, restore->segments) &&
-                                    (!is_copied(restore, bucket) || tree_remove(place.dir.text)));
+    return !is_divided(restore) ||
+           (divide_bucket(&divide, restore->segments) && unpacking_release(restore, bucket) &&
+            (!is_copied(restore, bucket) || tree_remove(place.dir.text)));
 }
 
 static bool adopt_bucket(struct restore *restore, uint32_t bucket)
@@ -517,8 +502,6 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket)
 static bool restore_files(struct restore *restore, uint32_t bucket)
 {
     const struct choice *choice = &restore->buckets[bucket];
-    if (choice->source->is_unpacked) /* so the space is needed only once */
-        return store_move_log(&choice->source->store, bucket, restore->copies);
     bool copied = true;
     for (uint64_t segment = 0; copied && segment < choice->segments; segment++) {
         const struct layout_name dir = layout_segment_file(bucket, segment, "");
@@ -539,6 +522,8 @@ static bool restore_file(struct restore *restore, uint32_t bucket, uint64_t segm
     const struct store *store = &restore->buckets[bucket].source->store;
     const struct layout_name name = layout_segment_file(bucket, segment, file);
     struct pace pace = {.on_copied = progress_told, .ctx = &restore->progress};
+    if (restore->sources[0].is_unpacked) /* so the space is needed only once */
+        return !store_has(store, name.text) || store_share(store, name.text, restore->copies);
     return !store_has(store, name.text) || store_get(store, name.text, restore->copies, &pace);
 }
 

@@ -15,8 +15,11 @@ struct member {
     const char *dir; /* to restore into */
     /* Before the result is printed. False: a message went to stderr. */
     bool (*hand_over)(const struct config *config, const char *dir);
-    bool has_begun; /* `dir` is this process's */
+    bool has_begun;      /* `dir` is this process's */
+    bool keeps_download; /* after a failure, `dir` has what the next run resumes */
 };
 
 /* The same for `sierradb archive restore`. It may set archive.url in the node's configuration. */
 int restore_member(const struct options *options, struct config *config, struct member *member);
+/* Says on stderr that a failed restore has kept its download in this directory. */
+void restore_tell_kept(const char *dir);

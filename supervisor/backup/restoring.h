@@ -22,9 +22,11 @@ struct restore {
     uint64_t high; /* the highest position or bound in the backups */
     struct log log;
     struct progress progress;
-    char part[4096];     /* DIR/restoring */
-    char copies[4200];   /* where logs are copied to and cut: there, or below it to be divided */
-    char unpacked[4200]; /* below it: the backup that is made of an archive */
+    char part[4096];        /* DIR/restoring */
+    char copies[4200];      /* where logs are copied to and cut: there, or below it to be divided */
+    char unpacked[4200];    /* below it: the backup that is made of an archive */
+    bool keeps_download;    /* a failure leaves `unpacked` for the next run */
+    bool is_short_of_space; /* so each bucket leaves `unpacked` once it is divided */
     uint64_t generation;
     struct buf sequences;
     struct schedule_count schedules;
@@ -35,6 +37,14 @@ struct restore {
 /* --- unpacking.c --- */
 /* Makes `unpacked` of this archive, or with only_describes just its meta.json. */
 bool unpacking_run(struct restore *restore, const char *url, bool only_describes);
+/* Says so if an earlier run has left a download. The directory must be taken. */
+void unpacking_resume(struct restore *restore);
+/* Decides whether the download can stay until the end, beside so many bytes of divided logs. */
+void unpacking_plan_division(struct restore *restore, uint64_t bytes);
+/* This bucket has been divided. */
+bool unpacking_release(const struct restore *restore, uint32_t bucket);
+/* After a failure: removes what the next run can't use, and says what stays. */
+void unpacking_abandon(struct restore *restore);
 
 /* --- result.c --- */
 void result_print(const struct restore *restore);

@@ -43,15 +43,16 @@ bool store_get(const struct store *store, const char *name, const char *to, stru
     return make_dir_of(copy) && tree_copy_file(layout_path(store->dir, name).text, copy.text, pace);
 }
 
-bool store_move_log(const struct store *store, uint32_t bucket, const char *to)
+bool store_share(const struct store *store, const char *name, const char *to)
 {
-    const struct layout_path path = layout_bucket(to, bucket);
+    const struct layout_path from = layout_path(store->dir, name);
+    const struct layout_path path = layout_path(to, name);
     if (!make_dir_of(path))
         return false;
-    const bool is_moved = rename(layout_bucket(store->dir, bucket).text, path.text) == 0;
-    if (!is_moved)
+    const bool is_there = link(from.text, path.text) == 0 || rename(from.text, path.text) == 0;
+    if (!is_there)
         fprintf(stderr, "sierradb: %s: %s\n", path.text, strerror(errno));
-    return is_moved;
+    return is_there;
 }
 
 bool store_put(const struct store *store, const char *name, const char *from, struct pace *pace,

@@ -26,8 +26,8 @@ uint64_t store_data_bytes(const struct store *store, const char *name);
 bool store_read_ends(const struct store *store, const char *name, struct segment_ends *ret_ends);
 /* Copies it to the same name below another directory. */
 bool store_get(const struct store *store, const char *name, const char *to, struct pace *pace);
-/* Moves a bucket's directory there, on the same file system. */
-bool store_move_log(const struct store *store, uint32_t bucket, const char *to);
+/* The same as a hard link, which takes no space. Where there are none, the file is moved. */
+bool store_share(const struct store *store, const char *name, const char *to);
 
 /* Copies it from the same name below a directory. See tree_salvage_file. */
 bool store_put(const struct store *store, const char *name, const char *from, struct pace *pace,

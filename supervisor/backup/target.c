@@ -4,16 +4,37 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
 #include <unistd.h>
 
+#include "common/layout.h"
 #include "supervisor/files/tree.h"
 #include "supervisor/node/datadir.h"
 
 static bool is_free(const char *dir, bool interrupted);
+
+/* A replica with an old log can depose the leader of those that live, and newer events are lost. */
+bool target_check_config(const struct config *config)
+{
+    if (config_joins(config))
+        fprintf(stderr, "sierradb: only a single node can be restored, and this one is to "
+                        "join a cluster.\nIt needs no backup: the others send it everything.\n");
+    else if (config->node.count > 1)
+        fprintf(
+            stderr,
+            "sierradb: node.count is %" PRIu32
+            ": only a single node can be restored.\nIf all nodes are lost, start them with empty "
+            "directories, and run `sierradb archive restore` with the same arguments on one of "
+            "them. For a trial restore, leave out network.peers.\nOne lost node of a cluster "
+            "needs no backup: start it with an empty directory, and the others send it "
+            "everything.\n",
+            config->node.count);
+    return !config_joins(config) && config->node.count == 1;
+}
 
 bool target_take(const char *dir, const char *part)
 {
@@ -30,8 +51,23 @@ bool target_take(const char *dir, const char *part)
     bool interrupted = access(part, F_OK) == 0;
     if (!is_free(dir, interrupted))
         return false;
-    /* restoring/ goes last: it tells whose the rest is. */
-    return (!interrupted || (tree_remove(buckets) && tree_remove(part))) && tree_make(part);
+    /* restoring/ stays throughout: it tells whose the rest is. */
+    return interrupted ? tree_remove(buckets) && target_clear(part) : tree_make(part);
+}
+
+bool target_clear(const char *part)
+{
+    DIR *listed = opendir(part);
+    bool is_clear = listed != NULL;
+    if (listed == NULL)
+        fprintf(stderr, "sierradb: %s: %s\n", part, strerror(errno));
+    for (struct dirent *entry; is_clear && (entry = readdir(listed)) != NULL;) {
+        if (entry->d_name[0] != '.' && strcmp(entry->d_name, TARGET_DOWNLOAD_DIR) != 0)
+            is_clear = tree_remove(layout_path(part, entry->d_name).text);
+    }
+    if (listed != NULL)
+        closedir(listed);
+    return is_clear;
 }
 
 bool target_publish(const char *dir, const char *part)
@@ -50,7 +86,6 @@ bool target_publish(const char *dir, const char *part)
         if (!moved)
             return false;
     }
-    (void)tree_remove(part); /* it is empty */
     return true;
 }
 

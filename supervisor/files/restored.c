@@ -12,14 +12,20 @@
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
 
+static bool remove_from_incoming(const char *dir, const char *name);
 static enum err take(const struct config *config, const char *from, struct buf *error);
 
 enum err restored_take(const struct config *config, struct buf *error)
 {
     const struct layout_path from = layout_path(config->dir, DATADIR_RESTORED_DIR);
     struct datadir *datadir;
-    (void)restored_remove_incoming(config->dir);
-    if (access(from.text, F_OK) != 0)
+    const bool is_restored = access(from.text, F_OK) == 0;
+    const bool has_store = access(layout_path(config->dir, "meta.json").text, F_OK) == 0;
+    if (has_store || is_restored || config->archive.url[0] == '\0')
+        (void)remove_from_incoming(config->dir, "");
+    if (has_store) /* A restore that was killed in its last step has left links to the logs. */
+        (void)tree_remove(layout_path(config->dir, DATADIR_RESTORE_DIR).text);
+    if (!is_restored)
         return ERR_OK;
     enum err err = datadir_open(config, &datadir, error);
     if (err != ERR_OK)
@@ -39,7 +45,13 @@ enum err restored_take(const struct config *config, struct buf *error)
     return err;
 }
 
-bool restored_remove_incoming(const char *dir)
+bool restored_reopen_incoming(const char *dir)
+{
+    return remove_from_incoming(dir, "meta.json");
+}
+
+/* name: "" for the directory itself. False: a restore is at work, and nothing is removed. */
+static bool remove_from_incoming(const char *dir, const char *name)
 {
     const struct layout_path path = layout_path(dir, DATADIR_INCOMING_DIR);
     const int fd = open(path.text, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -47,7 +59,7 @@ bool restored_remove_incoming(const char *dir)
         return true;
     const bool is_free = flock(fd, LOCK_EX | LOCK_NB) == 0; /* see target_take */
     if (is_free)
-        (void)tree_remove(path.text);
+        (void)tree_remove(layout_path(path.text, name).text);
     close(fd);
     return is_free;
 }

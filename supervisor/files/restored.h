@@ -8,6 +8,8 @@
 /* Under the directory's lock; an interrupted run is finished by the next. ERR_OK also where there
  * is nothing to take, and where the node has events: then the restored data is removed. */
 enum err restored_take(const struct config *config, struct buf *error) MUST_CHECK;
-/* Removes what an interrupted `archive restore` has left, which erasures wouldn't reach. False: one
- * is at work. */
-bool restored_remove_incoming(const char *dir);
+/* Prepares DIR/.incoming for `archive restore`, which resumes what it finds there. A store that was
+ * finished but not handed over is unfinished again. False: another restore is at work.
+ *
+ * Erasures don't reach that directory. So a start removes it, unless the node has no store yet. */
+bool restored_reopen_incoming(const char *dir);

@@ -12,6 +12,7 @@
 /* So long clients wait in the port's backlog for the storage's first answer. */
 #define FIRST_ANSWER_MS_MAX 3000U
 
+static bool has_download(const struct node *node);
 static bool save_meta(struct node *node);
 static void follow(struct node *node, uint64_t generation, const struct uuid *log_id);
 
@@ -23,7 +24,8 @@ bool birth_turn(struct node *node, uint64_t now_ms)
         return node->stop_ms == 0;
     helper_on_report(node->helpers[HELPER_ARCHIVE]); /* it may wait for the storage */
     if ((archive->prefix == ARCHIVE_PREFIX_EMPTY || peers_have_logs) &&
-        now_ms >= node->meta_save_ms && save_meta(node)) {
+        (node->is_started || !has_download(node)) && now_ms >= node->meta_save_ms &&
+        save_meta(node)) {
         node->meta->is_unborn = node->is_started;
         if (node->is_started)
             life_reload(node, peers_have_logs ? "another node has logs" : "the archive is empty");
@@ -35,6 +37,13 @@ bool birth_turn(struct node *node, uint64_t now_ms)
     if (!node->is_started)
         log_warn(&node->log, "node.waiting", "reason=\"%s\"", birth_waits_for(node));
     return true;
+}
+
+/* An interrupted `archive restore` has left it. Only a start with meta.json removes it, so such a
+ * node is born by a reload. */
+static bool has_download(const struct node *node)
+{
+    return access(layout_path(node->config->dir, DATADIR_INCOMING_DIR).text, F_OK) == 0;
 }
 
 static bool save_meta(struct node *node)

@@ -280,7 +280,10 @@ static enum err check_content(const struct config *config, struct buf *error)
                    "restore`\n",
                    config->dir);
     else if (refused && is_half)
-        buf_printf(error, "%s: a restore into it was interrupted: do it again\n", config->dir);
+        buf_printf(error,
+                   "%s: a restore into it was interrupted: do it again. From an archive, the same "
+                   "command resumes it\n",
+                   config->dir);
     else if (refused)
         buf_printf(error,
                    "%s: expected an empty directory or one that a node has made, but there is "

@@ -8,7 +8,6 @@
 #include "bucketd/core/log/prepare.h"
 #include "common/partition_map.h"
 
-#define REWRITE_PATH        REWRITE_DIR "/data.evts"
 #define REWRITE_BATCH_BYTES (64u << 10)
 
 static enum err add_record(struct rewrite *rewrite, const struct wal_record *record);
@@ -124,15 +123,20 @@ enum err rewrite_add_short(struct rewrite *rewrite, enum entry_kind kind, uint64
     return ERR_OK;
 }
 
+enum err rewrite_flush(struct rewrite *rewrite)
+{
+    return rewrite->batch.records > 0 ? write_batch(rewrite) : ERR_OK;
+}
+
 enum err rewrite_sync(struct rewrite *rewrite)
 {
-    enum err err = rewrite->batch.records > 0 ? write_batch(rewrite) : ERR_OK;
+    enum err err = rewrite_flush(rewrite);
     return err == ERR_OK ? rewrite->disk->ops->sync(rewrite->disk, rewrite->file) : err;
 }
 
 enum err rewrite_seal(struct rewrite *rewrite)
 {
-    enum err err = rewrite->batch.records > 0 ? write_batch(rewrite) : ERR_OK;
+    enum err err = rewrite_flush(rewrite);
     if (err != ERR_OK)
         return err;
     struct segment_footer footer = {
@@ -162,7 +166,7 @@ enum err rewrite_end(struct rewrite *rewrite, uint64_t term, uint64_t voted_for)
     ASSERT(term >= state->term);
     if (term != state->term || voted_for != state->voted_for)
         vote_add(rewrite, term, voted_for);
-    enum err err = rewrite->batch.records > 0 ? write_batch(rewrite) : ERR_OK;
+    enum err err = rewrite_flush(rewrite);
     if (err == ERR_OK)
         err = write_batch(rewrite);
     return err == ERR_OK ? rewrite->disk->ops->sync(rewrite->disk, rewrite->file) : err;

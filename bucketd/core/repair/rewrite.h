@@ -7,6 +7,8 @@
 #include "bucketd/core/log/segment.h"
 #include "bucketd/core/repair/staged.h"
 
+#define REWRITE_PATH REWRITE_DIR "/data.evts"
+
 /* All of it is driven from jobs, by one of them at a time, but for rewrite_end and rewrite_publish.
  * Zeroed is valid to release. */
 struct rewrite {
@@ -50,6 +52,8 @@ enum err rewrite_add_records(struct rewrite *rewrite, struct span records) MUST_
 /* A new entry that isn't a transaction; body: what stands behind its term (format.h). */
 enum err rewrite_add_short(struct rewrite *rewrite, enum entry_kind kind, uint64_t term,
                            struct span body) MUST_CHECK;
+/* Writes what was added to the file, without a sync. */
+enum err rewrite_flush(struct rewrite *rewrite) MUST_CHECK;
 /* Puts what was added on the disk. */
 enum err rewrite_sync(struct rewrite *rewrite) MUST_CHECK;
 /* Completes a segment that another one follows. */
