@@ -1,4 +1,12 @@
-/* Where consumer groups begin and end in the logs of a backup. */
+/* Finds the changes that `XGROUP` has made in the logs of a backup, and matches them across logs.
+ *
+ * An entry holds the changes of several requests without a separator, so two commands are known
+ * only by their shape:
+ *
+ * - CREATECONSUMER names a consumer. A read does too, but then gives it an event at once.
+ * - SETID moves all parts of a group in their order. A read that passes over events may do the
+ * same, but only forwards, and it clears no part. Moves that are surely SETID also form a series of
+ *   their own, whose length such reads don't change. */
 #include "supervisor/backup/lifetimes.h"
 
 #include <stdlib.h>
@@ -6,62 +14,182 @@
 
 #include "bucketd/core/groups/changes.h"
 #include "bucketd/core/log/entries.h"
+#include "common/partition_map.h"
 #include "proto/key.h"
 #include "supervisor/backup/cut_point.h"
+#include "supervisor/files/escaped.h"
+
+/* More lines than these would not be read. */
+#define DROPPED_BYTES_MAX 8192U
+
+enum edge_kind {
+    EDGE_CREATE,
+    EDGE_DESTROY,
+    EDGE_CONFIG,
+    EDGE_MOVE,
+    EDGE_SURE_MOVE,
+    EDGE_ADD_CONSUMER,
+    EDGE_DROP_CONSUMER,
+};
+
+/* How the edges of a kind are matched: see the rules in lifetimes.h. */
+static const struct {
+    const char *command;
+    bool needs_equal_lengths;
+} kinds[] = {
+    [EDGE_CREATE] = {"CREATE", false},
+    [EDGE_DESTROY] = {"DESTROY", false},
+    [EDGE_CONFIG] = {"CONFIG", true},
+    [EDGE_MOVE] = {"SETID", true},
+    [EDGE_SURE_MOVE] = {"SETID", true},
+    [EDGE_ADD_CONSUMER] = {"CREATECONSUMER", false},
+    [EDGE_DROP_CONSUMER] = {"DELCONSUMER", false},
+};
+
+struct series {
+    struct hash_entry in_index; /* It comes first. */
+    enum edge_kind kind;
+    uint32_t log;     /* This is the last log that had one of its edges, counted from 1. */
+    uint64_t length;  /* This is its length in that log. */
+    uint64_t longest; /* These two cover all logs. */
+    uint64_t total;
+    /* Some log has so many of its edges before the cut, and a strong one as the nth of them. */
+    uint64_t dated, strong_dated;
+};
+
+/* A group, as far as one log has been read. */
+struct group_trace {
+    struct buf label; /* Its key and name, for a terminal; empty: there is no such group. */
+    uint64_t name_hash, token, config_hash;
+    bool is_shared;
+    struct buf next;      /* uint64_t by part: the next event to look at */
+    struct buf consumers; /* uint64_t by holder: the hash of its name */
+};
+
+/* The changes that have just been read, if they may be the beginning of a command. */
+struct shape {
+    uint32_t group;
+    size_t moved_parts;
+    bool is_sure_move;
+    bool is_creation;      /* Moves that follow give a new group its start. */
+    uint32_t named_holder; /* HOLDER_NOBODY: the last change named no consumer. */
+};
 
 struct reading {
     struct lifetimes *lifetimes;
-    const struct wal_config *wal;
-    uint64_t position;
-    size_t first_undated;     /* of this log */
-    uint64_t ids[GROUPS_MAX]; /* of their creation, by number; 0: the group is in one bucket only */
+    const struct lifetimes_log *log;
+    size_t first_edge, first_text; /* These begin what is undated in this log. */
+    uint64_t acks;
+    bool is_after_cut;
+    const struct wal_entry *entry;
+    struct shape shape;
+    struct group_trace groups[GROUPS_MAX];
 };
 
 static bool read_segment(struct reading *reading, struct entries *entries, uint64_t segment);
-static void note_edges(struct reading *reading, const struct wal_entry *entry);
-static uint64_t id_of(const struct change *creation, uint32_t partition_count);
+static void read_changes(struct reading *reading, const struct wal_entry *entry);
+static void read_change(struct reading *reading, const struct change *change);
+static void end_shape(struct reading *reading, const struct change *next);
+static void begin_group(struct reading *reading, const struct change *creation);
+static void read_move(struct reading *reading, const struct change *change);
+static void add_edge(struct reading *reading, enum edge_kind kind, uint64_t detail, bool is_weak);
+static struct series *count_edge(struct lifetimes *lifetimes, enum edge_kind kind, uint64_t id);
 static void date_edges(struct reading *reading);
-static void sort_unique(struct buf *ids);
-static int compare_ids(const void *a, const void *b);
+static bool is_matched(const struct lifetimes *lifetimes, const struct lifetime_edge *edge);
 
-void lifetimes_read(struct lifetimes *lifetimes, struct disk *disk, const struct wal_config *wal,
-                    uint64_t segments, uint64_t position, struct progress *progress)
+static size_t edge_count(const struct lifetimes *lifetimes)
 {
-    struct reading reading = {.lifetimes = lifetimes,
-                              .wal = wal,
-                              .position = position,
-                              .first_undated =
-                                  BUF_COUNT(struct lifetime_edge, &lifetimes->undated)};
+    return BUF_COUNT(struct lifetime_edge, &lifetimes->undated);
+}
+
+static struct lifetime_edge *edge_at(const struct lifetimes *lifetimes, size_t i)
+{
+    return &BUF_ITEMS(struct lifetime_edge, &lifetimes->undated)[i];
+}
+
+/* The array grows with zeros as far as needed. */
+static uint64_t *number_at(struct buf *numbers, size_t i)
+{
+    if (BUF_COUNT(uint64_t, numbers) <= i)
+        buf_append_zeros(numbers, ((i + 1) * sizeof(uint64_t)) - numbers->len);
+    return &BUF_ITEMS(uint64_t, numbers)[i];
+}
+
+void lifetimes_read(struct lifetimes *lifetimes, const struct lifetimes_log *log,
+                    struct progress *progress)
+{
+    struct reading *reading = calloc(1, sizeof *reading);
+    ASSERT(reading != NULL);
+    reading->lifetimes = lifetimes;
+    reading->log = log;
+    reading->first_edge = edge_count(lifetimes);
+    reading->first_text = lifetimes->texts.len;
+    lifetimes->logs++;
     bool goes_on = true;
-    for (uint64_t segment = 0; goes_on && segment < segments; segment++) {
+    for (uint64_t segment = 0; goes_on && segment < log->segments; segment++) {
         struct entries entries;
-        if (entries_open(&entries, disk, wal, segment) != ERR_OK)
+        if (entries_open(&entries, log->disk, log->wal, segment) != ERR_OK)
             break;
-        goes_on = entries.front.sealed && read_segment(&reading, &entries, segment);
+        goes_on = entries.front.sealed && read_segment(reading, &entries, segment);
         progress_add(progress, entries.reader.size);
         entries_close(&entries);
     }
-    sort_unique(&lifetimes->before);
+    for (uint32_t i = 0; i < GROUPS_MAX; i++) {
+        buf_release(&reading->groups[i].label);
+        buf_release(&reading->groups[i].next);
+        buf_release(&reading->groups[i].consumers);
+    }
+    free(reading);
 }
 
 const struct lifetime_edge *lifetimes_last_kept(const struct lifetimes *lifetimes, uint32_t bucket,
                                                 uint64_t last_idx)
 {
-    const size_t count = BUF_COUNT(uint64_t, &lifetimes->before);
-    for (size_t i = BUF_COUNT(struct lifetime_edge, &lifetimes->undated); count > 0 && i-- > 0;) {
-        const struct lifetime_edge *edge = &BUF_ITEMS(struct lifetime_edge, &lifetimes->undated)[i];
-        if (edge->bucket == bucket && edge->entry.idx <= last_idx &&
-            bsearch(&edge->id, lifetimes->before.ptr, count, sizeof edge->id, compare_ids) != NULL)
-            return edge;
+    const struct lifetime_edge *kept = NULL;
+    bool is_adjacent = true; /* No edge is dropped between `kept` and this one. */
+    for (size_t i = 0; i < edge_count(lifetimes); i++) {
+        const struct lifetime_edge *edge = edge_at(lifetimes, i);
+        if (edge->bucket != bucket || edge->entry.idx > last_idx ||
+            (kept != NULL && edge->entry.idx == kept->entry.idx))
+            continue;
+        const bool is_harmless = is_adjacent && edge->acks == (kept != NULL ? kept->acks : 0);
+        is_adjacent =
+            is_matched(lifetimes, edge) &&
+            (!edge->is_weak || edge->ordinal == edge->series->strong_dated || is_harmless);
+        if (is_adjacent)
+            kept = edge;
     }
-    return NULL;
+    return kept;
+}
+
+void lifetimes_list_dropped(const struct lifetimes *lifetimes, uint32_t bucket, uint64_t last_idx,
+                            struct buf *lines)
+{
+    for (size_t i = 0; i < edge_count(lifetimes) && lines->len < DROPPED_BYTES_MAX; i++) {
+        const struct lifetime_edge *edge = edge_at(lifetimes, i);
+        const uint8_t *line = lifetimes->texts.ptr + edge->text_at;
+        if (edge->bucket != bucket || edge->entry.idx <= last_idx ||
+            (lines->len > 0 && memmem(lines->ptr, lines->len, line, edge->text_len) != NULL))
+            continue;
+        buf_append(lines, line, edge->text_len);
+        if (lines->len >= DROPPED_BYTES_MAX)
+            buf_printf(lines, "  and perhaps others\n");
+    }
 }
 
 void lifetimes_release(struct lifetimes *lifetimes)
 {
-    buf_release(&lifetimes->before);
+    for (struct hash_entry *entry = hash_index_each(&lifetimes->series, NULL); entry != NULL;) {
+        struct hash_entry *next = hash_index_each(&lifetimes->series, entry);
+        free(entry);
+        entry = next;
+    }
+    hash_index_release(&lifetimes->series);
     buf_release(&lifetimes->undated);
+    buf_release(&lifetimes->texts);
 }
+
+/* --- Reading a log --- */
 
 /* False: the reading ends in it. */
 static bool read_segment(struct reading *reading, struct entries *entries, uint64_t segment)
@@ -77,72 +205,199 @@ static bool read_segment(struct reading *reading, struct entries *entries, uint6
             .head = &head,
             .bytes = span_of(bytes.ptr + sizeof head, bytes.len - sizeof head)};
         if (head.kind == ENTRY_GROUP)
-            note_edges(reading, &entry);
-        if (!cut_point_position(&entry, &position))
-            continue;
-        if (position > reading->position)
-            return false;
-        date_edges(reading);
+            read_changes(reading, &entry);
+        const bool has_position = cut_point_position(&entry, &position);
+        reading->is_after_cut |= has_position && position > reading->log->position;
+        if (!reading->is_after_cut && (has_position || head.idx <= reading->log->kept_idx))
+            date_edges(reading);
     }
     return true;
 }
 
-static void note_edges(struct reading *reading, const struct wal_entry *entry)
+static void read_changes(struct reading *reading, const struct wal_entry *entry)
 {
-    const struct entry_head *head = entry->head;
+    const size_t first = edge_count(reading->lifetimes);
+    reading->entry = entry;
     for (struct change_reader reader = changes_read(wal_entry_changes(entry));
          changes_next(&reader);) {
-        const struct change *change = &reader.change;
-        uint64_t *id = &reading->ids[change->group];
-        if (change->kind == CHANGE_CREATE)
-            *id = id_of(change, reading->wal->partition_count);
-        if (*id == 0 || (change->kind != CHANGE_CREATE && change->kind != CHANGE_DESTROY))
-            continue;
-        const struct lifetime_edge edge = {.id = change->kind == CHANGE_CREATE ? *id : ~*id,
-                                           .bucket = reading->wal->bucket,
-                                           .segment = entry->segment,
-                                           .entry = {head->idx, head->term, head->chain}};
-        buf_append(&reading->lifetimes->undated, &edge, sizeof edge);
+        end_shape(reading, &reader.change);
+        if (reader.change.kind == CHANGE_CREATE)
+            begin_group(reading, &reader.change);
+        else if (reading->groups[reader.change.group].label.len > 0)
+            read_change(reading, &reader.change);
     }
+    end_shape(reading, NULL);
+    for (size_t i = first; i < edge_count(reading->lifetimes); i++)
+        edge_at(reading->lifetimes, i)->acks = reading->acks;
+}
+
+static void read_change(struct reading *reading, const struct change *change)
+{
+    struct group_trace *group = &reading->groups[change->group];
+    const uint32_t holder = change->holding.holder;
+    const uint32_t bucket_count = reading->log->wal->bucket_count;
+    const size_t part = group->is_shared ? slot_of(change->place.partition, bucket_count) : 0;
+    uint64_t hash;
+    switch (change->kind) {
+    case CHANGE_DESTROY:
+        add_edge(reading, EDGE_DESTROY, group->token, false);
+        group->label.len = 0;
+        break;
+    case CHANGE_CONFIG: /* A request that is repeated changes nothing, and doesn't count. */
+        hash = XXH3_64bits(change->config.ptr, change->config.len);
+        if (hash != group->config_hash && !reading->shape.is_creation)
+            add_edge(reading, EDGE_CONFIG, hash, false);
+        group->config_hash = hash;
+        break;
+    case CHANGE_NAME:
+        *number_at(&group->consumers, holder) = XXH3_64bits(change->name.ptr, change->name.len);
+        reading->shape.named_holder = holder;
+        break;
+    case CHANGE_FORGET:
+        add_edge(reading, EDGE_DROP_CONSUMER, *number_at(&group->consumers, holder), true);
+        break;
+    case CHANGE_CLEAR:
+    case CHANGE_NEXT:
+        read_move(reading, change);
+        break;
+    case CHANGE_ADD:
+    case CHANGE_WAIT:
+        *number_at(&group->next, part) = change->place.number + 1;
+        break;
+    case CHANGE_DONE:
+        reading->acks++;
+        break;
+    case CHANGE_HOLD:
+    case CHANGE_CREATE:
+        break;
+    }
+}
+
+/* Ends the shape unless the next change continues it. next: NULL at the end of an entry. */
+static void end_shape(struct reading *reading, const struct change *next)
+{
+    struct shape *shape = &reading->shape;
+    const bool is_of_group = next != NULL && next->group == shape->group;
+    const bool gives = is_of_group && (next->kind == CHANGE_ADD || next->kind == CHANGE_HOLD) &&
+                       next->holding.holder == shape->named_holder;
+    if (shape->named_holder != HOLDER_NOBODY && !gives)
+        add_edge(reading, EDGE_ADD_CONSUMER,
+                 *number_at(&reading->groups[shape->group].consumers, shape->named_holder), true);
+    shape->named_holder = HOLDER_NOBODY;
+    if (!is_of_group || (next->kind != CHANGE_NEXT && next->kind != CHANGE_CLEAR &&
+                         (next->kind != CHANGE_CONFIG || !shape->is_creation)))
+        *shape = (struct shape){.group = next != NULL ? next->group : 0};
 }
 
 /* The request's token tells a group from an earlier one of its name. */
-static uint64_t id_of(const struct change *creation, uint32_t partition_count)
+static void begin_group(struct reading *reading, const struct change *creation)
 {
-    if (key_parse(creation->key, partition_count).kind != KEY_OF_GROUPS)
-        return 0;
-    const uint64_t of_key =
-        XXH3_64bits_withSeed(creation->key.ptr, creation->key.len, creation->holding.token);
-    return XXH3_64bits_withSeed(creation->name.ptr, creation->name.len, of_key) | 1;
+    struct group_trace *group = &reading->groups[creation->group];
+    const struct key key = key_parse(creation->key, reading->log->wal->partition_count);
+    group->label.len = group->next.len = group->consumers.len = 0;
+    escaped_print(&group->label, creation->key);
+    buf_printf(&group->label, " ");
+    escaped_print(&group->label, creation->name);
+    group->name_hash = XXH3_64bits_withSeed(creation->name.ptr, creation->name.len,
+                                            XXH3_64bits(creation->key.ptr, creation->key.len));
+    group->token = creation->holding.token;
+    group->config_hash = 0;
+    group->is_shared = key.kind == KEY_OF_GROUPS;
+    reading->shape.is_creation = true;
+    add_edge(reading, EDGE_CREATE, group->token, false);
 }
 
-/* A restored transaction follows those that this log has had so far. */
+static void read_move(struct reading *reading, const struct change *change)
+{
+    const struct wal_config *wal = reading->log->wal;
+    struct group_trace *group = &reading->groups[change->group];
+    struct shape *shape = &reading->shape;
+    const size_t parts =
+        group->is_shared ? slot_count(wal->bucket, wal->bucket_count, wal->partition_count) : 1;
+    const size_t part = group->is_shared ? slot_of(change->place.partition, wal->bucket_count) : 0;
+    uint64_t *next = number_at(&group->next, part);
+    if (part != shape->moved_parts)
+        *shape = (struct shape){.group = shape->group};
+    const bool is_in_order = part == shape->moved_parts;
+    shape->is_sure_move |=
+        is_in_order && (change->kind == CHANGE_CLEAR || change->place.number <= *next);
+    if (change->kind == CHANGE_CLEAR)
+        return;
+    *next = change->place.number;
+    if (!is_in_order || ++shape->moved_parts < parts)
+        return;
+    if (!shape->is_creation && shape->is_sure_move)
+        add_edge(reading, EDGE_SURE_MOVE, 0, false);
+    if (!shape->is_creation)
+        add_edge(reading, EDGE_MOVE, 0, !shape->is_sure_move);
+    *shape = (struct shape){.group = shape->group};
+}
+
+/* --- Edges --- */
+
+/* It is one of the shape's group. detail: what else tells its series from others. */
+static void add_edge(struct reading *reading, enum edge_kind kind, uint64_t detail, bool is_weak)
+{
+    struct lifetimes *lifetimes = reading->lifetimes;
+    const struct group_trace *group = &reading->groups[reading->shape.group];
+    const struct entry_head *head = reading->entry->head;
+    const uint64_t id[] = {group->name_hash, kind, detail};
+    struct series *series =
+        group->is_shared ? count_edge(lifetimes, kind, XXH3_64bits(id, sizeof id)) : NULL;
+    if (reading->is_after_cut)
+        return;
+    struct lifetime_edge edge = {.bucket = reading->log->wal->bucket,
+                                 .segment = reading->entry->segment,
+                                 .entry = {head->idx, head->term, head->chain},
+                                 .series = series,
+                                 .ordinal = series != NULL ? series->length : 0,
+                                 .is_weak = is_weak,
+                                 .text_at = lifetimes->texts.len};
+    buf_printf(&lifetimes->texts, "  XGROUP %s %.*s\n", kinds[kind].command, (int)group->label.len,
+               (const char *)group->label.ptr);
+    edge.text_len = lifetimes->texts.len - edge.text_at;
+    BUF_PUSH(struct lifetime_edge, &lifetimes->undated, edge);
+}
+
+static struct series *count_edge(struct lifetimes *lifetimes, enum edge_kind kind, uint64_t id)
+{
+    struct series *series = (struct series *)hash_index_first(&lifetimes->series, id);
+    if (series == NULL) {
+        series = calloc(1, sizeof *series);
+        ASSERT(series != NULL);
+        series->kind = kind;
+        hash_index_add(&lifetimes->series, &series->in_index, id);
+    }
+    series->length = series->log == lifetimes->logs ? series->length + 1 : 1;
+    series->log = lifetimes->logs;
+    series->longest = max_u64(series->longest, series->length);
+    series->total++;
+    return series;
+}
+
+/* All edges that this log has had so far came before the cut. */
 static void date_edges(struct reading *reading)
 {
-    struct buf *undated = &reading->lifetimes->undated;
-    for (size_t i = reading->first_undated; i < BUF_COUNT(struct lifetime_edge, undated); i++)
-        BUF_PUSH(uint64_t, &reading->lifetimes->before,
-                 BUF_ITEMS(struct lifetime_edge, undated)[i].id);
-    undated->len = reading->first_undated * sizeof(struct lifetime_edge);
-}
-
-static void sort_unique(struct buf *ids)
-{
-    uint64_t *list = BUF_ITEMS(uint64_t, ids);
-    size_t kept = 0;
-    if (ids->len == 0)
-        return;
-    qsort(list, BUF_COUNT(uint64_t, ids), sizeof *list, compare_ids);
-    for (size_t i = 0; i < BUF_COUNT(uint64_t, ids); i++) {
-        if (kept == 0 || list[kept - 1] != list[i])
-            list[kept++] = list[i];
+    struct lifetimes *lifetimes = reading->lifetimes;
+    for (size_t i = reading->first_edge; i < edge_count(lifetimes); i++) {
+        const struct lifetime_edge *edge = edge_at(lifetimes, i);
+        struct series *series = edge->series;
+        if (series == NULL)
+            continue;
+        series->dated = max_u64(series->dated, edge->ordinal);
+        if (!edge->is_weak)
+            series->strong_dated = max_u64(series->strong_dated, edge->ordinal);
     }
-    ids->len = kept * sizeof *list;
+    lifetimes->undated.len = reading->first_edge * sizeof(struct lifetime_edge);
+    lifetimes->texts.len = reading->first_text;
+    reading->acks = 0;
 }
 
-static int compare_ids(const void *a, const void *b)
+/* Another log has this change before the cut. */
+static bool is_matched(const struct lifetimes *lifetimes, const struct lifetime_edge *edge)
 {
-    const uint64_t x = load_u64(a);
-    const uint64_t y = load_u64(b);
-    return (x > y) - (x < y);
+    const struct series *series = edge->series;
+    return series != NULL && edge->ordinal <= series->dated &&
+           (!kinds[series->kind].needs_equal_lengths ||
+            series->total == series->longest * lifetimes->logs);
 }

@@ -21,6 +21,10 @@ void result_print(const struct restore *restore)
     (options_get(restore->options, "json") != NULL ? print_json : print_text)(restore, events);
     fflush(stdout);
     until_warn(&restore->until);
+    for (uint32_t i = 0; i < restore->sources[0].meta->bucket_count; i++) {
+        if (restore->buckets[i].note != NULL)
+            fprintf(stderr, "sierradb: warning: %s\n", restore->buckets[i].note);
+    }
     if (restore->warnings.len > 0)
         fprintf(stderr, "%.*sThe restored data is incomplete.\n", (int)restore->warnings.len,
                 (char *)restore->warnings.ptr);
@@ -120,6 +124,8 @@ static void print_json(const struct restore *restore, uint64_t events)
                    ",\"position\":\"%" PRIu64 "\",\"undone_erasures\":%" PRIu64 ",\"until\":\"%s\"",
                    restore->until.position, restore->until.erasure_count,
                    time_text_print_zoned(restore->until.asked / POSITIONS_PER_MS, asked));
+    if (restore->sources[0].is_unpacked || restore->until.left_out > 0)
+        buf_printf(&out, ",\"left_out\":%" PRIu64, restore->until.left_out);
     printf("%.*s%s}\n", (int)out.len, (char *)out.ptr,
            restore->warnings.len > 0 ? ",\"incomplete\":true" : "");
     buf_release(&out);

@@ -108,6 +108,8 @@ static struct choice choice_read(const struct source *source, const json_t *fact
         .commit_idx = (uint64_t)json_integer_value(commit_idx != NULL ? commit_idx : idx),
         .events = (uint64_t)json_integer_value(json_object_get(facts, "events")),
         .warnings = json_object_get(facts, "warnings"),
+        .reached = (uint64_t)json_integer_value(json_object_get(facts, "reached")),
+        .note = json_string_value(json_object_get(facts, "note")),
         .lacks_groups = json_is_false(json_object_get(facts, "has_groups")),
         .lacks_emptied_prepares = json_is_false(json_object_get(facts, "has_emptied_prepares")),
     };

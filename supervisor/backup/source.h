@@ -25,6 +25,8 @@ struct choice {
     /* Only of an unpacked log. A cut keeps the entries up to `kept`; idx 0: none. */
     struct wal_point kept;
     uint64_t kept_segment;
+    uint64_t reached; /* the position of its last event, before any cut */
+    const char *note; /* a warning that leaves the data complete; may be NULL */
     bool lacks_groups, lacks_emptied_prepares; /* so it needn't be searched for them */
 };
 

@@ -25,6 +25,7 @@ static bool covers(const struct until *until, const struct source *source);
 static bool parse_time(const char *text, uint64_t *ret_position);
 static enum err cut_segments(struct until *until, struct disk *disk, const struct wal_config *wal,
                              struct choice *choice);
+static void warn_of_left_out(const struct until *until);
 static void warn_of_parts(const struct until *until);
 static void note_erasures(void *ctx, const struct wal_entry *entry);
 static void note_erasure(struct until *until, const struct deletion *deletion);
@@ -110,7 +111,9 @@ void until_add_log(struct until *until, const char *dir, const struct wal_config
     if (choice->lacks_groups)
         return;
     struct disk *disk = disk_read_open(dir);
-    lifetimes_read(&until->lifetimes, disk, wal, choice->segments, until->position, progress);
+    const struct lifetimes_log log = {disk, wal, choice->segments, until->position,
+                                      choice->kept.idx};
+    lifetimes_read(&until->lifetimes, &log, progress);
     disk_read_close(disk);
 }
 
@@ -159,7 +162,7 @@ bool until_decide(struct until *until, const char *dir, const struct wal_config 
     return err == ERR_OK;
 }
 
-bool until_settle(const struct until *until, const char *dir, const struct wal_config *wal,
+bool until_settle(struct until *until, const char *dir, const struct wal_config *wal,
                   const struct log *log, struct choice *choice, struct buf *warnings)
 {
     const struct unsettled *unsettled = &until->unsettled[wal->bucket];
@@ -177,6 +180,7 @@ bool until_settle(const struct until *until, const char *dir, const struct wal_c
     }
     choice->segments++;
     choice->events += written.events;
+    until->left_out -= min_u64(until->left_out, written.events);
     if (written.lost > 0)
         buf_printf(warnings,
                    "sierradb: warning: bucket %" PRIu32 " may lack its parts of %" PRIu64
@@ -195,6 +199,8 @@ void until_print(const struct until *until, uint64_t events)
             printf("They are the events up to position %" PRIu64 " (%s), the archive's last cut.\n",
                    until->position,
                    time_text_print_zoned(until->position / POSITIONS_PER_MS, asked));
+        if (until->left_out == 0)
+            printf("No event was found beyond that cut.\n");
         return;
     }
     printf("They are the events up to position %" PRIu64 ". Consumer groups and erasures are as "
@@ -204,10 +210,19 @@ void until_print(const struct until *until, uint64_t events)
            events == 0                      ? ", which is before the first event"
            : until->asked > until->position ? ", which is after the last event"
                                             : "");
+    if (until->left_out > 0)
+        printf("Later events that are left out: %" PRIu64 ".\n", until->left_out);
 }
 
 void until_warn(const struct until *until)
 {
+    if (until->is_implied && until->left_out > 0)
+        warn_of_left_out(until);
+    if (until->dropped_changes.len > 0)
+        fprintf(stderr,
+                "sierradb: warning: these changes of consumer groups came near the cut, and are "
+                "left out in some or all buckets:\n%.*sRepeat those that you want to keep.\n",
+                (int)until->dropped_changes.len, (const char *)until->dropped_changes.ptr);
     if (until->erasure_count > 0)
         fprintf(stderr,
                 "sierradb: warning: these erasures came after the cut, and are undone:\n%.*s"
@@ -238,6 +253,7 @@ void until_release(struct until *until)
         unsettled_release(&until->unsettled[i]);
     buf_release(&until->ends);
     buf_release(&until->erasures);
+    buf_release(&until->dropped_changes);
     lifetimes_release(&until->lifetimes);
 }
 
@@ -290,6 +306,7 @@ static enum err cut_segments(struct until *until, struct disk *disk, const struc
         cut.last = choice->kept;
         cut.segment = choice->kept_segment;
     }
+    lifetimes_list_dropped(&until->lifetimes, wal->bucket, cut.last.idx, &until->dropped_changes);
     if (until->has_prepares && !choice->lacks_emptied_prepares)
         unsettled_read(&until->unsettled[wal->bucket],
                        &(struct unsettled_log){disk, wal, choice->segments}, cut.last.idx);
@@ -307,10 +324,23 @@ static enum err cut_segments(struct until *until, struct disk *disk, const struc
         err = wal_dir_remove(disk, wal_segment_dir(--choice->segments, name), false);
     }
     if (err == ERR_OK) {
+        until->left_out += choice->events - min_u64(choice->events, end.events);
+        until->left_out_position = max_u64(until->left_out_position, choice->reached);
         choice->idx = end.last.idx;
         choice->events = end.events;
     }
     return err;
+}
+
+static void warn_of_left_out(const struct until *until)
+{
+    char time[TIME_TEXT_LEN];
+    fprintf(stderr,
+            "sierradb: warning: events beyond the archive's last cut are left out: %" PRIu64
+            ", the last of them stored at %s. They may have been acknowledged. A restore with "
+            "--all has them, but may have transactions in part.\n",
+            until->left_out,
+            time_text_print_zoned(until->left_out_position / POSITIONS_PER_MS, time));
 }
 
 static void warn_of_parts(const struct until *until)

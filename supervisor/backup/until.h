@@ -21,6 +21,10 @@ struct until {
     /* Those behind the cut; a line for each. */
     struct buf erasures;
     uint64_t erasure_count;
+    /* The logs had so many events beyond the cut, up to this position; 0 if a backup doesn't say.
+     */
+    uint64_t left_out, left_out_position;
+    struct buf dropped_changes; /* of groups; a line for each */
     struct lifetimes lifetimes;
     struct unsettled unsettled[BUCKET_COUNT_MAX]; /* by bucket */
 };
@@ -41,10 +45,11 @@ bool until_cut(struct until *until, const char *dir, const struct wal_config *wa
 bool until_decide(struct until *until, const char *dir, const struct wal_config *wal,
                   const struct choice *choice);
 /* After that, for each: settles its emptied prepares. Lost parts are told in `warnings`. */
-bool until_settle(const struct until *until, const char *dir, const struct wal_config *wal,
+bool until_settle(struct until *until, const char *dir, const struct wal_config *wal,
                   const struct log *log, struct choice *choice, struct buf *warnings);
 /* Says on stdout where the cut is, if there is one. events: how many were restored. */
 void until_print(const struct until *until, uint64_t events);
-/* Says on stderr which erasures were undone, or that the buckets are of different times. */
+/* Says on stderr what is left out, which erasures were undone, or that the buckets are of different
+ * times. */
 void until_warn(const struct until *until);
 void until_release(struct until *until);

@@ -1,0 +1,145 @@
+"""`restore --until` keeps a change of a consumer group in all its buckets, or names the group."""
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.archive import QUICK, wait_archived
+from support.groups import Group
+from support.node import Node
+from support.ordered import append
+from support.resp import Client, as_dict
+
+pytestmark = pytest.mark.slow
+Start = Callable[..., Node]
+KEY, EVENTS = "$ce-order", 200
+
+
+def xgroup(group: Group, command: str, *more: object) -> None:
+    group.client.ok("XGROUP", command, group.key, group.name, *more)
+
+
+def configure_back_and_forth(group: Group) -> None:
+    group.drain()
+    for deliveries in 5, 7, 7, 5:
+        group.config("MAXDELIVERIES", deliveries)
+
+
+def replay(group: Group) -> None:
+    group.drain()
+    xgroup(group, "SETID", 0)
+
+
+def skip_the_rest(group: Group) -> None:
+    group.ack(*group.ids("ann", "COUNT", 1))
+    group.read_all("ann")
+    xgroup(group, "SETID", "$")
+
+
+def drop_a_consumer(group: Group) -> None:
+    group.read_all("ann")
+    xgroup(group, "DELCONSUMER", "ann")
+
+
+def create_again(group: Group) -> None:
+    group.drain()
+    xgroup(group, "DESTROY")
+    group.create("$", "MAXDELIVERIES", 3)
+
+
+# Each is done to a group of that name, before an event that only one bucket gets.
+BEFORE: dict[str, Callable[[Group], object]] = {
+    "configured": configure_back_and_forth,
+    "replayed": replay,
+    "skipped-at-once": lambda group: xgroup(group, "SETID", "$"),
+    "skipped-later": skip_the_rest,
+    "with-a-consumer": lambda group: xgroup(group, "CREATECONSUMER", "bob"),
+    "without-a-consumer": drop_a_consumer,
+    "created-again": create_again,
+}
+
+
+def state_of(client: Client) -> Any:
+    """Reading shows where each bucket's part of the group stands."""
+    group = Group(client, KEY)
+    return group.config(), group.consumers(), group.pending(), len(group.read_all("last"))
+
+
+def mark(client: Client) -> int:
+    return int(as_dict(client.ok("EAPPEND", "other", "Good"))["position"])
+
+
+def restored(start: Start, node: Node, source: str, until: int) -> tuple[Node, str]:
+    with node.client() as client:
+        client.ok("EAPPEND", "other", "Mistake")
+    if source == "archive":
+        wait_archived(node)
+        path = str(node.config["archive.url"])
+    else:
+        path = json.loads(node.cli("backup", node.dir + "-backups", "-d", node.dir, "--json").stdout)["path"]
+    made = start({}, wait=None)
+    return made, made.cli("restore", path, "--until", str(until), "-d", made.dir).stderr
+
+
+@pytest.fixture
+def node(start: Start, tmp_path: Path) -> Node:
+    made = start(QUICK | {"archive.url": tmp_path / "archive"})
+    with made.client() as client:
+        Group(client, KEY).create()
+        append(client, ((f"order-{number}", "Placed") for number in range(EVENTS)))
+    return made
+
+
+@pytest.mark.parametrize(("change", "source"), [("configured", "archive"), *((name, "backup") for name in BEFORE)])
+def test_a_change_before_the_cut_is_in_all_buckets(start: Start, node: Node, change: str, source: str) -> None:
+    with node.client() as client:
+        BEFORE[change](Group(client, KEY))
+        until = mark(client)
+        expected = state_of(client)
+    made, said = restored(start, node, source, until)
+    assert "warning" not in said
+    with made.start().client() as client:
+        assert state_of(client) == expected
+
+
+def test_the_same_change_after_the_cut_is_undone_and_named(start: Start, node: Node) -> None:
+    with node.client() as client:
+        group = Group(client, KEY)
+        group.config("MAXDELIVERIES", 5)
+        group.config("MAXDELIVERIES", 7)
+        replay(group)
+        until, settings = mark(client), group.config()
+        group.config("MAXDELIVERIES", 5)
+        group.drain()
+        xgroup(group, "SETID", "$")
+    made, said = restored(start, node, "backup", until)
+    assert said.count(f'XGROUP CONFIG "{KEY}" "g"') == said.count(f'XGROUP SETID "{KEY}" "g"') == 1
+    with made.start().client() as client:
+        assert state_of(client)[::3] == (settings, EVENTS)
+
+
+def test_a_doubtful_match_keeps_no_later_acknowledgement(start: Start, node: Node) -> None:
+    """The first removal finds the consumer in one bucket only, so the others' first one is the second."""
+    with node.client() as client:
+        group = Group(client, KEY)
+        first = group.read("ann", "COUNT", 1)[0][1]
+        xgroup(group, "DELCONSUMER", "ann")
+        until = append(client, [(first["stream_id"].decode(), "Paid")])[0].position
+        group.ack(*(entry_id for entry_id, _ in group.read_all("ann")))
+        xgroup(group, "DELCONSUMER", "ann")
+    made, said = restored(start, node, "backup", until)
+    assert "XGROUP DELCONSUMER" in said
+    with made.start().client() as client:
+        assert len(Group(client, KEY).drain()) == EVENTS + 1
+
+
+def test_an_undated_change_of_a_streams_group_is_named(start: Start, node: Node) -> None:
+    with node.client() as client:
+        groups = [Group(client, f"order-{number}").create() for number in range(16)]
+        until = mark(client)
+    made, said = restored(start, node, "backup", until)
+    with made.start().client() as client:
+        lost = [group.key for group in groups if not client.ok("XINFO", "GROUPS", group.key)]
+    assert lost and lost == [group.key for group in groups if f'XGROUP CREATE "{group.key}" "g"' in said]
