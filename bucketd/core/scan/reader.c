@@ -73,7 +73,7 @@ void reader_begin_search(struct scans *scans, struct reader *reader, uint64_t co
 
 static void begin_chunk(struct reader *reader, uint64_t count, uint64_t cost_max)
 {
-    reader->source.wrapped = reader->met_uncommitted = false;
+    reader->source.wrapped = reader->met_uncommitted = reader->resume.is_set = false;
     reader->count = count;
     reader->began_at = reader->source.at;
     reader->yielded = reader->skipped = reader->cost = 0;
@@ -170,7 +170,7 @@ static enum err advance(struct scans *scans, struct reader *reader)
     for (;;) {
         if (source_is_over(source) || (source->watermark == 0 && !source->end_unknown))
             return ERR_NOTFOUND;
-        if (source->cursor.is_addressed && source_must_seek(source)) {
+        if ((source->cursor.is_addressed || reader->resume.is_set) && source_must_seek(source)) {
             if (follow_addresses(scans, reader) == ERR_AGAIN)
                 return ERR_AGAIN;
             continue;
@@ -255,23 +255,31 @@ static enum err skip_to_candidate(struct scans *scans, struct reader *reader)
 }
 
 /* The last event was reached by its address. If the next candidate has one too, or there is none,
- * the source needn't seek the event in between. Otherwise it seeks as usual. ERR_AGAIN. */
+ * the source needn't seek the event in between. Otherwise it seeks as usual. ERR_AGAIN: the next
+ * attempt goes on from the same place. A source that spans the bucket must seek in each attempt,
+ * because all of those share their state. */
 static enum err follow_addresses(struct scans *scans, struct reader *reader)
 {
     struct source *source = &reader->source;
     struct source_cursor *cursor = &source->cursor;
-    const bool was_passed = cursor->count > 0;
-    cursor->is_addressed = false;
-    if (!was_passed || reader->count == 0)
+    struct resume_point *resume = &reader->resume;
+    if (cursor->is_addressed)
+        *resume =
+            (struct resume_point){.is_set = cursor->count > 0,
+                                  .place = {cursor->i, source->reverse ? cursor->positions[0] - 1
+                                                                       : cursor->positions[0] + 1},
+                                  .moves = scans->segments->moves};
+    const bool follows = resume->is_set && resume->moves == scans->segments->moves;
+    cursor->is_addressed = resume->is_set = false;
+    if (!follows || reader->count == 0)
         return ERR_OK;
-    struct candidate_search search = {.place = {cursor->i, source->reverse
-                                                               ? cursor->positions[0] - 1
-                                                               : cursor->positions[0] + 1}};
+    struct candidate_search search = {.place = resume->place};
     enum err err = find_candidate(scans, reader, &search);
     if (err == ERR_OK && search.is_exhausted)
         err = source->ops->skip_to_place(scans, source, NULL);
     else if (err == ERR_OK && search.is_event)
         err = skip_to_address(scans, reader, search.place);
+    resume->is_set = err == ERR_AGAIN && !source->ops->spans_bucket;
     return err == ERR_AGAIN ? err : ERR_OK;
 }
 

@@ -18,6 +18,13 @@
 #define FILTER_COST_JUMP 500u
 #define FILTER_COST_READ 2000u
 
+/* Just behind the last event that was reached by its address. It outlasts a wait for the disk. */
+struct resume_point {
+    bool is_set;
+    struct log_place place;
+    uint64_t moves; /* of the segments: the place is void when they have moved again */
+};
+
 struct reader {
     struct source source;
     struct position_range positions;
@@ -41,6 +48,7 @@ struct reader {
     uint64_t read_cost;
     uint64_t owed;   /* cost that counts once the source has moved, so that each chunk gets on */
     uint32_t streak; /* events that were read since the last wide jump */
+    struct resume_point resume;
 
     /* pace.c */
     uint64_t rests_at; /* the cost at which it rests if it has found nothing; UINT64_MAX: never */

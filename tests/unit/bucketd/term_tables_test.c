@@ -120,6 +120,16 @@ START_TEST(a_rare_tag_takes_one_read_for_each_event)
 }
 END_TEST
 
+START_TEST(a_cold_query_opens_no_index_between_its_events)
+{
+    open_sparse(260);
+    run->mem->cold = true;
+    run->index_opens = 0;
+    (void)reads_of_query(0, RARE, _i == 1);
+    ck_assert_uint_le(run->index_opens, 6); /* to begin and to end; it finds 20 events */
+}
+END_TEST
+
 START_TEST(a_condition_on_a_new_tag_reads_all_tables_in_one_round_trip)
 {
     const struct question never = of_tags(0, NEVER), other = of_tags(0, 2 * NEVER);
@@ -225,6 +235,7 @@ int main(void)
     SLOW(tcase_add_loop_test(tcase, queries_and_conditions_equal_a_brute_force_search, 0,
                              test_stride() > 1 ? 2 : 6));
     tcase_add_loop_test(tcase, a_rare_tag_takes_one_read_for_each_event, 0, 4);
+    tcase_add_loop_test(tcase, a_cold_query_opens_no_index_between_its_events, 0, 2);
     tcase_add_test(tcase, a_condition_on_a_new_tag_reads_all_tables_in_one_round_trip);
     tcase_add_loop_test(tcase, an_erased_tag_leaves_the_tables_before_it_is_gone, 0, 2);
     tcase_add_test(tcase, a_table_stays_if_no_tag_is_lost_and_its_offsets_are_not_used);
