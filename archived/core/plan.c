@@ -234,6 +234,7 @@ void plan_on_stored(struct plan *plan, const struct step *step, const struct rea
                                     .bytes = bytes,
                                     .lineage = LINEAGE_OWN,
                                     .content = is_outdated ? CONTENT_UNKNOWN : CONTENT_SAME,
+                                    .clean_idx = is_outdated ? 0 : plan->log.erased_idx,
                                     .usable_idx = reading->name.last});
     if (!step->ships || !reading->is_complete)
         return;
