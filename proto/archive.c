@@ -11,7 +11,10 @@ const char *archive_wait_text(uint64_t waits)
     case ARCHIVE_WAIT_GENERATION:
         return "the prefix has another generation; see `sierradb archive list`";
     case ARCHIVE_WAIT_VERSIONING:
-        return "the storage keeps versions; set archive.storage_keeps_ms";
+        return "the storage keeps versions; allow s3:ListBucketVersions, or set "
+               "archive.storage_keeps_ms";
+    case ARCHIVE_WAIT_EXPIRY:
+        return "the storage still has old versions; a lifecycle rule must expire them";
     case ARCHIVE_WAIT_DENIED:
         return "the storage doesn't tell whether it keeps versions; allow s3:GetBucketVersioning, "
                "or set archive.storage_keeps_ms";

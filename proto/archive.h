@@ -23,6 +23,7 @@ enum archive_wait {
     ARCHIVE_WAIT_DENIED, /* the storage doesn't tell whether it keeps versions */
     ARCHIVE_WAIT_DIVERGED,
     ARCHIVE_WAIT_LEADER, /* no node ships the bucket */
+    ARCHIVE_WAIT_EXPIRY, /* the storage lists old versions that may have the content */
 };
 
 enum archive_prefix { ARCHIVE_PREFIX_UNKNOWN, ARCHIVE_PREFIX_EMPTY, ARCHIVE_PREFIX_USED };

@@ -83,7 +83,7 @@ ROOMS = {
 
     "archived/core": "",
     "archived/object": "archived/core/name.h bucketd/core/log",
-    "archived/storage": "archived/core/listing.h archived/object/key.h",
+    "archived/storage": "archived/core/listing.h archived/core/versions.h archived/object/key.h",
     "archived/ship": "archived/core archived/object archived/storage bucketd/core/log supervisor/backup/cut_point.h"
                      " supervisor/files/disk_read.h supervisor/operator/control_client.h",
     "archived/tools": "archived/object archived/storage bucketd/core/log bucketd/core/repair/rewrite.h"

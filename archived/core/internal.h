@@ -26,8 +26,8 @@ bool upkeep_delete_step(struct plan *plan, struct step *step);
 bool upkeep_rewrite_step(struct plan *plan, struct step *step);
 
 /* --- erasure.c: the proof that erased content has left the archive --- */
-/* The erasures up to this entry concern nothing in the object. */
-uint64_t erasure_clean_idx(const struct listed *object);
+/* The archive has or has had this object, whose content may outlast it as an old version. */
+void erasure_on_object(struct plan *plan, const struct listed *object);
 void erasure_on_listed(struct plan *plan, const struct step *step);
 bool erasure_step(struct plan *plan, struct step *step);
 bool erasure_unmark_step(struct plan *plan, struct step *step);

@@ -45,6 +45,24 @@ static inline struct listed *listing_at(const struct listing *listing, size_t i)
     return &BUF_ITEMS(struct listed, &listing->objects)[i];
 }
 
+/* The erasures up to this entry concern nothing in the object. An entry erases only what stands
+ * before it. */
+static inline uint64_t listed_clean_idx(const struct listed *object)
+{
+    const struct object_name *name = &object->name;
+    if (object_is_empty(name))
+        return UINT64_MAX;
+    return max_u64(name->after, max_u64(name->erased_idx, object->clean_idx));
+}
+
+/* The object was stored before the listing for which the marker was written. */
+static inline bool marker_has_seen(const struct listed_marker *marker, const struct listed *object,
+                                   uint64_t in_flight_ms_max)
+{
+    return object->stored_ms <
+           marker->stored_ms - (int64_t)(marker->name.listed_ms + in_flight_ms_max);
+}
+
 void listing_release(struct listing *listing);
 /* Adds what the storage has listed, and ignores names of other things. listing_sort follows. */
 void listing_collect(struct listing *listing, const char *text, uint64_t bytes, int64_t stored_ms);

@@ -5,7 +5,7 @@
  * their requests may arrive late. All times are milliseconds of one monotonic clock. */
 #pragma once
 
-#include "archived/core/listing.h"
+#include "archived/core/versions.h"
 #include "common/assert.h"
 #include "proto/archive.h"
 
@@ -46,6 +46,7 @@ enum step_kind {
     STEP_COMPARE, /* read the entries; plan_on_compared */
     STEP_DELETE,  /* `object`; plan_on_deleted */
     STEP_CHECK_RETENTION, /* ask what else the storage keeps; plan_on_retention_checked */
+    STEP_LIST_VERSIONS,   /* a page behind plan.versions.scan.after; plan_on_versions */
     STEP_MARK,            /* put `marker`; plan_on_marked */
     STEP_UNMARK,          /* delete `marker`; plan_on_unmarked */
 };
@@ -119,6 +120,14 @@ enum retention_check {
     RETENTION_CHECKED,
 };
 
+/* What the storage's old versions have shown in this term. */
+struct version_proof {
+    uint64_t proven_idx; /* none has content that the entries up to here erase */
+    struct version_scan scan;
+    int64_t resume_ms;           /* of that scan */
+    bool is_blocked, is_refused; /* at its last page */
+};
+
 /* Zeroed but for `config`, it is valid. plan_on_lead begins its work. */
 struct plan {
     struct plan_config config;
@@ -142,6 +151,7 @@ struct plan {
     enum retention_check retention_check;
     enum archive_wait kept; /* what that check has found */
     int64_t retention_checked_ms;
+    struct version_proof versions;
 };
 
 struct plan_status {
@@ -178,6 +188,9 @@ void plan_on_compared(struct plan *plan, const struct step *step, const struct r
 void plan_on_deleted(struct plan *plan, const struct step *step);
 /* kept: ARCHIVE_WAIT_NONE, or why deleted content may still be there. */
 void plan_on_retention_checked(struct plan *plan, enum archive_wait kept, int64_t now_ms);
+/* folder: the bucket's, as GENERATION/BUCKET/. */
+void plan_on_versions(struct plan *plan, struct version_page *page, const char *folder,
+                      int64_t now_ms);
 void plan_on_marked(struct plan *plan, const struct step *step, int64_t now_ms);
 void plan_on_unmarked(struct plan *plan, const struct step *step);
 /* A step that has failed has no results, but it may have taken effect, or still do so. */

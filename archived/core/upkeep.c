@@ -164,8 +164,10 @@ void plan_on_deleted(struct plan *plan, const struct step *step)
 {
     const struct listed *object = listing_find(&plan->listing, &step->object);
     /* Only a listing proves that erased content has gone. */
-    if (object != NULL && erasure_clean_idx(object) < plan->listed_erased_idx)
+    if (object != NULL && listed_clean_idx(object) < plan->listed_erased_idx)
         plan->listed_erased_idx = 0;
+    if (object != NULL)
+        erasure_on_object(plan, object);
     listing_remove(&plan->listing, &step->object);
 }
 
@@ -212,8 +214,7 @@ static bool replace_step(const struct plan *plan, struct step *step)
             continue;
         const bool has_shrunk = object->local_size <= name->size - (name->size / 4);
         const uint64_t after = uncovered_from(listing, i);
-        if (after < name->last &&
-            (has_shrunk || erasure_clean_idx(object) < plan->log.erased_idx)) {
+        if (after < name->last && (has_shrunk || listed_clean_idx(object) < plan->log.erased_idx)) {
             step->level = name->level;
             return step_propose(step, STEP_WRITE, after, name->last);
         }

@@ -16,6 +16,7 @@ static enum err read_entries(struct bucket_io *io, const struct step *step, stru
 static enum err write_object(struct bucket_io *io, const struct step *step, struct storage *storage,
                              struct buf *object);
 static enum err check_retention(struct bucket_io *io, struct storage *storage);
+static enum err list_versions(struct bucket_io *io, struct storage *storage);
 
 static int64_t now_ms(void)
 {
@@ -148,6 +149,8 @@ static enum err carry_out(struct bucket_io *io, const struct step *step, struct 
         break;
     case STEP_CHECK_RETENTION:
         return check_retention(io, storage);
+    case STEP_LIST_VERSIONS:
+        return list_versions(io, storage);
     case STEP_MARK:
         err = put_key(io, storage, key, span_str("\n"));
         if (err == ERR_OK)
@@ -247,5 +250,20 @@ static enum err check_retention(struct bucket_io *io, struct storage *storage)
     pthread_mutex_lock(io->lock);
     if (err == ERR_OK)
         plan_on_retention_checked(&io->shipper.plan, kept, now_ms());
+    return err;
+}
+
+static enum err list_versions(struct bucket_io *io, struct storage *storage)
+{
+    const struct storage_key folder =
+        storage_key(io->shipper.news.generation, io->shipper.bucket, "");
+    const struct version_scan scan = io->shipper.plan.versions.scan;
+    struct version_page page = {0};
+    pthread_mutex_unlock(io->lock);
+    const enum err err = storage_read_versions(storage, scan.after, &page);
+    pthread_mutex_lock(io->lock);
+    if (err == ERR_OK)
+        plan_on_versions(&io->shipper.plan, &page, folder.text, now_ms());
+    version_page_release(&page);
     return err;
 }

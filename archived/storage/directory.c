@@ -169,10 +169,18 @@ static enum err ask_versioning(struct storage *storage, enum archive_wait *ret_k
     return ERR_OK;
 }
 
+/* A file system's snapshots are out of sight. */
+static enum err list_versions(struct storage *storage, const char *after, struct version_page *page)
+{
+    (void)storage, (void)after;
+    page->is_refused = true;
+    return ERR_OK;
+}
+
 static void close_directory(struct storage *storage)
 {
     free(storage);
 }
 
 static const struct storage_ops directory_ops = {
-    put, get, remove_file, list, ask_versioning, close_directory};
+    put, get, remove_file, list, ask_versioning, list_versions, close_directory};

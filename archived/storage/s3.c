@@ -1,5 +1,6 @@
 /* An S3 server as the storage. It needs nothing conditional or multipart, in which servers differ.
  * A request whose credentials are refused is repeated once, if a renewal brings others. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "archived/storage/http.h"
@@ -7,9 +8,11 @@
 #include "archived/storage/reply.h"
 #include "archived/storage/sign.h"
 #include "common/assert.h"
+#include "common/clock.h"
 
 #define XML_BYTES_MAX  (8U << 20)
 #define XML_KEEP_BYTES (64U << 10)
+#define SECOND_MS      1000U
 
 struct s3 {
     struct storage storage; /* first */
@@ -31,6 +34,7 @@ struct exchange {
     /* What came of it. */
     struct http_reply reply;
     bool has_no_key, is_cold, lacks_credentials;
+    bool is_denied; /* this kind of request isn't allowed, or not known */
 };
 
 struct paging {
@@ -39,6 +43,13 @@ struct paging {
     void *ctx;
     uint64_t date_ms;
     bool is_over;
+};
+
+struct version_paging {
+    struct span prefix;
+    struct version_page *page;
+    uint64_t date_ms;
+    int64_t replied_ms;
 };
 
 static const struct storage_ops s3_ops;
@@ -107,7 +118,29 @@ static void print_key(const struct s3 *s3, const char *key, struct buf *out)
     buf_printf(out, "%s%s", s3->url.prefix.len > 0 ? "/" : "", key);
 }
 
-/* Both clocks are cut to seconds, so an age is told a second too low. */
+/* Both clocks are cut to seconds, so it is told up to two seconds too low, and never too high. */
+static uint64_t age_ms_of(const struct reply_item *item, uint64_t date_ms)
+{
+    return item->modified_ms != 0 ? date_ms - min_u64(date_ms, item->modified_ms + SECOND_MS) : 0;
+}
+
+/* With an ampersand behind it. One without a value is left out. */
+static void add_parameter(struct buf *query, const char *name, struct span value)
+{
+    if (value.len == 0)
+        return;
+    buf_printf(query, "%s=", name);
+    sign_encode(query, value);
+    buf_printf(query, "&");
+}
+
+static enum err fail_as_no_s3(struct s3 *s3)
+{
+    return storage_fail(&s3->storage, ERR_IO,
+                        "%s doesn't answer as an S3 server does: check archive.endpoint",
+                        s3->storage.access->config->archive.endpoint);
+}
+
 static void on_item(void *ctx, const struct reply_item *item)
 {
     struct paging *paging = ctx;
@@ -120,12 +153,10 @@ static void on_item(void *ctx, const struct reply_item *item)
     len -= paging->folder.len + is_folder;
     memcpy(name, item->key + paging->folder.len, len);
     name[len] = '\0';
-    const uint64_t stored_ms = item->modified_ms != 0 ? item->modified_ms + 1000 : UINT64_MAX;
     const struct storage_item found = {.name = name,
                                        .is_folder = is_folder,
                                        .bytes = item->bytes,
-                                       .age_ms =
-                                           paging->date_ms - min_u64(paging->date_ms, stored_ms),
+                                       .age_ms = age_ms_of(item, paging->date_ms),
                                        .is_cold = item->is_cold};
     paging->is_over = !paging->each(paging->ctx, &found);
 }
@@ -135,11 +166,7 @@ static enum err list_page(struct s3 *s3, struct paging *paging, char token[stati
 {
     struct reply reply = {.on_item = on_item, .ctx = paging};
     struct buf query = {0};
-    if (token[0] != '\0') {
-        buf_printf(&query, "continuation-token=");
-        sign_encode(&query, span_str(token));
-        buf_printf(&query, "&");
-    }
+    add_parameter(&query, "continuation-token", span_str(token));
     buf_printf(&query, "delimiter=%%2F&list-type=2&prefix=");
     sign_encode(&query, paging->folder);
     buf_append_zeros(&query, 1);
@@ -153,9 +180,7 @@ static enum err list_page(struct s3 *s3, struct paging *paging, char token[stati
         reply_parse(buf_span(&s3->xml), &reply) && strcmp(reply.root, "ListBucketResult") == 0;
     const bool is_last = strcmp(reply.is_truncated, "true") != 0;
     if (!is_listing || (!is_last && (reply.token[0] == '\0' || strcmp(reply.token, token) == 0)))
-        return storage_fail(&s3->storage, ERR_IO,
-                            "%s doesn't answer as an S3 server does: check archive.endpoint",
-                            s3->storage.access->config->archive.endpoint);
+        return fail_as_no_s3(s3);
     paging->is_over |= is_last;
     memcpy(token, reply.token, REPLY_TOKEN_SIZE);
     return ERR_OK;
@@ -196,7 +221,78 @@ static enum err ask_versioning(struct storage *storage, enum archive_wait *ret_k
     return ERR_OK;
 }
 
-static const struct storage_ops s3_ops = {put, get, remove_object, list, ask_versioning, close_s3};
+/* A deletion without a time counts as the oldest, which proves least. */
+static void on_version(void *ctx, const struct reply_item *item)
+{
+    const struct version_paging *paging = ctx;
+    const struct span prefix = paging->prefix;
+    struct version version = {.made_ms =
+                                  paging->replied_ms - (int64_t)age_ms_of(item, paging->date_ms),
+                              .is_latest = item->is_latest,
+                              .is_deletion = item->is_delete_marker};
+    if (item->is_delete_marker && item->modified_ms == 0)
+        version.made_ms = INT64_MIN / 2;
+    if (strlen(item->key) > prefix.len &&
+        strncmp(item->key, (const char *)prefix.ptr, prefix.len) == 0)
+        version_page_add(paging->page, item->key + prefix.len, version);
+}
+
+/* *marks: of this page, and afterwards of the next. A server that doesn't know the request may take
+ * it for a plain listing. */
+static enum err list_version_page(struct s3 *s3, struct version_paging *paging, struct reply *marks)
+{
+    struct reply reply = {.on_item = on_version, .ctx = paging};
+    struct buf query = {0};
+    add_parameter(&query, "key-marker", span_str(marks->token));
+    add_parameter(&query, "prefix", paging->prefix);
+    add_parameter(&query, "version-id-marker", span_str(marks->version_id));
+    buf_printf(&query, "versions=%c", '\0');
+    struct exchange exchange = {.method = "GET", .query = (char *)query.ptr};
+    const enum err err = run(s3, &exchange);
+    buf_release(&query);
+    paging->date_ms = exchange.reply.date_ms;
+    paging->replied_ms = (int64_t)clock_monotonic_ms();
+    const bool is_xml = err == ERR_OK && reply_parse(buf_span(&s3->xml), &reply);
+    paging->page->is_refused =
+        exchange.is_denied || (is_xml && strcmp(reply.root, "ListBucketResult") == 0);
+    paging->page->is_last = strcmp(reply.is_truncated, "true") != 0;
+    if (paging->page->is_refused || err != ERR_OK)
+        return paging->page->is_refused ? ERR_OK : err;
+    const bool advances =
+        reply.token[0] != '\0' && (strcmp(reply.token, marks->token) != 0 ||
+                                   strcmp(reply.version_id, marks->version_id) != 0);
+    if (!is_xml || strstr(reply.root, "VersionsResult") == NULL ||
+        (!paging->page->is_last && !advances))
+        return fail_as_no_s3(s3);
+    *marks = reply;
+    return ERR_OK;
+}
+
+/* One request is enough, unless its page has no whole key. */
+static enum err list_versions(struct storage *storage, const char *after, struct version_page *page)
+{
+    struct s3 *s3 = (struct s3 *)storage;
+    const int64_t begun_ms = (int64_t)clock_monotonic_ms();
+    struct buf prefix = {0};
+    struct reply marks = {0};
+    print_key(s3, "", &prefix);
+    if (after[0] != '\0')
+        (void)snprintf(marks.token, sizeof marks.token, "%.*s%s", (int)prefix.len,
+                       (char *)prefix.ptr, after);
+    struct version_paging paging = {.prefix = buf_span(&prefix), .page = page};
+    enum err err = list_version_page(s3, &paging, &marks);
+    while (err == ERR_OK && !page->is_refused && !page->is_last && !version_page_cut(page)) {
+        access_count(storage->access, REQUEST_LIST, true); /* the caller counts the last page */
+        err = list_version_page(s3, &paging, &marks);
+    }
+    page->error_ms = (2 * (int64_t)SECOND_MS) + paging.replied_ms - begun_ms;
+    buf_release(&prefix);
+    buf_clear(&s3->xml, XML_KEEP_BYTES);
+    return err;
+}
+
+static const struct storage_ops s3_ops = {
+    put, get, remove_object, list, ask_versioning, list_versions, close_s3};
 
 /* --- One request --- */
 
@@ -313,6 +409,9 @@ static enum err judge(struct s3 *s3, struct exchange *exchange, struct span toke
     const bool passes = status >= 500 || status == 429 || status == 408 ||
                         exchange->lacks_credentials || strcmp(reply.code, "RequestTimeout") == 0 ||
                         strstr(reply.code, "Throttling") != NULL;
+    exchange->is_denied =
+        status == 501 || (!passes && (status == 400 || status == 403 || status == 405) &&
+                          strcmp(reply.code, "RequestTimeTooSkewed") != 0);
     const bool is_elsewhere = region[0] != '\0' && strcmp(region, config->archive.region) != 0;
     return storage_fail(
         &s3->storage, passes ? ERR_AGAIN : ERR_IO, "%s %.100s: %ld %.60s%s%.140s%s%s%.30s",

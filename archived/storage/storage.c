@@ -114,6 +114,18 @@ enum err storage_read_listing(struct storage *storage, uint64_t generation, uint
     return err;
 }
 
+enum err storage_read_versions(struct storage *storage, const char *after,
+                               struct version_page *page)
+{
+    enum err err;
+    struct retry retry = {0};
+    do {
+        version_page_release(page);
+        err = storage->ops->list_versions(storage, after, page);
+    } while (retry_after(&retry, storage, REQUEST_LIST, err));
+    return err;
+}
+
 static bool on_bucket(void *ctx, const struct storage_item *item)
 {
     if (item->is_folder && strlen(item->name) == BUCKET_DIGITS &&

@@ -6,7 +6,7 @@
  * effect all the same. */
 #pragma once
 
-#include "archived/core/listing.h"
+#include "archived/core/versions.h"
 #include "archived/storage/access.h"
 #include "common/generation.h"
 #include "proto/archive.h"
@@ -50,6 +50,8 @@ struct storage_ops {
     enum err (*list)(struct storage *, const char *folder, storage_each_fn *each, void *ctx);
     /* *ret_kept: ARCHIVE_WAIT_NONE if deleted objects are gone. */
     enum err (*ask_versioning)(struct storage *, enum archive_wait *ret_kept);
+    /* Fills the empty *page with some keys behind `after`, in all folders. */
+    enum err (*list_versions)(struct storage *, const char *after, struct version_page *page);
     void (*close)(struct storage *);
 };
 
@@ -72,6 +74,9 @@ enum err storage_remove(struct storage *storage, const char *key) MUST_CHECK;
 /* Replaces *listing. Its times are those of clock_monotonic_ms. */
 enum err storage_read_listing(struct storage *storage, uint64_t generation, uint32_t bucket,
                               struct listing *listing) MUST_CHECK;
+/* Replaces *page. Its times are those of clock_monotonic_ms. */
+enum err storage_read_versions(struct storage *storage, const char *after,
+                               struct version_page *page) MUST_CHECK;
 /* Replaces *buckets by the numbers (uint32_t) of the generation's folders, ascending. */
 enum err storage_read_buckets(struct storage *storage, uint64_t generation,
                               struct buf *buckets) MUST_CHECK;

@@ -215,7 +215,7 @@ class Proxy:
 
     def page(self, request: Request) -> Reply | None:
         """Listings have three keys a page."""
-        if "list-type" not in request.target:
+        if "list-type" not in request.target and not request.target.endswith("versions="):
             return self.forward(request)
         return self.server.ask("GET", request.target + "&max-keys=3")
 

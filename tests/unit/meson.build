@@ -10,6 +10,7 @@ unit_tests = [
   ['key', 'proto/key_test.c', [proto_lib, common_lib]],
   ['archive_formats', 'archived/formats_test.c', [archive_formats_lib]],
   ['archive_retry', 'archived/retry_test.c', [archive_formats_lib]],
+  ['archive_versions', 'archived/versions_test.c', [archive_core_lib, common_lib]],
   ['archive_roles', 'archived/roles_test.c', [archive_formats_lib]],
   ['link', 'proto/link_test.c', [link_lib, proto_lib, common_lib]],
   ['link_nng', 'proto/link_nng_test.c', [link_lib, proto_lib, common_lib]],

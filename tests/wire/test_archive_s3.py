@@ -1,6 +1,7 @@
 """The archive on real S3 servers, behind a proxy that counts and disturbs."""
 
 import queue
+import re
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -179,23 +180,74 @@ def test_a_damaged_object_is_named(start: Start, server: Server, config: dict[st
     assert "no object has the entries" in refused(node, tmp_path, config["archive.url"])[1]
 
 
-@pytest.mark.parametrize("keeps_versions", [False, True])
-def test_erasure(start: Start, server: Server, config: dict[str, Any], keeps_versions: bool) -> None:
-    bucket, marks = bucket_of(config), Marks(STREAMS, 500)
+def versions_of(server: Server, bucket: str) -> dict[str, bool]:
+    """The target of each version of an object, and whether it is the latest."""
+    versions = re.findall("<Version>(.*?)</Version>", server.ok("GET", f"/{bucket}?versions=").decode())
+    fields = [dict(re.findall("<(Key|VersionId|IsLatest)>(.*?)<", version)) for version in versions]
+    return {
+        f"/{bucket}/{one['Key']}?versionId={one['VersionId']}": one["IsLatest"] == "true"
+        for one in fields
+        if "clean" not in one["Key"]
+    }
+
+
+def is_gone(node: Node) -> bool:
+    return "waits" not in node.cli("deletions", "-d", node.dir).stdout
+
+
+def erase_some(start: Start, server: Server, config: dict[str, Any], *, keeps_versions: bool) -> tuple[Node, Marks]:
+    marks = Marks(STREAMS, 500)
     if keeps_versions:
         enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
-        server.ok("PUT", f"/{bucket}?versioning=", enabled)
+        server.ok("PUT", f"/{bucket_of(config)}?versioning=", enabled)
     node = start(config | ERASING | {"archive.undo_ms": 0})
     with node.client() as client:
         marks.store(client)
         wait_archived(node)
         marks.erase(client, range(0, 500, 41))
-    if keeps_versions:
-        wait_reason(node, "set archive.storage_keeps_ms")
-        node.stop()
-        node.config["archive.storage_keeps_ms"] = 1000
-        node.start()
-    wait_for("gone", lambda: "waits" not in node.cli("deletions", "-d", node.dir).stdout, every=0.1)
+    return node, marks
+
+
+@pytest.mark.parametrize("hides_versions", [False, True])
+def test_erasure(start: Start, server: Server, proxy: Proxy, config: dict[str, Any], hides_versions: bool) -> None:
+    def hide(request: Request) -> Reply | None:
+        return refusal(403, "AccessDenied") if request.target.endswith("versions=") else proxy.forward(request)
+
+    with proxy.behaving(hide):
+        node, marks = erase_some(start, server, config, keeps_versions=hides_versions)
+        if hides_versions:
+            wait_reason(node, "set archive.storage_keeps_ms")
+            node.stop()
+            node.config["archive.storage_keeps_ms"] = 1000
+            node.start()
+        wait_for("gone", lambda: is_gone(node), every=0.1)
     node.stop()
+    bucket = bucket_of(config)
     keys = [key for key in server.keys(bucket) if "clean" not in key]
     assert {mark for key in keys for mark in marks_of(server.ok("GET", f"/{bucket}/{key}"))} == marks.kept()
+
+
+@pytest.mark.parametrize("keeps_ms", [0, 100])
+def test_gone_waits_for_old_versions(
+    start: Start, server: Server, proxy: Proxy, config: dict[str, Any], keeps_ms: int
+) -> None:
+    def versions_now() -> dict[str, set[int]]:
+        return {target: marks_of(server.ok("GET", target)) for target in versions_of(server, bucket_of(config))}
+
+    def is_gone_after_expiry() -> bool:
+        for target, is_latest in versions_of(server, bucket_of(config)).items():
+            if not is_latest and target != spared:
+                server.ok("DELETE", target)
+        return is_gone(node)
+
+    with proxy.behaving(proxy.page):
+        node, marks = erase_some(start, server, config | {"archive.storage_keeps_ms": keeps_ms}, keeps_versions=True)
+        wait_reason(node, "a lifecycle rule must expire them")
+        spared = max(target for target, found in versions_now().items() if found - marks.kept())
+        count = proxy.requests["LIST"]
+        wait_for("further scans", lambda: is_gone_after_expiry() or proxy.requests["LIST"] > count + 12, every=0.2)
+        assert not is_gone(node)
+        spared = ""
+        wait_for("gone", is_gone_after_expiry, every=0.2)
+    node.stop()
+    assert set().union(*versions_now().values()) == marks.kept()

@@ -69,6 +69,6 @@ def test_each_kind_of_request_through_a_proxy(start, tmp_path, is_virtual_hosted
     assert not storage.wrongly_signed
     assert {request.kind for request in storage.requests} >= {"PUT", "GET", "DELETE", "LIST"}
     names = {name for request in storage.requests for name in cloud.query_of(request)}
-    assert names >= {"continuation-token", "versioning"}
+    assert names >= {"continuation-token", "versioning", "versions"}
     assert proxy.asked == {f"{'backups.' * is_virtual_hosted}localhost:{server.port}"}
     assert all(request.target.startswith("/backups") != is_virtual_hosted for request in storage.requests)

@@ -93,6 +93,7 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
     world->keeps_ms = draw(world, 3) == 0 ? 200000 : 0;
     world->obstacle = draw(world, 2) == 0 ? OBSTACLE_NONE : (enum obstacle)draw(world, OBSTACLES);
     world->obstacle_hangs = draw(world, 2) == 0;
+    versions_init(world);
     while (world->histories[0].position < 2)
         log_append(world, &world->histories[0]);
     node_lead(world, &world->nodes[0]);
@@ -111,10 +112,10 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
     run_for(world, HOUR_MS + (3 * UNDO_MS)); /* a listing finds losses and late objects */
     oracle_at_rest(world);
     const uint64_t puts = world->puts;
-    const uint64_t lists = world->lists;
+    const uint64_t lists = world->lists + world->version_lists;
     run_for(world, HOUR_MS);
     if (world->failure == NULL && !world->has_fork &&
-        (world->puts > puts || world->lists > lists + 1))
+        (world->puts > puts || world->lists + world->version_lists > lists + 1))
         world->failure = "an idle store makes requests";
     const char *failure = world->failure;
     for (unsigned i = 0; i < NODES; i++) {
@@ -123,6 +124,7 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
     }
     buf_release(&world->objects);
     buf_release(&world->requests);
+    buf_release(&world->old_versions);
     free(world);
     return failure;
 }
@@ -132,7 +134,7 @@ static int find_plant(const char *name)
 {
     static const char *const names[PLANTS] = {
         "",           "no-rewrites", "all-own",      "no-in-flight", "no-undo",
-        "own-erased", "no-parts",    "false-stored", "stale-point"};
+        "own-erased", "no-parts",    "false-stored", "stale-point",  "first-page"};
     const char *failure = NULL;
     for (enum plant plant = PLANT_NONE + 1; plant < PLANTS; plant++) {
         uint64_t seed = 0;

@@ -28,6 +28,7 @@ void node_exit(struct node *node)
     dispatch_release(&node->dispatch);
     for (unsigned i = 0; i < PLAN_SLOTS; i++) {
         listing_release(&node->workers[i].listing);
+        version_page_release(&node->workers[i].versions);
         node->workers[i].is_busy = false;
     }
     node->has_shipper = false;

@@ -129,6 +129,13 @@ void oracle_on_report(struct world *world, const struct rec_shipped_bucket *repo
                "an erasure is confirmed while a replica may upload its content");
     for (size_t i = 0; i < stored_count(world); i++)
         check_erasures(world, stored_at(world, i));
+    const struct old_version *old = BUF_ITEMS(struct old_version, &world->old_versions);
+    for (size_t i = 0; i < BUF_COUNT(struct old_version, &world->old_versions); i++) {
+        if (old[i].expires_ms > world->now_ms)
+            check_erasures(world, &old[i].stored);
+    }
+    expect(world, world->now_ms >= world->generation_expires_ms,
+           "an erasure is confirmed while a removed generation has old versions");
 }
 
 void oracle_on_calm(struct world *world)

@@ -96,6 +96,7 @@ static void end_task(struct world *world, struct node *node, struct worker *work
     if (worker->err == ERR_OK)
         end_step(world, node, worker);
     listing_release(&worker->listing);
+    version_page_release(&worker->versions);
     shipper_on_step(shipper, &worker->step,
                     &(struct step_result){worker->err, "failed", (uint32_t)draw(world, 100000)},
                     world->now_ms);
@@ -151,6 +152,9 @@ static void begin_step(struct world *world, struct node *node, struct worker *wo
         break;
     case STEP_LOCATE:
     case STEP_CHECK_RETENTION:
+        break;
+    case STEP_LIST_VERSIONS:
+        versions_list(world, plan->versions.scan.after, &worker->versions);
         break;
     case STEP_COMPARE:
         worker->reading = log_read(world, node, step);
@@ -254,7 +258,14 @@ static void end_step(struct world *world, struct node *node, struct worker *work
         plan_on_deleted(plan, step);
         break;
     case STEP_CHECK_RETENTION:
-        plan_on_retention_checked(plan, ARCHIVE_WAIT_NONE, now_ms);
+        plan_on_retention_checked(plan,
+                                  world->versioning != VERSIONING_OFF && world->keeps_ms == 0
+                                      ? ARCHIVE_WAIT_VERSIONING
+                                      : ARCHIVE_WAIT_NONE,
+                                  now_ms);
+        break;
+    case STEP_LIST_VERSIONS:
+        plan_on_versions(plan, &worker->versions, OWN_FOLDER, now_ms);
         break;
     case STEP_MARK:
         plan_on_marked(plan, step, now_ms);
@@ -283,6 +294,7 @@ static void carry_out(struct world *world, struct request *request)
     for (size_t i = stored_count(world); i-- > 0;) {
         if (strcmp(stored_at(world, i)->name, request->stored.name) != 0)
             continue;
+        versions_on_removed(world, stored_at(world, i));
         *stored_at(world, i) = *stored_at(world, stored_count(world) - 1);
         world->objects.len -= sizeof(struct stored);
     }

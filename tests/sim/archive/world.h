@@ -12,6 +12,7 @@
 #define ELECTION_MS      1000
 #define IN_FLIGHT_MS_MAX 60000
 #define OBSTACLE_IDX     20U
+#define OWN_FOLDER       "20261230-052737-ffffff/00001/"
 #define UNDO_MS          600000
 
 /* Each is a mistake of the core's caller, or a wrong setting, which the oracles must find. */
@@ -25,6 +26,7 @@ enum plant {
     PLANT_NO_PARTS,     /* emptied prepares aren't told */
     PLANT_FALSE_STORED, /* a failed put counts as stored */
     PLANT_STALE_POINT,  /* a leader claims to be sure of a commit index that is old */
+    PLANT_FIRST_PAGE,   /* each page of versions counts as the last */
     PLANTS
 };
 
@@ -37,6 +39,8 @@ enum obstacle {
     OBSTACLE_PROVE,  /* markers and retention checks fail */
     OBSTACLES
 };
+
+enum versioning { VERSIONING_OFF, VERSIONING_LISTED, VERSIONING_HIDDEN };
 
 struct entry {
     uint64_t position; /* 0: it is no transaction */
@@ -69,6 +73,12 @@ struct stored {
     int64_t stored_ms;
 };
 
+struct old_version {
+    const char *folder;
+    struct stored stored; /* in a foreign folder, it has only a name */
+    int64_t deleted_ms, expires_ms;
+};
+
 struct request {
     int64_t at_ms;
     bool deletes;
@@ -86,6 +96,7 @@ struct worker {
     bool has_sent;
     struct reading reading;
     struct listing listing;
+    struct version_page versions;
     char listed_to[OBJECT_NAME_SIZE];
     enum err err;
 };
@@ -129,7 +140,10 @@ struct world {
 
     struct buf objects;  /* struct stored */
     struct buf requests; /* struct request: on their way */
-    uint64_t puts, lists;
+    enum versioning versioning;
+    struct buf old_versions;       /* struct old_version, also those that have expired */
+    int64_t generation_expires_ms; /* the versions of a removed one */
+    uint64_t puts, lists, version_lists;
     uint64_t confirmed_idx; /* the highest erasure that a leader has called gone */
 };
 
@@ -173,6 +187,11 @@ int64_t node_turn(struct world *world, struct node *node);
 int64_t worker_turn(struct world *world, struct node *node);
 /* Carries out the requests that are due. */
 void storage_turn(struct world *world);
+
+/* --- versions.c --- */
+void versions_init(struct world *world);
+void versions_on_removed(struct world *world, const struct stored *stored);
+void versions_list(struct world *world, const char *after, struct version_page *page);
 
 /* --- oracle.c --- */
 void oracle_on_change(struct world *world);
