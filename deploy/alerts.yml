@@ -174,3 +174,33 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the archive lacks events of {{ $labels.instance }}, or has another history: see `sierradb status`"
+
+      # Each node tells the recovery point of its whole cluster.
+      - alert: ArchiveOutdated
+        expr: >-
+          max by (job) (sierradb_archive_recovery_point_age_seconds) > 300
+          or max by (job) (sierradb_archive_unrestorable) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "a restore of {{ $labels.job }} would lose over 5 minutes, or fail: see `sierradb cluster status`"
+
+      - alert: ArchiveDamaged
+        expr: sierradb_archive_damaged > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found missing, corrupt or cold objects: see `sierradb status`"
+
+      - alert: ArchiveFails
+        expr: sierradb_archive_failing > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "uploads, merges, deletions or reads of {{ $labels.instance }} keep failing: see `sierradb status`"
+
+      - alert: ArchiveKeepsErased
+        expr: sierradb_archive_erasures_stuck > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "erasures of {{ $labels.instance }} wait for the archive: see `sierradb deletions`"

@@ -27,6 +27,12 @@ const char *archive_wait_text(uint64_t waits)
     }
 }
 
+bool archive_wait_needs_operator(uint64_t waits)
+{
+    return waits == ARCHIVE_WAIT_GENERATION || waits == ARCHIVE_WAIT_VERSIONING ||
+           waits == ARCHIVE_WAIT_DENIED || waits == ARCHIVE_WAIT_DIVERGED;
+}
+
 const char *archive_state_text(uint64_t state)
 {
     switch (state) {
@@ -47,6 +53,13 @@ struct rec_archive_note archive_note_of(struct span note)
 {
     struct rec_archive_note read;
     return rec_next_archive_note(&note, &read) == ERR_OK ? read : (struct rec_archive_note){0};
+}
+
+struct rec_archive_checks archive_checks_of(struct span checks)
+{
+    struct rec_archive_checks read;
+    return rec_next_archive_checks(&checks, &read) == ERR_OK ? read
+                                                             : (struct rec_archive_checks){0};
 }
 
 bool archive_is_on(const struct msg_cluster_reply *cluster)
@@ -76,6 +89,21 @@ bool archive_find_bucket(const struct msg_cluster_reply *cluster, uint64_t bucke
         }
     }
     return is_found;
+}
+
+bool archive_find_peer(const struct msg_cluster_reply *cluster, struct rec_report_node *ret_peer)
+{
+    struct rec_report_node node;
+    uint64_t nearest = 0;
+    for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
+        const uint64_t distance = node.node - cluster->node; /* lower nodes wrap around */
+        if (!node.alive || distance == 0 || (nearest != 0 && distance > nearest) ||
+            archive_checks_of(archive_note_of(node.note).checks).sample.len == 0)
+            continue;
+        nearest = distance;
+        *ret_peer = node;
+    }
+    return nearest != 0;
 }
 
 /* What a replica said before it went away doesn't count: it may come back with older files. */

@@ -40,16 +40,22 @@ enum archive_task_kind {
 #define ARCHIVE_STILL_STARTING "this node is still starting"
 
 const char *archive_wait_text(uint64_t waits);
+/* This wait doesn't end by itself. */
+bool archive_wait_needs_operator(uint64_t waits);
 /* What is wrong in this state, and what to do. NULL: nothing. */
 const char *archive_state_text(uint64_t state);
 
 /* Zeroed where there is none, as with an older version. */
 struct rec_archive_note archive_note_of(struct span note);
+struct rec_archive_checks archive_checks_of(struct span checks);
 /* Some node of the cluster has archive.url. */
 bool archive_is_on(const struct msg_cluster_reply *cluster);
 /* What the bucket's leader says. False: it doesn't ship, or there is none. */
 bool archive_find_bucket(const struct msg_cluster_reply *cluster, uint64_t bucket,
                          struct rec_shipped_bucket *ret_bucket);
+/* The node whose sample the answering node reads back: the next one that has a sample. So the
+ * leaders form a ring, and one of them notices if they differ. False: there is no other. */
+bool archive_find_peer(const struct msg_cluster_reply *cluster, struct rec_report_node *ret_peer);
 
 /* The erasures up to this entry of the bucket have left that node's files. UINT64_MAX: it has no
  * replica. */

@@ -1,4 +1,4 @@
-// The archive, as `cluster status` tells it: its cut, its lag, and what needs an operator.
+// The archive, as `cluster status` tells it: its cut, its lag, its recovery point, and what needs an operator.
 
 import {node} from "./node.js";
 import {clockSeconds, make, seconds} from "./parts.js";
@@ -11,10 +11,22 @@ function cut({position}) {
   return `events up to ${clockSeconds(Number(BigInt(position) / POSITIONS_PER_MS))}`;
 }
 
+const duration = ms => seconds(Math.max(ms, 1000) / 1000);
+
+function recoveryPoint({recovery_point_age_ms: age, no_backup_ms: none, upload_ms: upload, errors}) {
+  if (age != null) return `${duration(age)} old`;
+  if (none == null) return "not known";
+  if (errors.length > 0) return `no backup, for ${duration(none)}`;
+  return upload > 0 ? `no backup yet, about ${duration(upload)} to go` : "no backup yet";
+}
+
 export function archiveFacts() {
   const archive = node.cluster?.archive;
   if (!archive) return [];
-  return [["Archive", cut(archive)], ["Archive lag", archive.lag_ms > 0 ? seconds(archive.lag_ms / 1000) : "none"]];
+  return [
+    ["Archive", cut(archive)], ["Archive lag", archive.lag_ms > 0 ? seconds(archive.lag_ms / 1000) : "none"],
+    ["Recovery point", recoveryPoint(archive)]
+  ];
 }
 
 export function archiveNotes() {

@@ -24,6 +24,30 @@ enum archive_state lineage_state(const struct plan *plan);
 /* --- upkeep.c: fewer and smaller objects --- */
 bool upkeep_delete_step(struct plan *plan, struct step *step);
 bool upkeep_rewrite_step(struct plan *plan, struct step *step);
+/* The entry behind which no intact object of higher rank has this one's entries. */
+uint64_t upkeep_uncovered_from(const struct listing *listing, const struct listed *object);
+
+/* --- scrub.c: reading objects back --- */
+/* After a read of so many bytes, by a reader with so many eighths of a bucket's budget. */
+int64_t scrub_pause_ms(const struct scrub_config *config, unsigned eighths, uint64_t bytes,
+                       uint64_t intervals_min);
+/* When the next pass needs a listing. */
+int64_t scrub_list_at_ms(const struct plan *plan);
+void scrub_on_listed(struct plan *plan, const struct step *step);
+bool scrub_step(struct plan *plan, struct step *step);
+void scrub_on_refused(struct plan *plan, const struct step *step, int64_t now_ms);
+const struct listed *scrub_newest(const struct plan *plan);
+
+/* --- repair.c: objects that are lost or damaged --- */
+/* Like listing_gapless_idx, but damaged objects count. */
+uint64_t repair_listed_idx(const struct listing *listing);
+/* Before it replaces that of the plan. False: it must be made again. */
+bool repair_accepts_listing(struct plan *plan, const struct listing *listing, int64_t now_ms);
+void repair_carry_over(struct listed *object, const struct listed *known);
+void repair_on_listed(struct plan *plan, int64_t now_ms);
+void repair_on_verdict(struct plan *plan, struct listed *object, enum damage damage,
+                       int64_t now_ms);
+bool repair_step(struct plan *plan, struct step *step);
 
 /* --- erasure.c: the proof that erased content has left the archive --- */
 /* The archive has or has had this object, whose content may outlast it as an old version. */

@@ -23,6 +23,9 @@ bool lineage_step(struct plan *plan, struct step *step)
             object->lineage = LINEAGE_FOREIGN;
         else
             judge_by_successors(listing, object);
+        if (object->name.key_id != plan->config.key_id)
+            plan->finding = (struct finding){
+                .damage = DAMAGE_OTHER_KEY, .object = object->name, .found_ms = step->begun_ms};
         if (object->lineage != LINEAGE_UNKNOWN)
             continue;
         if (object->name.last <= plan->log.commit_idx)

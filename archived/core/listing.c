@@ -15,16 +15,18 @@ void listing_release(struct listing *listing)
     buf_release(&listing->markers);
 }
 
-void listing_collect(struct listing *listing, const char *text, uint64_t bytes, int64_t stored_ms)
+struct listed *listing_collect(struct listing *listing, const char *text, uint64_t bytes,
+                               int64_t stored_ms)
 {
     struct listed object = {.stored_ms = stored_ms, .bytes = bytes};
     struct listed_marker marker = {.stored_ms = stored_ms};
     if (marker_name_parse(text, &marker.name))
         BUF_PUSH(struct listed_marker, &listing->markers, marker);
     if (!object_name_parse(text, &object.name))
-        return;
+        return NULL;
     object.usable_idx = object.name.last;
     BUF_PUSH(struct listed, &listing->objects, object);
+    return listing_at(listing, listing_count(listing) - 1);
 }
 
 void listing_sort(struct listing *listing)

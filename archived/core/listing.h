@@ -8,6 +8,15 @@
 enum lineage { LINEAGE_UNKNOWN, LINEAGE_OWN, LINEAGE_FOREIGN };
 /* Whether its bytes are, too. Compaction removes content from entries, but keeps their chain. */
 enum content { CONTENT_UNKNOWN, CONTENT_SAME, CONTENT_DIFFERS };
+/* Why a restore couldn't use an object. */
+enum damage {
+    DAMAGE_NONE,
+    DAMAGE_MISSING,
+    DAMAGE_CORRUPT,
+    DAMAGE_COLD,
+    DAMAGE_UNREADABLE, /* the storage refuses this one, but not others */
+    DAMAGE_OTHER_KEY,
+};
 
 struct listed {
     struct object_name name;
@@ -15,6 +24,9 @@ struct listed {
     uint64_t bytes;    /* in the storage */
     enum lineage lineage;
     enum content content;
+    enum damage damage;
+    bool is_cold;        /* by its storage class */
+    bool awaits_scrub;   /* the pass at hand hasn't read it yet */
     uint64_t local_size; /* of the same entries in the log, where they differ */
     uint64_t clean_idx;  /* like name.erased_idx, but proven later */
     uint64_t usable_idx; /* a restore takes its entries up to this one */
@@ -64,8 +76,10 @@ static inline bool marker_has_seen(const struct listed_marker *marker, const str
 }
 
 void listing_release(struct listing *listing);
-/* Adds what the storage has listed, and ignores names of other things. listing_sort follows. */
-void listing_collect(struct listing *listing, const char *text, uint64_t bytes, int64_t stored_ms);
+/* Adds what the storage has listed, and ignores names of other things. listing_sort follows.
+ * Returns the new object, or NULL. */
+struct listed *listing_collect(struct listing *listing, const char *text, uint64_t bytes,
+                               int64_t stored_ms);
 void listing_sort(struct listing *listing);
 void listing_insert(struct listing *listing, const struct listed *object);
 /* NULL: it isn't listed. */

@@ -3,8 +3,8 @@
  *
  * 1. List the objects, once in a term, and judge whose they are (lineage.c).
  * 2. Ship the entries behind the archive's end, up to the cut at hand.
- * 3. Fill a gap from the log.
- * 4. List again, if that is due.
+ * 3. Fill a gap, or replace a damaged object (repair.c), from the log.
+ * 4. List again, or read an object back (scrub.c), if that is due.
  * 5. Delete, compare, merge and replace objects (upkeep.c).
  * 6. Prove erasures (erasure.c).
  *
@@ -98,7 +98,8 @@ struct step plan_next(struct plan *plan, unsigned slot, bool is_urgent, int64_t 
     if (is_urgent)
         (void)work_step(plan, &step, WORK_FILL, fill_step);
     else
-        (void)(work_step(plan, &step, WORK_DELETE, upkeep_delete_step) ||
+        (void)(work_step(plan, &step, WORK_SCRUB, scrub_step) ||
+               work_step(plan, &step, WORK_DELETE, upkeep_delete_step) ||
                work_step(plan, &step, WORK_REWRITE, upkeep_rewrite_step) ||
                work_step(plan, &step, WORK_PROVE, erasure_step) ||
                work_step(plan, &step, WORK_UNMARK, erasure_unmark_step));
@@ -138,18 +139,19 @@ static bool ship_step(struct plan *plan, struct step *step)
 static bool fill_step(struct plan *plan, struct step *step)
 {
     const struct listing *listing = &plan->listing;
-    const uint64_t idx = listing_gapless_idx(listing);
+    const uint64_t idx = repair_listed_idx(listing);
     for (size_t i = listing_first_from(listing, idx + 1);
          i < listing_count(listing) && !plan->rewrites_wait; i++) {
         if (listing_at(listing, i)->lineage == LINEAGE_OWN)
             return step_propose(step, STEP_WRITE, idx, listing_at(listing, i)->name.after);
     }
-    return false;
+    return repair_step(plan, step);
 }
 
 static bool list_step(struct plan *plan, struct step *step)
 {
-    return plan->state != PLAN_UNLISTED && step_is_due(step, plan->list_at_ms) &&
+    return plan->state != PLAN_UNLISTED &&
+           (step_is_due(step, plan->list_at_ms) || step_is_due(step, scrub_list_at_ms(plan))) &&
            step_propose(step, STEP_LIST, 0, 0);
 }
 
@@ -167,6 +169,7 @@ void plan_on_listed(struct plan *plan, const struct step *step, struct listing *
         object->content = known->content;
         object->local_size = known->local_size;
         object->clean_idx = known->clean_idx;
+        repair_carry_over(object, known);
         object->delete_failed_ms = known->delete_failed_ms;
         object->rewrite_failed_ms = known->rewrite_failed_ms;
     }
@@ -175,6 +178,8 @@ void plan_on_listed(struct plan *plan, const struct step *step, struct listing *
         if (known->stored_ms >= step->begun_ms && listing_find(listing, &known->name) == NULL)
             listing_insert(listing, known);
     }
+    if (!repair_accepts_listing(plan, listing, now_ms))
+        return;
     listing_release(&plan->listing);
     plan->listing = *listing;
     *listing = (struct listing){0};
@@ -183,6 +188,8 @@ void plan_on_listed(struct plan *plan, const struct step *step, struct listing *
     plan->listed_from_ms = step->begun_ms;
     plan->listed_ms = now_ms;
     plan->list_at_ms = now_ms + (int64_t)plan->config.list_ms;
+    repair_on_listed(plan, now_ms);
+    scrub_on_listed(plan, step);
     erasure_on_listed(plan, step);
 }
 
@@ -255,6 +262,8 @@ void plan_on_ended(struct plan *plan, const struct step *step, const struct step
                    int64_t now_ms)
 {
     work_on_ended(plan, step, result, now_ms);
+    if (step->kind == STEP_FETCH && result->err == ERR_IO)
+        scrub_on_refused(plan, step, now_ms);
     if (step->kind != STEP_WRITE || result->err == ERR_OK || result->err == ERR_READ)
         return;
     plan->in_flight_until_ms = now_ms + (int64_t)plan->config.in_flight_ms_max;
@@ -273,7 +282,9 @@ struct plan_status plan_status(const struct plan *plan, int64_t now_ms)
     status.idx = listing_gapless_idx(listing);
     const struct listed *latest = listing_latest_cut(listing, status.idx);
     status.position = latest != NULL ? latest->name.position : 0;
-    status.current_ms = status.idx >= lineage_end(plan) ? plan->current_ms : 0;
+    status.is_damaged = status.idx < lineage_end(plan);
+    status.current_ms = status.is_damaged ? 0 : plan->current_ms;
+    status.newest = scrub_newest(plan);
     status.stored_bytes = listing_bytes(listing);
     erasure_status(plan, now_ms, &status);
     return status;
@@ -289,6 +300,7 @@ void plan_check_invariants(const struct plan *plan)
         const struct listed *object = listing_at(listing, i);
         ASSERT(object->name.number <= plan->number);
         ASSERT(object->lineage != LINEAGE_OWN || object->name.last <= plan->log.commit_idx);
+        ASSERT(object->usable_idx == (object->damage == DAMAGE_NONE ? object->name.last : 0));
         has_foreign |= object->lineage == LINEAGE_FOREIGN;
     }
     ASSERT(plan->state != PLAN_BLOCKED || has_foreign);

@@ -12,6 +12,14 @@
 /* So many steps of a plan may run side by side. */
 #define PLAN_SLOTS 3U
 
+/* The budget for reading the archive back. */
+struct scrub_config {
+    uint64_t interval_ms; /* of uploads, so that reads cost a fixed share of their price */
+    uint64_t pass_ms;     /* between the beginnings of passes, at least */
+    uint64_t bytes_per_s; /* of all buckets together; 0: nothing is read */
+    uint32_t bucket_count;
+};
+
 struct plan_config {
     uint64_t object_bytes;     /* of plain entries, unless one entry alone has more */
     uint64_t merge_count;      /* so many small objects become one */
@@ -20,6 +28,7 @@ struct plan_config {
     uint64_t interval_ms;      /* the unit of the pauses after failures */
     uint64_t undo_ms, keeps_ms;
     uint64_t key_id;
+    struct scrub_config scrub;
 };
 
 /* What the leader says of its log. */
@@ -45,6 +54,7 @@ enum step_kind {
     STEP_WRITE,   /* read the entries, as many as fit; plan_on_read; put them; plan_on_stored */
     STEP_COMPARE, /* read the entries; plan_on_compared */
     STEP_DELETE,  /* `object`; plan_on_deleted */
+    STEP_FETCH,   /* get `object`, and check its tag; plan_on_fetched */
     STEP_CHECK_RETENTION, /* ask what else the storage keeps; plan_on_retention_checked */
     STEP_LIST_VERSIONS,   /* a page behind plan.versions.scan.after; plan_on_versions */
     STEP_MARK,            /* put `marker`; plan_on_marked */
@@ -54,14 +64,18 @@ enum step_kind {
 /* The kinds of work, by priority. Each fails and backs off by itself. The first two are urgent. */
 enum work {
     WORK_SHIP, /* new entries, and the listing and judging that they wait for */
-    WORK_FILL,
+    WORK_FILL, /* gaps, and the entries of damaged objects */
     WORK_LIST,
+    WORK_SCRUB,
     WORK_DELETE,
     WORK_REWRITE, /* comparing, merging and replacing */
     WORK_PROVE,   /* erasures */
     WORK_UNMARK,
     WORKS
 };
+
+/* For whom the scrub reads an object. */
+enum scrub_reader { READER_PROBE, READER_PASS, READER_SUSPICION };
 
 struct step {
     enum step_kind kind;
@@ -81,6 +95,7 @@ struct step {
     uint64_t level;
     struct object_name object;
     struct marker_name marker;
+    enum scrub_reader reader;
 };
 
 /* What was read for a step. */
@@ -128,6 +143,31 @@ struct version_proof {
     bool is_blocked, is_refused; /* at its last page */
 };
 
+enum suspicion {
+    SUSPICION_NONE,
+    SUSPICION_REFUSED, /* the storage has refused the suspect */
+    SUSPICION_ALONE,   /* it has served another object since */
+};
+
+struct scrub {
+    int64_t due_ms[READER_SUSPICION]; /* for the next read of the other two readers */
+    uint64_t probe_number;            /* the highest when the last probe ended */
+    int64_t pass_ms;                  /* when the pass at hand began; 0: there is none */
+    uint64_t from_idx;                /* where it began */
+    int64_t next_pass_ms;
+    int64_t scrubbed_ms; /* when the last complete pass began; 0: there is none */
+    enum suspicion suspicion;
+    struct object_name suspect;
+};
+
+/* Damage that was found. Of a gap, `object` has only the first and the last entry. */
+struct finding {
+    enum damage damage;
+    struct object_name object;
+    bool is_gap, is_total; /* the second: the listing was empty */
+    int64_t found_ms;
+};
+
 /* Zeroed but for `config`, it is valid. plan_on_lead begins its work. */
 struct plan {
     struct plan_config config;
@@ -146,6 +186,12 @@ struct plan {
     int64_t current_ms; /* the archive has all that was committed by then; 0: not known */
     bool rewrites_wait; /* for the next cut */
 
+    struct scrub scrub;
+    struct finding finding; /* the latest */
+    bool suspects_loss;     /* the last listing lacked entries, and is being made again */
+    uint64_t cold_number;   /* cold objects with a higher one are repaired only after ... */
+    int64_t cold_until_ms;  /* ... this time */
+
     int64_t in_flight_until_ms; /* objects that nobody knows of may still appear */
     uint64_t listed_erased_idx; /* the listing has all objects that matter to these erasures */
     enum retention_check retention_check;
@@ -159,6 +205,8 @@ struct plan_status {
     uint64_t position; /* ... and this cut */
     int64_t current_ms;
     uint64_t stored_bytes;
+    const struct listed *newest; /* of those that aren't damaged; may be NULL */
+    bool is_damaged;             /* entries behind `idx` wait for their repair */
     enum archive_state state;
     uint64_t erased_idx;     /* it has nothing that the entries up to here erase ... */
     enum archive_wait waits; /* ... and later erasures wait for this */
@@ -186,6 +234,9 @@ void plan_on_stored(struct plan *plan, const struct step *step, const struct rea
                     uint64_t bytes, int64_t now_ms);
 void plan_on_compared(struct plan *plan, const struct step *step, const struct reading *reading);
 void plan_on_deleted(struct plan *plan, const struct step *step);
+/* bytes: that were downloaded. */
+void plan_on_fetched(struct plan *plan, const struct step *step, enum damage damage, uint64_t bytes,
+                     int64_t now_ms);
 /* kept: ARCHIVE_WAIT_NONE, or why deleted content may still be there. */
 void plan_on_retention_checked(struct plan *plan, enum archive_wait kept, int64_t now_ms);
 /* folder: the bucket's, as GENERATION/BUCKET/. */

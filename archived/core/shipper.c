@@ -1,7 +1,10 @@
 /* Feeds a plan with the news of the rounds, and reports how it stands. */
 #include "archived/core/shipper.h"
 
+#include <inttypes.h>
 #include <stdio.h>
+
+#include "common/generation.h"
 
 #define OBJECT_BYTES (16U << 20)
 #define MERGE_COUNT  100U
@@ -9,10 +12,14 @@
 #define INTERVAL_MS_MAX     5000U
 #define LIST_INTERVALS      720U
 #define IN_FLIGHT_INTERVALS 12U
+/* Damage has a cause that an operator must look for, even if it was repaired at once. */
+#define DAMAGE_SHOWN_MS 3600000U
 /* A segment may have been replaced since the bucket's report. These pauses outlast the next one. */
 #define READ_FAILURES_QUIET 4U
 
 static bool begins_term(const struct bucket_shipper *shipper, const struct bucket_news *news);
+static void print_damage(const struct bucket_shipper *shipper, bool is_repaired,
+                         char text[static SHIPPER_ERROR_SIZE]);
 
 uint64_t shipper_unit_ms(uint64_t interval_ms)
 {
@@ -31,7 +38,10 @@ void shipper_init(struct bucket_shipper *shipper, const struct shipper_config *c
                                                 .interval_ms = unit_ms,
                                                 .undo_ms = config->undo_ms,
                                                 .keeps_ms = config->keeps_ms,
-                                                .key_id = config->key_id}};
+                                                .key_id = config->key_id,
+                                                .scrub = config->scrub}};
+    if (config->scrub.pass_ms == 0)
+        shipper->plan.config.scrub.pass_ms = LIST_INTERVALS * unit_ms;
 }
 
 void shipper_release(struct bucket_shipper *shipper)
@@ -50,6 +60,8 @@ void shipper_on_news(struct bucket_shipper *shipper, const struct bucket_news *n
 {
     struct plan *plan = &shipper->plan;
     ASSERT(news->point.idx != 0 && news->erased_idx <= news->point.erased_idx);
+    if (shipper->news.point.idx != 0 && news->generation != shipper->news.generation)
+        listing_release(&plan->listing); /* of another folder */
     if (begins_term(shipper, news))
         plan_on_lead(plan, now_ms);
     plan_on_log(plan, &(struct log_facts){.commit_idx = news->point.idx,
@@ -94,14 +106,50 @@ struct shipper_report shipper_report(const struct bucket_shipper *shipper, int64
                                                .erased_idx = status.erased_idx,
                                                .waits = status.waits},
                                     .stored_bytes = status.stored_bytes};
+    const struct plan *plan = &shipper->plan;
+    report.bucket.is_unreadable = plan->backoffs[WORK_SCRUB].failing_since_ms != 0;
+    report.scrubbed_ms = plan->scrub.scrubbed_ms;
+    if (status.newest != NULL)
+        report.sample = status.newest->name;
+    if (plan->finding.damage != DAMAGE_NONE && plan->state == PLAN_JOINED) {
+        const bool is_repaired = !status.is_damaged && status.idx >= plan->finding.object.last;
+        print_damage(shipper, is_repaired, report.damage);
+        report.damage_until_ms =
+            (is_repaired ? plan->finding.found_ms : now_ms) + (int64_t)DAMAGE_SHOWN_MS;
+    }
     for (enum work work = WORKS; work-- > 0;) {
-        const int64_t since_ms = shipper->plan.backoffs[work].failing_since_ms;
-        if (since_ms == 0 || shipper->errors[work][0] == '\0')
-            continue;
-        memcpy(report.error, shipper->errors[work], sizeof report.error);
-        if (work > WORK_FILL)
-            report.upkeep_failing_ms =
-                max_u64(report.upkeep_failing_ms, (uint64_t)(now_ms - since_ms));
+        if (plan->backoffs[work].failing_since_ms != 0 && shipper->errors[work][0] != '\0')
+            memcpy(report.error, shipper->errors[work], sizeof report.error);
     }
     return report;
+}
+
+static void print_damage(const struct bucket_shipper *shipper, bool is_repaired,
+                         char text[static SHIPPER_ERROR_SIZE])
+{
+    static const char *const states[] = {
+        [DAMAGE_MISSING] = "missing",
+        [DAMAGE_CORRUPT] = "corrupt",
+        [DAMAGE_COLD] = "in cold storage; remove the rule that moves objects to that class",
+        [DAMAGE_UNREADABLE] = "refused by the storage",
+        [DAMAGE_OTHER_KEY] = "under another key"};
+    const struct finding *finding = &shipper->plan.finding;
+    const char *repair =
+        is_repaired ? "The entries were uploaded again" : "The entries will be uploaded again";
+    char name[OBJECT_NAME_SIZE];
+    object_name_print(&finding->object, name);
+    if (finding->is_total)
+        (void)snprintf(text, SHIPPER_ERROR_SIZE,
+                       "bucket %" PRIu32 ": all its objects were missing: the generation was "
+                       "removed, or a share isn't mounted. %s",
+                       shipper->bucket, repair);
+    else if (finding->is_gap)
+        (void)snprintf(text, SHIPPER_ERROR_SIZE,
+                       "bucket %" PRIu32 ": the objects with the entries %" PRIu64 " to %" PRIu64
+                       " were missing; find out what deletes them. %s",
+                       shipper->bucket, finding->object.after + 1, finding->object.last, repair);
+    else
+        (void)snprintf(text, SHIPPER_ERROR_SIZE, "the object %s/%05" PRIu32 "/%s was %s. %s",
+                       generation_name(shipper->news.generation).text, shipper->bucket, name,
+                       states[finding->damage], repair);
 }

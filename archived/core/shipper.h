@@ -11,6 +11,7 @@ struct shipper_config {
     uint32_t bucket;
     uint64_t interval_ms, undo_ms, keeps_ms;
     uint64_t key_id;
+    struct scrub_config scrub; /* its pass_ms may be 0, for the default */
 };
 
 /* What a round (rounds.h) has learned about a bucket that the node leads. */
@@ -31,8 +32,11 @@ struct bucket_shipper {
 struct shipper_report {
     struct rec_shipped_bucket bucket;
     uint64_t stored_bytes;
-    uint64_t upkeep_failing_ms; /* for so long some upkeep, such as a deletion, has kept failing */
-    char error[SHIPPER_ERROR_SIZE]; /* of the most urgent work that fails */
+    char error[SHIPPER_ERROR_SIZE];  /* of the most urgent work that fails */
+    char damage[SHIPPER_ERROR_SIZE]; /* the latest that was found, or empty ... */
+    int64_t damage_until_ms;         /* ... and how long operators are to see it */
+    int64_t scrubbed_ms;             /* see struct scrub */
+    struct object_name sample;       /* for a peer to read; zeroed: there is none */
 };
 
 /* All periods and pauses are multiples of this time. */

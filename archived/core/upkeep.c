@@ -13,7 +13,7 @@
  * and leave the deleting to step 1. Each step skips the objects that work.c keeps from it.
  *
  * Invariants, which assert_deletable checks before each deletion:
- * 1. Only objects of this log are deleted, and only objects of this log count as a cover.
+ * 1. Only objects of this log are deleted, and only intact ones count as a cover.
  * 2. A restore would take no entry from a deleted object. Ranks are a total order, so the highest
  *    object with an entry survives even if deposed leaders delete by outdated listings.
  * 3. The object with the latest cut stays. An empty object takes over that cut first. */
@@ -135,7 +135,7 @@ static void assert_deletable(const struct plan *plan, const struct listed *objec
     }
 }
 
-/* Higher objects of this log have its entries up to the one that is returned. */
+/* Higher intact objects of this log have its entries up to the one that is returned. */
 static uint64_t cover_end(const struct listing *listing, const struct listed *object,
                           struct cover cover)
 {
@@ -145,7 +145,8 @@ static uint64_t cover_end(const struct listing *listing, const struct listed *ob
         const struct listed *other = listing_at(listing, i);
         if (other->name.after > idx)
             break;
-        if (other->lineage == LINEAGE_OWN && object_outranks(&other->name, &object->name) &&
+        if (other->lineage == LINEAGE_OWN && other->damage == DAMAGE_NONE &&
+            object_outranks(&other->name, &object->name) &&
             other->stored_ms <= cover.stored_by_ms &&
             (!cover.is_same || other->content == CONTENT_SAME))
             idx = max_u64(idx, other->name.last);
@@ -158,6 +159,11 @@ static uint64_t uncovered_from(const struct listing *listing, size_t i)
 {
     const struct listed *object = listing_at(listing, i);
     return overlaps(listing, i) ? cover_end(listing, object, any) : object->name.after;
+}
+
+uint64_t upkeep_uncovered_from(const struct listing *listing, const struct listed *object)
+{
+    return uncovered_from(listing, (size_t)(object - listing_at(listing, 0)));
 }
 
 void plan_on_deleted(struct plan *plan, const struct step *step)

@@ -4,9 +4,11 @@
 #include <sys/random.h>
 
 #include "archived/ship/cache.h"
+#include "archived/ship/fetch.h"
 #include "common/clock.h"
 
-#define CACHE_MS 60000
+#define CACHE_MS            60000
+#define CACHE_MS_PER_OBJECT 100U /* keeps the writes of a long listing below 2 KB/s */
 
 static enum err carry_out(struct bucket_io *io, const struct step *step, struct storage *storage,
                           struct buf *object);
@@ -15,6 +17,7 @@ static enum err read_entries(struct bucket_io *io, const struct step *step, stru
                              struct wal_point *ret_before);
 static enum err write_object(struct bucket_io *io, const struct step *step, struct storage *storage,
                              struct buf *object);
+static enum err read_back(struct bucket_io *io, const struct step *step, struct storage *storage);
 static enum err check_retention(struct bucket_io *io, struct storage *storage);
 static enum err list_versions(struct bucket_io *io, struct storage *storage);
 
@@ -40,6 +43,21 @@ static enum err remove_key(struct bucket_io *io, struct storage *storage, struct
     return err;
 }
 
+static uint64_t end_of(const struct listing *listing)
+{
+    const size_t count = listing_count(listing);
+    return count > 0 ? listing_at(listing, count - 1)->reach : 0;
+}
+
+static void write_cache(struct bucket_io *io)
+{
+    const struct listing *listing = &io->shipper.plan.listing;
+    cache_write(io->env->config, io->shipper.news.generation, &io->log, listing);
+    io->cached_idx = end_of(listing);
+    io->cache_due_ms = now_ms() + (int64_t)max_u64(io->shipper.plan.config.in_flight_ms_max,
+                                                   CACHE_MS_PER_OBJECT * listing_count(listing));
+}
+
 static void on_read(void *ctx, uint64_t bytes)
 {
     const struct bucket_io *io = ctx;
@@ -61,16 +79,16 @@ struct bucket_io *bucket_io_new(const struct bucket_env *env, uint32_t bucket,
                                           .interval_ms = config->archive.interval_ms,
                                           .undo_ms = config->archive.undo_ms,
                                           .keeps_ms = config->archive.storage_keeps_ms,
-                                          .key_id = key->id});
+                                          .key_id = key->id,
+                                          .scrub = fetch_budget(config)});
     local_open(&io->log, config, &env->cluster_id, bucket);
-    cache_read(config, &io->log, &io->shipper.plan.listing);
     return io;
 }
 
 void bucket_io_free(struct bucket_io *io)
 {
     if (io->has_compared)
-        cache_write(io->env->config, &io->log, &io->shipper.plan.listing);
+        write_cache(io);
     shipper_release(&io->shipper);
     local_close(&io->log);
     free(io);
@@ -78,6 +96,8 @@ void bucket_io_free(struct bucket_io *io)
 
 void bucket_io_on_news(struct bucket_io *io, const struct bucket_news *news)
 {
+    if (io->shipper.news.point.idx == 0)
+        cache_read(io->env->config, news->generation, &io->log, &io->shipper.plan.listing);
     local_set_end(&io->log, (struct lsn){news->point.segment, news->point.offset});
     if (shipper_suspects_rewrites(&io->shipper, news))
         local_look(&io->log, 0, UINT64_MAX, &io->shipper.plan);
@@ -94,8 +114,11 @@ struct step bucket_io_work(struct bucket_io *io, const struct dispatch_task *tas
     if (result.err != ERR_OK)
         ASSERT(getrandom(&result.random, sizeof result.random, 0) == sizeof result.random);
     shipper_on_step(&io->shipper, &step, &result, now_ms());
+    if (plan->state == PLAN_JOINED && end_of(&plan->listing) != io->cached_idx &&
+        step.begun_ms >= io->cache_due_ms)
+        write_cache(io); /* so that a later process notices what has vanished */
     if (io->has_compared && step.begun_ms - io->cached_ms >= CACHE_MS) {
-        cache_write(io->env->config, &io->log, &plan->listing);
+        write_cache(io);
         io->has_compared = false;
         io->cached_ms = step.begun_ms;
     }
@@ -147,6 +170,8 @@ static enum err carry_out(struct bucket_io *io, const struct step *step, struct 
         if (err == ERR_OK)
             plan_on_deleted(plan, step);
         break;
+    case STEP_FETCH:
+        return read_back(io, step, storage);
     case STEP_CHECK_RETENTION:
         return check_retention(io, storage);
     case STEP_LIST_VERSIONS:
@@ -231,6 +256,19 @@ static enum err write_object(struct bucket_io *io, const struct step *step, stru
     storage->access->sent_bytes += object->len;
     plan_on_stored(plan, step, &reading, object->len, now_ms());
     return ERR_OK;
+}
+
+static enum err read_back(struct bucket_io *io, const struct step *step, struct storage *storage)
+{
+    struct fetched fetched;
+    const uint64_t generation = io->shipper.news.generation;
+    pthread_mutex_unlock(io->lock);
+    const enum err err =
+        fetch_object(storage, generation, io->shipper.bucket, &step->object, &fetched);
+    pthread_mutex_lock(io->lock);
+    if (err == ERR_OK)
+        plan_on_fetched(&io->shipper.plan, step, fetched.damage, fetched.bytes, now_ms());
+    return err;
 }
 
 static enum err check_retention(struct bucket_io *io, struct storage *storage)

@@ -23,6 +23,8 @@ struct bucket_io {
     struct local_log log;
     bool has_compared; /* since the cache was written */
     int64_t cached_ms;
+    uint64_t cached_idx;  /* the last entry of the cached listing */
+    int64_t cache_due_ms; /* new objects alone are cached no sooner */
 };
 
 struct bucket_io *bucket_io_new(const struct bucket_env *env, uint32_t bucket,

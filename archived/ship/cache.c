@@ -1,4 +1,5 @@
-/* The two arrays as they are in memory, behind a checksum that also covers their layout. */
+/* The two arrays as they are in memory, behind a checksum that also covers their layout and
+ * the folder that was listed. */
 #include "archived/ship/cache.h"
 
 #include <fcntl.h>
@@ -22,12 +23,17 @@ static int open_cache(const struct config *config, const struct local_log *log, 
     return open(layout_path(config->dir, name.text).text, flags | O_CLOEXEC, 0600);
 }
 
-static uint64_t checksum(const struct buf *segments, const struct buf *objects)
+static uint64_t checksum(const struct config *config, uint64_t generation,
+                         const struct buf *segments, const struct buf *objects)
 {
     const uint64_t layout = ((uint64_t)CACHE_VERSION << 32U) +
                             (sizeof(struct local_segment) << 16U) + sizeof(struct listed);
-    return XXH3_64bits_withSeed(objects->ptr, objects->len,
-                                XXH3_64bits_withSeed(segments->ptr, segments->len, layout));
+    const struct span parts[] = {span_str(config->archive.endpoint), span_str(config->archive.url),
+                                 buf_span(segments), buf_span(objects)};
+    uint64_t sum = layout ^ generation;
+    for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
+        sum = XXH3_64bits_withSeed(parts[i].ptr, parts[i].len, sum);
+    return sum;
 }
 
 static bool read_array(int fd, uint64_t bytes, struct buf *array)
@@ -35,7 +41,8 @@ static bool read_array(int fd, uint64_t bytes, struct buf *array)
     return bytes == 0 || read(fd, buf_extend(array, bytes), bytes) == (ssize_t)bytes;
 }
 
-void cache_read(const struct config *config, struct local_log *log, struct listing *listing)
+void cache_read(const struct config *config, uint64_t generation, struct local_log *log,
+                struct listing *listing)
 {
     struct cache_head head;
     struct stat info;
@@ -47,17 +54,17 @@ void cache_read(const struct config *config, struct local_log *log, struct listi
         max_u64(head.segment_bytes, head.object_bytes) < (uint64_t)info.st_size &&
         read_array(fd, head.segment_bytes, &log->segments) &&
         read_array(fd, head.object_bytes, &listing->objects) &&
-        head.checksum == checksum(&log->segments, &listing->objects);
+        head.checksum == checksum(config, generation, &log->segments, &listing->objects);
     close(fd);
     if (!is_intact)
         log->segments.len = listing->objects.len = 0;
 }
 
-void cache_write(const struct config *config, const struct local_log *log,
+void cache_write(const struct config *config, uint64_t generation, const struct local_log *log,
                  const struct listing *listing)
 {
-    struct cache_head head = {checksum(&log->segments, &listing->objects), log->segments.len,
-                              listing->objects.len};
+    struct cache_head head = {checksum(config, generation, &log->segments, &listing->objects),
+                              log->segments.len, listing->objects.len};
     const struct iovec parts[] = {{&head, sizeof head},
                                   {log->segments.ptr, log->segments.len},
                                   {listing->objects.ptr, listing->objects.len}};

@@ -1,12 +1,14 @@
 /* DIR/archive/BUCKET: which objects were compared with which editions of the segments. Without it,
- * a new process reads the whole log again after the next deletion. It may be lost at any time. */
+ * a new process reads the whole log again after the next deletion, and can't tell an
+ * archive that has vanished from a new one. It may be lost at any time. */
 #pragma once
 
 #include "archived/ship/local.h"
 
 #define CACHE_DIR "archive"
 
-/* Both are empty before. They stay so unless the file is intact. */
-void cache_read(const struct config *config, struct local_log *log, struct listing *listing);
-void cache_write(const struct config *config, const struct local_log *log,
+/* Both are empty before. They stay so unless the file is intact, and of this URL and generation. */
+void cache_read(const struct config *config, uint64_t generation, struct local_log *log,
+                struct listing *listing);
+void cache_write(const struct config *config, uint64_t generation, const struct local_log *log,
                  const struct listing *listing);

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "archived/core/rounds.h"
+#include "archived/ship/peer_reader.h"
 #include "archived/ship/workers.h"
 #include "common/archive_url.h"
 #include "common/clock.h"
@@ -24,6 +25,7 @@ struct daemon {
     const struct log *log;
     struct control_client *control;
     struct workers *workers;
+    struct peer_reader *peer_reader;
     int wake_fd, signal_fd;
     struct rounds rounds;
     bool can_ship;                  /* the key has been read */
@@ -32,6 +34,9 @@ struct daemon {
     bool has_logged_failure;
     uint64_t logged_ms;
     uint64_t logged_state;
+    char damage[SHIPPER_ERROR_SIZE]; /* the latest; it stays when the bucket's leader changes */
+    int64_t damage_until_ms, damage_logged_ms;
+    char logged_damage[SHIPPER_ERROR_SIZE];
 };
 
 static void carry_out(struct daemon *daemon, enum round_action action);
@@ -41,6 +46,7 @@ static void wait_until(struct daemon *daemon, int64_t until_ms);
 static bool ask(struct daemon *daemon, enum msg_tag tag, struct msg *ret_answer);
 static struct msg report(struct daemon *daemon, bool wants_points);
 static void log_trouble(struct daemon *daemon, const char *error, struct span buckets);
+static void log_damage(struct daemon *daemon);
 
 static int64_t now_ms(void)
 {
@@ -71,6 +77,7 @@ int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t st
     if (control_client_open(config, &daemon.control) != ERR_OK)
         return EXIT_FAILURE;
     daemon.workers = workers_new(access, cluster_id, daemon.wake_fd);
+    daemon.peer_reader = peer_reader_new(access);
     const struct rounds_config rounds_config = {.bucket_count = config->bucket.count,
                                                 .interval_ms = config->archive.interval_ms,
                                                 .election_timeout_ms =
@@ -115,6 +122,7 @@ static void carry_out(struct daemon *daemon, enum round_action action)
     case ROUND_ASK_FIRST_POINTS:
     case ROUND_ASK_SECOND_POINTS:
         answer = report(daemon, true);
+        peer_reader_on_reply(daemon->peer_reader, &answer.u.archive_reply);
         rounds_on_points(lock_rounds(daemon), &answer.u.archive_reply, now_ms());
         break;
     case ROUND_ASK_POSITION:
@@ -215,16 +223,56 @@ static struct shipper_report collect_reports(struct daemon *daemon, struct buf *
     return sum;
 }
 
+static void keep_damage(struct daemon *daemon, const struct shipper_report *report)
+{
+    if (report->damage_until_ms > daemon->damage_until_ms) {
+        memcpy(daemon->damage, report->damage, sizeof daemon->damage);
+        daemon->damage_until_ms = report->damage_until_ms;
+    }
+}
+
+/* Packs what reading back has found. The sample is that of the first bucket with one. */
+static void pack_checks(struct daemon *daemon, const struct peer_check *peer, struct buf *out)
+{
+    struct rec_archive_checks checks = {.peer_error = span_str(peer->error),
+                                        .is_split = peer->is_split};
+    char sample[OBJECT_NAME_SIZE];
+    int64_t scrubbed_ms = INT64_MAX;
+    const struct dispatch *dispatch = workers_lock(daemon->workers);
+    for (uint32_t i = 0; i < dispatch->count; i++) {
+        const struct shipper_report *one = &dispatch->buckets[i].report;
+        keep_damage(daemon, one);
+        if (!dispatch->buckets[i].leads)
+            continue;
+        scrubbed_ms = one->scrubbed_ms < scrubbed_ms ? one->scrubbed_ms : scrubbed_ms;
+        if (checks.sample.len == 0 && one->sample.last != 0) {
+            object_name_print(&one->sample, sample);
+            checks.sample_bucket = i;
+            checks.sample = span_str(sample);
+        }
+    }
+    workers_unlock(daemon->workers);
+    if (scrubbed_ms != 0 && scrubbed_ms != INT64_MAX)
+        checks.scrubbed_ms = clock_wall_ms() - (uint64_t)(now_ms() - scrubbed_ms);
+    if (now_ms() < daemon->damage_until_ms)
+        checks.damage = span_str(daemon->damage);
+    rec_pack_archive_checks(out, &checks);
+}
+
 /* Returns the archive_reply. Without one the process exits: later answers would be out of step. */
 static struct msg report(struct daemon *daemon, bool wants_points)
 {
     struct buf buckets = {0};
     struct buf stats = {0};
+    struct buf checks = {0};
     struct msg answer;
     struct span refusal;
     const struct shipper_report sum = collect_reports(daemon, &buckets);
     const char *error = daemon->error[0] != '\0' ? daemon->error : sum.error;
-    log_trouble(daemon, error, buf_span(&buckets));
+    const struct peer_check peer = peer_reader_state(daemon->peer_reader);
+    pack_checks(daemon, &peer, &checks);
+    log_trouble(daemon, error[0] != '\0' ? error : peer.error, buf_span(&buckets));
+    log_damage(daemon);
     access_print_stats(daemon->access, &stats);
     buf_printf(&stats, "stored_bytes %" PRIu64 "\n", sum.stored_bytes);
     const struct msg request = {
@@ -234,7 +282,8 @@ static struct msg report(struct daemon *daemon, bool wants_points)
                           .error = span_str(error),
                           .prefix = daemon->rounds.prefix,
                           .are_positions_off = daemon->rounds.are_positions_off,
-                          .stats = buf_span(&stats)}};
+                          .stats = buf_span(&stats),
+                          .checks = buf_span(&checks)}};
     if (!control_client_try(daemon->control, &request, &answer, &refusal)) {
         log_error(daemon->log, "supervisor.lost", "error=\"%.*s\"", (int)refusal.len,
                   (const char *)refusal.ptr);
@@ -242,6 +291,7 @@ static struct msg report(struct daemon *daemon, bool wants_points)
     }
     buf_release(&buckets);
     buf_release(&stats);
+    buf_release(&checks);
     return answer;
 }
 
@@ -264,4 +314,16 @@ static void log_trouble(struct daemon *daemon, const char *error, struct span bu
         log_info(daemon->log, "archive.recovered", NULL);
         daemon->has_logged_failure = false;
     }
+}
+
+/* At most one line per interval, since many buckets may take turns in having the latest. */
+static void log_damage(struct daemon *daemon)
+{
+    const int64_t unit_ms = (int64_t)shipper_unit_ms(daemon->access->config->archive.interval_ms);
+    if (strcmp(daemon->damage, daemon->logged_damage) == 0 ||
+        now_ms() - daemon->damage_logged_ms < unit_ms)
+        return;
+    log_warn(daemon->log, "archive.damaged", "finding=\"%s\"", daemon->damage);
+    memcpy(daemon->logged_damage, daemon->damage, sizeof daemon->damage);
+    daemon->damage_logged_ms = now_ms();
 }

@@ -94,9 +94,11 @@ static enum err list(struct storage *storage, const char *folder, storage_each_f
 
 static bool on_listed(void *ctx, const struct storage_item *item)
 {
-    if (!item->is_folder)
-        listing_collect(ctx, item->name, item->bytes,
-                        (int64_t)clock_monotonic_ms() - (int64_t)item->age_ms);
+    const int64_t stored_ms = (int64_t)clock_monotonic_ms() - (int64_t)item->age_ms;
+    struct listed *object =
+        item->is_folder ? NULL : listing_collect(ctx, item->name, item->bytes, stored_ms);
+    if (object != NULL)
+        object->is_cold = item->is_cold;
     return true;
 }
 

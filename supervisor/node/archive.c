@@ -1,16 +1,22 @@
 /* Stands between archived and the other processes. It knows the lag by itself, from the buckets'
- * counters, so the lag also grows while archived is down. */
+ * counters, so the lag also grows while archived is down. So does the age of the recovery point,
+ * which it works out from netd's reports. */
 #include "common/clock.h"
 #include "supervisor/node/internal.h"
 
 #define NS_PER_MS 1000000U
 /* A node that has joined learns its generation by then, unless its cluster was never restored. */
 #define GENERATION_MS_MAX 10000U
+#define CLUSTER_MS_MAX    1000U  /* between netd's reports */
+#define POSITION_MS_MAX   10000U /* between positions */
+/* An erasure may wait this long beyond archive.undo_ms and archive.storage_keeps_ms. */
+#define ERASURE_GRACE_MS (3 * UINT64_C(86400000))
 
 struct backlog {
     uint64_t lag_ms, bytes;
-    bool is_current; /* each bucket that it leads has been shipped, and there is one */
 };
+
+static struct backlog find_backlog(const struct node *node, struct buf *buckets);
 
 static bool is_on(const struct node *node)
 {
@@ -47,6 +53,7 @@ void archive_on_report(struct node *node, const struct msg_archive_req *report)
     replace(&kept->buckets, report->buckets);
     replace(&kept->error, report->error);
     replace(&kept->stats, report->stats);
+    replace(&kept->checks, report->checks);
     kept->prefix = report->prefix <= ARCHIVE_PREFIX_USED ? (enum archive_prefix)report->prefix
                                                          : ARCHIVE_PREFIX_UNKNOWN;
     kept->are_positions_off = report->are_positions_off;
@@ -54,6 +61,43 @@ void archive_on_report(struct node *node, const struct msg_archive_req *report)
     for (unsigned i = 1; i < node->supervisor.count; i++)
         archive_on_stats(node, &node->children[i]);
     archive_tell_note(node);
+}
+
+static bool is_outdated(const struct node *node, uint64_t asked_ms, uint64_t age_ms_max)
+{
+    return is_on(node) && !node->meta->is_unborn && node->stop_ms == 0 &&
+           node_now_ms() - asked_ms >= min_u64(2 * node->config->archive.interval_ms, age_ms_max);
+}
+
+/* archived asks for it each interval, but only while the node leads a bucket. */
+bool archive_wants_position(const struct node *node)
+{
+    return is_outdated(node, node->archive_health.position_asked_ms, POSITION_MS_MAX);
+}
+
+bool archive_wants_cluster(const struct node *node)
+{
+    return is_outdated(node, node->archive_health.cluster_asked_ms, CLUSTER_MS_MAX);
+}
+
+void archive_on_cluster(struct node *node, const struct msg_cluster_reply *cluster)
+{
+    struct archive_health *health = &node->archive_health;
+    struct rec_report_node peer = {0};
+    struct buf buckets = {0};
+    if (!is_on(node))
+        return;
+    recovery_point_on_cluster(&health->point, cluster, node->config->bucket.count,
+                              (int64_t)node_now_ms(), clock_wall_ms());
+    (void)archive_find_peer(cluster, &peer);
+    health->peer = peer.node;
+    replace(&health->peer_checks, archive_note_of(peer.note).checks);
+    const uint64_t bytes = find_backlog(node, &buckets).bytes;
+    if (bytes == 0 || bytes > health->peak_bytes) {
+        health->peak_bytes = bytes;
+        health->peak_ms = node_now_ms();
+    }
+    buf_release(&buckets);
 }
 
 /* A bucket whose process is down keeps its time. */
@@ -68,6 +112,11 @@ void archive_on_stats(struct node *node, struct node_child *child)
         child->archived_ms = max_u64(child->archived_ms, child->stats.answered_ms);
     else
         child->archived_ms = max_u64(child->archived_ms, shipped.current_ms);
+    if (!child->stats.bucket.leads || shipped.erased_idx >= child->stats.bucket.erased_idx)
+        child->erasing_ms = 0;
+    else if (child->erasing_ms == 0 || shipped.erased_idx > child->gone_idx)
+        child->erasing_ms = child->stats.answered_ms;
+    child->gone_idx = max_u64(child->gone_idx, shipped.erased_idx);
 }
 
 void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer)
@@ -92,10 +141,14 @@ void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer
         if (state->leads)
             rec_pack_archive_point(&points, &point);
     }
-    msg_pack_archive_reply(answer, &(struct msg_archive_reply){.is_waiting = node->meta->is_unborn,
-                                                               .generation = node->meta->generation,
-                                                               .format = node->meta->format,
-                                                               .points = buf_span(&points)});
+    const struct msg_archive_reply reply = {.is_waiting = node->meta->is_unborn,
+                                            .generation = node->meta->generation,
+                                            .format = node->meta->format,
+                                            .points = buf_span(&points),
+                                            .peer = node->archive_health.peer,
+                                            .peer_checks =
+                                                buf_span(&node->archive_health.peer_checks)};
+    msg_pack_archive_reply(answer, &reply);
     buf_release(&points);
 }
 
@@ -103,7 +156,7 @@ void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer
 static struct backlog find_backlog(const struct node *node, struct buf *buckets)
 {
     const uint64_t now_ms = node_now_ms();
-    struct backlog backlog = {.is_current = true};
+    struct backlog backlog = {0};
     for (unsigned i = 1; i < node->supervisor.count; i++) {
         const struct node_child *child = &node->children[i];
         if (child->archived_ms == 0 || node->supervisor.children[i].released)
@@ -111,15 +164,40 @@ static struct backlog find_backlog(const struct node *node, struct buf *buckets)
         const struct rec_shipped_bucket shipped = find_shipped(node, child);
         const uint64_t commit_idx = child->stats.bucket.commit_idx;
         rec_pack_shipped_bucket(buckets, &shipped);
-        backlog.is_current &= shipped.current_ms != 0;
         if (shipped.idx >= commit_idx)
             continue;
         backlog.lag_ms = max_u64(backlog.lag_ms, now_ms - min_u64(now_ms, child->archived_ms));
         backlog.bytes += (uint64_t)((double)child->stats.bucket.log_bytes / (double)commit_idx *
                                     (double)(commit_idx - shipped.idx));
     }
-    backlog.is_current &= buckets->len > 0;
     return backlog;
+}
+
+/* At the rate at which the backlog has shrunk, or else at the highest that is allowed. */
+static uint64_t estimate_upload_ms(const struct node *node, uint64_t bytes)
+{
+    const struct archive_health *health = &node->archive_health;
+    const double ms_per_byte =
+        bytes < health->peak_bytes
+            ? (double)(node_now_ms() - health->peak_ms) / (double)(health->peak_bytes - bytes)
+            : 1000.0 / (double)node->config->archive.bytes_per_s;
+    return (uint64_t)((double)bytes * ms_per_byte);
+}
+
+static uint64_t recovery_age_ms(const struct node *node)
+{
+    return (uint64_t)((int64_t)node_now_ms() - node->archive_health.point.at_ms);
+}
+
+/* Empty: there is none. */
+static struct span find_error(const struct node *node)
+{
+    struct helper_state archived;
+    if (is_on(node) && node->stop_ms == 0 &&
+        (!helper_state(node->helpers[HELPER_ARCHIVE], &archived) || archived.pid == 0 ||
+         archived.silent))
+        return span_str("sierradb-archived doesn't run, or doesn't report: see the log");
+    return buf_span(&node->archive.error);
 }
 
 bool archive_is_empty(const struct node *node)
@@ -136,17 +214,19 @@ bool archive_is_empty(const struct node *node)
 void archive_pack_note(const struct node *node, struct buf *out)
 {
     struct buf buckets = {0};
-    struct helper_state archived;
+    const struct backlog backlog = find_backlog(node, &buckets);
     struct rec_archive_note note = {.is_empty = archive_is_empty(node),
                                     .archives = is_on(node),
                                     .are_positions_off = node->archive.are_positions_off,
-                                    .lag_ms = find_backlog(node, &buckets).lag_ms,
-                                    .error = buf_span(&node->archive.error)};
-    note.buckets = buf_span(&buckets);
-    if (is_on(node) && node->stop_ms == 0 &&
-        (!helper_state(node->helpers[HELPER_ARCHIVE], &archived) || archived.pid == 0 ||
-         archived.silent))
-        note.error = span_str("sierradb-archived doesn't run, or doesn't report: see the log");
+                                    .lag_ms = backlog.lag_ms,
+                                    .error = find_error(node),
+                                    .buckets = buf_span(&buckets),
+                                    .checks = buf_span(&node->archive.checks)};
+    if (is_on(node) && !node->meta->is_unborn) {
+        note.recovery = node->archive_health.point.state;
+        note.recovery_ms = recovery_age_ms(node);
+        note.upload_ms = estimate_upload_ms(node, backlog.bytes);
+    }
     if (note.is_empty || note.archives)
         rec_pack_archive_note(out, &note);
     buf_release(&buckets);
@@ -165,6 +245,20 @@ void archive_tell_note(struct node *node)
     buf_release(&note);
 }
 
+static unsigned count_stuck_erasures(const struct node *node)
+{
+    const uint64_t wait_ms_max =
+        node->config->archive.undo_ms + node->config->archive.storage_keeps_ms + ERASURE_GRACE_MS;
+    unsigned count = 0;
+    for (unsigned i = 1; i < node->supervisor.count; i++) {
+        const struct node_child *child = &node->children[i];
+        count += child->erasing_ms != 0 && !node->supervisor.children[i].released &&
+                 (archive_wait_needs_operator(find_shipped(node, child).waits) ||
+                  node_now_ms() - child->erasing_ms > wait_ms_max);
+    }
+    return count;
+}
+
 uint64_t archive_print_stats(const struct node *node, struct buf *out)
 {
     struct buf buckets = {0};
@@ -177,7 +271,15 @@ uint64_t archive_print_stats(const struct node *node, struct buf *out)
         diverged += archive_state_text(shipped.state) != NULL;
     buf_printf(out, "lag_ms %lu\npending_bytes %lu\ndiverged %u\n", backlog.lag_ms, backlog.bytes,
                diverged);
+    const struct rec_archive_checks checks = archive_checks_of(buf_span(&node->archive.checks));
+    const bool is_restorable = node->archive_health.point.state == RECOVERY_KNOWN;
+    buf_printf(out,
+               "recovery_ms %lu\nunrestorable %d\ndamaged %d\nfailing %d\nerasures_stuck %u\n"
+               "scrubbed_ms %lu\n",
+               recovery_age_ms(node), !is_restorable, checks.damage.len > 0,
+               find_error(node).len > 0 || checks.peer_error.len > 0, count_stuck_erasures(node),
+               checks.scrubbed_ms);
     buf_append_span(out, buf_span(&node->archive.stats));
     buf_release(&buckets);
-    return backlog.is_current && diverged == 0 ? clock_wall_ms() - backlog.lag_ms : 0;
+    return is_restorable && diverged == 0 ? clock_wall_ms() - recovery_age_ms(node) : 0;
 }

@@ -6,8 +6,8 @@
 #include <uv.h>
 
 #include "common/uuid.h"
-#include "proto/archive.h"
 #include "proto/link.h"
+#include "proto/recovery_point.h"
 #include "proto/turns.h"
 #include "supervisor/node/control.h"
 #include "supervisor/node/datadir.h"
@@ -45,6 +45,8 @@ struct node_child {
     char link_path[IPC_PATH_LEN_MAX + 1];
     struct child_stats stats;
     uint64_t archived_ms; /* its entries up to then are in the archive; 0: it doesn't lead */
+    uint64_t gone_idx;    /* the archive has confirmed the erasures up to here ... */
+    uint64_t erasing_ms;  /* ... and later ones have waited since then; 0: none does */
 };
 
 /* Operators who wait for netd's report, or for all figures. */
@@ -58,10 +60,19 @@ struct awaited_report {
 
 /* What archived has reported last. */
 struct archive_report {
-    struct buf buckets, error, stats;
+    struct buf buckets, error, stats, checks;
     enum archive_prefix prefix;
     bool are_positions_off;
     struct buf note; /* as netd has it */
+};
+
+/* What the node knows of the whole cluster's archive. */
+struct archive_health {
+    struct recovery_point point;
+    uint64_t cluster_asked_ms, position_asked_ms; /* netd, by anybody */
+    uint64_t peer;                                /* see archive_find_peer */
+    struct buf peer_checks;
+    uint64_t peak_bytes, peak_ms; /* the largest backlog since there was none, and when */
 };
 
 struct node {
@@ -94,6 +105,7 @@ struct node {
     bool reloads;            /* after the stop, the process starts again */
     bool is_started;         /* its processes are; an empty node first asks for the archive */
     struct archive_report archive;
+    struct archive_health archive_health;
     struct supervisor supervisor;
     struct node_child *children;
     struct control *control;
@@ -119,6 +131,10 @@ void life_hold_signals(bool holds);
 uint64_t life_turn(struct node *node, uint64_t now_ms);
 
 /* --- archive.c --- */
+/* The recovery point needs a newer one of these. */
+bool archive_wants_position(const struct node *node);
+bool archive_wants_cluster(const struct node *node);
+void archive_on_cluster(struct node *node, const struct msg_cluster_reply *cluster);
 void archive_on_report(struct node *node, const struct msg_archive_req *report);
 void archive_on_stats(struct node *node, struct node_child *child);
 /* The points are those of the buckets that have answered this stats_req. */
@@ -129,8 +145,8 @@ void archive_pack_note(const struct node *node, struct buf *out);
 void archive_tell_note(struct node *node);
 /* No bucket of this node has ever stored an event. */
 bool archive_is_empty(const struct node *node);
-/* For the metrics of the source ARCHIVE. Returns the wall time in ms up to which the archive has
- * all that this node leads; 0: there is none. */
+/* For the metrics of the source ARCHIVE. Returns the recovery point, as wall time in ms; 0: there
+ * is none. */
 uint64_t archive_print_stats(const struct node *node, struct buf *out);
 
 /* --- birth.c --- */
@@ -150,6 +166,8 @@ void requests_on_inquiry(struct node *node, const struct msg_inquiry_req *inquir
 void requests_on_report(struct node *node, const struct msg_report_reply *report);
 void requests_on_change(struct node *node, const struct msg_change_reply *change);
 void requests_on_position(struct node *node, const struct msg_position_reply *position);
+/* Asks netd for what the recovery point needs, unless somebody has just done so. */
+void requests_refresh_archive(struct node *node);
 /* Those who have waited until now get an error. */
 void requests_expire(struct node *node, uint64_t now_ms);
 

@@ -521,6 +521,7 @@ static void start_loop(struct node *node)
     uv_timer_start(&node->stats_timer, ask_stats, STATS_MS, STATS_MS);
     turns_start(&node->turns, &node->loop, end_turn, node);
     node->started_ms = node_now_ms();
+    recovery_point_init(&node->archive_health.point, (int64_t)node->started_ms);
     node->control =
         control_open(&node->loop, node->config->run_dir, requests_answer, node, &node->log);
     struct process_spec spec = {.supervisor_boot = node->boot,
@@ -566,6 +567,7 @@ static void ask_stats(uv_timer_t *timer)
     if (!node->is_started)
         return;
     archive_tell_note(node);
+    requests_refresh_archive(node);
     if (shelves_fit(&node->shelves, node->sharers, &node->log)) {
         for (unsigned i = 0; i < node->supervisor.count; i++)
             tell_shelf_limit(&node->children[i]);

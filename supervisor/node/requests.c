@@ -5,6 +5,9 @@
 #define REPORT_MS_MAX 5000u
 /* In place of a token of the control socket: netd has asked for the cluster's status. */
 #define TOKEN_OF_NETD UINT64_MAX
+/* The same for the node itself, which needs no answer. */
+#define TOKEN_OF_OWN_REPORT   (UINT64_MAX - 1)
+#define TOKEN_OF_OWN_POSITION (UINT64_MAX - 2)
 
 static void answer_netd(struct node *node, bool of_cluster, struct span answer);
 static void restart(struct node *node, const struct msg_restart_req *request, struct buf *answer);
@@ -24,8 +27,10 @@ bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struc
     if (request->tag == TAG_position_req)
         return ask_position(node, token, answer);
     const bool is_archived = request->tag == TAG_archive_req;
-    if (is_archived)
+    if (is_archived) {
         archive_on_report(node, &request->u.archive_req);
+        requests_refresh_archive(node);
+    }
     if (request->tag == TAG_metrics_req || (is_archived && request->u.archive_req.wants_points)) {
         if (gather_begin(node, token, is_archived))
             return false;
@@ -138,7 +143,7 @@ static void deliver(struct node *node, uint64_t token, const struct buf *answer)
 {
     if (token == TOKEN_OF_NETD)
         answer_netd(node, true, buf_span(answer));
-    else
+    else if (token != TOKEN_OF_OWN_REPORT && token != TOKEN_OF_OWN_POSITION)
         control_answer(node->control, token, buf_span(answer));
 }
 
@@ -159,6 +164,7 @@ static void answer_awaited(struct node *node, uint64_t req_id, struct buf *answe
 static bool ask_report(struct node *node, uint64_t token, struct buf *answer)
 {
     archive_tell_note(node);
+    node->archive_health.cluster_asked_ms = node_now_ms();
     struct msg_report_req request = {.req_id = await_netd(node, token, answer)};
     if (request.req_id != 0)
         msg_pack_report_req(link_outbox(node->children[0].link), &request);
@@ -167,15 +173,42 @@ static bool ask_report(struct node *node, uint64_t token, struct buf *answer)
 
 static bool ask_position(struct node *node, uint64_t token, struct buf *answer)
 {
+    node->archive_health.position_asked_ms = node_now_ms();
     struct msg_position_req request = {.req_id = await_netd(node, token, answer)};
     if (request.req_id != 0)
         msg_pack_position_req(link_outbox(node->children[0].link), &request);
     return request.req_id == 0;
 }
 
+static bool is_awaited(const struct node *node, uint64_t token)
+{
+    for (unsigned i = 0; i < REPORTS_MAX; i++) {
+        if (node->reports[i].token == token)
+            return true;
+    }
+    return false;
+}
+
+/* One of each kind at a time, so that a silent netd leaves the other places to operators. */
+void requests_refresh_archive(struct node *node)
+{
+    struct buf refusal = {0};
+    if (archive_wants_position(node) && !is_awaited(node, TOKEN_OF_OWN_POSITION))
+        (void)ask_position(node, TOKEN_OF_OWN_POSITION, &refusal);
+    if (archive_wants_cluster(node) && !is_awaited(node, TOKEN_OF_OWN_REPORT))
+        (void)ask_report(node, TOKEN_OF_OWN_REPORT, &refusal);
+    buf_release(&refusal);
+}
+
 void requests_on_position(struct node *node, const struct msg_position_reply *position)
 {
     struct buf answer = {0};
+    for (unsigned i = 0; i < REPORTS_MAX; i++) {
+        const struct awaited_report *awaited = &node->reports[i];
+        if (awaited->token != 0 && awaited->req_id == position->req_id)
+            recovery_point_on_position(&node->archive_health.point, position->position,
+                                       (int64_t)(awaited->until_ms - REPORT_MS_MAX));
+    }
     msg_pack_position_reply(&answer, position);
     answer_awaited(node, position->req_id, &answer);
 }
@@ -270,7 +303,10 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
                                       .problems = report->problems,
                                       .moving = report->moving,
                                       .notes = report->notes};
-    struct buf answer = {0}, problems = {0};
+    struct buf answer = {0}, problems = {0}, note = {0};
+    archive_on_cluster(node, &reply);
+    archive_pack_note(node, &note);
+    reply.own_note = buf_span(&note);
     if (report_hidden_faults(node, &problems) > 0)
         reply.state = max_u64(reply.state, VIEW_DEGRADED);
     buf_append_span(&problems, report->problems);
@@ -278,6 +314,7 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
     msg_pack_cluster_reply(&answer, &reply);
     answer_awaited(node, report->req_id, &answer);
     buf_release(&problems);
+    buf_release(&note);
 }
 
 void requests_expire(struct node *node, uint64_t now_ms)

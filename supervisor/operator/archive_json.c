@@ -5,9 +5,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "proto/recovery_point.h"
+
 struct summary {
     uint64_t position; /* the lowest of the buckets'; UINT64_MAX: there is no bucket */
-    uint64_t lag_ms;
+    uint64_t lag_ms, upload_ms;
+    uint64_t scrubbed_ms; /* the earliest; UINT64_MAX: no node leads a bucket */
+    uint64_t recovery, recovery_ms;
     uint64_t state; /* the worst */
     bool are_positions_off;
     json_t *errors, *unshipped;
@@ -15,17 +19,45 @@ struct summary {
 
 static struct summary begin(void)
 {
-    return (struct summary){
-        .position = UINT64_MAX, .errors = json_array(), .unshipped = json_array()};
+    return (struct summary){.position = UINT64_MAX,
+                            .scrubbed_ms = UINT64_MAX,
+                            .errors = json_array(),
+                            .unshipped = json_array()};
+}
+
+static void add_error(struct summary *summary, const char *name, struct span text)
+{
+    if (text.len > 0)
+        json_array_append_new(summary->errors,
+                              json_sprintf("%s%.*s", name, (int)text.len, (const char *)text.ptr));
+}
+
+/* Each node tells the figure of the whole cluster, so the first one counts. */
+static void take_recovery(struct summary *summary, const struct rec_archive_note *note)
+{
+    if (summary->recovery != RECOVERY_UNTOLD)
+        return;
+    summary->recovery = note->recovery;
+    summary->recovery_ms = note->recovery_ms;
+}
+
+static json_t *number_if(bool is_there, uint64_t number)
+{
+    return is_there ? json_integer((json_int_t)number) : json_null();
 }
 
 static void add_node(struct summary *summary, const struct rec_archive_note *note, const char *name)
 {
+    const struct rec_archive_checks checks = archive_checks_of(note->checks);
     summary->lag_ms = max_u64(summary->lag_ms, note->lag_ms);
     summary->are_positions_off |= note->are_positions_off;
-    if (note->error.len > 0)
-        json_array_append_new(summary->errors, json_sprintf("%s%.*s", name, (int)note->error.len,
-                                                            (const char *)note->error.ptr));
+    summary->upload_ms = max_u64(summary->upload_ms, note->upload_ms);
+    if (note->buckets.len > 0)
+        summary->scrubbed_ms = min_u64(summary->scrubbed_ms, checks.scrubbed_ms);
+    take_recovery(summary, note);
+    add_error(summary, name, note->error);
+    add_error(summary, name, checks.peer_error);
+    add_error(summary, name, checks.damage);
 }
 
 static void add_bucket(struct summary *summary, const struct rec_shipped_bucket *bucket)
@@ -44,11 +76,20 @@ static json_t *end(struct summary *summary)
         json_array_append_new(summary->errors,
                               json_string("positions are off, so it gets no consistent cut: "
                                           "`sierradb run EPOSITION` turns them on"));
-    return json_pack("{s:o, s:I, s:b, s:b, s:o, s:o}", "position",
-                     has_cut ? json_sprintf("%" PRIu64, summary->position) : json_null(), "lag_ms",
-                     (json_int_t)summary->lag_ms, "ships", summary->position != UINT64_MAX,
-                     "diverged", divergence != NULL, "errors", summary->errors, "unshipped",
-                     summary->unshipped);
+    json_t *json =
+        json_pack("{s:o, s:I, s:b, s:b, s:o, s:o}", "position",
+                  has_cut ? json_sprintf("%" PRIu64, summary->position) : json_null(), "lag_ms",
+                  (json_int_t)summary->lag_ms, "ships", summary->position != UINT64_MAX, "diverged",
+                  divergence != NULL, "errors", summary->errors, "unshipped", summary->unshipped);
+    const bool has_none = summary->recovery == RECOVERY_NONE;
+    json_object_set_new(json, "recovery_point_age_ms",
+                        number_if(summary->recovery == RECOVERY_KNOWN, summary->recovery_ms));
+    json_object_set_new(json, "no_backup_ms", number_if(has_none, summary->recovery_ms));
+    json_object_set_new(json, "upload_ms", number_if(has_none, summary->upload_ms));
+    json_object_set_new(json, "scrubbed_ms",
+                        number_if(summary->scrubbed_ms != 0 && summary->scrubbed_ms != UINT64_MAX,
+                                  summary->scrubbed_ms));
+    return json;
 }
 
 json_t *archive_json_of_node(const struct msg_status_reply *status)
@@ -71,7 +112,9 @@ json_t *archive_json_of_cluster(const struct msg_cluster_reply *cluster)
     uint64_t bucket_count = 0;
     if (!archive_is_on(cluster))
         return NULL;
+    const struct rec_archive_note own = archive_note_of(cluster->own_note);
     struct summary summary = begin();
+    take_recovery(&summary, &own);
     for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
         const struct rec_archive_note note = archive_note_of(node.note);
         char name[32];

@@ -1,4 +1,4 @@
-/* The cut and the lag, and a note for all that needs an operator. */
+/* The cut, the lag and the recovery point, and a note for all that needs an operator. */
 #include "supervisor/operator/archive_lines.h"
 
 #include <stdlib.h>
@@ -22,6 +22,30 @@ static void print_unshipped(const json_t *buckets, unsigned columns, struct buf 
     buf_release(&list);
 }
 
+static void print_duration(const char *before, const json_t *ms, const char *after, struct buf *out)
+{
+    char text[TABLE_CELL_LEN];
+    table_duration(text, json_integer_value(ms));
+    buf_printf(out, "%s%s%s", before, text, after);
+}
+
+/* An upload that fails has no end to estimate. */
+static void print_recovery(const json_t *archive, struct buf *out)
+{
+    const json_t *age = json_object_get(archive, "recovery_point_age_ms");
+    const json_t *none = json_object_get(archive, "no_backup_ms");
+    const json_t *upload = json_object_get(archive, "upload_ms");
+    const bool has_errors = json_array_size(json_object_get(archive, "errors")) > 0;
+    if (json_is_integer(age))
+        print_duration("; the cluster's recovery point is ", age, " old", out);
+    else if (json_is_integer(none))
+        print_duration(has_errors ? "; no backup, for " : "; no backup yet, for ", none, "", out);
+    else
+        buf_printf(out, "; the recovery point isn't known");
+    if (json_integer_value(upload) > 0 && !has_errors)
+        print_duration("; the upload needs about ", upload, " more", out);
+}
+
 void archive_lines_print(const json_t *status, unsigned columns, struct buf *out)
 {
     const json_t *archive = json_object_get(status, "archive");
@@ -30,17 +54,21 @@ void archive_lines_print(const json_t *status, unsigned columns, struct buf *out
     const uint64_t position = text != NULL ? strtoull(text, NULL, 10) : 0;
     char time[TIME_TEXT_LEN];
     char lag[TABLE_CELL_LEN];
+    struct buf line = {0};
     if (archive == NULL)
         return;
     table_duration(lag, json_integer_value(json_object_get(archive, "lag_ms")));
     if (!json_is_true(json_object_get(archive, "ships")))
-        text_print(out, columns, "archive: this node leads no bucket");
+        buf_printf(&line, "this node leads no bucket");
     else if (position >= POSITION_FLOOR)
-        text_print(out, columns, "archive: has the events up to position %s (%s); lag %s", text,
+        buf_printf(&line, "has the events up to position %s (%s); lag %s", text,
                    time_text_print(position / POSITIONS_PER_MS, time), lag);
     else
-        text_print(out, columns, "archive: %s; lag %s",
+        buf_printf(&line, "%s; lag %s",
                    position != 0 ? "no event has a position yet" : "no consistent cut yet", lag);
+    print_recovery(archive, &line);
+    text_print(out, columns, "archive: %.*s", (int)line.len, (char *)line.ptr);
+    buf_release(&line);
     for (size_t i = 0; i < json_array_size(errors); i++)
         text_print(out, columns, "note: archive: %s", json_string_value(json_array_get(errors, i)));
     print_unshipped(json_object_get(archive, "unshipped"), columns, out);

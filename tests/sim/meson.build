@@ -50,7 +50,7 @@ test('scale sim', scale,
 
 # The archive's core, against a storage that fails (tests/sim/run --archive).
 test('archive sim', executable('archive-sim',
-    'archive/log.c', 'archive/main.c', 'archive/node.c', 'archive/oracle.c',
+    'archive/health.c', 'archive/log.c', 'archive/main.c', 'archive/node.c', 'archive/oracle.c',
     'archive/versions.c', 'archive/worker.c',
     include_directories: root, link_with: [archive_core_lib, proto_lib, common_lib]),
   args: ['--seeds', '5'], suite: 'sim', timeout: test_timeout_s)

@@ -76,6 +76,7 @@ def test_the_archive_and_its_trouble(start, open_page, tmp_path):
         client.ok("EAPPEND", "order-1", "Placed")
         page = open_page(node.url)
         page.wait_for_selector("dd:has-text('events up to')")
+        page.wait_for_selector("dt:has-text('Recovery point') + dd:has-text(' old')")
         (tmp_path / "archive").rename(tmp_path / "unmounted")
         client.ok("EAPPEND", "order-1", "Paid")
         page.wait_for_selector(".advice:has-text(\"Archive: node 0: can't write to\")")

@@ -388,3 +388,61 @@ tests:
             exp_annotations: {summary: "the archive lacks events of a, or has another history: see `sierradb status`"}
           - exp_labels: {severity: critical, instance: c}
             exp_annotations: {summary: "the archive lacks events of c, or has another history: see `sierradb status`"}
+
+  - name: one cluster's cut stands still, one has no backup, and one has a node that starts
+    interval: 1m
+    input_series:
+      - series: 'sierradb_archive_recovery_point_age_seconds{job="orders", instance="a"}'
+        values: '5+60x10'
+      - series: 'sierradb_archive_recovery_point_age_seconds{job="orders", instance="b"}'
+        values: '5+60x10'
+      - series: 'sierradb_archive_unrestorable{job="users", instance="c"}'
+        values: '0 1x9'
+      - series: 'sierradb_archive_unrestorable{job="carts", instance="d"}'
+        values: '0 1 0x8'
+    alert_rule_test:
+      - {eval_time: 1m, alertname: ArchiveOutdated}
+      - eval_time: 2m
+        alertname: ArchiveOutdated
+        exp_alerts:
+          - exp_labels: {severity: critical, job: users}
+            exp_annotations: &users
+              summary: "a restore of users would lose over 5 minutes, or fail: see `sierradb cluster status`"
+      - eval_time: 6m
+        alertname: ArchiveOutdated
+        exp_alerts:
+          - {exp_labels: {severity: critical, job: users}, exp_annotations: *users}
+          - exp_labels: {severity: critical, job: orders}
+            exp_annotations:
+              summary: "a restore of orders would lose over 5 minutes, or fail: see `sierradb cluster status`"
+
+  - name: one archive has lost an object, one refuses deletions, one fails briefly, and one keeps versions
+    interval: 1m
+    input_series:
+      - series: 'sierradb_archive_damaged{instance="a"}'
+        values: '0 1x60'
+      - series: 'sierradb_archive_failing{instance="b"}'
+        values: '1x60'
+      - series: 'sierradb_archive_failing{instance="c"}'
+        values: '1x10 0x49'
+      - series: 'sierradb_archive_erasures_stuck{instance="d"}'
+        values: '2x60'
+    alert_rule_test:
+      - {eval_time: 0m, alertname: ArchiveDamaged}
+      - {eval_time: 14m, alertname: ArchiveFails}
+      - {eval_time: 59m, alertname: ArchiveKeepsErased}
+      - eval_time: 1m
+        alertname: ArchiveDamaged
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "a has found missing, corrupt or cold objects: see `sierradb status`"}
+      - eval_time: 15m
+        alertname: ArchiveFails
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b}
+            exp_annotations: {summary: "uploads, merges, deletions or reads of b keep failing: see `sierradb status`"}
+      - eval_time: 60m
+        alertname: ArchiveKeepsErased
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: d}
+            exp_annotations: {summary: "erasures of d wait for the archive: see `sierradb deletions`"}

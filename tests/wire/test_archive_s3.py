@@ -58,6 +58,7 @@ def wait_error(node: Node, text: str) -> None:
 def test_a_restore_by_pages_of_three_keys(start: Start, proxy: Proxy, config: dict[str, Any], tmp_path: Path) -> None:
     config["archive.key_file"] = tmp_path / "key"
     config["archive.key_file"].write_text(KEY)
+    config["archive.scrub_bytes_per_s"] = 0
     with proxy.behaving(proxy.page):
         node = start(config)
         stored = fill(node, 5, 100)

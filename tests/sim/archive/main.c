@@ -29,11 +29,8 @@ static void disturb(struct world *world)
         world->leader = (unsigned)draw(world, REPLICAS);
         node_lead(world, &world->nodes[world->leader]);
     }
-    if (world->has_losses && stored_count(world) > 0 && draw(world, 300) == 0) {
-        *stored_at(world, draw(world, stored_count(world))) =
-            *stored_at(world, stored_count(world) - 1);
-        world->objects.len -= sizeof(struct stored);
-    }
+    if (world->has_losses && stored_count(world) > 0 && draw(world, 300) == 0)
+        health_damage(world);
     if (copy->history != 0 && draw(world, 2) == 0)
         log_append(world, &world->histories[1]);
     if (world->has_fork && copy->history == 0 && draw(world, 300) == 0) {
@@ -84,9 +81,10 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
     world->plant = plant;
     world->traces = traces;
     world->now_ms = 1;
+    recovery_point_init(&world->point, world->now_ms);
     world->has_faults = true;
     world->has_fork = draw(world, 5) == 0;
-    world->has_losses = !world->has_fork && draw(world, 6) == 0;
+    world->has_losses = !world->has_fork && draw(world, 4) == 0;
     world->has_deletions = draw(world, 4) > 0;
     world->has_laggards = world->has_deletions && draw(world, 4) == 0;
     world->undo_ms = draw(world, 2) == 0 ? UNDO_MS : 0;
@@ -111,6 +109,7 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
         log_compact(world, &world->nodes[i]);
     run_for(world, HOUR_MS + (3 * UNDO_MS)); /* a listing finds losses and late objects */
     oracle_at_rest(world);
+    health_at_rest(world);
     const uint64_t puts = world->puts;
     const uint64_t lists = world->lists + world->version_lists;
     run_for(world, HOUR_MS);
@@ -133,8 +132,8 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
 static int find_plant(const char *name)
 {
     static const char *const names[PLANTS] = {
-        "",           "no-rewrites", "all-own",      "no-in-flight", "no-undo",
-        "own-erased", "no-parts",    "false-stored", "stale-point",  "first-page"};
+        "",         "no-rewrites",  "all-own",     "no-in-flight", "no-undo", "own-erased",
+        "no-parts", "false-stored", "stale-point", "first-page",   "no-tag"};
     const char *failure = NULL;
     for (enum plant plant = PLANT_NONE + 1; plant < PLANTS; plant++) {
         uint64_t seed = 0;

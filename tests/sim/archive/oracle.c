@@ -162,7 +162,7 @@ void oracle_beside_obstacle(struct world *world)
            entries <= history->last + (history->last / 2) && count <= 30 + (history->last / 8),
            "work that fails or is slow holds up merges or deletions");
     if (world->now_ms - world->obstacle_ms < 3 * IN_FLIGHT_MS_MAX)
-        expect(world, report->upkeep_failing_ms > 0 && report->error[0] != '\0',
+        expect(world, report->error[0] != '\0',
                "upkeep keeps failing, and the report doesn't say so");
 }
 

@@ -53,7 +53,8 @@ static void open_shipper(struct world *world, struct node *node)
                                                           .undo_ms = world->plant == PLANT_NO_UNDO
                                                                          ? 0
                                                                          : (uint64_t)world->undo_ms,
-                                                          .keeps_ms = world->keeps_ms});
+                                                          .keeps_ms = world->keeps_ms,
+                                                          .scrub = {INTERVAL_MS, 0, 65536, 1}});
     plan->listing = cached;
     node->has_shipper = true;
     if (draw(world, 3) == 0) /* the cache is lost */
@@ -102,8 +103,10 @@ static void end_task(struct world *world, struct node *node, struct worker *work
                     world->now_ms);
     plan_check_invariants(&shipper->plan);
     const struct shipper_report report = shipper_report(shipper, world->now_ms);
-    if (node->history == 0 && node->leads_until_ms == INT64_MAX)
+    if (node->history == 0 && node->leads_until_ms == INT64_MAX) {
         oracle_on_report(world, &report.bucket);
+        health_on_report(world, &report);
+    }
     (void)dispatch_finish(&node->dispatch, &worker->task, &worker->step, &report);
     worker->is_busy = false;
 }
@@ -149,6 +152,11 @@ static void begin_step(struct world *world, struct node *node, struct worker *wo
     case STEP_LIST:
         world->lists++;
         list_page(world, worker, false);
+        break;
+    case STEP_FETCH:
+        world->fetches++;
+        if (health_fetch(world, &step->object) == DAMAGE_UNREADABLE)
+            worker->err = ERR_IO;
         break;
     case STEP_LOCATE:
     case STEP_CHECK_RETENTION:
@@ -254,6 +262,9 @@ static void end_step(struct world *world, struct node *node, struct worker *work
         tell_rewrites(world, node);
         plan_on_compared(plan, step, &worker->reading);
         break;
+    case STEP_FETCH:
+        plan_on_fetched(plan, step, health_fetch(world, &step->object), step->object.size, now_ms);
+        break;
     case STEP_DELETE:
         plan_on_deleted(plan, step);
         break;
@@ -284,8 +295,12 @@ static void list_page(struct world *world, struct worker *worker, bool is_last)
                        draw(world, world->histories[0].last + 1));
     for (size_t i = 0; i < stored_count(world); i++) {
         const struct stored *stored = stored_at(world, i);
-        if ((strcmp(stored->name, worker->listed_to) > 0) == is_last)
+        if ((strcmp(stored->name, worker->listed_to) > 0) != is_last)
+            continue;
+        struct listed *object =
             listing_collect(&worker->listing, stored->name, 1, stored->stored_ms);
+        if (object != NULL) /* some storages don't tell */
+            object->is_cold = stored->damage == DAMAGE_COLD && world->keeps_ms == 0;
     }
 }
 

@@ -4,6 +4,7 @@
 #pragma once
 
 #include "archived/core/rounds.h"
+#include "proto/recovery_point.h"
 
 #define ENTRIES_MAX      2000U
 #define REPLICAS         3U
@@ -27,6 +28,7 @@ enum plant {
     PLANT_FALSE_STORED, /* a failed put counts as stored */
     PLANT_STALE_POINT,  /* a leader claims to be sure of a commit index that is old */
     PLANT_FIRST_PAGE,   /* each page of versions counts as the last */
+    PLANT_NO_TAG,       /* a corrupt object is read back without an error */
     PLANTS
 };
 
@@ -71,6 +73,7 @@ struct stored {
     unsigned history;
     struct edition edition;
     int64_t stored_ms;
+    enum damage damage;
 };
 
 struct old_version {
@@ -143,7 +146,10 @@ struct world {
     enum versioning versioning;
     struct buf old_versions;       /* struct old_version, also those that have expired */
     int64_t generation_expires_ms; /* the versions of a removed one */
-    uint64_t puts, lists, version_lists;
+    uint64_t puts, lists, version_lists, fetches;
+    bool has_frozen;
+    struct recovery_point point;
+    int64_t point_told_ms, faults_until_ms;
     uint64_t confirmed_idx; /* the highest erasure that a leader has called gone */
 };
 
@@ -192,6 +198,12 @@ void storage_turn(struct world *world);
 void versions_init(struct world *world);
 void versions_on_removed(struct world *world, const struct stored *stored);
 void versions_list(struct world *world, const char *after, struct version_page *page);
+
+/* --- health.c --- */
+void health_damage(struct world *world);
+enum damage health_fetch(const struct world *world, const struct object_name *name);
+void health_on_report(struct world *world, const struct shipper_report *report);
+void health_at_rest(struct world *world);
 
 /* --- oracle.c --- */
 void oracle_on_change(struct world *world);

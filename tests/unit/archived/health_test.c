@@ -1,0 +1,168 @@
+/* The cluster's recovery point, and what a node concludes from a peer's object. */
+#include "archived/core/peer.h"
+#include "common/position.h"
+#include "proto/recovery_point.h"
+#include "tests/unit/run.h"
+
+#define WALL_MS UINT64_C(1800000000000) /* at the monotonic time 0 */
+#define DAY_MS  86400000
+
+/* What the leader of one bucket tells. Node i leads bucket i. */
+struct leader {
+    uint64_t position, lag_ms;
+    bool is_away, is_unreadable, is_split;
+};
+
+static uint64_t position_at(int64_t ms)
+{
+    return (WALL_MS + (uint64_t)ms) * POSITIONS_PER_MS;
+}
+
+static void tell(struct recovery_point *point, int64_t now_ms, struct leader one,
+                 struct leader other)
+{
+    const struct leader leaders[] = {one, other};
+    struct buf nodes = {0};
+    for (unsigned i = 0; i < 2; i++) {
+        struct buf bucket = {0};
+        struct buf checks = {0};
+        struct buf note = {0};
+        rec_pack_shipped_bucket(
+            &bucket, &(struct rec_shipped_bucket){.bucket = i,
+                                                  .state = ARCHIVE_SHIPS,
+                                                  .position = leaders[i].position,
+                                                  .is_unreadable = leaders[i].is_unreadable});
+        rec_pack_archive_checks(&checks,
+                                &(struct rec_archive_checks){.is_split = leaders[i].is_split});
+        rec_pack_archive_note(&note, &(struct rec_archive_note){.lag_ms = leaders[i].lag_ms,
+                                                                .buckets = buf_span(&bucket),
+                                                                .checks = buf_span(&checks)});
+        rec_pack_report_node(&nodes, &(struct rec_report_node){.node = i,
+                                                               .alive = !leaders[i].is_away,
+                                                               .note = buf_span(&note)});
+        buf_release(&bucket);
+        buf_release(&checks);
+        buf_release(&note);
+    }
+    recovery_point_on_cluster(point, &(struct msg_cluster_reply){.nodes = buf_span(&nodes)}, 2,
+                              now_ms, WALL_MS + (uint64_t)now_ms);
+    buf_release(&nodes);
+}
+
+/* Of a store whose last event is a day old. The point is at 1000. */
+static struct recovery_point idle_point(struct leader *ret_leader)
+{
+    struct recovery_point point;
+    *ret_leader = (struct leader){.position = position_at(-DAY_MS)};
+    recovery_point_init(&point, 0);
+    tell(&point, 500, *ret_leader, *ret_leader);
+    ck_assert_int_eq(point.state, RECOVERY_UNKNOWN);
+    recovery_point_on_position(&point, ret_leader->position, 1000);
+    tell(&point, 1100, *ret_leader, *ret_leader);
+    ck_assert(point.state == RECOVERY_KNOWN && point.at_ms == 1000);
+    return point;
+}
+
+START_TEST(the_point_waits_for_the_slowest_bucket)
+{
+    struct leader idle;
+    struct recovery_point point = idle_point(&idle);
+    const struct leader ahead = {.position = position_at(90000)};
+    for (int64_t ms = 2000; ms <= 90000; ms += 1000)
+        recovery_point_on_position(&point, position_at(ms), ms);
+    tell(&point, 90100, ahead, idle);
+    ck_assert_int_eq(point.at_ms, 1000);
+    tell(&point, 90200, ahead, (struct leader){.position = position_at(88500)});
+    ck_assert(point.at_ms > 80000 && point.at_ms <= 88000);
+    tell(&point, 90300, ahead, ahead);
+    ck_assert_int_eq(point.at_ms, 90000);
+}
+END_TEST
+
+START_TEST(the_point_stands_still_without_proof)
+{
+    struct leader idle;
+    struct recovery_point point = idle_point(&idle);
+    const struct leader doubtful[] = {{.position = idle.position, .is_away = true},
+                                      {.position = idle.position, .is_unreadable = true},
+                                      {.position = idle.position, .lag_ms = 8100}};
+    recovery_point_on_position(&point, idle.position, 9000);
+    tell(&point, 9100, idle, doubtful[_i]);
+    ck_assert(point.state == RECOVERY_KNOWN && point.at_ms == 1000);
+}
+END_TEST
+
+START_TEST(the_point_goes_back_with_the_cut)
+{
+    struct leader idle;
+    struct recovery_point point = idle_point(&idle);
+    const struct leader away = {.is_away = true};
+    tell(&point, 2000, away, (struct leader){.position = position_at(-2 * (int64_t)DAY_MS)});
+    ck_assert(point.state == RECOVERY_KNOWN && point.at_ms == -2 * (int64_t)DAY_MS);
+    tell(&point, 3000, idle, (struct leader){.position = idle.position, .is_split = true});
+    tell(&point, 4000, idle, (struct leader){0});
+    ck_assert(point.state == RECOVERY_NONE && point.at_ms == 3000);
+}
+END_TEST
+
+START_TEST(a_node_that_starts_beside_an_outdated_archive_goes_by_its_cut)
+{
+    struct recovery_point point;
+    const struct leader behind = {.position = position_at(-DAY_MS)};
+    recovery_point_init(&point, 0);
+    recovery_point_on_position(&point, position_at(0), 1000);
+    tell(&point, 20000, behind, behind);
+    ck_assert(point.state == RECOVERY_KNOWN && point.at_ms == -DAY_MS);
+}
+END_TEST
+
+static void offer(struct peer_check *check, uint64_t node, const struct object_name *name)
+{
+    char text[OBJECT_NAME_SIZE];
+    struct buf checks = {0};
+    object_name_print(name, text);
+    rec_pack_archive_checks(&checks, &(struct rec_archive_checks){.sample = span_str(text)});
+    peer_on_reply(check,
+                  &(struct msg_archive_reply){.peer = node, .peer_checks = buf_span(&checks)});
+    buf_release(&checks);
+}
+
+START_TEST(only_another_key_or_storage_splits_the_archive)
+{
+    struct peer_check check = {
+        .config = {.interval_ms = 5000, .bytes_per_s = 8000, .bucket_count = 1}};
+    struct listing listing = {0};
+    const struct peer_result missing = {.damage = DAMAGE_MISSING, .listing = &listing};
+    ck_assert(peer_due_ms(&check) == INT64_MAX);
+    offer(&check, 1, &(struct object_name){.after = 8, .last = 9, .number = 5});
+    const struct peer_sample sample = check.sample;
+    peer_on_result(&check, &sample, &(struct peer_result){.damage = DAMAGE_OTHER_KEY}, 0);
+    ck_assert(check.is_split && strstr(check.error, "node 1 are under another key") != NULL);
+    peer_on_result(&check, &sample, &(struct peer_result){.error = "503"}, 0);
+    ck_assert(check.is_split && peer_due_ms(&check) == 60000);
+    peer_on_result(&check, &sample,
+                   &(struct peer_result){.damage = DAMAGE_CORRUPT, .bytes = 100000}, 0);
+    ck_assert(!check.is_split && check.error[0] == '\0' && peer_due_ms(&check) == 100000);
+    listing_insert(&listing, &(struct listed){.name = {.last = 8, .number = 4}});
+    peer_on_result(&check, &sample, &missing, 0);
+    ck_assert(check.is_split);
+    offer(&check, 2, &sample.name);
+    peer_on_result(&check, &sample, &missing, 0);
+    ck_assert(!check.is_split);
+    listing_insert(&listing, &(struct listed){.name = {.last = 9, .number = 6}});
+    peer_on_result(&check, &check.sample, &missing, 0);
+    ck_assert(!check.is_split);
+    listing_release(&listing);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("archive_health");
+    tcase_add_test(tcase, the_point_waits_for_the_slowest_bucket);
+    tcase_add_loop_test(tcase, the_point_stands_still_without_proof, 0, 3);
+    tcase_add_test(tcase, the_point_goes_back_with_the_cut);
+    tcase_add_test(tcase, a_node_that_starts_beside_an_outdated_archive_goes_by_its_cut);
+    tcase_add_test(tcase, only_another_key_or_storage_splits_the_archive);
+    return run_case(tcase);
+}
