@@ -39,7 +39,7 @@ TOUCHES = [
     ("netd/routing/*", f"{NETD} cluster crash"),
     ("netd/*", NETD),
     ("supervisor/*", "unit wire promises crash upgrade symbols"),
-    ("archived/*", "unit sim fuzz wire:archive promises upgrade cluster symbols"),
+    ("archived/*", "unit sim fuzz wire:archive crash promises upgrade cluster symbols"),
     ("deploy/common.sh", None),
     ("deploy/packages.txt", None),
     ("deploy/example-flights", "example"),

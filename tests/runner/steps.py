@@ -89,6 +89,7 @@ def full() -> list[Step]:
         on(RELEASE, "crash-syscalls", SCENARIOS, "tests/crash/syscalls", load=WAITING),
         on(RELEASE, "crash-supervisor", SCENARIOS, f"tests/crash/supervisor {seed}", load=WAITING),
         on(RELEASE, "crash-disk-full", SCENARIOS, f"tests/crash/disk_full {seed}", load=WAITING),
+        on(RELEASE, "crash-breakages", SCENARIOS, f"tests/crash/breakages {seed} --port {{port}}", load=WAITING),
         on(RELEASE, "crash-backup", SCENARIOS, "tests/crash/backup --points 20", load=WAITING),
         on(RELEASE, "redis-suite", CASES, "tests/redis/run", load=WAITING),
         on(RELEASE, "platforms-install", SCENARIOS, "tests/platforms/install", load=WAITING),
