@@ -1,0 +1,53 @@
+"""The policies of docs/operate/s3.md, as MinIO enforces them on sessions of its STS."""
+
+import json
+import re
+import urllib.parse
+from pathlib import Path
+
+import pytest
+from botocore.auth import SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
+from support import s3
+from support.archive import state_of
+from support.node import ROOT
+from test_archive_erasure import wait_reason
+from test_archive_s3 import erase_some, wait_error
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(not s3.program_of("minio"), reason="minio isn't installed")]
+URL = "s3://my-bucket/shop"
+
+
+def write_session(server, policy, path):
+    form = urllib.parse.urlencode({"Action": "AssumeRole", "Version": "2011-06-15", "Policy": json.dumps(policy)})
+    headers = {"Content-Type": "application/x-www-form-urlencoded"}
+    request = AWSRequest("POST", f"http://127.0.0.1:{server.port}/", headers, form.encode())
+    SigV4Auth(Credentials(s3.ACCESS_KEY, s3.SECRET_KEY), "sts", "us-east-1").add_auth(request)
+    reply = server.send("POST", "/", form.encode(), dict(request.headers)).body.decode()
+    names = {"AccessKeyId": "access_key_id", "SecretAccessKey": "secret_access_key", "SessionToken": "session_token"}
+    path.write_text("".join(f"aws_{name}={re.findall(f'<{tag}>(.*?)<', reply)[0]}\n" for tag, name in names.items()))
+    return path
+
+
+def test_the_printed_policy_is_enough_and_read_only_credentials_restore(start, tmp_path, next_port):
+    page = Path(ROOT, "docs/operate/s3.md").read_text()
+    policy = json.loads(re.findall(r"```json.*?\n(.*?)```", page, re.DOTALL)[0])
+    with s3.Server("minio", tmp_path / "s3", next_port) as server:
+        server.ok("PUT", "/my-bucket")
+        path = write_session(server, policy, tmp_path / "credentials")
+        config = server.config("my-bucket") | {"archive.url": URL, "archive.credentials_file": path}
+        node, _ = erase_some(start, server, config | {"archive.interval_ms": 50}, keeps_versions=True)
+        wait_reason(node, "a lifecycle rule must expire them")
+        assert state_of(node)["errors"] == []
+        node.stop()
+
+        for statement in policy["Statement"]:
+            statement["Action"] = list({"s3:ListBucket", "s3:GetObject"} & set(statement["Action"]))
+        write_session(server, policy, path)
+        keys = server.keys("my-bucket")
+        node.cli("restore", URL, "-d", str(tmp_path / "drill"))
+        with node.start().client() as client:
+            client.ok("XADD", "order-1", "*", "event_name", "Placed")
+        wait_error(node, "AccessDenied")
+        assert server.keys("my-bucket") == keys
