@@ -19,6 +19,8 @@ bool lineage_step(struct plan *plan, struct step *step);
 bool lineage_allows_writes(const struct plan *plan);
 /* The last entry in an object of this log. */
 uint64_t lineage_end(const struct plan *plan);
+/* Where an object begins that ends at this entry, or continues from it. */
+uint64_t lineage_continue_from(const struct plan *plan, uint64_t idx);
 enum archive_state lineage_state(const struct plan *plan);
 
 /* --- upkeep.c: fewer and smaller objects --- */

@@ -3,9 +3,13 @@
  *
  * An object is of this log if its last chain is the one that the log has at that entry, or the one
  * with which a later object of this log begins. An object beyond the commit index is foreign once
- * the leader has confirmed, after the listing, that nothing further was committed. */
+ * the leader has confirmed, after the listing, that nothing further was committed.
+ *
+ * The chains in a name are hidden by its key, so they are compared only under that key. An object
+ * whose key this node lacks is foreign. */
 #include "archived/core/internal.h"
 
+static bool has_key(const struct plan *plan, const struct listed *object);
 static bool is_settled(const struct plan *plan);
 static void judge_by_successors(const struct listing *listing, struct listed *object);
 static void judge(struct listed *object, uint64_t chain);
@@ -19,17 +23,19 @@ bool lineage_step(struct plan *plan, struct step *step)
         struct listed *object = listing_at(listing, i);
         if (object->lineage != LINEAGE_UNKNOWN)
             continue;
-        if (object->name.key_id != plan->config.key_id || object->name.last == 0)
+        if (!has_key(plan, object) || object->name.last == 0)
             object->lineage = LINEAGE_FOREIGN;
         else
             judge_by_successors(listing, object);
-        if (object->name.key_id != plan->config.key_id)
+        if (!has_key(plan, object))
             plan->finding = (struct finding){
                 .damage = DAMAGE_OTHER_KEY, .object = object->name, .found_ms = step->begun_ms};
         if (object->lineage != LINEAGE_UNKNOWN)
             continue;
-        if (object->name.last <= plan->log.commit_idx)
+        if (object->name.last <= plan->log.commit_idx) {
+            step->key_id = object->name.key_id;
             return step_propose(step, STEP_LOCATE, object->name.last - 1, object->name.last);
+        }
         /* Otherwise it may be that of a later leader. */
         if (plan->log.confirmed_ms >= plan->listed_ms)
             object->lineage = LINEAGE_FOREIGN;
@@ -45,7 +51,7 @@ void plan_on_located(struct plan *plan, const struct step *step, uint64_t chain)
     const size_t end = listing_first_from(listing, step->last + 1);
     for (size_t i = listing_first_reaching(listing, step->after); i < end; i++) {
         struct listed *object = listing_at(listing, i);
-        if (object->name.last == step->last && object->name.key_id == plan->config.key_id)
+        if (object->name.last == step->last && object->name.key_id == step->key_id)
             judge(object, chain);
     }
 }
@@ -53,6 +59,16 @@ void plan_on_located(struct plan *plan, const struct step *step, uint64_t chain)
 bool lineage_allows_writes(const struct plan *plan)
 {
     return plan->state == PLAN_JOINED && is_settled(plan);
+}
+
+static bool has_key(const struct plan *plan, const struct listed *object)
+{
+    const struct span ids = plan->config.old_key_ids;
+    for (size_t at = 0; at < ids.len; at += sizeof(uint64_t)) {
+        if (load_u64(ids.ptr + at) == object->name.key_id)
+            return true;
+    }
+    return object->name.key_id == plan->config.key_id;
 }
 
 static bool is_settled(const struct plan *plan)
@@ -77,6 +93,23 @@ uint64_t lineage_end(const struct plan *plan)
     return end;
 }
 
+/* The new object may be empty, and then takes its chain from one that ends at the same entry. If
+ * only old keys have that chain, it repeats the entry instead. */
+uint64_t lineage_continue_from(const struct plan *plan, uint64_t idx)
+{
+    const struct listing *listing = &plan->listing;
+    if (idx == 0)
+        return 0;
+    const size_t end = listing_first_from(listing, idx + 1);
+    for (size_t i = listing_first_reaching(listing, idx - 1); i < end; i++) {
+        const struct listed *object = listing_at(listing, i);
+        if (object->lineage == LINEAGE_OWN && object->name.last == idx &&
+            object->name.key_id == plan->config.key_id)
+            return idx;
+    }
+    return idx - 1;
+}
+
 enum archive_state lineage_state(const struct plan *plan)
 {
     enum archive_state state = ARCHIVE_SHIPS;
@@ -84,7 +117,7 @@ enum archive_state lineage_state(const struct plan *plan)
         const struct listed *object = listing_at(&plan->listing, i);
         if (object->lineage != LINEAGE_FOREIGN)
             continue;
-        if (plan->state == PLAN_BLOCKED && object->name.key_id != plan->config.key_id)
+        if (plan->state == PLAN_BLOCKED && !has_key(plan, object))
             return ARCHIVE_OTHER_KEY;
         state = plan->state == PLAN_BLOCKED ? ARCHIVE_BLOCKED : ARCHIVE_FORKED;
     }
@@ -96,8 +129,9 @@ static void judge_by_successors(const struct listing *listing, struct listed *ob
     for (size_t i = listing_first_from(listing, object->name.last);
          i < listing_count(listing) && listing_at(listing, i)->name.after == object->name.last;
          i++) {
-        if (listing_at(listing, i)->lineage == LINEAGE_OWN) {
-            judge(object, listing_at(listing, i)->name.after_chain);
+        const struct listed *next = listing_at(listing, i);
+        if (next->lineage == LINEAGE_OWN && next->name.key_id == object->name.key_id) {
+            judge(object, next->name.after_chain);
             return;
         }
     }

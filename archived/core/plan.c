@@ -86,6 +86,7 @@ struct step plan_next(struct plan *plan, unsigned slot, bool is_urgent, int64_t 
     struct step step = {.slot = slot,
                         .is_urgent = is_urgent,
                         .erased_idx = plan->log.erased_idx,
+                        .key_id = plan->config.key_id,
                         .begun_ms = now_ms,
                         .until_ms = INT64_MAX};
     ASSERT(plan->running[slot].kind == STEP_WAIT);
@@ -129,7 +130,8 @@ static bool ship_step(struct plan *plan, struct step *step)
             step->ships = true;
             step->cut = *cut;
             step->settled_by_idx = max_u64(end, cut->first_idx);
-            return step_propose(step, STEP_WRITE, end, step->settled_by_idx);
+            return step_propose(step, STEP_WRITE, lineage_continue_from(plan, end),
+                                step->settled_by_idx);
         }
         end_cut(plan);
     }
@@ -197,6 +199,7 @@ bool plan_on_read(struct plan *plan, const struct step *step, struct reading *re
 {
     struct object_name *name = &reading->name;
     ASSERT(plan->state == PLAN_JOINED && name->after <= name->last);
+    ASSERT(step->key_id == plan->config.key_id);
     if (plan->running[step->slot].is_outdated) /* nobody knows which edition was read */
         return false;
     /* The prepare was settled before it was emptied, so the next cut has its parts. */
@@ -206,6 +209,8 @@ bool plan_on_read(struct plan *plan, const struct step *step, struct reading *re
             plan->cut = plan->next_cut = (struct cut){0};
         return false;
     }
+    if (object_is_empty(name) && lineage_continue_from(plan, name->last) != name->last)
+        return false; /* the object that had its chain is deleted */
     name->position = step->ships && reading->is_complete ? step->cut.position : 0;
     name->number = ++plan->number;
     name->level = step->level;
@@ -225,7 +230,7 @@ static void take_known(const struct plan *plan, struct object_name *name)
         if (other->lineage != LINEAGE_OWN || other->name.last != name->last)
             continue;
         name->position = max_u64(name->position, other->name.position);
-        if (object_is_empty(name))
+        if (object_is_empty(name) && other->name.key_id == name->key_id)
             name->after_chain = name->last_chain = other->name.last_chain;
     }
 }

@@ -28,6 +28,7 @@ struct plan_config {
     uint64_t interval_ms;      /* the unit of the pauses after failures */
     uint64_t undo_ms, keeps_ms;
     uint64_t key_id;
+    struct span old_key_ids; /* uint64_t: objects with these keys are encrypted again */
     struct scrub_config scrub;
 };
 
@@ -93,6 +94,7 @@ struct step {
     uint64_t settled_by_idx;
     bool ships;
     uint64_t level;
+    uint64_t key_id; /* the chains and the hash of a reading are under this key */
     struct object_name object;
     struct marker_name marker;
     enum scrub_reader reader;

@@ -39,6 +39,7 @@ void shipper_init(struct bucket_shipper *shipper, const struct shipper_config *c
                                                 .undo_ms = config->undo_ms,
                                                 .keeps_ms = config->keeps_ms,
                                                 .key_id = config->key_id,
+                                                .old_key_ids = config->old_key_ids,
                                                 .scrub = config->scrub}};
     if (config->scrub.pass_ms == 0)
         shipper->plan.config.scrub.pass_ms = LIST_INTERVALS * unit_ms;

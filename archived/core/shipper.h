@@ -11,6 +11,7 @@ struct shipper_config {
     uint32_t bucket;
     uint64_t interval_ms, undo_ms, keeps_ms;
     uint64_t key_id;
+    struct span old_key_ids;   /* see struct plan_config; they outlive the shipper */
     struct scrub_config scrub; /* its pass_ms may be 0, for the default */
 };
 

@@ -8,6 +8,7 @@
  * 3. Merge a run of small adjacent objects: upload their entries as one object of the next level.
  * 4. Compare the objects whose entries compaction may have changed.
  * 5. Replace an object that has erased content, or that has shrunk by a quarter.
+ * 6. Replace an object that has an old key, so that this key can be retired.
  *
  * Merges and replacements read the log, never the archive. They only add an object of higher rank,
  * and leave the deleting to step 1. Each step skips the objects that work.c keeps from it.
@@ -40,6 +41,7 @@ static void assert_deletable(const struct plan *plan, const struct listed *objec
 static bool compare_step(const struct plan *plan, struct step *step, uint64_t below_idx);
 static bool merge_step(const struct plan *plan, struct step *step);
 static bool replace_step(const struct plan *plan, struct step *step);
+static bool rekey_step(const struct plan *plan, struct step *step);
 static uint64_t cover_end(const struct listing *listing, const struct listed *object,
                           struct cover cover);
 
@@ -63,7 +65,7 @@ bool upkeep_rewrite_step(struct plan *plan, struct step *step)
     const uint64_t changed_idx = max_u64(plan->log.erased_idx, plan->log.rewritten_idx);
     return compare_step(plan, step, 0) || (!plan->rewrites_wait && merge_step(plan, step)) ||
            compare_step(plan, step, changed_idx) ||
-           (!plan->rewrites_wait && replace_step(plan, step));
+           (!plan->rewrites_wait && (replace_step(plan, step) || rekey_step(plan, step)));
 }
 
 /* --- Deleting --- */
@@ -81,7 +83,8 @@ bool upkeep_delete_step(struct plan *plan, struct step *step)
             continue;
         step->object = *name;
         if (object == latest) /* an empty object takes over its cut */
-            return step_propose(step, STEP_WRITE, name->last, name->last);
+            return step_propose(step, STEP_WRITE, lineage_continue_from(plan, name->last),
+                                name->last);
         assert_deletable(plan, object);
         return step_propose(step, STEP_DELETE, name->after, name->last);
     }
@@ -189,6 +192,7 @@ static bool compare_step(const struct plan *plan, struct step *step, uint64_t be
             (object->name.after < below_idx || overlaps(listing, i)) &&
             work_may_take(plan, WORK_REWRITE, object)) {
             step->object = object->name;
+            step->key_id = object->name.key_id;
             return step_propose(step, STEP_COMPARE, object->name.after, object->name.last);
         }
     }
@@ -221,6 +225,26 @@ static bool replace_step(const struct plan *plan, struct step *step)
         const bool has_shrunk = object->local_size <= name->size - (name->size / 4);
         const uint64_t after = uncovered_from(listing, i);
         if (after < name->last && (has_shrunk || listed_clean_idx(object) < plan->log.erased_idx)) {
+            step->level = name->level;
+            return step_propose(step, STEP_WRITE, after, name->last);
+        }
+    }
+    return false;
+}
+
+/* An empty object stays only for its cut, which any new one with the same end takes over. */
+static bool rekey_step(const struct plan *plan, struct step *step)
+{
+    const struct listing *listing = &plan->listing;
+    for (size_t i = 0; i < listing_count(listing) && plan->config.old_key_ids.len > 0; i++) {
+        const struct listed *object = listing_at(listing, i);
+        const struct object_name *name = &object->name;
+        if (object->lineage != LINEAGE_OWN || name->key_id == plan->config.key_id ||
+            !work_may_take(plan, WORK_REWRITE, object))
+            continue;
+        const uint64_t after = object_is_empty(name) ? name->last - 1 : uncovered_from(listing, i);
+        if (object_is_empty(name) ? object == listing_latest_cut(listing, UINT64_MAX)
+                                  : after < name->last) {
             step->level = name->level;
             return step_propose(step, STEP_WRITE, after, name->last);
         }

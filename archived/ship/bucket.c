@@ -74,12 +74,15 @@ struct bucket_io *bucket_io_new(const struct bucket_env *env, uint32_t bucket,
     ASSERT(io != NULL);
     io->env = env;
     io->lock = lock;
+    for (const struct archive_key *old = key->next; old != NULL; old = old->next)
+        BUF_PUSH(uint64_t, &io->old_key_ids, old->id);
     shipper_init(&io->shipper,
                  &(struct shipper_config){.bucket = bucket,
                                           .interval_ms = config->archive.interval_ms,
                                           .undo_ms = config->archive.undo_ms,
                                           .keeps_ms = config->archive.storage_keeps_ms,
                                           .key_id = key->id,
+                                          .old_key_ids = buf_span(&io->old_key_ids),
                                           .scrub = fetch_budget(config)});
     local_open(&io->log, config, &env->cluster_id, bucket);
     return io;
@@ -90,6 +93,7 @@ void bucket_io_free(struct bucket_io *io)
     if (io->has_compared)
         write_cache(io);
     shipper_release(&io->shipper);
+    buf_release(&io->old_key_ids);
     local_close(&io->log);
     free(io);
 }
@@ -196,7 +200,7 @@ static enum err read_entries(struct bucket_io *io, const struct step *step, stru
                              struct buf *object, struct reading *reading,
                              struct wal_point *ret_before)
 {
-    const struct archive_key *key = &storage->access->key;
+    const struct archive_key *key = archive_key_find(&storage->access->key, step->key_id);
     struct object_writer writer;
     struct local_reading local = {.step = step,
                                   .bytes_max = object != NULL ? io->shipper.plan.config.object_bytes

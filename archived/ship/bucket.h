@@ -20,6 +20,7 @@ struct bucket_io {
     const struct bucket_env *env;
     pthread_mutex_t *lock;
     struct bucket_shipper shipper;
+    struct buf old_key_ids; /* uint64_t */
     struct local_log log;
     bool has_compared; /* since the cache was written */
     int64_t cached_ms;

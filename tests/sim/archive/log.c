@@ -58,9 +58,9 @@ bool log_has_content(const struct entry *entry, struct edition edition)
            (entry->trimmed_by == 0 || entry->trimmed_by > edition.trimmed_idx);
 }
 
-uint64_t log_chain(const struct world *world, unsigned history, uint64_t idx)
+uint64_t log_chain(const struct world *world, unsigned history, uint64_t idx, uint64_t key_id)
 {
-    return mix((2 * idx) + (idx > world->histories[history].shared_idx ? history : 0));
+    return mix((2 * idx) + (idx > world->histories[history].shared_idx ? history : 0)) ^ key_id;
 }
 
 struct reading log_read(const struct world *world, const struct node *node, const struct step *step)
@@ -83,7 +83,8 @@ struct reading log_read(const struct world *world, const struct node *node, cons
             name->size + size > node->shipper.plan.config.object_bytes)
             break;
         name->size += size;
-        name->hash[0] = mix(name->hash[0] + log_chain(world, node->history, ++name->last) + size);
+        name->hash[0] =
+            mix(name->hash[0] + log_chain(world, node->history, ++name->last, step->key_id) + size);
         if (!has_content)
             settled_by = max_u64(settled_by, entry->settled_by);
     }
@@ -91,8 +92,8 @@ struct reading log_read(const struct world *world, const struct node *node, cons
     reading.lacks_parts =
         settled_by > max_u64(name->last, step->settled_by_idx) && world->plant != PLANT_NO_PARTS;
     if (!object_is_empty(name)) {
-        name->after_chain = log_chain(world, node->history, name->after);
-        name->last_chain = log_chain(world, node->history, name->last);
+        name->after_chain = log_chain(world, node->history, name->after, step->key_id);
+        name->last_chain = log_chain(world, node->history, name->last, step->key_id);
     }
     return reading;
 }

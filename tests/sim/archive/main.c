@@ -91,12 +91,18 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
     world->keeps_ms = draw(world, 3) == 0 ? 200000 : 0;
     world->obstacle = draw(world, 2) == 0 ? OBSTACLE_NONE : (enum obstacle)draw(world, OBSTACLES);
     world->obstacle_hangs = draw(world, 2) == 0;
+    world->rotates_keys = draw(world, 4) == 0;
     versions_init(world);
     while (world->histories[0].position < 2)
         log_append(world, &world->histories[0]);
     node_lead(world, &world->nodes[0]);
     run_for(world, FAULTS_MS);
     world->has_faults = false;
+    if (world->rotates_keys) {          /* the last restart brings the new key */
+        world->histories[0].position++; /* of another bucket, so the cut may have no new entry */
+        node_exit(&world->nodes[world->leader]);
+        node_lead(world, &world->nodes[world->leader]);
+    }
     if (world->obstacle != OBSTACLE_NONE && !world->has_fork && !world->has_losses) {
         world->has_appends = true;
         run_for(world, CALM_MS);

@@ -113,6 +113,11 @@ void oracle_on_put(struct world *world, const struct stored *stored)
         entry->had_content |= entry->emptied_ms == 0;
     }
     history->latest_cut = max_u64(history->latest_cut, stored->object.position);
+    expect(world,
+           stored->object.last == 0 ||
+               stored->object.last_chain ==
+                   log_chain(world, stored->history, stored->object.last, stored->object.key_id),
+           "an object's chain isn't that of its log under its key");
     if (stored->object.position != 0)
         check_cut(world, stored);
     check_parts(world);
@@ -183,6 +188,7 @@ void oracle_at_rest(struct world *world)
         const struct stored *stored = stored_at(world, i);
         listing_collect(&listing, stored->name, 1, 0);
         entries += stored->object.last - stored->object.after;
+        expect(world, stored->object.key_id != OLD_KEY_ID, "an object keeps the old key");
     }
     listing_sort(&listing);
     uint64_t idx = 0;

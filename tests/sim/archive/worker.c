@@ -47,14 +47,18 @@ int64_t worker_turn(struct world *world, struct node *node)
 
 static void open_shipper(struct world *world, struct node *node)
 {
+    static const uint64_t key_ids[] = {OLD_KEY_ID, KEY_ID};
+    const bool has_old_key = world->rotates_keys && world->has_faults && draw(world, 2) == 0;
     struct plan *plan = &node->shipper.plan;
     const struct listing cached = plan->listing;
-    shipper_init(&node->shipper, &(struct shipper_config){.interval_ms = INTERVAL_MS,
-                                                          .undo_ms = world->plant == PLANT_NO_UNDO
-                                                                         ? 0
-                                                                         : (uint64_t)world->undo_ms,
-                                                          .keeps_ms = world->keeps_ms,
-                                                          .scrub = {INTERVAL_MS, 0, 65536, 1}});
+    shipper_init(&node->shipper,
+                 &(struct shipper_config){
+                     .interval_ms = INTERVAL_MS,
+                     .undo_ms = world->plant == PLANT_NO_UNDO ? 0 : (uint64_t)world->undo_ms,
+                     .keeps_ms = world->keeps_ms,
+                     .key_id = has_old_key ? OLD_KEY_ID : KEY_ID,
+                     .old_key_ids = span_of(key_ids, world->rotates_keys ? sizeof key_ids : 0),
+                     .scrub = {INTERVAL_MS, 0, 65536, 1}});
     plan->listing = cached;
     node->has_shipper = true;
     if (draw(world, 3) == 0) /* the cache is lost */
@@ -247,7 +251,7 @@ static void end_step(struct world *world, struct node *node, struct worker *work
         plan_on_listed(plan, step, &worker->listing, now_ms);
         break;
     case STEP_LOCATE:
-        plan_on_located(plan, step, log_chain(world, node->history, step->last));
+        plan_on_located(plan, step, log_chain(world, node->history, step->last, step->key_id));
         for (size_t i = 0; i < listing_count(&plan->listing) && world->plant == PLANT_ALL_OWN;
              i++) {
             if (listing_at(&plan->listing, i)->name.last == step->last)

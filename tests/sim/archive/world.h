@@ -14,6 +14,8 @@
 #define IN_FLIGHT_MS_MAX 60000
 #define OBSTACLE_IDX     20U
 #define OWN_FOLDER       "20261230-052737-ffffff/00001/"
+#define OLD_KEY_ID       1U
+#define KEY_ID           3U
 #define UNDO_MS          600000
 
 /* Each is a mistake of the core's caller, or a wrong setting, which the oracles must find. */
@@ -131,6 +133,7 @@ struct world {
     bool has_faults, has_fork, has_deletions, has_losses;
     bool has_laggards; /* only leaders compact, and lead long enough to confirm it */
     bool has_appends;
+    bool rotates_keys; /* while faults last, each start of archived takes either key */
     enum obstacle obstacle;
     bool obstacle_hangs; /* its requests fail only after a long time */
     int64_t obstacle_ms; /* when it last made one fail */
@@ -178,7 +181,7 @@ static inline struct stored *stored_at(const struct world *world, size_t i)
 void log_append(struct world *world, struct history *history);
 void log_compact(struct world *world, struct node *node);
 bool log_has_content(const struct entry *entry, struct edition edition);
-uint64_t log_chain(const struct world *world, unsigned history, uint64_t idx);
+uint64_t log_chain(const struct world *world, unsigned history, uint64_t idx, uint64_t key_id);
 struct reading log_read(const struct world *world, const struct node *node,
                         const struct step *step);
 
