@@ -5,8 +5,12 @@
  * to its thread while it is running, and to its reader once it is done. */
 #include "archived/tools/fetcher.h"
 
-/* At 30 ms a request, they fetch 1,000 objects a second. S3 allows 5,500 for each prefix. */
-#define THREADS_MAX 32U
+/* At 30 ms a request, they fetch 1,600 objects a second. S3 allows 5,500 for each prefix. */
+#define THREADS_MAX 48U
+/* The pool grows with the downloads that succeed, because a burst of connections can overflow the
+ * backlog of a small server. */
+#define THREADS_AT_FIRST     8U
+#define DOWNLOADS_PER_THREAD 4U
 
 struct fetcher {
     const struct archive *archive;
@@ -17,12 +21,14 @@ struct fetcher {
     unsigned unfinished;               /* These are waiting or running. */
     pthread_t threads[THREADS_MAX];
     unsigned thread_count;
+    uint64_t downloads; /* These have succeeded. */
     bool is_closing;
     /* Once a request has run out of retries, later ones fail with it instead of waiting again. */
     bool has_given_up;
     struct archive_text outage;
 };
 
+static void start_threads(struct fetcher *fetcher);
 static void *serve(void *ctx);
 static void run_fetch(struct fetcher *fetcher, struct storage *storage, struct fetch *fetch);
 static void cancel(struct fetcher *fetcher, struct fetch *fetch);
@@ -75,12 +81,8 @@ bool fetch_queue_add(struct fetch_queue *queue, uint32_t bucket, const struct ob
         TAILQ_INSERT_TAIL(&fetcher->waiting, fetch, in_waiting);
         fetcher->held_objects++;
         fetcher->held_bytes += name->size;
-        if (++fetcher->unfinished > fetcher->thread_count && fetcher->thread_count < THREADS_MAX) {
-            pthread_t *thread = &fetcher->threads[fetcher->thread_count];
-            /* Under a limit on threads, those that run do the work. */
-            fetcher->thread_count += pthread_create(thread, NULL, serve, fetcher) == 0;
-            ASSERT(fetcher->thread_count > 0);
-        }
+        fetcher->unfinished++;
+        start_threads(fetcher);
         pthread_cond_signal(&fetcher->has_work);
     }
     pthread_mutex_unlock(&fetcher->lock);
@@ -124,6 +126,17 @@ void fetch_queue_clear(struct fetch_queue *queue)
         fetch_queue_pop(queue);
 }
 
+/* The caller holds the lock. Under a limit on threads, those that run do all the work. */
+static void start_threads(struct fetcher *fetcher)
+{
+    const uint64_t allowed =
+        min_u64(THREADS_AT_FIRST + (fetcher->downloads / DOWNLOADS_PER_THREAD), THREADS_MAX);
+    while (fetcher->thread_count < min_u64(fetcher->unfinished, allowed) &&
+           pthread_create(&fetcher->threads[fetcher->thread_count], NULL, serve, fetcher) == 0)
+        fetcher->thread_count++;
+    ASSERT(fetcher->thread_count > 0);
+}
+
 static void *serve(void *ctx)
 {
     struct fetcher *fetcher = ctx;
@@ -160,6 +173,8 @@ static void run_fetch(struct fetcher *fetcher, struct storage *storage, struct f
     }
     fetch->state = FETCH_DONE;
     fetcher->unfinished--;
+    fetcher->downloads += fetch->err == ERR_OK;
+    start_threads(fetcher);
     pthread_cond_broadcast(&fetcher->has_result);
 }
 

@@ -133,7 +133,7 @@ def test_errors_are_outlasted_and_announced(server: FolderServer, target: Target
 @pytest.mark.parametrize("command", ["restore", "verify"])
 def test_objects_are_fetched_ahead(server: FolderServer, target: Target, command: str) -> None:
     """None of these objects of one bucket is sent before all are asked for."""
-    names = {path.name for path in with_entries(server.folder, 1)[:10]}
+    names = {path.name for path in with_entries(server.folder, 1)[:5]}
     all_asked = threading.Barrier(len(names), timeout=DEADLINE_S)
 
     def hold(asked: Asked) -> Answer:
