@@ -1,19 +1,19 @@
 # The decisions (checked by tests/check_core_symbols.py).
 archive_core_lib = static_library('archive_core',
   'core/dispatch.c', 'core/erasure.c', 'core/lineage.c', 'core/listing.c', 'core/name.c', 'core/peer.c',
-  'core/plan.c', 'core/repair.c', 'core/rounds.c', 'core/scrub.c', 'core/shipper.c', 'core/upkeep.c',
-  'core/versions.c', 'core/work.c',
+  'core/plan.c', 'core/repair.c', 'core/rounds.c', 'core/scrub.c', 'core/shipper.c',
+  'core/upkeep.c', 'core/versions.c', 'core/work.c',
   include_directories: root, link_with: [proto_lib, common_lib])
 # Formats and files, without a network.
 archive_formats_lib = static_library('archive_formats',
   'object/key.c', 'object/object.c', 'storage/access.c', 'storage/credentials.c', 'storage/reply.c',
-  'storage/retry.c', 'storage/sign.c',
+  'storage/directory.c', 'storage/failure.c', 'storage/retry.c', 'storage/sign.c',
   include_directories: root, dependencies: [crypto, expat, jansson, lz4, threads],
   link_with: [archive_core_lib, bucket_core_lib, common_lib])
 archived = executable('sierradb-archived', 'main.c',
   'ship/bucket.c', 'ship/cache.c', 'ship/daemon.c', 'ship/fetch.c', 'ship/local.c', 'ship/peer_reader.c',
   'ship/workers.c',
-  'storage/directory.c', 'storage/failure.c', 'storage/http.c', 'storage/provider.c', 'storage/renewal.c',
+  'storage/http.c', 'storage/provider.c', 'storage/renewal.c',
   'storage/s3.c', 'storage/storage.c',
   'tools/archive.c', 'tools/check.c', 'tools/fetcher.c', 'tools/forks.c', 'tools/generations.c',
   'tools/journal.c', 'tools/log_writer.c', 'tools/rebuild.c', 'tools/unpack.c',

@@ -60,9 +60,21 @@ static bool sync_folder(struct layout_path folder)
     return finish(fd, fd >= 0 && fsync(fd) == 0);
 }
 
-static bool make_folder(struct layout_path folder)
+/* Whoever makes a bucket's folder syncs both levels above it, since another thread that has made
+ * the generation's may not have got that far. A folder that isn't durable doesn't stay. */
+static bool make_folders(struct layout_path folder)
 {
-    return mkdir(folder.text, 0700) == 0 ? sync_folder(parent_of(folder)) : errno == EEXIST;
+    const struct layout_path generation = parent_of(folder);
+    if (mkdir(generation.text, 0700) != 0 && errno != EEXIST)
+        return false;
+    if (mkdir(folder.text, 0700) != 0)
+        return errno == EEXIST;
+    if (sync_folder(generation) && sync_folder(parent_of(generation)))
+        return true;
+    const int error = errno;
+    (void)rmdir(folder.text);
+    errno = error;
+    return false;
 }
 
 static bool write_file(const char *path, struct span bytes)
@@ -83,8 +95,8 @@ static enum err put(struct storage *storage, const char *key, struct span bytes)
     const struct layout_path folder = parent_of(path);
     char part[sizeof path.text + sizeof PART_SUFFIX];
     (void)snprintf(part, sizeof part, "%s" PART_SUFFIX, path.text);
-    if (make_folder(parent_of(folder)) && make_folder(folder) && write_file(part, bytes) &&
-        rename(part, path.text) == 0 && sync_folder(folder))
+    if (make_folders(folder) && write_file(part, bytes) && rename(part, path.text) == 0 &&
+        sync_folder(folder))
         return ERR_OK;
     const enum err err = fail(storage, "write to", folder);
     (void)unlink(part);
@@ -109,12 +121,14 @@ static enum err get(struct storage *storage, const char *key, uint64_t bytes_max
     return err;
 }
 
-/* Erased content must not come back after a power cut, so the folder is synced. */
+/* Erased content must not come back after a power cut, so the folder is synced. That holds for a
+ * missing file too: an earlier try may have failed at the sync. */
 static enum err remove_file(struct storage *storage, const char *key)
 {
     const struct layout_path path = path_of(storage, key);
     const struct layout_path folder = parent_of(path);
-    if ((unlink(path.text) != 0 || !sync_folder(folder)) && errno != ENOENT)
+    const bool is_unlinked = unlink(path.text) == 0 || errno == ENOENT;
+    if (!is_unlinked || (!sync_folder(folder) && errno != ENOENT))
         return fail(storage, "delete in", folder);
     if (rmdir(folder.text) == 0)
         (void)rmdir(parent_of(folder).text);

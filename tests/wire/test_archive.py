@@ -73,6 +73,13 @@ def test_a_restore_has_all_events(start: Start, archived: Archived) -> None:
     assert "archive" not in node.status() and "\nsierradb_archive_" not in node.cli("metrics", "-d", node.dir).stdout
 
 
+def test_each_object_has_a_salt_of_its_own(archived: Archived) -> None:
+    """With a key, the salt is all that keeps two objects from sharing their AES-GCM key and nonce."""
+    salts = [path.read_bytes()[16:48] for path in objects(archived.url)]
+    assert len(salts) > 4
+    assert len({salt[at : at + 8] for salt in salts for at in range(0, 32, 8)}) == 4 * len(salts)
+
+
 def test_verify_and_list_tell_the_cut_and_change_nothing(archived: Archived) -> None:
     before = objects(archived.url)
     report = json.loads(archived.node.cli("verify", str(archived.url), "--json").stdout)

@@ -1,0 +1,129 @@
+/* A directory as the storage, when the power is cut. This program replaces fsync and fdatasync, and
+ * notes what they make durable: a file's length, or a folder's names. A cut may keep any other
+ * change, or lose it. */
+#include <dirent.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "archived/storage/storage.h"
+#include "common/layout.h"
+#include "tests/unit/run.h"
+
+#define KEY       "initial/00000/object"
+#define CONTENT   "entries"
+#define NOTES_MAX 64U
+
+/* A name in a folder, or with an empty name the length of a file. */
+struct note {
+    ino_t inode;
+    char name[256];
+    uint64_t value;
+};
+
+static struct config config;
+static struct access place = {.config = &config};
+static char root[256];
+static struct note notes[NOTES_MAX];
+static unsigned note_count;
+static unsigned syncs, failing_sync; /* counted from 1; 0: none fails */
+
+/* 0: nothing is durable there. */
+static uint64_t durable(ino_t inode, const char *name)
+{
+    for (unsigned i = 0; i < note_count; i++) {
+        if (notes[i].inode == inode && strcmp(notes[i].name, name) == 0)
+            return notes[i].value;
+    }
+    return 0;
+}
+
+static void add_note(ino_t inode, const char *name, uint64_t value)
+{
+    ck_assert_uint_lt(note_count, NOTES_MAX);
+    notes[note_count] = (struct note){.inode = inode, .value = value};
+    (void)snprintf(notes[note_count++].name, sizeof notes->name, "%s", name);
+}
+
+/* The cut loses all that isn't durable. Returns the object's length; 0: it is missing. */
+static uint64_t length_after_cut(void)
+{
+    struct stat info;
+    ck_assert_int_eq(stat(root, &info), 0);
+    return durable(durable(durable(durable(info.st_ino, "initial"), "00000"), "object"), "");
+}
+
+/* The cut keeps the object's name, but of its content only what is durable. */
+static void check_not_torn(void)
+{
+    struct stat info;
+    if (stat(layout_path(root, KEY).text, &info) == 0)
+        ck_assert_uint_eq(durable(info.st_ino, ""), strlen(CONTENT));
+}
+
+int fsync(int fd)
+{
+    struct stat info;
+    char path[32];
+    check_not_torn();
+    errno = EIO;
+    if (++syncs == failing_sync || fstat(fd, &info) != 0)
+        return -1;
+    for (unsigned i = note_count; i-- > 0;) {
+        if (notes[i].inode == info.st_ino)
+            notes[i] = notes[--note_count];
+    }
+    (void)snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+    DIR *dir = opendir(path);
+    if (dir == NULL) {
+        add_note(info.st_ino, "", (uint64_t)info.st_size);
+        return 0;
+    }
+    for (const struct dirent *entry; (entry = readdir(dir)) != NULL;) {
+        struct stat child;
+        if (stat(layout_path(path, entry->d_name).text, &child) == 0)
+            add_note(info.st_ino, entry->d_name, child.st_ino);
+    }
+    return closedir(dir);
+}
+
+int fdatasync(int fildes)
+{
+    return fsync(fildes);
+}
+
+/* Each sync of a put and a removal fails in one run, and the request is then repeated. */
+START_TEST(what_is_acknowledged_outlasts_a_power_cut)
+{
+    const char *base = getenv("TMPDIR");
+    (void)snprintf(root, sizeof root, "%s/directory-XXXXXX", base != NULL ? base : "/tmp");
+    ck_assert_ptr_nonnull(mkdtemp(root));
+    config.archive.url = root;
+    note_count = syncs = 0;
+    failing_sync = (unsigned)_i;
+    struct storage *storage = directory_open(&place);
+    const struct storage_ops *ops = storage->ops;
+
+    if (ops->put(storage, KEY, span_str(CONTENT)) != ERR_OK)
+        ck_assert_int_eq(ops->put(storage, KEY, span_str(CONTENT)), ERR_OK);
+    check_not_torn();
+    ck_assert_uint_eq(length_after_cut(), strlen(CONTENT));
+
+    if (ops->remove(storage, KEY) != ERR_OK)
+        ck_assert_int_eq(ops->remove(storage, KEY), ERR_OK);
+    ck_assert_uint_eq(length_after_cut(), 0);
+    ck_assert_uint_ge(syncs, failing_sync);
+
+    ops->close(storage);
+    ck_assert_int_eq(rmdir(root), 0);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("archive_directory");
+    tcase_add_loop_test(tcase, what_is_acknowledged_outlasts_a_power_cut, 0, 6);
+    return run_case(tcase);
+}
