@@ -88,7 +88,7 @@ int main(int argc, char **argv)
     struct program program;
     sigset_t signals;
     sigemptyset(&signals);
-    sigaddset(&signals, SIGUSR2);
+    sigaddset(&signals, SIGURG);
     sigprocmask(SIG_BLOCK, &signals, NULL);
     child_init(argc, argv, "archived", &program.args, &program.config, &program.log);
     (void)mallopt(M_MMAP_THRESHOLD, MMAP_BYTES_MIN);

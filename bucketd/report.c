@@ -86,6 +86,7 @@ static void pack_state(const struct bucket_stats *s, const struct replica_state 
         .backup_idx = point->idx,
         .backup_segment = point->segment,
         .backup_offset = point->offset,
+        .reached = s->reached,
     };
     rec_pack_bucketd_state(out, &state);
 }

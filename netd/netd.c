@@ -370,7 +370,11 @@ void netd_on_archive(void *ctx, const struct msg *msg)
 {
     struct netd *netd = ctx;
     if (msg->tag == TAG_node_note) {
-        cluster_set_note(netd->services.cluster, msg->u.node_note.note);
+        cluster_set_note(netd->services.cluster, &msg->u.node_note);
+        return;
+    }
+    if (msg->tag == TAG_stop_intake) {
+        clients_stop(&netd->clients);
         return;
     }
     order_waiter_leave(&netd->position.waiter);
@@ -551,6 +555,9 @@ uint64_t netd_end_turn(struct netd *netd)
     if (format != 0)
         msg_pack_format_needed(supervisor_outbox(netd),
                                &(struct msg_format_needed){.format = format});
+    const struct msg_cut_wanted wanted = {cluster_take_wanted_cut(netd->services.cluster)};
+    if (wanted.position != 0)
+        msg_pack_cut_wanted(supervisor_outbox(netd), &wanted);
     for (struct msg_inquiry_req inquiry; status_take_question(&netd->services, &inquiry);)
         msg_pack_inquiry_req(supervisor_outbox(netd), &inquiry);
     return next_wait_ms(netd);
@@ -587,7 +594,7 @@ static void send_calls(struct netd *netd)
 static void leave_if_quiet(struct netd *netd)
 {
     struct clients *clients = &netd->clients;
-    if (!clients->stopping || netd->has_stopped)
+    if (netd->stop_at_ms == 0 || netd->has_stopped)
         return;
     if (services_now_ms(&netd->services) < netd->stop_at_ms &&
         !(clients_are_quiet(clients) && cluster_flushed(netd->services.cluster)))

@@ -62,6 +62,43 @@ struct rec_archive_checks archive_checks_of(struct span checks)
                                                              : (struct rec_archive_checks){0};
 }
 
+struct rec_archive_stop archive_stop_of(struct span stop)
+{
+    struct rec_archive_stop read;
+    return rec_next_archive_stop(&stop, &read) == ERR_OK ? read : (struct rec_archive_stop){0};
+}
+
+const char *archive_stop_obstacle_text(uint64_t obstacle)
+{
+    switch (obstacle) {
+    case STOP_OBSTACLE_POSITIONS:
+        return "positions are off, so there is no consistent cut";
+    case STOP_OBSTACLE_QUORUM:
+        return "there is no quorum for a last cut";
+    case STOP_OBSTACLE_LEADER:
+        return "a bucket's leader doesn't upload to this archive: see `sierradb cluster status`";
+    default:
+        return NULL;
+    }
+}
+
+bool archive_stop_is_complete(const struct rec_archive_stop *stop, uint64_t last_position)
+{
+    const bool others_go_on = stop->position != 0 && !stop->ends_store;
+    return stop->cut != 0 && stop->cut >= max_u64(stop->position, others_go_on ? 0 : last_position);
+}
+
+bool archive_is_split(const struct msg_cluster_reply *cluster)
+{
+    struct rec_report_node node;
+    for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
+        const struct rec_archive_note note = archive_note_of(node.note);
+        if (node.alive && archive_checks_of(note.checks).is_split && note.buckets.len > 0)
+            return true;
+    }
+    return false;
+}
+
 bool archive_is_on(const struct msg_cluster_reply *cluster)
 {
     struct rec_report_node node;

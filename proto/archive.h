@@ -26,6 +26,14 @@ enum archive_wait {
     ARCHIVE_WAIT_EXPIRY, /* the storage lists old versions that may have the content */
 };
 
+/* Why a stop can't expect a further cut. Nodes exchange these, too. */
+enum stop_obstacle {
+    STOP_OBSTACLE_NONE,
+    STOP_OBSTACLE_POSITIONS,
+    STOP_OBSTACLE_QUORUM,
+    STOP_OBSTACLE_LEADER,
+};
+
 enum archive_prefix { ARCHIVE_PREFIX_UNKNOWN, ARCHIVE_PREFIX_EMPTY, ARCHIVE_PREFIX_USED };
 
 enum archive_task_kind {
@@ -48,6 +56,14 @@ const char *archive_state_text(uint64_t state);
 /* Zeroed where there is none, as with an older version. */
 struct rec_archive_note archive_note_of(struct span note);
 struct rec_archive_checks archive_checks_of(struct span checks);
+struct rec_archive_stop archive_stop_of(struct span stop);
+/* NULL: there is none. */
+const char *archive_stop_obstacle_text(uint64_t obstacle);
+/* A restore has all events that were acknowledged when the stop began. If the store ends with this
+ * stop, it also has all that the node's logs have: those up to last_position. */
+bool archive_stop_is_complete(const struct rec_archive_stop *stop, uint64_t last_position);
+/* Leaders have different storages or keys. Each may have a cut, but no restore gets them all. */
+bool archive_is_split(const struct msg_cluster_reply *cluster);
 /* Some node of the cluster has archive.url. */
 bool archive_is_on(const struct msg_cluster_reply *cluster);
 /* What the bucket's leader says. False: it doesn't ship, or there is none. */

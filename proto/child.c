@@ -306,7 +306,8 @@ static void on_message(void *ctx, struct link *link, const struct msg *msg)
              (msg->tag == TAG_nodes || msg->tag == TAG_cluster_open || msg->tag == TAG_change_req))
         callbacks->on_growth(callbacks->ctx, msg);
     else if (callbacks->on_archive != NULL &&
-             (msg->tag == TAG_node_note || msg->tag == TAG_position_req))
+             (msg->tag == TAG_node_note || msg->tag == TAG_position_req ||
+              msg->tag == TAG_stop_intake))
         callbacks->on_archive(callbacks->ctx, msg);
     else if (msg->tag == TAG_inquiry_reply && callbacks->on_inquiry_reply != NULL)
         callbacks->on_inquiry_reply(callbacks->ctx, &msg->u.inquiry_reply);

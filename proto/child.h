@@ -23,7 +23,7 @@ struct child_callbacks {
     void (*on_bucket_state)(void *ctx, uint64_t bucket, enum bucket_state state, bool held);
     /* nodes, cluster_open, change_req */
     void (*on_growth)(void *ctx, const struct msg *msg);
-    /* node_note, position_req */
+    /* node_note, position_req, stop_intake */
     void (*on_archive)(void *ctx, const struct msg *msg);
     void (*on_inquiry_reply)(void *ctx, const struct msg_inquiry_reply *reply);
     void (*on_bucket_ended)(void *ctx, uint64_t bucket, uint64_t boot);

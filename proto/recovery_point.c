@@ -67,18 +67,16 @@ void recovery_point_on_cluster(struct recovery_point *point,
         go_by_cut(point, cut, now_ms, wall_ms);
 }
 
-/* Leaders with different storages or keys may each have a cut, but no restore gets them all. */
 static struct coverage find_coverage(const struct msg_cluster_reply *cluster, uint32_t bucket_count)
 {
-    struct coverage coverage = {.cut = UINT64_MAX, .is_complete = true};
+    struct coverage coverage = {.cut = archive_is_split(cluster) ? 0 : UINT64_MAX,
+                                .is_complete = true};
     struct rec_report_node node;
     for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
         const struct rec_archive_note note = archive_note_of(node.note);
         if (!node.alive)
             continue;
         coverage.lag_ms = max_u64(coverage.lag_ms, note.lag_ms);
-        if (archive_checks_of(note.checks).is_split && note.buckets.len > 0)
-            coverage.cut = 0;
     }
     for (uint32_t i = 0; i < bucket_count; i++) {
         struct rec_shipped_bucket bucket = {0};

@@ -75,18 +75,6 @@ bool dispatch_has_cut(const struct dispatch *dispatch, uint32_t bucket, uint64_t
     return shipped->idx >= idx && shipped->position >= position;
 }
 
-bool dispatch_is_shipping(const struct dispatch *dispatch)
-{
-    for (uint32_t i = 0; i < dispatch->count; i++) {
-        const struct dispatch_bucket *state = &dispatch->buckets[i];
-        if (state->leads && state->report.error[0] == '\0' &&
-            (state->has_news || state->ready_ms[URGENT] == 0 ||
-             count_slots(state, SLOT_URGENT) > 0))
-            return true;
-    }
-    return false;
-}
-
 bool dispatch_take(struct dispatch *dispatch, int64_t now_ms, struct dispatch_task *ret_task,
                    int64_t *ret_until_ms)
 {

@@ -59,8 +59,6 @@ void dispatch_tell(struct dispatch *dispatch, uint32_t bucket, const struct buck
 /* The archive has this entry of the bucket, and this cut. */
 bool dispatch_has_cut(const struct dispatch *dispatch, uint32_t bucket, uint64_t idx,
                       uint64_t position);
-/* Entries are on their way, without a failure. */
-bool dispatch_is_shipping(const struct dispatch *dispatch);
 
 /* False: there is no task before *ret_until_ms, unless there is news or a task ends. */
 bool dispatch_take(struct dispatch *dispatch, int64_t now_ms, struct dispatch_task *ret_task,

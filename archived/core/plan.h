@@ -222,6 +222,8 @@ void plan_on_lead(struct plan *plan, int64_t now_ms);
 void plan_on_rewritten(struct plan *plan, uint64_t after, uint64_t last);
 void plan_on_log(struct plan *plan, const struct log_facts *facts);
 void plan_on_cut(struct plan *plan, const struct cut *cut);
+/* Ends the backoff of urgent work by this time. */
+void plan_retry_by(struct plan *plan, int64_t at_ms);
 
 /* Begins the next urgent step, or the next one of upkeep, in a slot that is free. Unless it is a
  * STEP_WAIT, its results follow, and then plan_on_ended. */

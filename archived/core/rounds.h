@@ -4,6 +4,7 @@
 #pragma once
 
 #include "archived/core/dispatch.h"
+#include "archived/core/stop.h"
 
 struct rounds_config {
     uint32_t bucket_count;
@@ -18,21 +19,17 @@ enum round_action {
     ROUND_ASK_POSITION,      /* position_req; rounds_on_position */
     ROUND_ASK_SECOND_POINTS, /* archive_req; rounds_on_points */
     ROUND_ASK_CLUSTER,       /* cluster_req; rounds_on_cluster */
-    ROUND_DRAIN,             /* after the last round: see whether the shippers are done */
-    ROUND_WAIT,              /* until `due_ms`, or for a stop */
-    ROUND_EXIT,
-};
-
-enum rounds_stop {
-    ROUNDS_RUNNING,
-    ROUNDS_STOP_ASKED, /* the next round is the last */
-    ROUNDS_LAST,
+    ROUND_WAIT,              /* until `due_ms`, or for rounds_on_wake */
+    ROUND_EXIT,              /* after a last report */
 };
 
 /* One bucket in the round at hand. */
 struct round_bucket {
     bool leads;              /* by the supervisor's last answer */
     struct bucket_news news; /* point.idx 0: it has had no point in this round */
+    uint64_t term;
+    bool has_had_cut;  /* in that term */
+    uint64_t stop_idx; /* its first point in the cut of a stop */
 };
 
 struct rounds {
@@ -40,19 +37,24 @@ struct rounds {
     struct dispatch *dispatch;
     enum round_action next; /* never ROUND_WAIT */
     int64_t due_ms;         /* of that action */
-    enum rounds_stop stop;
+    bool is_woken;          /* the next round is due at once */
+    struct stop stop;
     int64_t young_until_ms; /* until then a round without a cut is repeated soon */
     int64_t cut_due_ms;
+    int64_t recut_ms;          /* a cut that a stop waits for is taken again then */
+    uint64_t highest_position; /* that was told */
 
     /* The supervisor's last answers. */
     bool is_waiting; /* the node is empty, and asks whether the prefix is */
     uint64_t generation, format;
     bool are_positions_off;
     enum archive_prefix prefix;
+    uint64_t wanted_position, last_position;
 
     /* The round at hand. */
     struct round_bucket *buckets;
     int64_t begun_ms;
+    bool can_ship;
     bool takes_cut;
     unsigned polls; /* for the first points */
     uint64_t position;
@@ -64,8 +66,7 @@ void rounds_init(struct rounds *rounds, const struct rounds_config *config,
                  struct dispatch *dispatch, int64_t now_ms);
 void rounds_release(struct rounds *rounds);
 
-/* Never returns ROUND_DRAIN, which needs nothing of the caller. */
-enum round_action rounds_next(struct rounds *rounds, int64_t now_ms);
+enum round_action rounds_next(const struct rounds *rounds, int64_t now_ms);
 /* can_ship: the key is there. */
 void rounds_on_begun(struct rounds *rounds, bool can_ship, int64_t now_ms);
 void rounds_on_points(struct rounds *rounds, const struct msg_archive_reply *reply, int64_t now_ms);
@@ -75,7 +76,7 @@ void rounds_on_position(struct rounds *rounds, const struct msg_position_reply *
                         int64_t now_ms);
 void rounds_on_cluster(struct rounds *rounds, const struct msg_cluster_reply *reply,
                        int64_t now_ms);
-/* The node stops. */
-void rounds_on_stop(struct rounds *rounds, int64_t now_ms);
+/* The supervisor has news: this node or another one stops. */
+void rounds_on_wake(struct rounds *rounds, int64_t now_ms);
 
 void rounds_check_invariants(const struct rounds *rounds);

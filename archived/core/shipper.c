@@ -14,6 +14,8 @@
 #define IN_FLIGHT_INTERVALS 12U
 /* Damage has a cause that an operator must look for, even if it was repaired at once. */
 #define DAMAGE_SHOWN_MS 3600000U
+/* The longest pause of an upload that a stop waits for. */
+#define AWAITED_PAUSE_MS 200
 /* A segment may have been replaced since the bucket's report. These pauses outlast the next one. */
 #define READ_FAILURES_QUIET 4U
 
@@ -71,6 +73,8 @@ void shipper_on_news(struct bucket_shipper *shipper, const struct bucket_news *n
                                           .rewritten_idx = rewritten_idx});
     if (news->cut.first_idx != 0)
         plan_on_cut(plan, &news->cut);
+    if (news->is_awaited)
+        plan_retry_by(plan, now_ms + AWAITED_PAUSE_MS);
     shipper->news = *news;
 }
 

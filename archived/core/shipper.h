@@ -20,6 +20,7 @@ struct bucket_news {
     uint64_t generation, format;
     struct rec_archive_point point;
     uint64_t erased_idx; /* on all replicas */
+    bool is_awaited;     /* a stopping node waits for the bucket */
     struct cut cut;      /* first_idx 0: there is no new one */
 };
 

@@ -172,6 +172,14 @@ static int64_t pause_ms(const struct plan *plan, const struct step *step,
            ((SLOW_FAILURE_SHARE - 1) * taken_ms);
 }
 
+void plan_retry_by(struct plan *plan, int64_t at_ms)
+{
+    for (enum work work = WORK_SHIP; work <= WORK_FILL; work++) {
+        if (plan->backoffs[work].resume_ms > at_ms)
+            plan->backoffs[work].resume_ms = at_ms;
+    }
+}
+
 void work_check_invariants(const struct plan *plan)
 {
     for (unsigned i = 0; i < PLAN_SLOTS; i++) {

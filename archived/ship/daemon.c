@@ -68,7 +68,7 @@ int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t st
     const struct config *config = access->config;
     sigset_t signals;
     sigemptyset(&signals);
-    sigaddset(&signals, SIGUSR2);
+    sigaddset(&signals, SIGURG);
     struct daemon daemon = {.access = access,
                             .log = log,
                             .wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK),
@@ -86,9 +86,11 @@ int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t st
     for (;;) {
         const enum round_action action = rounds_next(&daemon.rounds, now_ms());
         workers_unlock(daemon.workers);
-        if (action == ROUND_EXIT)
+        if (action == ROUND_EXIT) {
+            (void)report(&daemon, false);
             return EXIT_SUCCESS;
-        if (action == ROUND_BEGIN && daemon.rounds.stop == ROUNDS_RUNNING) {
+        }
+        if (action == ROUND_BEGIN && daemon.rounds.stop.phase == STOP_NOT_ASKED) {
             const uint64_t stamp_now = daemon_stamp(config);
             if (stamp_now != stamp && stamp_now != 0)
                 return CHILD_EXIT_AGAIN;
@@ -135,7 +137,6 @@ static void carry_out(struct daemon *daemon, enum round_action action)
         rounds_on_cluster(lock_rounds(daemon), is_answered ? &answer.u.cluster_reply : NULL,
                           now_ms());
         break;
-    case ROUND_DRAIN:
     case ROUND_EXIT:
         return;
     }
@@ -154,8 +155,6 @@ static void begin_round(struct daemon *daemon)
     daemon->can_ship |= is_loaded;
     if (daemon->can_ship)
         workers_start(daemon->workers);
-    else
-        (void)report(daemon, false);
     rounds_on_begun(lock_rounds(daemon), daemon->can_ship, now_ms());
     workers_unlock(daemon->workers);
 }
@@ -176,7 +175,7 @@ static void probe_prefix(struct daemon *daemon)
     (void)report(daemon, false);
 }
 
-/* Ends early for a stop, or to report what the workers have done. */
+/* Ends early for a signal, or to report what the workers have done. */
 static void wait_until(struct daemon *daemon, int64_t until_ms)
 {
     struct pollfd fds[] = {{daemon->signal_fd, POLLIN, 0}, {daemon->wake_fd, POLLIN, 0}};
@@ -188,7 +187,7 @@ static void wait_until(struct daemon *daemon, int64_t until_ms)
         until_ms = daemon->report_at_ms;
     (void)poll(fds, may_report ? 2 : 1, until_ms > from_ms ? (int)(until_ms - from_ms) : 0);
     if (fds[0].revents != 0 && read(daemon->signal_fd, &signal, sizeof signal) > 0) {
-        rounds_on_stop(lock_rounds(daemon), now_ms());
+        rounds_on_wake(lock_rounds(daemon), now_ms());
         workers_unlock(daemon->workers);
     } else if (fds[1].revents != 0 && eventfd_read(daemon->wake_fd, &wakes) == 0) {
         (void)report(daemon, false);
@@ -275,6 +274,9 @@ static struct msg report(struct daemon *daemon, bool wants_points)
     log_damage(daemon);
     access_print_stats(daemon->access, &stats);
     buf_printf(&stats, "stored_bytes %" PRIu64 "\n", sum.stored_bytes);
+    struct buf stop = {0};
+    if (daemon->rounds.stop.phase != STOP_NOT_ASKED)
+        rec_pack_archive_stop(&stop, &daemon->rounds.stop.status);
     const struct msg request = {
         .tag = TAG_archive_req,
         .u.archive_req = {.wants_points = wants_points,
@@ -283,7 +285,8 @@ static struct msg report(struct daemon *daemon, bool wants_points)
                           .prefix = daemon->rounds.prefix,
                           .are_positions_off = daemon->rounds.are_positions_off,
                           .stats = buf_span(&stats),
-                          .checks = buf_span(&checks)}};
+                          .checks = buf_span(&checks),
+                          .stop = buf_span(&stop)}};
     if (!control_client_try(daemon->control, &request, &answer, &refusal)) {
         log_error(daemon->log, "supervisor.lost", "error=\"%.*s\"", (int)refusal.len,
                   (const char *)refusal.ptr);
@@ -292,6 +295,7 @@ static struct msg report(struct daemon *daemon, bool wants_points)
     buf_release(&buckets);
     buf_release(&stats);
     buf_release(&checks);
+    buf_release(&stop);
     return answer;
 }
 

@@ -76,7 +76,8 @@ struct bucket_config {
 };
 
 struct bucket_stats {
-    uint64_t events; /* stored */
+    uint64_t events;  /* stored */
+    uint64_t reached; /* the position of the last one, committed or not */
     uint64_t appends, duplicates, conflicts, flushes, flushed_events, flushed_bytes;
     uint64_t reads, cache_hits, cache_misses, cache_entries, cache_bytes, cache_bytes_max,
         cache_evictions;

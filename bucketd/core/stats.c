@@ -46,6 +46,7 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
     const struct events_counts *counts = &bucket->events.counts;
     *ret_stats = bucket->stats;
     ret_stats->events = counts->stored;
+    ret_stats->reached = wal_reached(bucket->wal);
     ret_stats->appends = counts->appends;
     ret_stats->duplicates = counts->duplicates;
     ret_stats->conflicts = counts->conflicts;

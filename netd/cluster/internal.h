@@ -72,7 +72,8 @@ struct cluster {
 
     bool gossip_changed, gossip_now; /* what is told has changed; it is told at once */
     struct buf gossip, note;
-    uint32_t stalled; /* local buckets that are silent, or whose disk is stalled */
+    uint64_t wanted_cut; /* see cluster_take_wanted_cut */
+    uint32_t stalled;    /* local buckets that are silent, or whose disk is stalled */
     uint64_t tick_at_ms, load_at_ms, load, commands, users, rules;
     uint64_t started_ms; /* loop time */
 

@@ -6,6 +6,7 @@
 #include "common/assert.h"
 #include "common/data_format.h"
 #include "netd/cluster/internal.h"
+#include "proto/archive.h"
 #include "proto/roster_records.h"
 
 #define TICK_MS 100u
@@ -250,6 +251,8 @@ static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip)
     if (!peers_get_node(cluster->peers, node, &info))
         return;
     cluster->moves.stale = true;
+    cluster->wanted_cut =
+        max_u64(cluster->wanted_cut, archive_stop_of(archive_note_of(gossip->note).stop).position);
     if (cluster_is_listed(cluster) && gossip->silences.len > 0)
         moves_on_silences(cluster, gossip->silences);
     struct node_clock *clock = router_clock(cluster->config.router);

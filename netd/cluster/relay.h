@@ -53,7 +53,9 @@ void cluster_on_format(struct cluster *cluster, uint64_t format);
 /* nodes, cluster_open or change_req. After cluster_open a single node has peers. */
 void cluster_on_growth(struct cluster *cluster, const struct msg *msg);
 /* For the other nodes, and for reports: see the message node_note. */
-void cluster_set_note(struct cluster *cluster, struct span note);
+void cluster_set_note(struct cluster *cluster, const struct msg_node_note *note);
+/* The highest cut that stopping nodes have asked for since the last call; 0: none. */
+uint64_t cluster_take_wanted_cut(struct cluster *cluster);
 /* The process with this boot has ended: the other replicas hear of it at once. */
 void cluster_on_bucket_ended(struct cluster *cluster, uint32_t bucket, uint64_t boot);
 

@@ -37,11 +37,19 @@ void report_gossip(struct cluster *cluster)
     cluster->gossip_changed = cluster->gossip_now = false;
 }
 
-void cluster_set_note(struct cluster *cluster, struct span note)
+void cluster_set_note(struct cluster *cluster, const struct msg_node_note *note)
 {
     cluster->note.len = 0;
-    buf_append_span(&cluster->note, note);
+    buf_append_span(&cluster->note, note->note);
     cluster->gossip_changed = true;
+    cluster->gossip_now |= note->is_urgent;
+}
+
+uint64_t cluster_take_wanted_cut(struct cluster *cluster)
+{
+    const uint64_t position = cluster->wanted_cut;
+    cluster->wanted_cut = 0;
+    return position;
 }
 
 /* Of a process that isn't there nothing is said but that. */

@@ -58,6 +58,7 @@ void archive_on_report(struct node *node, const struct msg_archive_req *report)
                                                          : ARCHIVE_PREFIX_UNKNOWN;
     kept->are_positions_off = report->are_positions_off;
     helper_on_report(node->helpers[HELPER_ARCHIVE]);
+    archive_stop_on_report(node, report);
     for (unsigned i = 1; i < node->supervisor.count; i++)
         archive_on_stats(node, &node->children[i]);
     archive_tell_note(node);
@@ -145,6 +146,9 @@ void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer
                                             .generation = node->meta->generation,
                                             .format = node->meta->format,
                                             .points = buf_span(&points),
+                                            .is_stopping = archive_stop_is_asked(node),
+                                            .wanted_position = archive_stop_wanted(node),
+                                            .last_position = archive_last_position(node, req_id),
                                             .peer = node->archive_health.peer,
                                             .peer_checks =
                                                 buf_span(&node->archive_health.peer_checks)};
@@ -227,8 +231,13 @@ void archive_pack_note(const struct node *node, struct buf *out)
         note.recovery_ms = recovery_age_ms(node);
         note.upload_ms = estimate_upload_ms(node, backlog.bytes);
     }
+    struct buf stop = {0};
+    if (archive_stop_is_asked(node))
+        rec_pack_archive_stop(&stop, &node->archive_stopping.status);
+    note.stop = buf_span(&stop);
     if (note.is_empty || note.archives)
         rec_pack_archive_note(out, &note);
+    buf_release(&stop);
     buf_release(&buckets);
 }
 
@@ -239,7 +248,9 @@ void archive_tell_note(struct node *node)
     archive_pack_note(node, &note);
     if (netd->link_up && !span_equal(buf_span(&note), buf_span(&node->archive.note))) {
         msg_pack_node_note(link_outbox(netd->link),
-                           &(struct msg_node_note){.note = buf_span(&note)});
+                           &(struct msg_node_note){.note = buf_span(&note),
+                                                   .is_urgent = archive_stop_is_asked(node) ||
+                                                                archive_stop_wanted(node) != 0});
         replace(&node->archive.note, buf_span(&note));
     }
     buf_release(&note);

@@ -86,6 +86,15 @@ void control_answer(struct control *control, uint64_t token, struct span answer)
     watch(connection);
 }
 
+void control_tell_all(struct control *control, struct span message)
+{
+    struct connection *next;
+    for (struct connection *at = TAILQ_FIRST(&control->list); at != NULL; at = next) {
+        next = TAILQ_NEXT(at, in_list);
+        reply(at, message);
+    }
+}
+
 void control_refuse(struct buf *answer, const char *text)
 {
     msg_pack_refusal(answer, &(struct msg_refusal){.text = span_str(text)});

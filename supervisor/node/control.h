@@ -21,5 +21,7 @@ struct control *control_open(uv_loop_t *loop, const char *run_dir, control_fn *o
                              void *ctx, const struct log *log);
 /* answer: one packed message. A no-op where who asked has left meanwhile. */
 void control_answer(struct control *control, uint64_t token, struct span answer);
+/* Sends one packed message that nobody has asked for, as far as the sockets take it at once. */
+void control_tell_all(struct control *control, struct span message);
 /* Packs a refusal: an answer to any request. */
 void control_refuse(struct buf *answer, const char *text);

@@ -242,14 +242,19 @@ static bool leaves_waiting(int fd)
     return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 && info.tcpi_unacked > 0;
 }
 
+void helper_wake(struct helper *helper)
+{
+    if (helper != NULL && helper->process != NULL)
+        process_signal(helper->process, SIGURG);
+}
+
 void helper_finish(struct helper *helper)
 {
     if (helper == NULL)
         return;
     helper->finishes = true;
     uv_timer_stop(&helper->timer);
-    if (helper->process != NULL)
-        process_signal(helper->process, SIGUSR2);
+    helper_wake(helper);
 }
 
 void helper_close(struct helper *helper)

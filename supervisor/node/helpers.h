@@ -15,6 +15,8 @@ struct helper;
  * program is missing, as a warning says. All functions below take NULL. */
 struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct config *config,
                            const struct process_spec *spec, const struct log *log);
+/* Makes it report at once. One that has only just started misses this, and reports anyway. */
+void helper_wake(struct helper *helper);
 /* Asks it to finish its work and exit; it isn't started again. */
 void helper_finish(struct helper *helper);
 /* Ends it for good. It may be closed already. */

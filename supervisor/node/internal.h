@@ -44,9 +44,10 @@ struct node_child {
     bool is_merging; /* It has a share of runs.bytes_per_s. */
     char link_path[IPC_PATH_LEN_MAX + 1];
     struct child_stats stats;
-    uint64_t archived_ms; /* its entries up to then are in the archive; 0: it doesn't lead */
-    uint64_t gone_idx;    /* the archive has confirmed the erasures up to here ... */
-    uint64_t erasing_ms;  /* ... and later ones have waited since then; 0: none does */
+    uint64_t archived_ms;    /* its entries up to then are in the archive; 0: it doesn't lead */
+    uint64_t gone_idx;       /* the archive has confirmed the erasures up to here ... */
+    uint64_t erasing_ms;     /* ... and later ones have waited since then; 0: none does */
+    uint64_t final_position; /* of its last event when the node stopped; UINT64_MAX: unknown */
 };
 
 /* Operators who wait for netd's report, or for all figures. */
@@ -73,6 +74,14 @@ struct archive_health {
     uint64_t peer;                                /* see archive_find_peer */
     struct buf peer_checks;
     uint64_t peak_bytes, peak_ms; /* the largest backlog since there was none, and when */
+};
+
+/* A stop of this node, and those of others. */
+struct archive_stopping {
+    struct rec_archive_stop status; /* as archived has reported it last */
+    bool is_late;                   /* archived has run out of time */
+    uint64_t last_req_id;           /* the stats_req that the buckets got before they stopped */
+    uint64_t wanted_position, wanted_until_ms; /* by another node */
 };
 
 struct node {
@@ -106,12 +115,14 @@ struct node {
     bool is_started;         /* its processes are; an empty node first asks for the archive */
     struct archive_report archive;
     struct archive_health archive_health;
+    struct archive_stopping archive_stopping;
     struct supervisor supervisor;
     struct node_child *children;
     struct control *control;
     struct helper *helpers[HELPER_KINDS]; /* NULL: none */
     struct awaited_report reports[REPORTS_MAX], gathered[REPORTS_MAX];
     uint64_t report_req_id;
+    uint64_t position_req_id; /* the last one that asked for the position */
 };
 
 static inline uint64_t node_now_ms(void)
@@ -129,6 +140,20 @@ void life_hold_signals(bool holds);
 /* Does what is due, which may be the end of the process. Returns when it wants to be called next.
  */
 uint64_t life_turn(struct node *node, uint64_t now_ms);
+
+/* --- archive_stop.c --- */
+void archive_stop_on_report(struct node *node, const struct msg_archive_req *report);
+void archive_stop_on_wanted(struct node *node, uint64_t position);
+/* The cut that another node's stop waits for; 0: none. */
+uint64_t archive_stop_wanted(const struct node *node);
+bool archive_stop_is_asked(const struct node *node);
+/* In the node's logs. UINT64_MAX: a bucket hasn't answered this stats_req. */
+uint64_t archive_last_position(const struct node *node, uint64_t req_id);
+/* Just before the processes are told to stop. */
+void archive_stop_ask_last(struct node *node);
+void archive_stop_on_stats(const struct node *node, struct node_child *child);
+/* When they have ended: logs whether the archive is complete, and tells the operators if not. */
+void archive_stop_conclude(struct node *node);
 
 /* --- archive.c --- */
 /* The recovery point needs a newer one of these. */

@@ -1,5 +1,5 @@
-/* The end of a node: archived ships once more, the processes stop, and the supervisor exits or
- * starts again. */
+/* The end of a node: archived completes the archive, the processes stop, and the supervisor exits
+ * or starts again. */
 #include <errno.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -7,8 +7,11 @@
 
 #include "supervisor/node/internal.h"
 
-/* A storage that doesn't answer delays a stop so long. */
-#define LAST_ROUND_MS_MAX 3000U
+static void stop_processes(struct node *node, uint64_t now_ms)
+{
+    archive_stop_ask_last(node);
+    supervisor_stop(&node->supervisor, now_ms);
+}
 
 void life_stop(struct node *node, uint64_t now_ms)
 {
@@ -19,15 +22,16 @@ void life_stop(struct node *node, uint64_t now_ms)
     node->reloads = false;
     if (is_first && !helper_has_ended(archived) && !node->meta->is_unborn) {
         helper_finish(archived);
-        node->stop_due_ms =
-            now_ms + min_u64(LAST_ROUND_MS_MAX, node->config->supervisor.stop_timeout_ms);
+        /* The processes have their own time afterwards. Both together stay below the grace periods
+         * in deploy/. */
+        node->stop_due_ms = now_ms + (node->config->supervisor.stop_timeout_ms / 2);
         return;
     }
     if (node->stop_due_ms != 0) /* the first of the two stops is still to be made */
         supervisor_stop(&node->supervisor, now_ms);
     node->stop_due_ms = 0;
     if (!is_reloading)
-        supervisor_stop(&node->supervisor, now_ms);
+        stop_processes(node, now_ms);
 }
 
 void life_reload(struct node *node, const char *reason)
@@ -60,6 +64,7 @@ static _Noreturn void end(struct node *node, uint64_t now_ms)
         log_error(&node->log, "node.not_reloaded", "error=\"%s\"", strerror(errno));
         _exit(EXIT_FAILURE);
     }
+    archive_stop_conclude(node);
     log_info(&node->log, "node.stopped", "after_ms=%lu", now_ms - node->started_ms);
     _exit(node->supervisor.gave_up ? EXIT_FAILURE : EXIT_SUCCESS);
 }
@@ -70,8 +75,9 @@ uint64_t life_turn(struct node *node, uint64_t now_ms)
         !helper_has_ended(node->helpers[HELPER_ARCHIVE]))
         return node->stop_due_ms;
     if (node->stop_due_ms != 0) {
+        node->archive_stopping.is_late = now_ms >= node->stop_due_ms;
         node->stop_due_ms = 0;
-        supervisor_stop(&node->supervisor, now_ms);
+        stop_processes(node, now_ms);
     }
     if (node->supervisor.stopping == STOP_NONE)
         return UINT64_MAX;

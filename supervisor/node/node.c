@@ -403,6 +403,7 @@ static void on_stats(struct node_child *child, const struct msg_stats_reply *rep
 {
     report_on_stats(child, reply, node_now_ms());
     supervisor_on_answered(&child->node->supervisor, child->number);
+    archive_stop_on_stats(child->node, child);
     if (child->number == 0)
         birth_on_peers(child->node);
     else
@@ -425,6 +426,8 @@ static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
         requests_on_position(child->node, &msg->u.position_reply);
     else if ((msg->tag == TAG_nodes || msg->tag == TAG_hold) && child->number == 0)
         grow_on_message(child->node, msg);
+    else if (msg->tag == TAG_cut_wanted && child->number == 0)
+        archive_stop_on_wanted(child->node, msg->u.cut_wanted.position);
     else if (msg->tag == TAG_merging && child->number > 0)
         set_merging(child, msg->u.merging.is_active);
     else if (msg->tag == TAG_log_begun)

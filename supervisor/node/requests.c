@@ -175,9 +175,16 @@ static bool ask_position(struct node *node, uint64_t token, struct buf *answer)
 {
     node->archive_health.position_asked_ms = node_now_ms();
     struct msg_position_req request = {.req_id = await_netd(node, token, answer)};
-    if (request.req_id != 0)
-        msg_pack_position_req(link_outbox(node->children[0].link), &request);
-    return request.req_id == 0;
+    if (request.req_id == 0)
+        return true;
+    /* netd answers only its last request, whose position also serves those who asked before. */
+    for (unsigned i = 0; i < REPORTS_MAX; i++) {
+        if (node->reports[i].req_id == node->position_req_id)
+            node->reports[i].req_id = request.req_id;
+    }
+    node->position_req_id = request.req_id;
+    msg_pack_position_req(link_outbox(node->children[0].link), &request);
+    return false;
 }
 
 static bool is_awaited(const struct node *node, uint64_t token)

@@ -27,8 +27,9 @@ struct control_client {
 
 static void explain(const struct config *config, const char *path, const char *why);
 static bool send_all(struct control_client *client, struct span bytes);
-static bool receive(struct control_client *client, struct span *ret_message);
+static bool receive(struct control_client *client, uint64_t until_ms, struct span *ret_message);
 static bool wait_for(const struct control_client *client, short event, uint64_t until_ms);
+static uint64_t now_ms(void);
 
 enum err control_client_open(const struct config *config, struct control_client **ret_client)
 {
@@ -91,7 +92,8 @@ bool control_client_try(struct control_client *client, const struct msg *request
     buf_append_zeros(&out, PAIR_HEAD_BYTES);
     msg_pack(&out, request);
     pair_head(out.ptr, out.len - PAIR_HEAD_BYTES);
-    bool answered = send_all(client, buf_span(&out)) && receive(client, &message) &&
+    bool answered = send_all(client, buf_span(&out)) &&
+                    receive(client, now_ms() + ANSWER_MS_MAX, &message) &&
                     msg_unpack(&message, ret_answer) == ERR_OK;
     buf_release(&out);
     if (answered && ret_answer->tag == request->tag + 1) /* so they are numbered */
@@ -123,9 +125,8 @@ static bool send_all(struct control_client *client, struct span bytes)
 }
 
 /* The next whole message; a view into client->in. */
-static bool receive(struct control_client *client, struct span *ret_message)
+static bool receive(struct control_client *client, uint64_t until_ms, struct span *ret_message)
 {
-    uint64_t until_ms = now_ms() + ANSWER_MS_MAX;
     buf_consume(&client->in, client->in_used);
     client->in_used = 0;
     for (;;) {
@@ -152,19 +153,26 @@ static bool wait_for(const struct control_client *client, short event, uint64_t 
 
 /* It has where the connection ends and nobody listens any more: a node that serves many operators
  * closes a connection, too. */
-bool control_client_wait_end(struct control_client *client, uint64_t timeout_ms)
+bool control_client_wait_end(struct control_client *client, uint64_t timeout_ms,
+                             struct buf *warning)
 {
     uint64_t until_ms = now_ms() + timeout_ms;
-    uint8_t bytes[64];
-    while (wait_for(client, POLLIN, until_ms)) {
+    while (now_ms() < until_ms) {
         struct stream *again;
+        struct span message;
+        struct msg msg;
         const char *why;
-        if (stream_read(client->stream, bytes, sizeof bytes) != 0)
-            continue;
+        while (receive(client, until_ms, &message)) {
+            if (msg_unpack(&message, &msg) == ERR_OK && msg.tag == TAG_archive_incomplete)
+                buf_append_span(warning, msg.u.archive_incomplete.text);
+        }
         if (stream_dial(client->path, &again, &why) != ERR_OK)
             return true;
         stream_close(client->stream);
         client->stream = again;
+        client->reader = (struct pair_reader){0};
+        client->in.len = client->in_used = 0;
+        send_all(client, pair_greeting());
     }
     return false;
 }

@@ -17,5 +17,7 @@ bool control_client_ask(struct control_client *client, const struct msg *request
 /* The same without a message: *ret_refusal says why, and is valid as long as the answer. */
 bool control_client_try(struct control_client *client, const struct msg *request,
                         struct msg *ret_answer, struct span *ret_refusal);
-/* Waits until the node has ended. False: it hasn't within timeout_ms. */
-bool control_client_wait_end(struct control_client *client, uint64_t timeout_ms);
+/* Waits until the node has ended. False: it hasn't within timeout_ms. The text of an
+ * archive_incomplete is added to `warning`. */
+bool control_client_wait_end(struct control_client *client, uint64_t timeout_ms,
+                             struct buf *warning);

@@ -62,13 +62,20 @@ int operate_stop(const struct options *options)
     if (!operate_open(options, &config, &client))
         return EXIT_FAILURE;
     struct msg answer;
+    struct buf warning = {0};
+    const uint64_t timeout_ms = 3 * config.supervisor.stop_timeout_ms + 5000;
     bool done = control_client_ask(client, &(struct msg){.tag = TAG_stop_req}, &answer);
-    if (done && !control_client_wait_end(client, 2 * config.supervisor.stop_timeout_ms + 5000)) {
+    if (done && !control_client_wait_end(client, timeout_ms, &warning)) {
         fprintf(stderr, "sierradb: the node still runs\n");
         done = false;
     }
-    if (done)
-        puts(options_get(options, "json") != NULL ? "{\"stopped\":true}" : "stopped");
+    if (warning.len > 0)
+        fprintf(stderr, "sierradb: warning: %.*s\n", (int)warning.len, (const char *)warning.ptr);
+    if (done && options_get(options, "json") != NULL)
+        printf("{\"stopped\":true%s}\n", warning.len > 0 ? ",\"archive_incomplete\":true" : "");
+    else if (done)
+        puts("stopped");
+    buf_release(&warning);
     control_client_close(client);
     config_release(&config);
     return done ? EXIT_SUCCESS : EXIT_FAILURE;

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from .marks import MARK
 from .node import Node, wait_for
+from .s3 import ACCESS_KEY, SECRET_KEY, Proxy
 
 FRONT_BYTES, TAG_BYTES = 48 + 64, 16
 BLOCK = struct.Struct("<IIQQ")
@@ -88,6 +89,13 @@ def marks_in(folder: Path | str) -> set[int]:
             return {mark for path in objects(folder) for mark in marks_of(path.read_bytes())}
         except FileNotFoundError:
             continue
+
+
+def reach_of(server: Proxy, folder: Path) -> dict[str, Any]:
+    """The settings for a storage behind this proxy, but for its URL."""
+    path = folder / "credentials"
+    path.write_text(f"[default]\naws_access_key_id = {ACCESS_KEY}\naws_secret_access_key = {SECRET_KEY}\n")
+    return {"archive.endpoint": f"http://127.0.0.1:{server.port}", "archive.credentials_file": path}
 
 
 def state_of(node: Node) -> dict[str, Any]:

@@ -9,6 +9,7 @@ unit_tests = [
   ['filter', 'proto/filter_test.c', [proto_lib, common_lib]],
   ['key', 'proto/key_test.c', [proto_lib, common_lib]],
   ['archive_directory', 'archived/directory_test.c', [archive_formats_lib]],
+  ['archive_rounds', 'archived/rounds_test.c', [archive_core_lib, proto_lib, common_lib]],
   ['archive_formats', 'archived/formats_test.c', [archive_formats_lib]],
   ['archive_health', 'archived/health_test.c', [archive_core_lib, proto_lib, common_lib]],
   ['archive_retry', 'archived/retry_test.c', [archive_formats_lib]],

@@ -20,7 +20,10 @@ static void disturb(struct world *world)
         log_append(world, &world->histories[0]);
     if (world->has_deletions && draw(world, 60) == 0)
         log_compact(world, world->has_laggards ? leader : &world->nodes[draw(world, REPLICAS)]);
-    if (draw(world, world->has_laggards ? 400 : 100) == 0) { /* a failover or a restart */
+    if (leader->stop_until_ms == 0 && draw(world, world->has_laggards ? 800 : 200) == 0)
+        node_stop(world, leader);
+    if (leader->stop_until_ms == 0 &&
+        draw(world, world->has_laggards ? 400 : 100) == 0) { /* a failover or a restart */
         const bool all_compact =
             world->has_deletions && !world->has_laggards && draw(world, 2) == 0;
         for (unsigned i = 0; i < REPLICAS && all_compact; i++)
@@ -70,6 +73,18 @@ static void run_for(struct world *world, int64_t ms)
             next_ms = earlier(next_ms, BUF_ITEMS(struct request, &world->requests)[i].at_ms);
         world->now_ms = next_ms > world->now_ms ? next_ms : world->now_ms + 1;
     }
+}
+
+/* The outage outlasts the first pauses of the usual backoff. */
+static void stop_in_outage(struct world *world)
+{
+    for (unsigned i = 0; i < 5; i++)
+        log_append(world, &world->histories[0]);
+    world->outage_until_ms = world->now_ms + 3500;
+    node_stop(world, &world->nodes[world->leader]);
+    run_for(world, 2 * STOP_MS);
+    if (world->failure == NULL && !world->was_stop_complete)
+        world->failure = "a stop doesn't outlast a short outage";
 }
 
 /* Returns what went wrong, or NULL. */
@@ -122,6 +137,8 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
     if (world->failure == NULL && !world->has_fork &&
         (world->puts > puts || world->lists + world->version_lists > lists + 1))
         world->failure = "an idle store makes requests";
+    if (!world->has_fork)
+        stop_in_outage(world);
     const char *failure = world->failure;
     for (unsigned i = 0; i < NODES; i++) {
         node_exit(&world->nodes[i]);
@@ -139,7 +156,7 @@ static int find_plant(const char *name)
 {
     static const char *const names[PLANTS] = {
         "",         "no-rewrites",  "all-own",     "no-in-flight", "no-undo", "own-erased",
-        "no-parts", "false-stored", "stale-point", "first-page",   "no-tag"};
+        "no-parts", "false-stored", "stale-point", "first-page",   "no-tag",  "early-stop"};
     const char *failure = NULL;
     for (enum plant plant = PLANT_NONE + 1; plant < PLANTS; plant++) {
         uint64_t seed = 0;

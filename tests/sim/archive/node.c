@@ -21,6 +21,24 @@ void node_lead(struct world *world, struct node *node)
     node->rounds_ms = world->now_ms;
 }
 
+void node_stop(struct world *world, struct node *node)
+{
+    node->stop_until_ms = world->now_ms + STOP_MS;
+    node->stop_position = world->histories[0].position;
+    node->has_company = draw(world, 2) == 0;
+    node->rounds_ms = world->now_ms;
+    rounds_on_wake(&node->rounds, world->now_ms);
+}
+
+static void end_stop(struct world *world, struct node *node)
+{
+    oracle_on_stop(world, node);
+    node_exit(node);
+    node->leads_until_ms = world->now_ms;
+    world->leader = (unsigned)draw(world, REPLICAS);
+    node_lead(world, &world->nodes[world->leader]);
+}
+
 /* The plan's listing stays, as the cache does. */
 void node_exit(struct node *node)
 {
@@ -33,6 +51,7 @@ void node_exit(struct node *node)
     }
     node->has_shipper = false;
     node->runs = false;
+    node->stop_until_ms = 0;
 }
 
 int64_t node_turn(struct world *world, struct node *node)
@@ -40,6 +59,11 @@ int64_t node_turn(struct world *world, struct node *node)
     if (!node->runs)
         return INT64_MAX;
     while (world->now_ms >= node->rounds_ms) {
+        if (node->stop_until_ms != 0 &&
+            (node->rounds.next == ROUND_EXIT || world->now_ms >= node->stop_until_ms)) {
+            end_stop(world, node);
+            return world->now_ms;
+        }
         carry_out(world, node, rounds_next(&node->rounds, world->now_ms));
         rounds_check_invariants(&node->rounds);
     }
@@ -55,9 +79,10 @@ static void meddle(struct world *world, struct node *node)
     struct history *history = &world->histories[node->history];
     if (!world->has_faults || node->leads_until_ms != INT64_MAX)
         return;
-    for (uint64_t i = draw(world, 4) / 2; i > 0; i--)
+    if (draw(world, node->stop_until_ms != 0 ? 50 : 2) == 0)
         log_append(world, history);
-    if (node->rounds.next == ROUND_BEGIN && world->has_deletions && draw(world, 30) == 0) {
+    if (node->rounds.next == ROUND_BEGIN && world->has_deletions && node->stop_until_ms == 0 &&
+        draw(world, 30) == 0) {
         log_append(world, history);
         log_compact(world, node);
         for (unsigned i = 0; i < REPLICAS && node->history == 0 && draw(world, 4) > 0; i++)
@@ -89,7 +114,6 @@ static void carry_out(struct world *world, struct node *node, enum round_action 
         node->rounds_ms = rounds->due_ms;
         return;
     case ROUND_PROBE_PREFIX:
-    case ROUND_DRAIN:
     case ROUND_EXIT:
         ASSERT(false);
     }
@@ -118,9 +142,32 @@ static void answer_points(struct world *world, struct node *node)
         told.idx = 0;
     if (world->now_ms < node->leads_until_ms)
         rec_pack_archive_point(&points, &told);
-    rounds_on_points(&node->rounds, &(struct msg_archive_reply){.points = buf_span(&points)},
+    rounds_on_points(&node->rounds,
+                     &(struct msg_archive_reply){.points = buf_span(&points),
+                                                 .is_stopping = node->stop_until_ms != 0,
+                                                 .last_position = history->position},
                      world->now_ms);
     buf_release(&points);
+}
+
+/* Only a stop looks into notes. */
+static void pack_note(const struct world *world, const struct node *node, bool is_own,
+                      struct buf *note)
+{
+    struct buf buckets = {0};
+    struct buf stop = {0};
+    struct rec_shipped_bucket shipped = node->dispatch.buckets[0].report.bucket;
+    if (world->plant == PLANT_EARLY_STOP)
+        shipped.position = max_u64(shipped.position, node->shipper.plan.cut.position);
+    if (is_own)
+        rec_pack_shipped_bucket(&buckets, &shipped);
+    if (is_own || node->has_company)
+        rec_pack_archive_stop(&stop, &node->rounds.stop.status);
+    rec_pack_archive_note(note, &(struct rec_archive_note){.archives = true,
+                                                           .buckets = buf_span(&buckets),
+                                                           .stop = buf_span(&stop)});
+    buf_release(&buckets);
+    buf_release(&stop);
 }
 
 static void answer_cluster(struct world *world, struct node *node)
@@ -131,12 +178,18 @@ static void answer_cluster(struct world *world, struct node *node)
     for (unsigned i = 0; i < REPLICAS; i++) {
         const bool is_alive = !world->has_faults || draw(world, 20) > 0;
         const struct node *other = is_alone ? node : &world->nodes[i];
-        rec_pack_report_node(&nodes, &(struct rec_report_node){.node = i, .alive = is_alive});
+        struct buf note = {0};
+        if (node->stop_until_ms != 0)
+            pack_note(world, node, node == &world->nodes[i], &note);
+        rec_pack_report_node(&nodes, &(struct rec_report_node){
+                                         .node = i, .alive = is_alive, .note = buf_span(&note)});
+        buf_release(&note);
         rec_pack_report_replica(
             &replicas, &(struct rec_report_replica){
                            .node = i, .alive = is_alive, .erased_idx = other->edition.erased_idx});
     }
-    const struct msg_cluster_reply reply = {.nodes = buf_span(&nodes),
+    const struct msg_cluster_reply reply = {.node = (uint64_t)(node - world->nodes),
+                                            .nodes = buf_span(&nodes),
                                             .replicas = buf_span(&replicas)};
     rounds_on_cluster(&node->rounds, world->has_faults && draw(world, 20) == 0 ? NULL : &reply,
                       world->now_ms);

@@ -143,6 +143,25 @@ void oracle_on_report(struct world *world, const struct rec_shipped_bucket *repo
            "an erasure is confirmed while a removed generation has old versions");
 }
 
+void oracle_on_stop(struct world *world, const struct node *node)
+{
+    const struct rec_archive_stop *stop = &node->rounds.stop.status;
+    const struct history *history = &world->histories[0];
+    struct listing listing = {0};
+    world->was_stop_complete = archive_stop_is_complete(stop, history->position);
+    if (!world->was_stop_complete || world->has_fork || world->has_losses)
+        return;
+    for (size_t i = 0; i < stored_count(world); i++)
+        listing_collect(&listing, stored_at(world, i)->name, 1, 0);
+    listing_sort(&listing);
+    const struct listed *latest = listing_latest_cut(&listing, listing_gapless_idx(&listing));
+    expect(world,
+           latest != NULL && latest->name.position >=
+                                 (node->has_company ? history->position : node->stop_position),
+           "a stop is called complete, but a restore lacks events");
+    listing_release(&listing);
+}
+
 void oracle_on_calm(struct world *world)
 {
     const struct shipper_report *report = &world->nodes[world->leader].dispatch.buckets[0].report;

@@ -139,6 +139,8 @@ static void begin_step(struct world *world, struct node *node, struct worker *wo
     worker->err = world->has_faults && draw(world, 15) == 0 ? ERR_AGAIN : ERR_OK;
     worker->read_ms = 0;
     worker->has_sent = false;
+    if (world->now_ms < world->outage_until_ms)
+        worker->err = ERR_AGAIN;
     if (meets_obstacle(world, step)) {
         worker->err = ERR_IO;
         worker->wake_ms = world->now_ms + (world->obstacle_hangs ? LATE_MS_MAX : 10);

@@ -16,6 +16,7 @@
 #define OWN_FOLDER       "20261230-052737-ffffff/00001/"
 #define OLD_KEY_ID       1U
 #define KEY_ID           3U
+#define STOP_MS          5000
 #define UNDO_MS          600000
 
 /* Each is a mistake of the core's caller, or a wrong setting, which the oracles must find. */
@@ -31,6 +32,7 @@ enum plant {
     PLANT_STALE_POINT,  /* a leader claims to be sure of a commit index that is old */
     PLANT_FIRST_PAGE,   /* each page of versions counts as the last */
     PLANT_NO_TAG,       /* a corrupt object is read back without an error */
+    PLANT_EARLY_STOP,   /* a leader reports a cut that it has only begun to upload */
     PLANTS
 };
 
@@ -114,6 +116,9 @@ struct node {
     int64_t leads_until_ms;         /* it believes so; INT64_MAX: it does lead */
     /* Its archived. */
     bool runs;
+    int64_t stop_until_ms;  /* 0: it doesn't stop */
+    uint64_t stop_position; /* of the store, when the stop began */
+    bool has_company;       /* the other nodes stop too */
     struct rounds rounds;
     int64_t rounds_ms;
     struct dispatch dispatch;
@@ -133,7 +138,8 @@ struct world {
     bool has_faults, has_fork, has_deletions, has_losses;
     bool has_laggards; /* only leaders compact, and lead long enough to confirm it */
     bool has_appends;
-    bool rotates_keys; /* while faults last, each start of archived takes either key */
+    bool rotates_keys;       /* while faults last, each start of archived takes either key */
+    int64_t outage_until_ms; /* all requests fail */
     enum obstacle obstacle;
     bool obstacle_hangs; /* its requests fail only after a long time */
     int64_t obstacle_ms; /* when it last made one fail */
@@ -142,6 +148,7 @@ struct world {
     struct history histories[2];
     struct node nodes[NODES];
     unsigned leader;
+    bool was_stop_complete; /* the last one */
     uint64_t term;
 
     struct buf objects;  /* struct stored */
@@ -187,6 +194,8 @@ struct reading log_read(const struct world *world, const struct node *node,
 
 /* --- node.c --- */
 void node_lead(struct world *world, struct node *node);
+/* The leader stops gracefully, and then another node leads. */
+void node_stop(struct world *world, struct node *node);
 void node_exit(struct node *node);
 /* Returns the time of its next turn. */
 int64_t node_turn(struct world *world, struct node *node);
@@ -212,6 +221,8 @@ void health_at_rest(struct world *world);
 void oracle_on_change(struct world *world);
 void oracle_on_put(struct world *world, const struct stored *stored);
 void oracle_on_report(struct world *world, const struct rec_shipped_bucket *report);
+/* As the supervisor concludes it. */
+void oracle_on_stop(struct world *world, const struct node *node);
 /* Only the obstacle is left, and appends go on. */
 void oracle_on_calm(struct world *world);
 /* The same, after a long time. */

@@ -1,0 +1,223 @@
+/* The rounds and the stop of node 0 among three, with one bucket, in virtual time. */
+#include "archived/core/rounds.h"
+#include "tests/unit/run.h"
+
+#define NODES       3U
+#define INTERVAL_MS 3600000
+
+struct peer {
+    bool is_gone, is_stopping;
+    uint64_t erased_idx;
+    uint64_t shipped, stop_cut; /* positions in its note; 0: it tells none */
+};
+
+struct bench {
+    struct dispatch dispatch;
+    struct rounds rounds;
+    int64_t now_ms;
+    unsigned leader;
+    struct peer nodes[NODES];
+    uint64_t position, last_position, wanted_position;
+    unsigned positions_asked;
+};
+
+static void begin(struct bench *bench, unsigned leader)
+{
+    *bench = (struct bench){.now_ms = 1, .leader = leader, .position = 100, .last_position = 100};
+    dispatch_init(&bench->dispatch, 1, INTERVAL_MS);
+    rounds_init(&bench->rounds, &(struct rounds_config){1, INTERVAL_MS, 1000}, &bench->dispatch, 1);
+}
+
+static void end(struct bench *bench)
+{
+    rounds_release(&bench->rounds);
+    dispatch_release(&bench->dispatch);
+}
+
+static void answer_points(struct bench *bench)
+{
+    struct buf points = {0};
+    if (bench->leader == 0)
+        rec_pack_archive_point(
+            &points, &(struct rec_archive_point){.idx = 50,
+                                                 .confirmed_ms = (uint64_t)bench->now_ms,
+                                                 .erased_idx = bench->nodes[0].erased_idx});
+    const struct msg_archive_reply reply = {.points = buf_span(&points),
+                                            .is_stopping = bench->nodes[0].is_stopping,
+                                            .wanted_position = bench->wanted_position,
+                                            .last_position = bench->last_position};
+    rounds_on_points(&bench->rounds, &reply, bench->now_ms);
+    buf_release(&points);
+}
+
+static void pack_node(const struct peer *peer, unsigned number, struct buf *nodes)
+{
+    struct buf buckets = {0};
+    struct buf stop = {0};
+    struct buf note = {0};
+    if (peer->shipped != 0)
+        rec_pack_shipped_bucket(&buckets, &(struct rec_shipped_bucket){.state = ARCHIVE_SHIPS,
+                                                                       .position = peer->shipped});
+    if (peer->is_stopping)
+        rec_pack_archive_stop(&stop, &(struct rec_archive_stop){.cut = peer->stop_cut});
+    rec_pack_archive_note(&note, &(struct rec_archive_note){.archives = true,
+                                                            .buckets = buf_span(&buckets),
+                                                            .stop = buf_span(&stop)});
+    rec_pack_report_node(nodes, &(struct rec_report_node){.node = number,
+                                                          .alive = !peer->is_gone,
+                                                          .note = buf_span(&note)});
+    buf_release(&buckets);
+    buf_release(&stop);
+    buf_release(&note);
+}
+
+static void answer_cluster(struct bench *bench)
+{
+    struct buf nodes = {0};
+    struct buf replicas = {0};
+    for (unsigned i = 0; i < NODES; i++) {
+        const struct peer *peer = &bench->nodes[i];
+        pack_node(peer, i, &nodes);
+        rec_pack_report_replica(&replicas,
+                                &(struct rec_report_replica){.node = i,
+                                                             .alive = !peer->is_gone,
+                                                             .leads = i == bench->leader,
+                                                             .erased_idx = peer->erased_idx});
+    }
+    const struct msg_cluster_reply reply = {.nodes = buf_span(&nodes),
+                                            .replicas = buf_span(&replicas)};
+    rounds_on_cluster(&bench->rounds, &reply, bench->now_ms);
+    buf_release(&nodes);
+    buf_release(&replicas);
+}
+
+/* True: archived would have exited within that time. */
+static bool run_for(struct bench *bench, int64_t ms)
+{
+    struct rounds *rounds = &bench->rounds;
+    rounds_on_wake(rounds, bench->now_ms);
+    for (const int64_t end_ms = bench->now_ms + ms; bench->now_ms < end_ms; bench->now_ms++) {
+        const enum round_action action = rounds_next(rounds, bench->now_ms);
+        if (action == ROUND_BEGIN)
+            rounds_on_begun(rounds, true, bench->now_ms);
+        if (action == ROUND_ASK_FIRST_POINTS || action == ROUND_ASK_SECOND_POINTS)
+            answer_points(bench);
+        if (action == ROUND_ASK_CLUSTER)
+            answer_cluster(bench);
+        if (action == ROUND_ASK_POSITION) {
+            bench->positions_asked++;
+            rounds_on_position(rounds, &(struct msg_position_reply){.position = bench->position},
+                               bench->now_ms);
+        }
+        rounds_check_invariants(rounds);
+    }
+    return rounds->next == ROUND_EXIT;
+}
+
+static bool is_complete(const struct bench *bench)
+{
+    return archive_stop_is_complete(&bench->rounds.stop.status, bench->last_position);
+}
+
+START_TEST(an_erasure_counts_when_all_replicas_have_compacted)
+{
+    struct bench bench;
+    begin(&bench, 0);
+    const struct bucket_news *news = &bench.dispatch.buckets[0].news;
+    for (unsigned i = 0; i < NODES; i++)
+        bench.nodes[i].erased_idx = i == (unsigned)_i ? 10 : 40;
+    run_for(&bench, 100);
+    ck_assert_uint_eq(news->erased_idx, 10);
+    bench.nodes[2].is_gone = true;
+    run_for(&bench, 100);
+    ck_assert_uint_eq(news->erased_idx, 0);
+    end(&bench);
+}
+END_TEST
+
+START_TEST(a_new_leader_takes_a_cut_without_waiting_for_the_interval)
+{
+    struct bench bench;
+    begin(&bench, 1);
+    run_for(&bench, 20000);
+    bench.leader = 0;
+    run_for(&bench, 20000);
+    ck_assert_uint_eq(bench.positions_asked, 1);
+    end(&bench);
+}
+END_TEST
+
+START_TEST(a_leader_takes_a_cut_for_a_peer_that_stops)
+{
+    struct bench bench;
+    begin(&bench, 0);
+    run_for(&bench, 100);
+    bench.position = 200;
+    run_for(&bench, 100);
+    ck_assert_uint_eq(bench.positions_asked, 1);
+    bench.wanted_position = 200;
+    run_for(&bench, 500);
+    ck_assert_uint_eq(bench.positions_asked, 2);
+    ck_assert_uint_eq(bench.dispatch.buckets[0].news.cut.position, 200);
+    end(&bench);
+}
+END_TEST
+
+START_TEST(a_stop_waits_for_the_buckets_of_other_leaders)
+{
+    struct bench bench;
+    begin(&bench, 1);
+    bench.nodes[0].is_stopping = true;
+    bench.nodes[1].shipped = 99;
+    ck_assert(!run_for(&bench, 3000) && !is_complete(&bench));
+    bench.nodes[1].shipped = 100;
+    bench.last_position = 150; /* the others go on, and will upload that */
+    ck_assert(run_for(&bench, 100) && is_complete(&bench));
+    ck_assert(!bench.rounds.stop.status.ends_store);
+    end(&bench);
+}
+END_TEST
+
+START_TEST(the_end_of_the_store_needs_the_last_event)
+{
+    struct bench bench;
+    begin(&bench, 1);
+    bench.nodes[0].is_stopping = true;
+    *(_i == 0 ? &bench.nodes[2].is_gone : &bench.nodes[2].is_stopping) = true;
+    run_for(&bench, 200);
+    ck_assert(bench.rounds.stop.status.ends_store);
+    bench.nodes[1].shipped = 100;
+    bench.position = bench.last_position = 150;
+    ck_assert(!run_for(&bench, 1000) && !is_complete(&bench));
+    bench.nodes[1].shipped = 150;
+    ck_assert(run_for(&bench, 100) && is_complete(&bench));
+    end(&bench);
+}
+END_TEST
+
+START_TEST(the_last_node_goes_by_the_notes_of_those_before_it)
+{
+    struct bench bench;
+    begin(&bench, NODES);
+    bench.nodes[0].is_stopping = true;
+    bench.nodes[1] = (struct peer){.is_gone = true, .shipped = 90};
+    bench.nodes[2] = (struct peer){.is_gone = true, .is_stopping = true, .stop_cut = 100};
+    bench.last_position = 100 + (uint64_t)_i;
+    ck_assert(run_for(&bench, 200));
+    ck_assert_uint_eq(bench.positions_asked, 0);
+    ck_assert(is_complete(&bench) == (_i == 0));
+    end(&bench);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("archive_rounds");
+    tcase_add_loop_test(tcase, an_erasure_counts_when_all_replicas_have_compacted, 0, NODES);
+    tcase_add_test(tcase, a_new_leader_takes_a_cut_without_waiting_for_the_interval);
+    tcase_add_test(tcase, a_leader_takes_a_cut_for_a_peer_that_stops);
+    tcase_add_test(tcase, a_stop_waits_for_the_buckets_of_other_leaders);
+    tcase_add_loop_test(tcase, the_end_of_the_store_needs_the_last_event, 0, 2);
+    tcase_add_loop_test(tcase, the_last_node_goes_by_the_notes_of_those_before_it, 0, 2);
+    return run_case(tcase);
+}
