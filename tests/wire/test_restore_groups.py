@@ -29,6 +29,7 @@ def configure_back_and_forth(group: Group) -> None:
 
 def replay(group: Group) -> None:
     group.drain()
+    append(group.client, ((f"other-{number}", "Noted") for number in range(40)))  # so that all buckets keep the acks
     xgroup(group, "SETID", 0)
 
 
