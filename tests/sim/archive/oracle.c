@@ -143,6 +143,20 @@ void oracle_on_report(struct world *world, const struct rec_shipped_bucket *repo
            "an erasure is confirmed while a removed generation has old versions");
 }
 
+void oracle_on_listed(struct world *world, uint64_t erased_idx)
+{
+    for (size_t i = 0; i < BUF_COUNT(struct request, &world->requests); i++) {
+        const struct stored *stored = &BUF_ITEMS(struct request, &world->requests)[i].stored;
+        for (uint64_t idx = stored->object.after + 1; idx <= stored->object.last; idx++) {
+            const struct entry *entry = &world->histories[0].entries[idx];
+            expect(world,
+                   entry->erased_by == 0 || entry->erased_by > erased_idx ||
+                       !log_has_content(entry, stored->edition),
+                   "a listing counts as proof while erased content is still on its way");
+        }
+    }
+}
+
 void oracle_on_stop(struct world *world, const struct node *node)
 {
     const struct rec_archive_stop *stop = &node->rounds.stop.status;

@@ -251,6 +251,8 @@ static void end_step(struct world *world, struct node *node, struct worker *work
         list_page(world, worker, true);
         listing_sort(&worker->listing);
         plan_on_listed(plan, step, &worker->listing, now_ms);
+        if (node->leads_until_ms == INT64_MAX && !world->has_fork)
+            oracle_on_listed(world, plan->listed_erased_idx);
         break;
     case STEP_LOCATE:
         plan_on_located(plan, step, log_chain(world, node->history, step->last, step->key_id));

@@ -221,6 +221,8 @@ void health_at_rest(struct world *world);
 void oracle_on_change(struct world *world);
 void oracle_on_put(struct world *world, const struct stored *stored);
 void oracle_on_report(struct world *world, const struct rec_shipped_bucket *report);
+/* The leader takes its listing to have all objects that matter to the erasures up to this entry. */
+void oracle_on_listed(struct world *world, uint64_t erased_idx);
 /* As the supervisor concludes it. */
 void oracle_on_stop(struct world *world, const struct node *node);
 /* Only the obstacle is left, and appends go on. */
