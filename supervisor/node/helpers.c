@@ -179,7 +179,7 @@ static void on_helper_exit(void *ctx, const char *how, bool again)
     helper->state.pid = 0;
     helper->state.silent = false;
     patience_answer(&helper->patience);
-    if (helper->closed || helper->finishes)
+    if (helper->closed || (helper->finishes && !again))
         return;
     if (again) {
         log_info(helper->log, "process.ended", "process=%s reason=\"%s\"", helper->row->name,
@@ -254,7 +254,10 @@ void helper_finish(struct helper *helper)
         return;
     helper->finishes = true;
     uv_timer_stop(&helper->timer);
-    helper_wake(helper);
+    if (helper->process == NULL)
+        start(&helper->timer);
+    else
+        helper_wake(helper);
 }
 
 void helper_close(struct helper *helper)

@@ -17,7 +17,7 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
                            const struct process_spec *spec, const struct log *log);
 /* Makes it report at once. One that has only just started misses this, and reports anyway. */
 void helper_wake(struct helper *helper);
-/* Asks it to finish its work and exit; it isn't started again. */
+/* Asks it to finish its work and exit. One that waits for its restart is started for that. */
 void helper_finish(struct helper *helper);
 /* Ends it for good. It may be closed already. */
 void helper_close(struct helper *helper);

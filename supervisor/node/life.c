@@ -20,7 +20,7 @@ void life_stop(struct node *node, uint64_t now_ms)
     const bool is_reloading = node->reloads;
     node->stop_ms = now_ms;
     node->reloads = false;
-    if (is_first && !helper_has_ended(archived) && !node->meta->is_unborn) {
+    if (is_first && archived != NULL && !node->meta->is_unborn) {
         helper_finish(archived);
         /* The processes have their own time afterwards. Both together stay below the grace periods
          * in deploy/. */

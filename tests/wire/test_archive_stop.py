@@ -137,6 +137,15 @@ def test_a_stop_without_archived_says_so(start, tmp_path):
     assert stop(node)
 
 
+def test_a_stop_starts_an_archived_that_has_crashed(start, tmp_path):
+    node = started(start, archiving(tmp_path) | AT_STOPS)
+    stored = store(node)
+    node.kill_child("archived")
+    wait_for("the crash is noticed", lambda: "again_in_ms" in node.log_text())
+    assert not stop(node, "signal")
+    assert events_of(start, tmp_path) == sorted(stored)
+
+
 @pytest.mark.parametrize("by", ["command", "signal"])
 def test_a_cluster_that_stops_in_turn_is_complete(start, cluster, tmp_path, by):
     stored = []
