@@ -104,7 +104,7 @@ static uint64_t turn_terms(struct bucket *bucket, uint64_t now, bool may_merge)
         bucket->looked_for_tags = segments->sealed + 1;
         bucket->has_tags = has_sealed_tags(segments);
     }
-    if (!bucket->has_tags && bucket->terms.count == 0 &&
+    if (!bucket->has_tags && bucket->terms.count == 0 && !bucket->term_scheduler.owes_room &&
         table_scheduler_is_swept(&bucket->term_scheduler))
         return UINT64_MAX;
     may_merge &= bucket->has_tags && !bucket->reclaim.has_dropped_terms;

@@ -375,7 +375,8 @@ START_TEST(new_segments_get_a_table_during_a_wide_merge)
 }
 END_TEST
 
-/* With _i, time passes in which the bucket looks at the disk. */
+/* With 1, time passes in which the bucket looks at the disk. With 2, it has no tags any more, and
+ * has removed its last table of terms for lack of room. */
 START_TEST(tables_give_their_room_to_appends)
 {
     struct bucket_run *run = open_settled(false, 1U << 20);
@@ -383,11 +384,12 @@ START_TEST(tables_give_their_room_to_appends)
     const struct rec_new_event event = {.stream = span_str("z"),
                                         .name = span_str("e"),
                                         .payload = span_of(payload, sizeof payload)};
+    run->bucket->term_scheduler.has_made_room = _i == 2;
     run->mem->capacity = UINT32_MAX;
     run->mem->capacity -= run->disk_ops.room(&run->mem->disk) - 30000;
     while (store(run, bucket_run_key(0), run->appended, event, NULL).tag == TAG_append_reply) {
         run->appended++;
-        let_pass(run, _i == 0 ? 0 : WITHIN_NS);
+        let_pass(run, _i == 1 ? WITHIN_NS : 0);
     }
     ck_assert_uint_eq(bytes_on_disk(run), 0);
     check_ids(run, run->appended, 11);
@@ -413,6 +415,6 @@ int main(void)
     tcase_add_test(tcase, the_table_of_another_log_is_not_used);
     SLOW(tcase_add_loop_test(tcase, a_power_cut_at_each_operation_of_a_merge, 0, 2));
     tcase_add_test(tcase, new_segments_get_a_table_during_a_wide_merge);
-    tcase_add_loop_test(tcase, tables_give_their_room_to_appends, 0, 2);
+    tcase_add_loop_test(tcase, tables_give_their_room_to_appends, 0, 3);
     return run_case(tcase);
 }
