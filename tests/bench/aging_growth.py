@@ -37,7 +37,7 @@ STEADY_SECONDS, STEP_SECONDS = 600, 5
 
 ROUNDS, LEVEL_ROUND, EXPIRING = 10, 3, 200_000
 GROUPS = 100
-IDLE_SECONDS = 3
+IDLE_SECONDS = 10  # the console's period: only some of any shorter times would include its sample
 HOUR_S, DAY_S = 3600, 86_400
 # What a stream with one event, a schedule and a consumer may leave, apart from sorted runs.
 REMAINS_BYTES = {"stream": 750, "schedule": 1100, "consumer": 25}
