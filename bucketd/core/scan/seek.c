@@ -71,7 +71,8 @@ static enum err search_log(struct search *search)
     return err;
 }
 
-/* The checkpoints name the part. It usually has both sides, so no other index is opened. */
+/* The checkpoints name the part. It usually has both sides, so no other index is opened. The first
+ * part is left to search_parts, which needs one read for a position before all events. */
 static enum err search_guessed(struct search *search, uint32_t *ret_guess)
 {
     const struct bracket *bracket = search->bracket;
@@ -81,7 +82,7 @@ static enum err search_guessed(struct search *search, uint32_t *ret_guess)
     *ret_guess = first;
     const enum err err =
         first < last ? segments_guess_position(segments, search->position, ret_guess) : ERR_OK;
-    if (err != ERR_OK || first == last || *ret_guess < first || *ret_guess > last)
+    if (err != ERR_OK || first == last || *ret_guess < max_u64(first, 1) || *ret_guess > last)
         return err;
     return search_part(search, *ret_guess, false);
 }
