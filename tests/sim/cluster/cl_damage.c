@@ -1,15 +1,17 @@
 /* Harm to disks, within what the protocol promises to survive (cl_harm.c). */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "bucketd/core/log/batch.h"
 #include "bucketd/core/tables/format.h"
+#include "tests/sim/cluster/cl_durable.h"
 #include "tests/sim/cluster/cl_internal.h"
 
 static void damage_index(struct cl_node *node, struct prng *prng);
 static void rot_at_rest(struct cl_node *node, struct prng *prng);
 static void rot(struct cl_node *node, struct prng *prng, const char *path, bool newest,
                 uint64_t end);
-static uint64_t last_batch(struct span file);
+static uint64_t last_batch(const struct cl_node *node, const char *path, uint64_t end);
 
 bool cl_damage_may_wipe(struct cl_node *node)
 {
@@ -73,8 +75,7 @@ void cl_files_find_log(struct cl_node *node, struct cl_files *ret_files)
 {
     cl_files_find(node, "data.evts", ret_files);
     while (ret_files->count > 0 &&
-           last_batch(
-               sim_disk_peek_durable(node->node.disk, ret_files->paths[ret_files->count - 1])) == 0)
+           last_batch(node, ret_files->paths[ret_files->count - 1], UINT64_MAX) == 0)
         ret_files->count--;
 }
 
@@ -127,7 +128,8 @@ static void rot_at_rest(struct cl_node *node, struct prng *prng)
     uint64_t at = prng_chance(prng, 600000) ? newest : prng_below(prng, files.count);
     struct span durable = sim_disk_peek_durable(node->node.disk, files.paths[at]);
     rot(node, prng, files.paths[at], at == newest,
-        at == newest ? last_batch(durable) : min_u64(files.sizes[at], durable.len));
+        at == newest ? last_batch(node, files.paths[at], UINT64_MAX)
+                     : min_u64(files.sizes[at], durable.len));
 }
 
 void cl_damage_sealed(struct cl_node *node)
@@ -151,11 +153,10 @@ void cl_damage_near_end(struct cl_node *node)
         return;
     struct harm harm = {.len = 1};
     snprintf(harm.path, sizeof harm.path, "%s", files.paths[files.count - 1]);
-    struct span log = sim_disk_peek_durable(disk, harm.path);
-    uint64_t next = last_batch(log), at = last_batch(span_of(log.ptr, next));
+    uint64_t next = last_batch(node, harm.path, UINT64_MAX), at = last_batch(node, harm.path, next);
     while (at > 0 && at + BATCH_MARK_BYTES == next) { /* it has no records */
         next = at;
-        at = last_batch(span_of(log.ptr, next));
+        at = last_batch(node, harm.path, next);
     }
     if (at == 0)
         return;
@@ -216,17 +217,18 @@ static void rot(struct cl_node *node, struct prng *prng, const char *path, bool 
     cluster->totals.rots++;
 }
 
-/* Where the last whole batch of a data file begins; 0: it has none. One that was being written when
- * the end came may be torn: then it's the one before. */
-static uint64_t last_batch(struct span file)
+/* Where the last durable batch of a data file begins that ends by `end`; 0: there is none. A torn
+ * header proves nothing about the batch before it, so only intact ones count. */
+static uint64_t last_batch(const struct cl_node *node, const char *path, uint64_t end)
 {
+    const uint64_t segment = strtoull(path + strlen("segments/"), NULL, 10);
+    const uint32_t base = durable_log_salt_base(&node->node.config, segment);
+    struct span file = sim_disk_peek_durable(node->node.disk, path);
+    struct batch_mark mark;
     uint64_t found = 0;
-    for (size_t at = 0; (at = batch_find_magic(file, at)) < file.len; at++) {
-        struct stored_mark mark;
-        if (sizeof mark > file.len - at)
-            break;
-        memcpy(&mark, file.ptr + at, sizeof mark);
-        if (mark.bytes >= sizeof mark && mark.bytes <= file.len - at)
+    file.len = min_u64(file.len, end);
+    for (size_t at = 0; (at = batch_find_magic(file, at)) + BATCH_MARK_BYTES <= file.len; at++) {
+        if (batch_read_mark(base, at, file.ptr + at, &mark) && mark.bytes <= file.len - at)
             found = at;
     }
     return found;

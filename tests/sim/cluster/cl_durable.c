@@ -10,7 +10,6 @@ static const struct inode *find_segment(const struct sim_disk *disk, uint64_t nu
                                         uint64_t *ret_newest);
 static const struct inode *data_file(const struct sim_disk *disk, const struct dir_entry *segment);
 static const struct dir_entry *find_name(const struct dir_list *list, const char *name);
-static uint32_t salt_base(const struct bucket_config *config, uint64_t segment);
 static bool begin_segment(struct durable_log *log, const struct inode *file, uint64_t number,
                           const struct bucket_config *config);
 static bool read_batch(struct durable_log *log, const struct inode *file, uint32_t base);
@@ -44,7 +43,7 @@ bool durable_log_read(struct durable_log *log, struct sim_disk *disk,
         if (file == NULL || !begin_segment(log, file, newest, config))
             return log->valid = false;
     }
-    uint32_t base = salt_base(config, log->segment);
+    uint32_t base = durable_log_salt_base(config, log->segment);
     while (read_batch(log, file, base))
         continue;
     return true;
@@ -82,7 +81,7 @@ bool durable_log_holds(const struct durable_log *log, uint64_t idx, uint64_t cha
     return idx < log->base_idx || log->points[idx - log->base_idx].chain == chain;
 }
 
-static uint32_t salt_base(const struct bucket_config *config, uint64_t segment)
+uint32_t durable_log_salt_base(const struct bucket_config *config, uint64_t segment)
 {
     struct format_salt salt = {
         .cluster_id = config->cluster_id, .bucket = config->bucket, .segment = segment};
@@ -142,7 +141,7 @@ static bool begin_segment(struct durable_log *log, const struct inode *file, uin
 {
     struct segment_header header;
     struct checkpoint checkpoint;
-    uint32_t base = salt_base(config, number);
+    uint32_t base = durable_log_salt_base(config, number);
     const uint8_t *bytes = file->durable;
     if (file->durable_size < 2 * FORMAT_BLOCK)
         return false;

@@ -38,3 +38,5 @@ struct durable_point durable_log_last(const struct durable_log *log);
 /* Whether the entry is durable, as far as it can be told: one in an older segment is taken for
  * right. */
 bool durable_log_holds(const struct durable_log *log, uint64_t idx, uint64_t chain);
+/* What the CRCs of a segment begin with. */
+uint32_t durable_log_salt_base(const struct bucket_config *config, uint64_t segment);
