@@ -45,7 +45,7 @@ struct call {
     bool is_bound;    /* by `consistency` */
     bool at_witness;  /* only one replica is known to have what it must see */
     bool in_flight;
-    bool sent;      /* at least once: its outcome is unknown until answered */
+    bool sent;      /* at least once */
     bool maybe;     /* a replica may have taken it, and nobody has said what became of it */
     struct msg msg; /* req_id is the router's; views point into the owner's memory */
 };

@@ -56,9 +56,7 @@ static void expire(struct route *route, struct call_list *list, uint64_t now_ms,
             break;
         if (call->deadline_ms == 0 || call->deadline_ms > now_ms)
             continue;
-        if (call->sent && call_writes(call))
-            route_fail(route, call, ERR_TIMEOUT, "outcome unknown");
-        else if (now_ms != UINT64_MAX && list == &route->line)
+        if (now_ms != UINT64_MAX && list == &route->line)
             route_fail(route, call, ERR_HELD,
                        "a key is busy: other transactions held it all the time");
         else if (now_ms != UINT64_MAX && list == &route->reads && route->reads_wait_ms > 0)

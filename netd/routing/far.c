@@ -188,7 +188,7 @@ static void on_read(struct far_reader *reader, const struct msg *failure)
     if (failure != NULL) {
         const struct msg unknown = route_outcome_unknown();
         far_forget(call);
-        call->done(call, maybe ? &unknown : failure);
+        call->done(call, call_may_be_stored(call) ? &unknown : failure);
         return;
     }
     buf_release(&append->revised);

@@ -212,6 +212,13 @@ static inline bool call_writes(const struct call *call)
            (call->msg.tag == TAG_group_req && group_op_writes(call->msg.u.group_req.op));
 }
 
+/* The one rule between "not stored" and "outcome unknown": a write isn't stored only if a replica
+ * has refused each copy that was sent. */
+static inline bool call_may_be_stored(const struct call *call)
+{
+    return call_writes(call) && (call->in_flight || call->maybe);
+}
+
 /* The answer to a write of which some copy may be stored. */
 static inline struct msg route_outcome_unknown(void)
 {
@@ -282,6 +289,7 @@ void route_take_back_reads(struct route *route, struct target *target, bool all)
 void route_remove(struct route *route, struct call *call);
 /* At once, not after a timeout. Appends that may be stored go on waiting. */
 void route_fail_without_quorum(struct route *route);
+/* Ends a call with this error, or with ERR_TIMEOUT if it may be stored. */
 void route_fail(struct route *route, struct call *call, enum err err, const char *text);
 struct buf *target_outbox(struct target *target);
 /* False: what was packed is dropped. */

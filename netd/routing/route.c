@@ -206,7 +206,7 @@ static void on_waits(struct target *target, uint32_t index)
 static void answer(struct call *call, const struct msg *msg)
 {
     const struct msg unknown = route_outcome_unknown();
-    bool unsure = call_writes(call) && call->maybe && msg->tag == TAG_fail_reply &&
+    bool unsure = call_may_be_stored(call) && msg->tag == TAG_fail_reply &&
                   err_class((enum err)msg->u.fail_reply.error) == ERR_CLASS_RETRY &&
                   msg->u.fail_reply.error != ERR_FAR &&
                   !(call_is_append(call) && call->msg.u.append_req.deadline != 0);
@@ -384,7 +384,7 @@ void route_fail_without_quorum(struct route *route)
     char text[64];
     for (struct call *call = route->appends.first; call != NULL; call = next) {
         next = call == last ? NULL : call->next;
-        if (call->maybe && call_writes(call))
+        if (call_may_be_stored(call))
             continue;
         snprintf(text, sizeof text, "no quorum for partition %lu",
                  call->msg.u.append_req.partition);
@@ -493,10 +493,8 @@ static bool waits_for_appends(const struct route *route, const struct call *call
 static void fail_leaderless(struct route *route, struct call *call)
 {
     char text[64];
-    bool unknown = call->maybe && call_writes(call);
-    snprintf(text, sizeof text, "%sno quorum for bucket %u", unknown ? "outcome unknown: " : "",
-             route->bucket);
-    route_fail(route, call, unknown ? ERR_TIMEOUT : ERR_NO_QUORUM, text);
+    snprintf(text, sizeof text, "no quorum for bucket %u", route->bucket);
+    route_fail(route, call, ERR_NO_QUORUM, text);
 }
 
 /* What may look through much gives way to appends, whichever bucket these go to. */
@@ -554,9 +552,17 @@ void route_remove(struct route *route, struct call *call)
 
 void route_fail(struct route *route, struct call *call, enum err err, const char *text)
 {
-    route_remove(route, call);
     struct msg msg = {.tag = TAG_fail_reply,
                       .u.fail_reply = {.error = err, .text = span_str(text)}};
+    char with_reason[96];
+    if (call_may_be_stored(call)) {
+        msg = route_outcome_unknown();
+        if (err == ERR_NO_QUORUM) { /* its time isn't up, so it says why it ends */
+            snprintf(with_reason, sizeof with_reason, "outcome unknown: %s", text);
+            msg.u.fail_reply.text = span_str(with_reason);
+        }
+    }
+    route_remove(route, call);
     call->done(call, &msg);
 }
 

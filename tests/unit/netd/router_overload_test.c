@@ -253,6 +253,46 @@ START_TEST(a_replica_that_keeps_a_read_in_vain_is_asked_last_for_a_while)
 }
 END_TEST
 
+static void lose_reply(const struct sent *sent)
+{
+    router_node_state(world.router, sent->node, false);
+}
+
+static void refuse(const struct sent *sent)
+{
+    world_refuse(sent, ERR_BUSY, 0, 0);
+}
+
+static void keep_in_flight(const struct sent *sent)
+{
+    (void)sent;
+}
+
+static const struct {
+    void (*fates[2])(const struct sent *sent); /* of the copies that are sent */
+    enum err told;
+} histories[] = {
+    {{NULL}, ERR_BUSY},
+    {{refuse}, ERR_BUSY},
+    {{keep_in_flight}, ERR_TIMEOUT},
+    {{lose_reply}, ERR_TIMEOUT},
+    {{refuse, keep_in_flight}, ERR_TIMEOUT},
+    {{lose_reply, refuse}, ERR_TIMEOUT},
+};
+
+START_TEST(whoever_fails_an_append_cannot_call_it_not_stored_while_a_copy_is_unanswered)
+{
+    struct test_call append;
+    world_submit(&append, TAG_append_req, 0);
+    for (unsigned copy = 0; copy < 2 && histories[_i].fates[copy] != NULL; copy++) {
+        world_pass(TICK_MS);
+        histories[_i].fates[copy](world_next_of(TAG_append_req));
+    }
+    route_fail(&world.router->routes[0], &append.call, ERR_BUSY, "overloaded");
+    ck_failed(&append, histories[_i].told);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("router_overload");
@@ -270,5 +310,8 @@ int main(void)
     tcase_add_test(tcase,
                    where_writers_give_up_appends_are_refused_sooner_but_not_out_of_a_pipeline);
     tcase_add_test(tcase, a_replica_that_keeps_a_read_in_vain_is_asked_last_for_a_while);
+    tcase_add_loop_test(
+        tcase, whoever_fails_an_append_cannot_call_it_not_stored_while_a_copy_is_unanswered, 0,
+        sizeof histories / sizeof *histories);
     return run_case(tcase);
 }
