@@ -81,12 +81,13 @@ static void vacate(struct places *places, struct place *place)
     place->state = PLACE_NONE;
 }
 
-/* As the router does: after half of its time, or sooner if clients give up. */
 static void refuse_late(struct places *places)
 {
-    for (uint64_t waited_ms; (waited_ms = places_wait_ms(places)) > 0 &&
-                             (waited_ms >= places->base->timeout_ms / 2 ||
-                              !impatience_allows(&places->impatience, waited_ms));) {
+    const uint64_t timeout_ms = places->base->timeout_ms;
+    for (uint64_t waited_ms; (waited_ms = places_wait_ms(places)) > 0;) {
+        const uint64_t left_ms = timeout_ms - min_u64(waited_ms, timeout_ms);
+        if (impatience_judge(&places->impatience, waited_ms, left_ms) == WAIT_GOES_ON)
+            return;
         struct place *place = TAILQ_FIRST(&places->awaited);
         vacate(places, place);
         place->state = PLACE_REFUSED;

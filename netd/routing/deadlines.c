@@ -1,9 +1,4 @@
-/* Calls that run out of time.
- *
- * The oldest call is served first. In a queue that is longer than the deadlines, each one would
- * leave just before its deadline, take its share of the disk or the link, and then expire. So calls
- * are refused when half their time has gone by in the queue, and sooner if their clients give
- * up before that (impatience.h). */
+/* Ends the calls whose deadline has passed, and those that have queued too long (impatience.h). */
 #include <stdio.h>
 
 #include "netd/routing/internal.h"
@@ -76,13 +71,18 @@ static void fail_overloaded(struct route *route, struct call *call)
     route_fail(route, call, ERR_BUSY, text);
 }
 
+static bool outlasts_writers(const struct route *route, uint64_t waited_ms)
+{
+    return impatience_judge(&route->append_impatience, waited_ms, WAIT_NO_DEADLINE) != WAIT_GOES_ON;
+}
+
 void route_shed(struct route *route)
 {
     route->reads_wait_ms =
         route->lacks_credit ? shed(route, &route->reads, route->read_answered_ms) : 0;
     route->appends_wait_ms = shed(route, &route->appends, route->append_answered_ms);
     if (route->appends_wait_ms >= UNWANTED_AFTER_MS ||
-        !impatience_allows(&route->append_impatience, route->appends_wait_ms))
+        outlasts_writers(route, route->appends_wait_ms))
         drop_unwanted(route);
 }
 
@@ -95,8 +95,7 @@ static void drop_unwanted(struct route *route)
         const enum demand demand = call->sent ? DEMAND_PIPELINE : call_demand(call);
         if (demand == DEMAND_NONE)
             impatience_on_given_up(&route->append_impatience, waited_ms);
-        if (demand == DEMAND_NONE ||
-            (demand == DEMAND_ALONE && !impatience_allows(&route->append_impatience, waited_ms)))
+        if (demand == DEMAND_NONE || (demand == DEMAND_ALONE && outlasts_writers(route, waited_ms)))
             fail_overloaded(route, call);
     }
 }
@@ -117,10 +116,11 @@ static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answ
         longest_ms = max_u64(longest_ms, waited_ms);
         if (call->deadline_ms == 0 || msg_continues_scan(&call->msg))
             continue;
-        const bool has_time = now_ms + waited_ms < call->deadline_ms;
-        if (has_time && (call_is_append(call) || impatience_allows(&route->impatience, waited_ms)))
-            break;
-        if (!has_time ||
+        const enum wait_verdict verdict = impatience_judge(
+            &route->impatience, waited_ms, call->deadline_ms - min_u64(now_ms, call->deadline_ms));
+        if (verdict == WAIT_GOES_ON || (verdict == WAIT_OUTLASTS_CLIENTS && call_is_append(call)))
+            break; /* drop_unwanted sees to those appends */
+        if (verdict == WAIT_TOOK_HALF ||
             call->msg.tag != TAG_scan_order_req) /* netd/order/places.h sees to those */
             fail_overloaded(route, call);
     }

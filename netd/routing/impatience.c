@@ -13,6 +13,19 @@
 /* The limit of the wait doubles in about 20 s. */
 #define GROWTH_PART 128U
 
+static bool impatience_allows(const struct impatience *impatience, uint64_t waited_ms)
+{
+    return impatience->wait_ms_max == 0 || waited_ms < impatience->wait_ms_max;
+}
+
+enum wait_verdict impatience_judge(const struct impatience *impatience, uint64_t waited_ms,
+                                   uint64_t left_ms)
+{
+    if (waited_ms >= left_ms)
+        return WAIT_TOOK_HALF;
+    return impatience_allows(impatience, waited_ms) ? WAIT_GOES_ON : WAIT_OUTLASTS_CLIENTS;
+}
+
 void impatience_on_given_up(struct impatience *impatience, uint64_t waited_ms)
 {
     if (waited_ms < GIVE_UP_MS_MIN)

@@ -1,4 +1,9 @@
-/* How long requests may be queued, by how long their clients wait for them. Pure.
+/* Load shedding: how long a request may be queued. The router's calls, ordered reads and
+ * transactions share this policy. Pure.
+ *
+ * The oldest request is served first. In a queue that is longer than the deadlines, each one would
+ * leave just before its deadline, take its share of the disk or the link, and then expire. So a
+ * request is refused when half its time has gone by in the queue.
  *
  * Clients have timeouts of their own, which netd isn't told. If the queue is longer than those,
  * each request leaves just before its client gives up, and nobody gets a reply. So where many give
@@ -28,11 +33,17 @@ static inline void impatience_on_answer(struct impatience *impatience, uint64_t 
     impatience->took_ms += took_ms;
 }
 
-static inline bool impatience_allows(const struct impatience *impatience, uint64_t waited_ms)
-{
-    return impatience->wait_ms_max == 0 || waited_ms < impatience->wait_ms_max;
-}
+enum wait_verdict {
+    WAIT_GOES_ON,
+    WAIT_OUTLASTS_CLIENTS, /* many clients have given up after a shorter time */
+    WAIT_TOOK_HALF,        /* of the time until its deadline */
+};
 
+#define WAIT_NO_DEADLINE UINT64_MAX
+
+/* Judges a queued request, whose deadline is in left_ms. */
+enum wait_verdict impatience_judge(const struct impatience *impatience, uint64_t waited_ms,
+                                   uint64_t left_ms);
 /* A request is cancelled while others are queued. */
 void impatience_on_given_up(struct impatience *impatience, uint64_t waited_ms);
 /* is_queued: requests wait for their turn. */

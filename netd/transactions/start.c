@@ -76,6 +76,14 @@ void start_give_way(struct start *start)
     admission_leave(&coordinator->admission, &start->pass, now_ms_of(start));
 }
 
+/* A try takes at most its allowance, so a deadline beyond that doesn't count yet. */
+static uint64_t left_ms_of(const struct start *start)
+{
+    const uint64_t deadline_ms = start->request->deadline_ms;
+    const uint64_t left_ms = deadline_ms - min_u64(now_ms_of(start), deadline_ms);
+    return left_ms > start->allowance_ms ? WAIT_NO_DEADLINE : left_ms;
+}
+
 /* One that has its turn and doesn't get on leaves it to others. One that waits for its turn gives
  * up when its client has, or when a try would come too late. */
 void start_tick(struct start *start)
@@ -93,8 +101,8 @@ void start_tick(struct start *start)
     if (waited_ms >= start->pass.quick_ms && request->is_unwanted != NULL && !job->forgotten &&
         request->is_unwanted(request->ctx))
         impatience_on_given_up(&coordinator->impatience, waited_ms);
-    else if (now_ms + min_u64(waited_ms, start->allowance_ms) < request->deadline_ms &&
-             impatience_allows(&coordinator->impatience, waited_ms))
+    else if (impatience_judge(&coordinator->impatience, waited_ms, left_ms_of(start)) ==
+             WAIT_GOES_ON)
         return;
     const struct span text =
         span_str("a key is busy: too many transactions wait for it, and nothing was stored");
