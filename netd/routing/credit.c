@@ -2,6 +2,7 @@
 #include "netd/routing/credit.h"
 
 #include "common/limits.h"
+#include "netd/routing/times.h"
 
 #define LIMIT_BYTES_MIN SCAN_CHUNK_BYTES
 /* Well below what the other node queues for one bucket. */
@@ -9,9 +10,6 @@
 /* However small the last replies were, the next ones may be large. */
 #define GET_BYTES_MIN  (1U << 10)
 #define SCAN_BYTES_MIN (32U << 10)
-#define QUICK_MS       200U
-#define SLOW_MS        400U
-#define DECAY_MS       1000U
 
 uint32_t credit_price(const struct credit *credit, const struct msg *request)
 {
@@ -43,9 +41,9 @@ void credit_on_reply(struct credit *credit, uint32_t price, bool is_scan, const 
                                                           : reply->u.group_reply.found.len;
     uint32_t *usual = &credit->usual_bytes[is_scan];
     *usual = (uint32_t)max_u64(bytes, *usual - *usual / 8);
-    if (took_ms >= SLOW_MS)
+    if (took_ms >= CREDIT_SLOW_MS)
         credit->extra_bytes -= min_u64(credit->extra_bytes, bytes);
-    else if (took_ms < QUICK_MS && !credit_allows(credit, price))
+    else if (took_ms < CREDIT_QUICK_MS && !credit_allows(credit, price))
         credit->extra_bytes = min_u64(credit->extra_bytes + price, LIMIT_BYTES_MAX);
 }
 
@@ -59,7 +57,7 @@ void credit_tick(struct credit *credit, uint64_t now_ms)
 {
     if (now_ms < credit->decay_ms)
         return;
-    credit->decay_ms = now_ms + DECAY_MS;
+    credit->decay_ms = now_ms + CREDIT_DECAY_MS;
     credit->extra_bytes = min_u64(credit->extra_bytes, 2 * credit->peak_bytes);
     credit->peak_bytes = credit->owed_bytes;
 }

@@ -3,11 +3,6 @@
 
 #include "netd/routing/internal.h"
 
-/* The router's time may be a tick old when a call is submitted. */
-#define PASSED_OVER_MS 100U
-/* A shorter queue of appends isn't worth searching. */
-#define UNWANTED_AFTER_MS 1000U
-
 static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all);
 static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answered_ms);
 static void drop_unwanted(struct route *route);

@@ -1,8 +1,8 @@
 /* See gather.h. */
 #include "netd/routing/gather.h"
 
-/* After the answers. Clients on the same machine or in its network are back by then. */
-#define WAIT_NS_MAX 100000u
+#include "netd/routing/times.h"
+
 /* With more, some are read while others are synced, and waiting gains nothing. */
 #define EXPECTED_MAX 8u
 /* Clients that are far away, or think, cost this wait once in so many frames. One less than a power
@@ -25,7 +25,7 @@ bool gather_waits(struct gather *gather, uint64_t queued, uint64_t now_ns)
     if (gather->expected == 0)
         return false;
     if (gather->until_ns == 0)
-        gather->until_ns = now_ns + WAIT_NS_MAX;
+        gather->until_ns = now_ns + GATHER_NS_MAX;
     if (queued == 0)
         return false;
     bool all = queued >= gather->expected, late = now_ns >= gather->until_ns;

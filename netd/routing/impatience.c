@@ -2,14 +2,9 @@
 #include "netd/routing/impatience.h"
 
 #include "common/buf.h"
+#include "netd/routing/times.h"
 
-#define JUDGE_MS 250U
-/* No client's timeout is shorter: such a request was cancelled for another reason. */
-#define GIVE_UP_MS_MIN 200U
-#define WAIT_MS_MIN    100U
-#define WAIT_MS_MAX    30000U
-#define FLIGHT_MS_MAX  1000U
-#define SHIFT_MAX      4U
+#define SHIFT_MAX 4U
 /* The limit of the wait doubles in about 20 s. */
 #define GROWTH_PART 128U
 
@@ -52,5 +47,5 @@ void impatience_tick(struct impatience *impatience, bool is_queued, uint64_t now
         shift -= shift > 0;
     *impatience = (struct impatience){.wait_ms_max = wait_ms < WAIT_MS_MAX ? wait_ms : 0,
                                       .shift = shift,
-                                      .judge_ms = now_ms + JUDGE_MS};
+                                      .judge_ms = now_ms + JUDGE_INTERVAL_MS};
 }

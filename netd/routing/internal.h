@@ -14,13 +14,9 @@
 #include "netd/routing/gather.h"
 #include "netd/routing/impatience.h"
 #include "netd/routing/router.h"
+#include "netd/routing/times.h"
 #include "netd/routing/window.h"
 #include "proto/groups.h"
-
-#define FOLLOW_REST_MS 2000u
-/* A read that took so long has queued, at the replica or on the link. While such replies come, what
- * stands behind them is only late. Quick ones prove nothing: they may pass a read that is stuck. */
-#define QUEUED_MS 500u
 
 /* What an answer's req_id leads to. A slot outlives its call where the call was cancelled in
  * flight. */

@@ -2,13 +2,6 @@
  * acts. */
 #include "netd/routing/internal.h"
 
-/* After a start the links to other nodes take about a second, and an election one more. During this
- * time a missing leader is no reason to refuse appends. */
-#define APPEAR_MS 3000u
-/* If none of a bucket's replicas can be reached for so long, this node sees no quorum. A shorter
- * time may be a broken link that is being made again. */
-#define UNREACHED_MS 2000u
-
 uint8_t target_bit(const struct target *target)
 {
     return (uint8_t)(1u << (target - target->route->targets));

@@ -8,17 +8,6 @@
 /* In flight to one bucket at most. A scan's answer holds a chunk, any other read's one event. */
 #define READS_IN_FLIGHT_MAX 1024u
 #define SCANS_IN_FLIGHT_MAX 64u
-/* How long a call rests that a bucket refused with "not now". */
-#define REFUSED_PAUSE_MS 10u
-/* How long a replica isn't asked again after it has refused, if there are others. */
-#define NOT_LEADER_REST_MS 20u
-#define NOT_READY_REST_MS  50u
-#define NO_QUORUM_REST_MS  100u
-#define NO_QUORUM_HOLDS_MS 1000u
-/* A replica that has kept a read waiting in vain is behind. It is asked last for so long. */
-#define LAGGING_MS 3000u
-/* Searches are gentle for so long after an append. */
-#define GENTLE_MS 10u
 /* Appends of many bytes get more time before their target counts as silent, for slow links. */
 #define SLOW_BYTES_PER_MS 2048u
 

@@ -6,17 +6,9 @@
 #include "common/placement.h"
 #include "proto/names.h"
 
-/* After this time a process that has ended is usually there again, or its node knows the new
- * leader. */
-#define LOST_REST_MS 100u
-/* After this time a frame no longer counts towards the limit of frames in flight. */
-#define WORKING_MS_MAX         3u
-#define EXPIRE_ALL_INTERVAL_MS 250u
 /* So many appends gain too little by waiting for more: they leave even if other frames are at work,
  * and are stored while those wait for the disk. */
 #define LARGE_FRAME_APPENDS 80u
-/* So long a new netd holds appends for a bucket that starts slowly, or for absent nodes. */
-#define CLOCK_WAIT_MS_MAX 2000u
 
 static void init_route(struct router *router, struct route *route, uint32_t bucket);
 static void drop_target(struct target *target);

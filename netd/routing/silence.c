@@ -3,18 +3,6 @@
  * on. */
 #include "netd/routing/internal.h"
 
-/* If a bucket has other replicas, one that doesn't answer for so long is treated as dead, even if
- * its node lives. */
-#define SILENCE_MS_MAX 1500U
-/* A replica answers a read that waits for a hold when that is 5 s overdue. */
-#define SILENCE_AT_GATE_MS_MAX 8000U
-/* Its late reply shows that it is back. In case that is lost, it is tried again after this time. */
-#define AVOIDED_MS 10000U
-/* Followers tell with each heartbeat of their node whom they hear. */
-#define CONFIRMED_MS 2500U
-/* A frame that hasn't moved for so long may never. */
-#define UNSURE_MS 500U
-
 static struct target *find_silent(const struct route *route, bool as_leader, uint64_t now_ms);
 static uint64_t patience_ms(const struct target *target, uint64_t now_ms);
 

@@ -2,8 +2,8 @@
 #include "netd/routing/window.h"
 
 #include "common/buf.h"
+#include "netd/routing/times.h"
 
-#define FRAME_MS    300U
 #define BYTES_FIRST (64U << 10)
 #define BYTES_MIN   (4U << 10)
 #define GROWTH_MAX  4U
