@@ -3,7 +3,7 @@
 import pytest
 from support.groups import PARKED, Group, entries
 from support.resp import as_dict
-from support.timing import now_ms
+from support.timing import now_ms, wait_until_ms
 
 HOUR_MS = 3_600_000
 PENDING_MAX = 20
@@ -143,3 +143,14 @@ def test_a_rewound_group_has_each_event_once_in_a_reply(client, name, is_release
     [[_, entries]] = client.ok(*group.reading("bob", *options))
     assert sorted(entry[0] for entry in entries) == [b"0-1", b"1-1", b"2-1"]
     assert group.ids("bob") == []
+
+
+@pytest.mark.parametrize("limit", [0, 2])
+def test_after_a_lease_a_stream_group_that_parks_delivers_events_alone(make, limit):
+    group = make("{}-1", "LEASE", 100, "MAXDELIVERIES", limit, events=3)
+    poison, *healthy = group.ids()
+    wait_until_ms(now_ms() + 101)
+    assert group.ids() == ([poison] if limit else [poison, *healthy])
+    wait_until_ms(now_ms() + 101)
+    assert len(group.drain()) == (2 if limit else 3)
+    assert [held.id for held in group.pending(PARKED)] == ([poison] if limit else [])

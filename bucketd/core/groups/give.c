@@ -214,13 +214,22 @@ static int compare_idle(const void *a, const void *b)
     return (x->event > y->event) - (x->event < y->event);
 }
 
+/* Such an event is delivered alone, so that it gets no others parked if it kills its consumer. A
+ * stream group keeps Redis's batches, unless its own lease has expired and it parks events. */
+static bool may_be_poison(const struct giving *giving, const struct pending *event)
+{
+    const struct group *group = giving->decision->group;
+    const bool has_expired = event->holding.holder != HOLDER_NOBODY && !giving->terms.claims;
+    return event->holding.deliveries > 0 &&
+           (group_is_ordered(group) || (has_expired && group->config.deliveries_max > 0));
+}
+
 static void give_free(struct giving *giving, uint32_t partition, const struct pending *event)
 {
     struct decision *decision = giving->decision;
     struct change change = {.kind = CHANGE_HOLD, .place = {partition, event->number}};
     const uint64_t deliveries = event->holding.deliveries;
-    /* So one that kills its consumer doesn't take others with it. */
-    const bool comes_alone = group_is_ordered(decision->group) && deliveries > 0;
+    const bool comes_alone = may_be_poison(giving, event);
     if (!has_room(giving))
         return;
     if (is_deleted(giving, change.place)) {
