@@ -38,12 +38,20 @@ class Overview:
 
     def update(self) -> None:
         """Afterwards the tables have every event that was acknowledged before the call."""
+        while not self.catch_up():
+            pass
+
+    def catch_up(self) -> bool:
+        """False: another process has moved the checkpoint meanwhile, so the next batch would count twice."""
         (checkpoint,) = self.sql.execute("SELECT position FROM checkpoint").fetchone()
         for batch in self.db.project("$all", checkpoint, follow=False):
             with self.sql:
+                move = "UPDATE checkpoint SET position = ? WHERE position = ?"
+                if not self.sql.execute(move, (batch.checkpoint, batch.after)).rowcount:
+                    return False
                 for item in batch.items:
                     self.take(item)
-                self.sql.execute("UPDATE checkpoint SET position = ?", (batch.checkpoint,))
+        return True
 
     def take(self, item: sierradb.Event | sierradb.Erasure) -> None:
         stream = item.stream

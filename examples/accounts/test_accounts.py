@@ -156,6 +156,22 @@ def test_the_overview_counts_each_event_once(db: Client, stream: str, tmp_path: 
     assert [cents(), cents()] == [5, 5]
 
 
+def test_overviews_that_overlap_count_each_event_once(db: Client, stream: str, tmp_path: Path,
+                                                      monkeypatch: pytest.MonkeyPatch) -> None:
+    first, second = (Overview(db, str(tmp_path / "overview.db")) for _ in range(2))
+    db.append(NewEvent(stream, "Opened", '{"owner": "Ann"}'))
+    first.update()
+    db.append(NewEvent(stream, "Deposited", '{"euros": 1}'))
+
+    def overtaken(key: str, after: int, follow: bool) -> object:
+        monkeypatch.undo()
+        second.update()
+        return db.project(key, after, follow=follow)
+
+    monkeypatch.setattr(db, "project", overtaken)
+    assert rows(first)[stream][1] == 100
+
+
 def test_customers_come_before_their_accounts(db: Client, tmp_path: Path) -> None:
     """They are in different partitions. SQLite would refuse an account without its customer, live or in a rebuild."""
     def open_one(number: int) -> str:

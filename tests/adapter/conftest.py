@@ -1,12 +1,16 @@
-"""Fixtures of the adapter's tests: one store for the whole run, and in it a restricted tenant for each test."""
+"""Fixtures of the adapter's and the library's tests: one store for the whole run, used by restricted users."""
 
 import os
+import uuid
 from urllib.parse import urlsplit
 
 import pytest
+from driven import Driven
+from sierradb import Client
 from store import Store
 from support.node import first_port
 from support.proxy import Proxy
+from support.timing import DEADLINE_S
 
 
 def pytest_addoption(parser):
@@ -47,3 +51,34 @@ def proxy(env, monkeypatch):
     with Proxy(target.port, target_host=target.hostname) as made:
         monkeypatch.setenv("SIERRADB_URL", f"redis://{target.username}:{target.password}@127.0.0.1:{made.port}")
         yield made
+
+
+@pytest.fixture(params=[Client, pytest.param(Driven, marks=pytest.mark.slow)], ids=["blocking", "asyncio"])
+def connect(request, store):
+    made = []
+
+    def make(*urls, **options):
+        made.append(request.param(*(urls or store.urls()), **{"timeout": DEADLINE_S} | options))
+        return made[-1]
+
+    yield make
+    for client in made:
+        client.close()
+
+
+@pytest.fixture
+def db(connect):
+    return connect()
+
+
+@pytest.fixture
+def name():
+    return "t" + uuid.uuid4().hex[:12]
+
+
+@pytest.fixture
+def lossy(store):
+    """A proxy, and the URL that leads through it."""
+    node = store.nodes[0]
+    with Proxy(node.port, target_host=node.listen) as proxy:
+        yield proxy, f"redis://shop:password@127.0.0.1:{proxy.port}"

@@ -8,7 +8,7 @@ import sys
 import pytest
 from store import PACKAGE
 from support.node import ROOT
-from support.timing import DEADLINE_S
+from support.timing import DEADLINE_S, RUN_DEADLINE_S
 
 pytestmark = pytest.mark.slow
 
@@ -83,3 +83,13 @@ def test_the_client_library_installs_beside_it(store, tmp_path, source):
     run(tmp_path, sys.executable, "-m", "venv", "--without-pip", "venv")
     run(tmp_path, sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile", *wanted)
     run(tmp_path, python, "-c", LIBRARY_PROGRAM, f"installed-{source}", *store.urls())
+
+
+@pytest.mark.parametrize("version", ["5.3.0", "6.4.0"])
+def test_the_client_library_passes_with_older_redis_py(tmp_path, version):
+    """Their connections differ from the newest. That is without hiredis, which the other tests have."""
+    run(tmp_path, sys.executable, "-m", "pip", "install", "--quiet", "--target", ".", f"redis=={version}")
+    (tmp_path / "hiredis.py").write_text("raise ImportError")
+    variables = os.environ | {"PYTHONPATH": f"{tmp_path}:{os.environ['PYTHONPATH']}"}
+    files = [f"{ROOT}/tests/adapter/test_library{part}.py" for part in ("", "_limits", "_workers")]
+    subprocess.run([sys.executable, "-m", "pytest", "-q", *files], env=variables, check=True, timeout=RUN_DEADLINE_S)

@@ -3,7 +3,6 @@
 import asyncio
 import inspect
 import os
-import threading
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -30,65 +29,6 @@ from support.certificate import Certificate
 from support.node import wait_for
 from support.proxy import Proxy
 from support.timing import DEADLINE_S
-
-
-class Driven:
-    """An AsyncClient behind the blocking interface, with its loop in a thread. Functions run in further threads."""
-
-    def __init__(self, *urls, **options):
-        self.client, self.loop = AsyncClient(*urls, **options), asyncio.new_event_loop()
-        threading.Thread(target=self.loop.run_forever, daemon=True).start()
-
-    def wait(self, value):
-        async def finish():
-            return [item async for item in value] if inspect.isasyncgen(value) else await value
-
-        return asyncio.run_coroutine_threadsafe(finish(), self.loop).result(DEADLINE_S)
-
-    def threaded(self, function):
-        class View:
-            def __init__(view, inner):
-                view.read = lambda *args, **options: self.wait(inner.read(*args, **options))
-
-        return lambda inner, *args: asyncio.to_thread(function, View(inner), *args)
-
-    def __getattr__(self, name):
-        def call(*args, **options):
-            args = [self.threaded(arg) if inspect.isfunction(arg) else arg for arg in args]
-            return self.wait(getattr(self.client, name)(*args, **options))
-
-        return call
-
-
-@pytest.fixture(params=[Client, pytest.param(Driven, marks=pytest.mark.slow)], ids=["blocking", "asyncio"])
-def connect(request, store):
-    made = []
-
-    def make(*urls, **options):
-        made.append(request.param(*(urls or store.urls()), **{"timeout": DEADLINE_S} | options))
-        return made[-1]
-
-    yield make
-    for client in made:
-        client.close()
-
-
-@pytest.fixture
-def db(connect):
-    return connect()
-
-
-@pytest.fixture
-def name():
-    return "t" + uuid.uuid4().hex[:12]
-
-
-@pytest.fixture
-def lossy(store):
-    """A proxy, and the URL that leads through it."""
-    node = store.nodes[0]
-    with Proxy(node.port, target_host=node.listen) as proxy:
-        yield proxy, f"redis://shop:password@127.0.0.1:{proxy.port}"
 
 
 def test_both_clients_have_the_same_methods():
@@ -149,6 +89,9 @@ def test_mistakes_are_named(db, connect, store, name):
         db.decide(lambda view: view.read(query) or NewEvent(name, "E"), command_id=name)
     db.append(NewEvent(name, "E"), unless=Query("school", tags=[name], match=[shop.SCHOOL], elsewhere=True))
     for mistake, kind, text in [
+        (lambda: db.append([NewEvent(name, "E")]), TypeError, r"append\(\*events\)"),
+        (lambda: db.decide(lambda view: None, 17), TypeError, "a string or a UUID"),
+        (lambda: connect(ssl=True), ValueError, "no option `ssl`"),
         (lambda: db.append(), ValueError, "at least one event"),
         (lambda: db.append(NewEvent(name, "E", tags="ann")), TypeError, "a list of tags"),
         (lambda: db.append(NewEvent(name, "E", tags=["ann,admin"])), ValueError, "a comma"),
@@ -253,6 +196,45 @@ def test_errors_say_what_is_true(db, connect, lossy, name):
     assert connect(f"redis://127.0.0.1:{closed.port}", url).append(NewEvent(name, "E")) == [1]
 
 
+def test_a_refusal_after_a_lost_reply_leaves_the_outcome_unknown(db, connect, lossy, name):
+    """5."""
+    proxy, url = lossy
+    proxy.lose_reply_to, proxy.before_break = "XADD", lambda: proxy.renamed.update(XADD="REFUSED")
+    with pytest.raises(UnknownOutcomeError) as raised:
+        connect(url, routes=False).append(NewEvent(name, "E"))
+    assert db.append(NewEvent(name, "E"), key=raised.value.key) == [0]
+
+
+def test_the_first_of_two_reads_is_the_guard(db, name):
+    def count(view):
+        if not (events := view.read(name)):
+            db.append(NewEvent(name, "Counted", 0))
+        view.read(name)
+        return NewEvent(name, "Counted", len(events))
+
+    db.decide(count)
+    assert [event.data for event in db.read(name)] == [0, 1]
+
+
+def test_a_uuid_counts_as_its_text(db, name):
+    one = uuid.uuid4()
+    assert [db.append(NewEvent(name, "E"), key=key) for key in (one, str(one))] == [[0], [0]]
+    assert [db.decide(lambda view: NewEvent(name, "E"), key).is_repeat for key in (one, str(one))] == [False, True]
+
+
+def test_loops_that_begin_after_close_run_or_raise(db, name):
+    seen = []
+    db.append(NewEvent(name, name))
+    db.close()
+    assert [item.stream for batch in db.project(f"$et-{name}", follow=False, erasures=False)
+            for item in batch.items] == [name]
+    db.work(Group(name, "g"), lambda view, event: seen.append(event.stream), follow=False)
+    assert seen == [name]
+    for endless in lambda: list(db.project("$all")), lambda: db.work(Group(name, "g"), lambda view, event: None):
+        with pytest.raises(ValueError, match="closed"):
+            endless()
+
+
 @pytest.mark.parametrize("key", ["$all", "$ce-"])
 def test_a_projection_resumes_and_reports_erasures(db, name, key):
     key, first, second = key + name * (key != "$all"), f"{name}-1", f"{name}-2"
@@ -260,6 +242,7 @@ def test_a_projection_resumes_and_reports_erasures(db, name, key):
     def own(after, **options):
         batches = list(db.project(key, after, follow=False, **options))
         assert [batch.is_caught_up for batch in batches] == [False] * (len(batches) - 1) + [True]
+        assert [batch.after for batch in batches] == [after, *(checkpoint for _, checkpoint, _ in batches[:-1])]
         items = [item for batch in batches for item in batch.items if item.stream.startswith(name)]
         return [(item.stream, list(item.versions) if isinstance(item, Erasure) else item.type) for item in items], \
             batches[-1].checkpoint
@@ -377,8 +360,13 @@ def test_tls(connect, own_store, tmp_path):
         store.nodes[0].start(wait=False)
         url = store.urls()[0].replace("redis://", "rediss://").replace("127.0.0.1", "localhost")
         assert connect(f"{url}?ssl_ca_certs={certificate.cert}").append(NewEvent("a", "E")) == [0]
-        with pytest.raises(UnavailableError, match="certificate"):
-            connect(url).ping()
+        trusted = f"{url}?ssl_ca_certs={certificate.cert}"
+        for wrong, text in [(url, "self-signed"), (trusted.replace("localhost", "127.0.0.1"), "mismatch"),
+                            (trusted + ".missing", "No such file")]:
+            for call in lambda db: db.ping(), lambda db: db.append(NewEvent("a", "E")):
+                with pytest.raises(RefusedError, match=f"(?s)TLS .*{text}.*ssl_ca_certs"):
+                    call(connect(wrong))
+        assert connect(url, trusted, routes=False).append(NewEvent("a", "E")) == [1]
 
 
 def test_cancelled_tasks_leave_no_replies_behind(store, name):

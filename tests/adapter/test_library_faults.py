@@ -52,13 +52,19 @@ def test_without_a_quorum_errors_are_true(own_store):
     with own_store(3) as store:
         store.start()
         db, told = Client(store.urls()[0], timeout=0.2, socket_timeout=1), {}
-        db.append(NewEvent("first", "E"))
+        patient = Client(store.urls()[0], timeout=DEADLINE_S, routes=False)
+        patient.append(NewEvent("first", "E"))
+        wait_for("its replica has it", lambda: store.nodes[0].total("stored_events") > 0)
         for node in store.nodes[1:]:
             node.kill()
         while list(told.values()).count(UnavailableError) < 5:
             with pytest.raises((UnavailableError, UnknownOutcomeError)) as raised:
                 db.append(NewEvent(f"s-{len(told)}", "E"), key="once")
             told[f"s-{len(told)}"] = raised.type
+        assert [event.version for event in patient.read("first", linearizable=False)] == [0]
+        assert patient.execute(["ECONSISTENCY"]) == [b"linearizable"]
+        with pytest.raises(UnavailableError):
+            list(db.read("first"))
         store.start()
         db = Client(*store.urls(), timeout=DEADLINE_S)
         for stream, error in told.items():

@@ -82,6 +82,8 @@ def translate(error: RefusedError) -> persistence.PersistenceError:
     if error.code == "WRONGPASS":
         advice = "Check the user and password in SIERRADB_URL"
         return persistence.OperationalError(f"{error.address} refused the login: {error.text}. {advice}")
+    if error.code == "TLS":
+        return persistence.OperationalError(f"{error.address} can't be trusted: {error.text} in SIERRADB_URL")
     if error.code == "NOPERM":
         advice = "The README of eventsourcing-sierradb has the line for the users file"
         return persistence.ProgrammingError(f"{error.text}. {advice}")

@@ -2,15 +2,14 @@
 
 import asyncio
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from typing import Any, Self
-
-import redis
-import redis.asyncio
+from uuid import UUID
 
 from . import deciding, erasing
+from .asynchronous_connections import Connections
 from .blocking import Decided
-from .effects import Call, Command, Node, NotSentError, Operation, Repeat, Send, Sleep, T
+from .effects import Call, Command, Effect, Operation, Send, Sleep, T, Wait
 from .model import Batch, Event, Group, NewEvent, Outcome, Query
 from .nodes import Nodes
 from .reading import Cursor, Projection
@@ -30,17 +29,23 @@ class AsyncView:
 
 
 class AsyncClient:
-    """The tasks of one event loop may share it. If one is cancelled in an append, that may be stored."""
+    """Tasks may share it, also those of several event loops. If one is cancelled in an append, that may be stored."""
 
     def __init__(self, *urls: str, timeout: float = 30, routes: bool = True, **options: Any) -> None:
         self._session = Session(Nodes(urls or ["redis://localhost:9090"], options, routes=routes), timeout)
-        self._pools: dict[Node, redis.asyncio.ConnectionPool] = {}
+        self._connections = Connections()
 
     async def read(
-        self, source: str | Query, after: int | None = None, *, backwards: bool = False, limit: int | None = None
+        self,
+        source: str | Query,
+        after: int | None = None,
+        *,
+        backwards: bool = False,
+        limit: int | None = None,
+        linearizable: bool = True,
     ) -> AsyncIterator[Event]:
         """See Client.read."""
-        cursor = Cursor(source, after, backwards=backwards, limit=limit)
+        cursor = Cursor(source, after, backwards=backwards, limit=limit, linearizable=linearizable)
         while cursor.has_more:
             for event in await self.run(cursor.page(self._session)):
                 yield event
@@ -50,14 +55,13 @@ class AsyncClient:
         *events: NewEvent,
         expected: Mapping[str, int | None] | None = None,
         unless: Query | None = None,
-        key: str | None = None,
+        key: str | UUID | None = None,
     ) -> list[int]:
         """See Client.append."""
-        conditions = [(unless, 0)] if unless else []
-        return await self.run(deciding.append(self._session, events, expected or {}, conditions, key=key))
+        return await self.run(deciding.append_once(self._session, events, expected or {}, unless, key))
 
     async def decide(
-        self, function: Callable[[AsyncView], Awaitable[Decided] | Decided], command_id: str | None = None
+        self, function: Callable[[AsyncView], Awaitable[Decided] | Decided], command_id: str | UUID | None = None
     ) -> Outcome:
         """See Client.decide."""
         return await self.run(deciding.decide(self._session, function, command_id))
@@ -66,15 +70,20 @@ class AsyncClient:
         self, key: str, after: int = 0, *, follow: bool = True, erasures: bool = True
     ) -> AsyncIterator[Batch]:
         """See Client.project."""
-        projection = Projection(key, after, follows=follow, erasures=erasures)
-        while batch := await self.run(projection.next_batch(self._session)):
+        projection = Projection(self._session, key, after, follows=follow, erasures=erasures)
+        while batch := await self.run(projection.next_batch()):
             yield batch
 
     async def work(
         self, group: Group, handler: Callable[[AsyncView, Event], Awaitable[Decided] | Decided], *, follow: bool = True
     ) -> None:
         """See Client.work."""
-        await self.run(Worker(self._session, group, handler).run(follows=follow))
+        worker = Worker(self._session, group, handler, follows=follow)
+        try:
+            await self.run(worker.run())
+        except asyncio.CancelledError:
+            await self.run(worker.resign())
+            raise
 
     async def cancel(self, stream: str) -> bool:
         """See Client.cancel."""
@@ -94,7 +103,7 @@ class AsyncClient:
 
     async def execute(self, *commands: Command, stream: str | None = None, writes: bool = True) -> list[Any]:
         """See Client.execute."""
-        return await self.run(self._session.request(commands, stream, writes=writes))
+        return await self.run(self._session.execute(commands, stream, writes=writes))
 
     async def ping(self) -> None:
         """See Client.ping."""
@@ -102,9 +111,8 @@ class AsyncClient:
 
     async def close(self) -> None:
         """See Client.close."""
-        self._session.is_closed = True
-        for pool in list(self._pools.values()):
-            await pool.disconnect(inuse_connections=False)
+        self._session.closings += 1
+        await self._connections.close()
 
     async def __aenter__(self) -> Self:
         return self
@@ -128,14 +136,16 @@ class AsyncClient:
         finally:
             operation.close()
 
-    async def _carry_out(self, effect: Send | Sleep | Call | Repeat) -> Any:
+    async def _carry_out(self, effect: Effect) -> Any:
         if isinstance(effect, Send):
-            return await self._send(effect)
+            return await self._connections.send(effect)
         if isinstance(effect, Call):
             value = effect.function(AsyncView(self, effect.decision), *effect.arguments)
             return await value if inspect.isawaitable(value) else value
         if isinstance(effect, Sleep):
             return await asyncio.sleep(effect.seconds)
+        if isinstance(effect, Wait):
+            return await asyncio.wait([asyncio.wrap_future(effect.future)], timeout=effect.seconds)
 
         async def repeat() -> None:
             while True:
@@ -143,53 +153,3 @@ class AsyncClient:
                 await self.run(effect.operation())
 
         return asyncio.create_task(repeat()).cancel
-
-    async def _send(self, send: Send) -> list[Any]:
-        pool = self._pools.get(send.node) or self._pools.setdefault(send.node, open_pool(send.node))
-        try:
-            connection = await pool.get_connection()
-        except redis.RedisError as error:
-            raise NotSentError from error
-        try:
-            replies = await exchange(connection, send.commands)
-            return await exchange(connection, send.then(replies)) if send.then else replies
-        except BaseException:
-            await connection.disconnect(nowait=True)
-            raise
-        finally:
-            await pool.release(connection)
-            if self._session.is_closed:
-                await pool.disconnect(inuse_connections=False)
-
-
-def open_pool(node: Node) -> redis.asyncio.ConnectionPool:
-    """The node's options name the blocking class of a TLS connection."""
-    tls: dict[str, Any] = {"connection_class": redis.asyncio.SSLConnection}
-    options = node.options | tls if "connection_class" in node.options else node.options
-    return redis.asyncio.ConnectionPool(**options, redis_connect_func=greet)
-
-
-async def greet(connection: Any) -> None:
-    """As in blocking.py."""
-    try:
-        await connection.on_connect()
-        await connection.send_command("ECONSISTENCY", "LINEARIZABLE")
-        await connection.read_response()
-    except BaseException:
-        await connection.disconnect(nowait=True)
-        raise
-
-
-async def exchange(connection: Any, commands: Sequence[Command]) -> list[Any]:
-    """As in blocking.py."""
-    await connection.send_packed_command(connection.pack_commands(commands))
-    replies, has_failed = [], False
-    for _ in commands:
-        try:
-            replies.append(await connection.read_response())
-        except redis.ResponseError as error:
-            replies.append(error)
-            has_failed = True
-    if has_failed and len(commands) > 1:
-        await exchange(connection, [["UNWATCH"]])
-    return replies

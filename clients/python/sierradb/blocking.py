@@ -2,13 +2,14 @@
 
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent import futures
 from typing import Any, Self
-
-import redis
+from uuid import UUID
 
 from . import deciding, erasing
-from .effects import Call, Command, Node, NotSentError, Operation, Repeat, Send, Sleep, T
+from .blocking_connections import Connections
+from .effects import Call, Command, Effect, Operation, Send, Sleep, T, Wait
 from .model import Batch, Event, Group, NewEvent, Outcome, Query
 from .nodes import Nodes
 from .reading import Cursor, Projection
@@ -35,22 +36,30 @@ class View:
 class Client:
     """Connects when it is first used. Threads may share it, and so may forked processes.
 
-    Each request is retried on the next node for `timeout` seconds. With `routes`, it goes to its bucket's leader if
-    that can be reached. `options` are redis-py's, for all URLs.
+    Each request is retried on the next node for `timeout` seconds. That time also bounds `append`, `decide` and each
+    page of a read; 0 allows one try of any length. With `routes`, a request goes to its bucket's leader if that can be
+    reached. `options` are redis-py's, for all URLs.
     """
 
     def __init__(self, *urls: str, timeout: float = 30, routes: bool = True, **options: Any) -> None:
         self._session = Session(Nodes(urls or ["redis://localhost:9090"], options, routes=routes), timeout)
-        self._pools: dict[Node, redis.ConnectionPool] = {}
+        self._connections = Connections()
 
     def read(
-        self, source: str | Query, after: int | None = None, *, backwards: bool = False, limit: int | None = None
+        self,
+        source: str | Query,
+        after: int | None = None,
+        *,
+        backwards: bool = False,
+        limit: int | None = None,
+        linearizable: bool = True,
     ) -> Iterator[Event]:
         """The events of a stream, `$all`, `$ce-NAME`, `$et-TYPE`, `$tag-TAG` or a query, page by page.
 
-        `after` is a version for a stream, and otherwise a position. It is exclusive in either direction.
+        `after` is a version for a stream, and otherwise a position. It is exclusive in either direction. Unless it is
+        `linearizable`, a read may lack the newest events, but needs no quorum.
         """
-        cursor = Cursor(source, after, backwards=backwards, limit=limit)
+        cursor = Cursor(source, after, backwards=backwards, limit=limit, linearizable=linearizable)
         while cursor.has_more:
             yield from self.run(cursor.page(self._session))
 
@@ -59,17 +68,16 @@ class Client:
         *events: NewEvent,
         expected: Mapping[str, int | None] | None = None,
         unless: Query | None = None,
-        key: str | None = None,
+        key: str | UUID | None = None,
     ) -> list[int]:
         """Stores all events or none, and returns their versions.
 
         `expected` has the last version of streams; None for an empty one. `unless` must match no stored event. With the
         same `key`, the same append is stored once, whoever repeats it.
         """
-        conditions = [(unless, 0)] if unless else []
-        return self.run(deciding.append(self._session, events, expected or {}, conditions, key=key))
+        return self.run(deciding.append_once(self._session, events, expected or {}, unless, key))
 
-    def decide(self, function: Callable[[View], Decided], command_id: str | None = None) -> Outcome:
+    def decide(self, function: Callable[[View], Decided], command_id: str | UUID | None = None) -> Outcome:
         """Appends what the function returns. After a conflict it is called again, but never after a lost reply.
 
         A command with an id takes effect once, however often and from wherever it is submitted.
@@ -78,8 +86,8 @@ class Client:
 
     def project(self, key: str, after: int = 0, *, follow: bool = True, erasures: bool = True) -> Iterator[Batch]:
         """The events of `$all` or a key like it after a checkpoint. Without `follow`, it ends once it has caught up."""
-        projection = Projection(key, after, follows=follow, erasures=erasures)
-        while batch := self.run(projection.next_batch(self._session)):
+        projection = Projection(self._session, key, after, follows=follow, erasures=erasures)
+        while batch := self.run(projection.next_batch()):
             yield batch
 
     def work(self, group: Group, handler: Callable[[View, Event], Decided], *, follow: bool = True) -> None:
@@ -87,7 +95,12 @@ class Client:
 
         It returns when the client is closed. Without `follow`, also when no event is ready.
         """
-        self.run(Worker(self._session, group, handler).run(follows=follow))
+        worker = Worker(self._session, group, handler, follows=follow)
+        try:
+            self.run(worker.run())
+        except (KeyboardInterrupt, SystemExit):
+            self.run(worker.resign())
+            raise
 
     def cancel(self, stream: str) -> bool:
         """Cancels the stream's schedule. False if there is none, as when its event has already come."""
@@ -107,7 +120,7 @@ class Client:
 
     def execute(self, *commands: Command, stream: str | None = None, writes: bool = True) -> list[Any]:
         """Sends any commands as one pipeline, and returns their RESP2 replies. They must be safe to send again."""
-        return self.run(self._session.request(commands, stream, writes=writes))
+        return self.run(self._session.execute(commands, stream, writes=writes))
 
     def ping(self) -> None:
         """Tries each listed node once, so that a program with a wrong address fails at its start, and without delay."""
@@ -115,9 +128,8 @@ class Client:
 
     def close(self) -> None:
         """Also ends `project` and `work`, from any thread. A connection that is in use is closed after its reply."""
-        self._session.is_closed = True
-        for pool in list(self._pools.values()):
-            pool.disconnect(inuse_connections=False)
+        self._session.closings += 1
+        self._connections.close()
 
     def __enter__(self) -> Self:
         return self
@@ -141,13 +153,15 @@ class Client:
         finally:
             operation.close()
 
-    def _carry_out(self, effect: Send | Sleep | Call | Repeat) -> Any:
+    def _carry_out(self, effect: Effect) -> Any:
         if isinstance(effect, Send):
-            return self._send(effect)
+            return self._connections.send(effect)
         if isinstance(effect, Call):
             return effect.function(View(self, effect.decision), *effect.arguments)
         if isinstance(effect, Sleep):
             return time.sleep(effect.seconds)
+        if isinstance(effect, Wait):
+            return futures.wait([effect.future], effect.seconds)
         is_over = threading.Event()
 
         def repeat() -> None:
@@ -156,48 +170,3 @@ class Client:
 
         threading.Thread(target=repeat, name="sierradb-leases", daemon=True).start()
         return is_over.set
-
-    def _send(self, send: Send) -> list[Any]:
-        pool = self._pools.get(send.node) or self._pools.setdefault(
-            send.node, redis.ConnectionPool(**send.node.options, redis_connect_func=greet)
-        )
-        try:
-            connection = pool.get_connection()
-        except redis.RedisError as error:
-            raise NotSentError from error
-        try:
-            replies = exchange(connection, send.commands)
-            return exchange(connection, send.then(replies)) if send.then else replies
-        except BaseException:
-            connection.disconnect()  # its unread replies and its watches must not reach the next caller
-            raise
-        finally:
-            pool.release(connection)
-            if self._session.is_closed:
-                pool.disconnect(inuse_connections=False)
-
-
-def greet(connection: Any) -> None:
-    """A read must see every earlier append, also one that went through another node."""
-    try:
-        connection.on_connect()
-        connection.send_command("ECONSISTENCY", "LINEARIZABLE")
-        connection.read_response()
-    except BaseException:
-        connection.disconnect()  # if it is interrupted, it must not count as open
-        raise
-
-
-def exchange(connection: Any, commands: Sequence[Command]) -> list[Any]:
-    """After an error, the server keeps a transaction's watches for the next one."""
-    connection.send_packed_command(connection.pack_commands(commands))
-    replies, has_failed = [], False
-    for _ in commands:
-        try:
-            replies.append(connection.read_response())
-        except redis.ResponseError as error:
-            replies.append(error)
-            has_failed = True
-    if has_failed and len(commands) > 1:
-        exchange(connection, [["UNWATCH"]])
-    return replies

@@ -7,14 +7,16 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
+from uuid import UUID
 
-from .effects import Call, Command, Operation, Sleep
-from .errors import ConflictError
+from .contention import Contention
+from .effects import Call, Command, Operation
+from .errors import ConflictError, UnavailableError, UnknownOutcomeError
 from .keys import beside, key_of
 from .model import Event, NewEvent, Outcome, Query
 from .nodes import as_map
 from .reading import Cursor
-from .session import PAUSE_S_MAX, Session, check
+from .session import PAUSE_S_MAX, Session, check, pause
 
 # No stream gets that far, and it is no timestamp either.
 NO_VERSION = 999_999_998
@@ -25,8 +27,8 @@ FIRST_PAUSE_S = 0.001
 class Decision:
     """What a decision has read: the last version of each stream, and the position of each query."""
 
-    def __init__(self, session: Session) -> None:
-        self.session = session
+    def __init__(self, session: Session, deadline: float | None = None, contention: Contention | None = None) -> None:
+        self.session, self.deadline, self._contention = session, deadline, contention
         self.versions: dict[str, int | None] = {}
         self.conditions: list[tuple[Query, int]] = []
         self.first: str | None = None
@@ -37,20 +39,34 @@ class Decision:
             raise ValueError(f"no append can be conditional on {source}: read a stream or a Query")
         self.first = self.first or (source if isinstance(source, str) else source.key)
         if isinstance(source, Query):
-            cursor = Cursor(source, after)
-            events = yield from cursor.rest(self.session)
-            self.conditions.append((source, cursor.last or 0))
+            events, position = yield from self._read_in_turn(source, after)
+            self.conditions.append((source, position or 0))
             return events
         # The event at `after` is read too. If it isn't there, the caller's snapshot is of a deleted stream.
-        events = yield from Cursor(source, after - 1 if after else None).rest(self.session)
+        events, _ = yield from self._read_in_turn(source, after - 1 if after else None)
         if after is not None and (not events or events[0].version != after):
             raise LookupError(f"{source} has no version {after}: read all of it instead")
         self.versions.setdefault(source, events[-1].version if events else None)
         return events if after is None else events[1:]
 
+    def _read_in_turn(self, source: str | Query, after: int | None) -> Operation[tuple[list[Event], int | None]]:
+        """The events, and how far they were read."""
+        contention, name = self._contention, source if isinstance(source, str) else (source.key, *source.words())
+        if contention and contention.needs_turn(name):
+            yield from contention.take_turn(name)
+        while True:
+            cursor = Cursor(source, after, deadline=self.deadline)
+            events = yield from cursor.rest(self.session)
+            if contention:
+                contention.note(name, events[-1].position if events else None)
+            if not (contention and contention.needs_turn(name) and (yield from contention.take_turn(name))):
+                return events, cursor.last
+
 
 def as_list(decided: object) -> list[NewEvent]:
     """A decision returns one event, several, or None."""
+    if isinstance(decided, NewEvent):
+        return [decided]
     events: list[Any] = list(decided) if isinstance(decided, Iterable) else [] if decided is None else [decided]
     if isinstance(decided, str | bytes) or not all(isinstance(one, NewEvent) for one in events):
         raise TypeError(f"expected a NewEvent, a list of them or None, not {decided!r:.100}")
@@ -83,6 +99,30 @@ def conditions_of(events: Sequence[NewEvent], conditions: Sequence[tuple[Query, 
     return [["EUNLESS", str(key_of(query.key)), "AFTER", after, *query.words()] for query, after in conditions]
 
 
+def new_key() -> str:
+    """An idempotency key for the tries of one append."""
+    return os.urandom(12).hex()
+
+
+def append_once(
+    session: Session,
+    events: Sequence[NewEvent],
+    expected: Mapping[str, int | None],
+    unless: Query | None,
+    key: str | UUID | None,
+) -> Operation[list[int]]:
+    """The application's own append, which it can repeat."""
+    if wrong := [event for event in events if not isinstance(event, NewEvent)]:
+        raise TypeError(f"expected a NewEvent, not a {type(wrong[0]).__name__}: pass several as append(*events)")
+    key = str(key) if isinstance(key, UUID) else key or new_key()
+    conditions = [(unless, 0)] if unless else []
+    try:
+        return (yield from append(session, events, expected, conditions, key=key, deadline=session.deadline()))
+    except UnknownOutcomeError as error:
+        error.key = key
+        raise
+
+
 def append(
     session: Session,
     events: Sequence[NewEvent],
@@ -96,7 +136,7 @@ def append(
     """Returns the events' versions. The server looks for idempotency keys before it checks any guard."""
     if not events:
         raise ValueError("an append needs at least one event")
-    key = key or os.urandom(12).hex()
+    key = key or new_key()
     left, guards = dict(expected), list[int | str | None]()
     # A stream's first event is its guard. The streams that are left are watched.
     firsts = {event.stream: number for number, event in reversed(list(enumerate(events)))}
@@ -142,16 +182,34 @@ def marker_of(command_id: str, decision: Decision) -> str:
     return beside(decision.first, name) if decision.first else name
 
 
-def decide(session: Session, function: Callable[..., Any], command_id: str | None) -> Operation[Outcome]:
-    """A repeated command may well decide otherwise than the first time, so its marker is looked at last."""
-    if command_id == "":
+def decide(session: Session, function: Callable[..., Any], command_id: str | UUID | None) -> Operation[Outcome]:
+    """All its tries share one deadline."""
+    if isinstance(command_id, UUID):
+        command_id = str(command_id)
+    elif command_id == "":
         raise ValueError("a command's id must not be empty")
-    deadline, pause_s = session.deadline(), FIRST_PAUSE_S
+    elif command_id is not None and not isinstance(command_id, str | bytes):
+        raise TypeError(f"a command's id must be a string or a UUID, not {command_id!r:.100}")
+    deadline = session.deadline()
+    contention = Contention(session.queues(), deadline)
+    try:
+        return (yield from decide_until(session, function, command_id, deadline, contention))
+    finally:
+        contention.end()
+
+
+def decide_until(
+    session: Session, function: Callable[..., Any], command_id: str | None, deadline: float, contention: Contention
+) -> Operation[Outcome]:
+    """A repeated command may well decide otherwise than the first time, so its marker is looked at last."""
+    pause_s = FIRST_PAUSE_S
     while True:
-        decision = Decision(session)
+        decision = Decision(session, deadline, contention)
         try:
             events = as_list((yield Call(function, decision)))
-        except Exception:
+        except Exception as error:
+            if isinstance(error, UnavailableError) and time.monotonic() >= deadline:
+                raise
             if (yield from is_repeat(decision, command_id)):
                 return Outcome([], [], is_repeat=True)
             raise
@@ -166,9 +224,9 @@ def decide(session: Session, function: Callable[..., Any], command_id: str | Non
         except ConflictError:
             if (yield from is_repeat(decision, command_id)):
                 return Outcome([], [], is_repeat=True)
+            yield pause(random.uniform(0, pause_s), deadline)
             if time.monotonic() >= deadline:
                 raise
-        yield Sleep(random.uniform(0, pause_s))
         pause_s = min(2 * pause_s, PAUSE_S_MAX / 10)
 
 
@@ -177,7 +235,7 @@ def is_repeat(decision: Decision, command_id: str | None) -> Operation[bool]:
     if command_id is None:
         return False
     marker = marker_of(command_id, decision)
-    return (yield from decision.session.ask("ESVER", marker, stream=marker)) is not None
+    return (yield from decision.session.ask("ESVER", marker, stream=marker, deadline=decision.deadline)) is not None
 
 
 def cancel(session: Session, stream: str) -> Operation[bool]:

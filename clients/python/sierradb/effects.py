@@ -3,7 +3,9 @@
 blocking.py and asynchronous.py carry them out. An effect that fails raises its error inside the operation.
 """
 
+import math
 from collections.abc import Callable, Generator, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
@@ -11,7 +13,8 @@ from .model import Word
 
 T = TypeVar("T")
 Command: TypeAlias = Sequence[Word]
-Operation: TypeAlias = Generator["Send | Sleep | Call | Repeat", Any, T]
+Effect: TypeAlias = "Send | Sleep | Wait | Call | Repeat"
+Operation: TypeAlias = Generator[Effect, Any, T]
 
 
 @dataclass(frozen=True, eq=False)
@@ -26,11 +29,13 @@ class Send(NamedTuple):
     """One pipeline. The result is the list of its replies, with errors among them as values.
 
     `then` gets these replies, and returns a second pipeline for the same connection, whose replies are the result.
+    It times out at `until`, by the monotonic clock.
     """
 
     node: Node
     commands: Sequence[Command]
     then: Callable[[list[Any]], Sequence[Command]] | None = None
+    until: float = math.inf
 
 
 class NotSentError(Exception):
@@ -40,6 +45,13 @@ class NotSentError(Exception):
 class Sleep(NamedTuple):
     """The result is None."""
 
+    seconds: float
+
+
+class Wait(NamedTuple):
+    """Until the future is done, but at most so long."""
+
+    future: Future[None]
     seconds: float
 
 

@@ -16,6 +16,8 @@ class UnavailableError(Error):
 class UnknownOutcomeError(Error):
     """The deadline has passed, and the append may be stored. Repeat it with the same key or command id."""
 
+    key: str | None = None  # of `append`: the caller's, or the one that it has generated
+
 
 class RefusedError(Error):
     """The server has refused the request for another reason, which a retry won't change. Nothing was stored."""

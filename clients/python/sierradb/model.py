@@ -1,5 +1,6 @@
 """What applications pass in and get back."""
 
+import io
 import json
 from collections.abc import Iterable, Sequence
 from dataclasses import KW_ONLY, dataclass, replace
@@ -112,6 +113,20 @@ class Event:
         return json.loads(self._row[3] or "null")
 
     @property
+    def fields(self) -> dict[str, bytes]:
+        """Those of an `$entry`, which a Redis client has appended without `event_name`. Otherwise empty."""
+        strings = self._entry_strings() if self._row[2] == b"$entry" else []
+        return dict(zip(map(decode, strings[::2]), strings[1::2], strict=True))
+
+    def _entry_strings(self) -> list[bytes]:
+        """An entry's payload is a RESP array of them."""
+        payload, strings = io.BytesIO(self.payload), []
+        for _ in range(int(payload.readline()[1:])):
+            strings.append(payload.read(int(payload.readline()[1:])))
+            payload.readline()
+        return strings
+
+    @property
     def metadata(self) -> bytes:
         """As it is stored."""
         return self._row[4]  # type: ignore[no-any-return]
@@ -195,12 +210,21 @@ class Erasure(NamedTuple):
     position: int
 
 
-class Batch(NamedTuple):
-    """Apply its items in order, and store the checkpoint in the same transaction."""
+class BatchTuple(NamedTuple):
+    """What unpacking a Batch gives."""
 
     items: list[Event | Erasure]
     checkpoint: int
     is_caught_up: bool
+
+
+class Batch(BatchTuple):
+    """Apply its items in order, and store the checkpoint in the same transaction.
+
+    Do so only if the stored checkpoint is still `after`. Otherwise another instance has applied some of them.
+    """
+
+    after: int = 0
 
 
 @dataclass(frozen=True, slots=True)

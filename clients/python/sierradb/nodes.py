@@ -1,5 +1,6 @@
 """Which node gets a request: a listed one, or its bucket's leader. Any node is correct, so threads need no lock."""
 
+import ssl
 import time
 from collections.abc import Sequence
 from typing import Any
@@ -12,7 +13,7 @@ from .effects import Node, NotSentError, Operation, Send
 from .keys import partition_of
 
 # A URL overrides these.
-DEFAULT_OPTIONS = {"port": 9090, "socket_connect_timeout": 2.0, "socket_timeout": 5.0, "max_connections": 10_000}
+DEFAULT_OPTIONS = {"port": 9090, "socket_connect_timeout": 2.0, "socket_timeout": 5.0, "max_connections": 64}
 FIXED_OPTIONS = {"protocol": 2, "decode_responses": False, "encoding_errors": "surrogateescape"}
 TABLE_S = 5.0
 SHUN_S_MIN, SHUN_S_MAX = 5.0, 600.0
@@ -30,9 +31,13 @@ def boot_of(table: dict[bytes, Any]) -> int:
 
 def parse_node(url: str, defaults: dict[str, Any]) -> Node:
     """Neither the URL nor the parser's message is shown in an error: they can contain the password."""
+    if "ssl" in defaults:
+        raise ValueError("there is no option `ssl`: for TLS, begin the URL with rediss://")
     try:
         parts = urlsplit(url)
         options = DEFAULT_OPTIONS | defaults | parse_url(url) | FIXED_OPTIONS
+        if parts.scheme == "rediss" and options.get("ssl_cert_reqs", "required") not in (None, "none", ssl.CERT_NONE):
+            options.setdefault("ssl_check_hostname", True)  # redis-py 5 would accept any host's certificate
         pool = redis.ConnectionPool(**options)
         pool.connection_class(**pool.connection_kwargs)  # rejects unknown options
     except (ValueError, TypeError, redis.RedisError):
@@ -60,13 +65,13 @@ class Nodes:
         self._by_boot: dict[int, Node] = {}
         self._shunned: dict[Node, tuple[float, float]] = {}  # until when, and for how long
 
-    def choose(self, stream: str | None) -> Operation[Node]:
-        """For a request about this stream."""
+    def choose(self, stream: str | None, until: float) -> Operation[Node]:
+        """For a request about this stream. Questions to nodes end by `until`."""
         if stream is None or not self._routes or stream.startswith("$"):
             return self.current
         if time.monotonic() >= self._table_until:
             self._table_until = time.monotonic() + TABLE_S
-            self._table = yield from self._ask(self.current)
+            self._table = yield from self._ask(self.current, until)
         table = self._table
         if len(table.get(b"boots", ())) < 2:
             return self.current
@@ -76,7 +81,7 @@ class Nodes:
             return self.current
         boot = table[b"boots"][index]
         if boot not in self._by_boot:
-            yield from self._search(boot, host, port)
+            yield from self._search(boot, host, port, until)
         return self._by_boot.get(boot, self.current)
 
     def on_failure(self, node: Node) -> None:
@@ -92,7 +97,7 @@ class Nodes:
             seconds = min(max(2 * seconds, SHUN_S_MIN), SHUN_S_MAX)
             self._shunned[node] = time.monotonic() + seconds, seconds
 
-    def _search(self, boot: int, host: bytes | None, port: int | None) -> Operation[None]:
+    def _search(self, boot: int, host: bytes | None, port: int | None, until: float) -> Operation[None]:
         """The listed nodes first, since they are known to be meant."""
         candidates = list(self.listed)
         if host is not None and port is not None:
@@ -105,16 +110,17 @@ class Nodes:
             if node in self._by_boot.values() or time.monotonic() < self._shunned.get(node, (0.0, 0.0))[0]:
                 continue
             self._shun(node)  # beforehand, so that other threads don't wait for it as well
-            own = boot_of((yield from self._ask(node)))
+            own = boot_of((yield from self._ask(node, until)))
             if own and is_live(own):
                 self._shunned.pop(node, None)
             if own == boot:
                 return
 
-    def _ask(self, node: Node) -> Operation[dict[bytes, Any]]:
+    def _ask(self, node: Node, until: float) -> Operation[dict[bytes, Any]]:
         """Empty where it doesn't tell, as with an older version or without the permission."""
+        until = (time.monotonic() + until) / 2  # a silent node must leave time for the request itself
         try:
-            [reply] = yield Send(node, [["ELEADER"]])
+            [reply] = yield Send(node, [["ELEADER"]], until=until)
         except (NotSentError, redis.RedisError):
             self.on_failure(node)
             return {}

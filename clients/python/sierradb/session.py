@@ -1,6 +1,9 @@
 """One request until its outcome is known, on whichever node."""
 
+import math
+import os
 import random
+import ssl
 import time
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -8,10 +11,16 @@ from typing import Any
 from redis import exceptions
 
 from .effects import Command, Node, NotSentError, Operation, Send, Sleep
-from .errors import ConflictError, RefusedError, UnavailableError, UnknownOutcomeError
+from .errors import ConflictError, Error, RefusedError, UnavailableError, UnknownOutcomeError
+from .model import to_bytes
 from .nodes import Nodes
+from .queues import Queues, Ticket
 
 PAUSE_S_MIN, PAUSE_S_MAX = 0.01, 0.5
+# No retry begins after a deadline. A try that is under way gets this share of the timeout more, to learn its outcome.
+GRACE, GRACE_S_MAX = 0.05, 1.0
+# A request whose tries have no deadline waits at least so long for a connection.
+QUEUE_S_MIN = 5.0
 # redis-py takes the codes of these out of the message. The first that fits counts.
 CODES = (
     (exceptions.AuthenticationError, "WRONGPASS"),
@@ -30,12 +39,15 @@ PERHAPS_DONE = {"TIMEOUT", "WRITEERR", "CONNECTION"}
 # An earlier attempt with the same bytes must have got these, too.
 FINAL = {"WRONGVER", "INVALIDARG", "MAXSIZE", "EXISTS"}
 OTHER = {"NOTFOUND", "READERR", "DENIED", "NOGROUP", "BUSYGROUP", "CROSSSLOT"}
+TLS_MISTAKES = ssl.SSLCertVerificationError, FileNotFoundError, IsADirectoryError
 
 
 def refusal_of(error: BaseException | None, node: Node) -> RefusedError:
     """With the server's code and text."""
     text = str(error)
     code, _, rest = text.partition(" ")
+    if isinstance(error, exceptions.ConnectionError) and isinstance(error.__context__, TLS_MISTAKES):
+        return RefusedError("TLS", f"{text} Check the host's name and the option ssl_ca_certs", node.address)
     for kind, known in CODES:
         if isinstance(error, kind):
             return RefusedError(known, text, node.address)
@@ -51,6 +63,11 @@ def check(replies: list[Any]) -> list[Any]:
     return replies
 
 
+def pause(seconds: float, deadline: float) -> Sleep:
+    """Before a retry."""
+    return Sleep(max(min(seconds, deadline - time.monotonic()), 0))
+
+
 class Session:
     """What all operations of one client share."""
 
@@ -58,7 +75,21 @@ class Session:
         if not timeout_s >= 0:
             raise ValueError(f"the timeout must be a number of seconds, such as 30, not {timeout_s!r}")
         self.nodes, self.timeout_s = nodes, timeout_s
-        self.is_closed = False
+        self.closings = 0  # counts the calls of `close`
+        self._queues = Queues()
+
+    def queues(self) -> Queues:
+        """A forked process has none of its parent's waiters and holders."""
+        if self._queues.pid != os.getpid():
+            self._queues = Queues()
+        return self._queues
+
+    def until_closed(self, *, follows: bool) -> Callable[[], bool]:
+        """Tells a loop that begins now whether to go on. After `close`, nothing would end one that follows."""
+        closings = self.closings
+        if closings and follows:
+            raise ValueError("the client is closed: use a new one, or pass follow=False")
+        return lambda: self.closings == closings
 
     def deadline(self) -> float:
         """For an operation that begins now."""
@@ -72,36 +103,89 @@ class Session:
         writes: bool = False,
         deadline: float | None = None,
         then: Callable[[list[Any]], Sequence[Command]] | None = None,
+        is_pooled: bool = True,
+        on_doubt: Callable[[], None] | None = None,
     ) -> Operation[list[Any]]:
-        """After a temporary error, all commands are sent again. So each append needs an idempotency key."""
+        """After a temporary error, all commands are sent again. So each append needs an idempotency key.
+
+        A `deadline` also ends a try that is under way. Without one, the timeout only ends the retries. A request that
+        blocks isn't pooled: it counts for no limit of connections. `on_doubt` hears of each try without an outcome.
+        """
+        until = deadline + min(GRACE * self.timeout_s, GRACE_S_MAX) if deadline and self.timeout_s else math.inf
         deadline = deadline or self.deadline()
-        pause_s, is_in_doubt = PAUSE_S_MIN, False
+        pause_s, is_in_doubt, untrusted = PAUSE_S_MIN, False, set()
         while True:
-            node = yield from self.nodes.choose(stream)
+            node, ticket = yield from self._find_place(stream, deadline, until, is_pooled=is_pooled)
             try:
-                return check((yield Send(node, commands, then)))
+                if (ticket and ticket.waits()) or time.monotonic() >= until:
+                    why = "all of max_connections are in use" if ticket and ticket.waits() else "no time was left"
+                    raise self._give_up(RefusedError("CONNECTION", why, node.address), is_in_doubt=is_in_doubt)
+                return check((yield Send(node, commands, then, until)))
             except NotSentError as error:
                 refusal = refusal_of(error.__cause__, node)
             except exceptions.RedisError as error:
                 refusal = refusal_of(error, node)
                 is_in_doubt |= writes and refusal.code in PERHAPS_DONE
+                if on_doubt and refusal.code in PERHAPS_DONE:
+                    on_doubt()
+            finally:
+                if ticket:
+                    ticket.leave()
             if refusal.code == "WRONGVER":
                 raise ConflictError(refusal.text)
             is_temporary = refusal.code in NOT_DONE or refusal.code in PERHAPS_DONE
+            if refusal.code == "TLS":  # one node's certificate may have expired
+                untrusted.add(node)
+                is_temporary = not untrusted.issuperset(self.nodes.listed)
             if not is_temporary and (refusal.code in FINAL or not is_in_doubt):
                 raise refusal
             self.nodes.on_failure(node)
+            if is_temporary:
+                yield pause(random.uniform(pause_s / 2, pause_s), deadline)
             if not is_temporary or time.monotonic() >= deadline:
-                last = f"The last error, from {node.address}: {refusal.text}"
-                if is_in_doubt:
-                    raise UnknownOutcomeError(f"The request may have taken effect. {last}") from refusal
-                raise UnavailableError(f"SierraDB was unavailable for {self.timeout_s:g} s. {last}") from refusal
-            yield Sleep(random.uniform(pause_s / 2, pause_s))
+                raise self._give_up(refusal, is_in_doubt=is_in_doubt)
             pause_s = min(2 * pause_s, PAUSE_S_MAX)
 
-    def ask(self, *words: Any, stream: str | None = None, writes: bool = False) -> Operation[Any]:
-        """One command."""
-        return (yield from self.request([words], stream, writes=writes))[0]
+    def _find_place(
+        self, stream: str | None, deadline: float, until: float, *, is_pooled: bool
+    ) -> Operation[tuple[Node, Ticket | None]]:
+        """A node, and a place among its connections. The ticket still waits if the time has run out."""
+        node = yield from self.nodes.choose(stream, until)
+        while is_pooled:
+            ticket = Ticket(self.queues(), node, node.options["max_connections"] or math.inf)
+            if not ticket.waits():
+                return node, ticket
+            try:
+                yield from ticket.wait(deadline if until < math.inf else max(deadline, time.monotonic() + QUEUE_S_MIN))
+                # Those before it may have found that the node is silent.
+                awaited, node = node, (yield from self.nodes.choose(stream, until))
+            except BaseException:
+                ticket.leave()
+                raise
+            if node is awaited:
+                return node, ticket
+            ticket.leave()
+        return node, None
+
+    def _give_up(self, refusal: RefusedError, *, is_in_doubt: bool) -> Error:
+        last = f"The last error, from {refusal.address}: {refusal.text}"
+        error = (
+            UnknownOutcomeError(f"The request may have taken effect. {last}")
+            if is_in_doubt
+            else UnavailableError(f"SierraDB was unavailable for {self.timeout_s:g} s. {last}")
+        )
+        error.__cause__ = refusal
+        return error
+
+    def ask(self, *words: Any, stream: str | None = None, **options: Any) -> Operation[Any]:
+        """One command, with the options of `request`."""
+        return (yield from self.request([words], stream, **options))[0]
+
+    def execute(self, commands: Sequence[Command], stream: str | None, *, writes: bool) -> Operation[list[Any]]:
+        """The application's own commands."""
+        words = (word for command in commands for word in command if isinstance(word, str | bytes))
+        blocks = any(len(word) == len("BLOCK") and to_bytes(word).upper() == b"BLOCK" for word in words)
+        return self.request(commands, stream, writes=writes, is_pooled=not blocks)
 
     def ping(self) -> Operation[None]:
         """The first node that replies gets the next requests."""
@@ -111,10 +195,13 @@ class Session:
                 check((yield Send(node, [["PING"]])))
             except (NotSentError, exceptions.RedisError) as error:
                 refusal = refusal_of(error.__cause__ if isinstance(error, NotSentError) else error, node)
-                if refusal.code not in NOT_DONE | PERHAPS_DONE:
+                if refusal.code not in NOT_DONE | PERHAPS_DONE | {"TLS"}:
                     raise refusal from None
-                failures.append(f"{node.address} ({refusal.text})")
+                failures.append(refusal)
             else:
                 self.nodes.current = node
                 return
-        raise UnavailableError(f"Can't reach SierraDB at {' or '.join(failures)}")
+        if all(failure.code == "TLS" for failure in failures):
+            raise failures[0]
+        places = " or ".join(f"{failure.address} ({failure.text})" for failure in failures)
+        raise UnavailableError(f"Can't reach SierraDB at {places}")

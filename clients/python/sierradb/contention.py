@@ -1,0 +1,54 @@
+"""The commands of one client take turns on a stream or a query that has made one of them fail.
+
+1. A command that is tried again finds out what has changed: a source has other events than in its last try.
+2. It marks that source as contended, waits for its turn there, and keeps both until it ends.
+3. While a source is marked, new commands wait for their turn too, before they read it.
+
+So commands without a conflict run side by side. Turns only save tries, since the server checks each append. A command
+therefore takes at most one, and stops waiting if its queue stands still, as it does for a command within a command.
+"""
+
+import math
+import time
+from collections.abc import Hashable
+
+from .effects import Operation
+from .queues import Queues, Ticket
+
+STALL_S = 1.0
+
+
+class Contention:
+    """Of one command, through all its tries."""
+
+    def __init__(self, queues: Queues, deadline: float) -> None:
+        self._queues, self._deadline = queues, deadline
+        self._seen: dict[Hashable, object] = {}
+        self._mark: Ticket | None = None
+        self._turn: Ticket | None = None
+        self._has_ended = False
+
+    def note(self, source: Hashable, last_event: object) -> None:
+        """After each read."""
+        if self._seen.setdefault(source, last_event) != last_event and not self._mark and not self._has_ended:
+            self._mark = Ticket(self._queues, ("contended", source), math.inf)
+
+    def needs_turn(self, source: Hashable) -> bool:
+        """The source is contended, and the command has taken no turn yet."""
+        return ("contended", source) in self._queues.by_key and not self._turn and not self._has_ended
+
+    def take_turn(self, source: Hashable) -> Operation[bool]:
+        """True: it had to wait, so what it has read of that source is outdated."""
+        turn = self._turn = Ticket(self._queues, ("turn", source))
+        admitted = None
+        while turn.waits() and turn.queue.admitted != admitted:
+            admitted = turn.queue.admitted
+            yield from turn.wait(min(time.monotonic() + STALL_S, self._deadline))
+        return admitted is not None
+
+    def end(self) -> None:
+        """A view that outlives its command takes no turn."""
+        self._has_ended = True
+        for ticket in self._turn, self._mark:
+            if ticket:
+                ticket.leave()

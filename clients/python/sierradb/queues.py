@@ -1,0 +1,72 @@
+"""Callers wait in order of arrival: for a connection to a node, or for their turn on a contended stream."""
+
+import os
+import threading
+import time
+from collections import OrderedDict
+from collections.abc import Hashable
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+
+from .effects import Node, Operation, Wait
+
+
+@dataclass(slots=True)
+class Queue:
+    """A fair semaphore. It has waiters only while all its places are held."""
+
+    holders: set["Ticket"] = field(default_factory=set)
+    waiters: OrderedDict["Ticket", Future[None]] = field(default_factory=OrderedDict)
+    admitted: int = 0  # counts the waiters that have got a place
+
+
+class Queues:
+    """Those of one process, for its threads and event loops alike. Only a node's queue stays when it is empty."""
+
+    def __init__(self) -> None:
+        self.pid = os.getpid()
+        self.lock = threading.RLock()  # a signal handler may use the client
+        self.by_key: dict[Hashable, Queue] = {}
+
+
+class Ticket:
+    """Joins a queue. Its owner must call `leave`, whether it got a place or not."""
+
+    __slots__ = "_key", "_queues", "queue"
+
+    def __init__(self, queues: Queues, key: Hashable, places: float = 1) -> None:
+        self._queues, self._key = queues, key
+        with queues.lock:
+            self.queue = queues.by_key.get(key) or queues.by_key.setdefault(key, Queue())
+            if len(self.queue.holders) < places:
+                self.queue.holders.add(self)
+            else:
+                self.queue.waiters[self] = Future()
+
+    def waits(self) -> bool:
+        """It has no place yet, and hasn't left."""
+        return self in self.queue.waiters
+
+    def wait(self, until: float) -> Operation[bool]:
+        """False if it still waits at that time."""
+        if admission := self.queue.waiters.get(self):
+            yield Wait(admission, min(max(until - time.monotonic(), 0), threading.TIMEOUT_MAX))
+        return not self.waits()
+
+    def leave(self) -> None:
+        """The place goes straight to the first waiter, so no newcomer overtakes it."""
+        if self._queues.pid != os.getpid():
+            return  # after a fork, the lock may belong to a thread that is gone
+        queue = self.queue
+        with self._queues.lock:
+            ended = queue.waiters.pop(self, None)
+            if self in queue.holders:
+                queue.holders.remove(self)
+                if queue.waiters:
+                    successor, ended = queue.waiters.popitem(last=False)
+                    queue.holders.add(successor)
+                    queue.admitted += 1
+                elif not queue.holders and not isinstance(self._key, Node):
+                    self._queues.by_key.pop(self._key, None)
+        if ended:
+            ended.set_result(None)

@@ -1,0 +1,191 @@
+"""The client library's deadlines, its connections, and contention. The numbers are those of clients/SCENARIOS.md."""
+
+import asyncio
+import contextlib
+import os
+import socket
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import shop
+from sierradb import AsyncClient, Client, NewEvent, Query, UnavailableError, UnknownOutcomeError
+from support.node import wait_for
+from support.proxy import receive
+from support.resp import Parser
+from support.timing import DEADLINE_S, Goal
+
+GREETINGS = b"AUTH", b"CLIENT", b"ECONSISTENCY", b"PING"
+
+
+@contextlib.contextmanager
+def broken_node(fault):
+    """Yields its URL and its connections. It never completes the reply to a request."""
+    accepted = []
+
+    def serve(sock):
+        parser = Parser()
+        with sock, contextlib.suppress(OSError, EOFError):
+            while True:
+                for command, *_ in receive(sock, parser)[1]:
+                    if command in GREETINGS:
+                        sock.sendall(b"" if fault == "frozen" else b"+OK\r\n")
+                    elif fault == "trickles":
+                        sock.sendall(b"$1000000\r\n")
+                        while sock.send(b"x"):
+                            time.sleep(0.01)
+
+    def accept():
+        with contextlib.suppress(OSError):
+            while True:
+                accepted.append(listener.accept()[0])
+                threading.Thread(target=serve, args=accepted[-1:], daemon=True).start()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=accept, daemon=True).start()
+        try:
+            yield f"redis://127.0.0.1:{listener.getsockname()[1]}", accepted
+        finally:
+            for sock in listener, *accepted:
+                with contextlib.suppress(OSError):
+                    sock.shutdown(socket.SHUT_RDWR)
+
+
+@pytest.mark.parametrize("fault", ["frozen", "silent", "trickles"])
+def test_calls_end_at_their_deadline(connect, fault):
+    """14. The sockets have no timeout, so nothing else ends them."""
+    with ThreadPoolExecutor() as threads, broken_node(fault) as (url, _):
+        db = connect(url, timeout=1, socket_timeout=None)
+        if fault != "frozen":
+            db.ping()  # one of the calls gets a connection that was opened without a deadline
+        began = time.monotonic()
+        calls = [threads.submit(db.append, NewEvent("a", "E")), threads.submit(lambda: list(db.read("a"))),
+                 threads.submit(db.decide, shop.transfer("a", "b", 1), "id")]
+        append, *reads = (type(call.exception(DEADLINE_S)) for call in calls)
+        goal = Goal("calls with a timeout of 1 s", time.monotonic() - began, 1.1)
+    print(goal)
+    assert not goal.fails
+    assert reads == [UnavailableError] * 2
+    assert append is UnavailableError or (append is UnknownOutcomeError and fault != "frozen")
+
+
+def test_a_short_deadline_leaves_nothing_on_its_connection(connect, name):
+    db = connect(timeout=0.3, routes=False, socket_timeout=DEADLINE_S)
+    db.ping()
+    with contextlib.suppress(UnavailableError):
+        list(db.read(name))
+    assert db.execute(["XREAD", "BLOCK", 500, "STREAMS", name, 0]) == [None]
+
+
+def test_a_burst_waits_for_a_bounded_number_of_connections(store, name):
+    """15."""
+    async def main():
+        async with AsyncClient(store.urls()[0], timeout=DEADLINE_S, routes=False, client_name=name) as db:
+            versions = await asyncio.gather(*(db.append(NewEvent(name, "E")) for _ in range(1000)))
+            assert sorted(versions) == [[version] for version in range(1000)]
+            assert 1 < str(store.admin("CLIENT", "LIST")).count(f"name={name}") <= 64
+
+    asyncio.run(main())
+
+
+def test_waiting_calls_avoid_the_node_that_was_silent(connect, store, name):
+    """15."""
+    with broken_node("silent") as (url, accepted), ThreadPoolExecutor(20) as threads:
+        db = connect(f"{url}?socket_timeout=0.3", f"{store.urls()[0]}?socket_timeout={DEADLINE_S}", routes=False,
+                     max_connections=2)
+        assert len({version for [version] in threads.map(db.append, [NewEvent(name, "E")] * 20)}) == 20
+        assert len(accepted) <= 2
+
+
+def test_a_blocked_read_has_a_connection_of_its_own(connect, lossy, name):
+    """15."""
+    proxy, url = lossy
+    db = connect(url, routes=False, max_connections=1, socket_timeout=None)
+    with ThreadPoolExecutor() as threads:
+        read = threads.submit(db.execute, ["XREAD", b"block", 1000 * int(DEADLINE_S), "STREAMS", name, 0])
+        wait_for("it blocks", lambda: "XREAD" in proxy.commands)
+        db.append(NewEvent(name, "E"))
+        assert read.result() != [None]
+
+
+def test_cancelled_waiters_take_no_connection_with_them(store, name):
+    async def main():
+        async with AsyncClient(*store.urls(), timeout=DEADLINE_S, routes=False, max_connections=1) as db:
+            tasks = [asyncio.create_task(db.append(NewEvent(name, "E"))) for _ in range(10)]
+            await tasks[0]
+            for task in tasks[1::2]:
+                task.cancel()
+            versions = await asyncio.gather(*tasks[::2])
+            assert versions == sorted(versions)
+
+    asyncio.run(main())
+
+
+def test_a_forked_process_does_not_wait_for_its_parent_s_calls(lossy, name):
+    """9."""
+    proxy, url = lossy
+    db, statuses = Client(url, timeout=DEADLINE_S, routes=False, max_connections=1, socket_timeout=None), []
+
+    def fork():
+        if not (child := os.fork()):
+            try:
+                os._exit(db.append(NewEvent(name, "E")) != [1])
+            finally:
+                os._exit(2)
+        statuses.append(os.waitpid(child, 0)[1])
+
+    proxy.lose_reply_to, proxy.before_break = "XADD", fork
+    assert (db.append(NewEvent(name, "E")), statuses) == ([0], [0])
+
+
+def test_a_connection_that_the_server_has_closed_costs_no_try(connect, store, name):
+    db = connect(store.urls()[0], timeout=0, routes=False, socket_timeout=DEADLINE_S)
+    [own] = db.execute(["CLIENT", "ID"])
+    assert store.admin("CLIENT", "KILL", "ID", own) == 1 and store.admin("PING")
+    assert db.append(NewEvent(name, "E")) == [0]
+
+
+def test_one_client_serves_several_event_loops(store, name):
+    db = AsyncClient(*store.urls(), timeout=DEADLINE_S)
+    assert [asyncio.run(db.append(NewEvent(name, "E"))) for _ in range(3)] == [[0], [1], [2]]
+    asyncio.run(db.close())
+
+
+@pytest.mark.parametrize("shared", ["stream", pytest.param("query", marks=pytest.mark.slow)])
+def test_commands_that_conflict_take_turns(connect, monkeypatch, name, shared):
+    """16. Each first reads a stream of its own."""
+    monkeypatch.setattr("sierradb.contention.STALL_S", DEADLINE_S)  # a busy machine is no stalled queue
+    db, stream, calls, all_have_read = connect(), name + "{school}", [], threading.Barrier(100)
+    source = stream if shared == "stream" else Query("school", tags=[name], match=[shop.SCHOOL])
+
+    def submit(number):
+        def count(view):
+            view.read(f"{name}-{number}{{school}}")
+            event = NewEvent(stream, "Counted", len(view.read(source)), tags=[name])
+            calls.append(number)
+            if calls.count(number) == 1:
+                all_have_read.wait(DEADLINE_S)
+            return event
+
+        return db.decide(count)
+
+    with ThreadPoolExecutor(100) as threads:
+        list(threads.map(submit, range(100)))
+    print(len(calls), "calls")
+    assert [event.data for event in db.read(stream)] == list(range(100)) and len(calls) <= 200
+
+
+def test_a_command_within_one_that_has_its_turn_goes_on(db, name):
+    inner = []
+
+    def count(view):
+        return NewEvent(name, "Counted", len(view.read(name)))
+
+    def outer(view):
+        event = count(view)
+        if len(inner) < 2:
+            inner.append(db.decide(count).versions)
+        return event
+
+    assert (db.decide(outer).versions, inner) == ([2], [[0], [1]])

@@ -1,0 +1,120 @@
+"""Which events a worker of the client library holds. The numbers are those of clients/SCENARIOS.md."""
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+import pytest
+from sierradb import AsyncClient, Client, Group, NewEvent
+from support.node import wait_for
+from support.timing import DEADLINE_S
+
+HOUR, BRIEF = timedelta(hours=1), timedelta(seconds=0.3)
+JOBS = list(range(5))
+
+
+@pytest.fixture
+def other(store, name):
+    """A second client, which has appended the jobs."""
+    with Client(*store.urls(), timeout=DEADLINE_S) as db:
+        db.append(*(NewEvent(name, name, number) for number in JOBS))
+        yield db
+
+
+@pytest.fixture(params=["{}", "$et-{}"])
+def key(request, name):
+    return request.param.format(name)
+
+
+def handle_all(db, group, done):
+    db.work(group, lambda view, event: done.append(event.data), follow=False)
+    return done
+
+
+def test_a_handler_that_hangs_holds_only_its_own_event(db, other, name):
+    """17."""
+    group, has_begun, may_end, done = Group(name, "g", lease=2 * BRIEF), threading.Event(), threading.Event(), []
+
+    def hang(view, event):
+        has_begun.set()
+        may_end.wait()
+
+    with ThreadPoolExecutor() as threads:
+        job = threads.submit(db.work, group, hang, follow=False)
+        try:
+            assert has_begun.wait(DEADLINE_S)
+            wait_for("the others are handled", lambda: set(handle_all(other, group, done)) >= set(JOBS[1:]), every=0.05)
+        finally:
+            may_end.set()
+        job.result()
+
+
+@pytest.mark.parametrize("how", ["cancelled", "interrupted"])
+def test_a_worker_that_is_stopped_gives_its_events_back(store, other, monkeypatch, key, how):
+    """17."""
+    monkeypatch.setattr("sierradb.working.GIVE_BACK_S", DEADLINE_S)
+    group, done = Group(key, "g", lease=HOUR, backoff=timedelta(milliseconds=1)), []
+
+    def interrupt(view, event):
+        raise KeyboardInterrupt
+
+    async def cancel(view, event):
+        asyncio.current_task().cancel()
+        await asyncio.Event().wait()
+
+    async def work():
+        async with AsyncClient(*store.urls()) as db:
+            await db.work(group, cancel)
+
+    with pytest.raises(asyncio.CancelledError if how == "cancelled" else KeyboardInterrupt):
+        asyncio.run(work()) if how == "cancelled" else other.work(group, interrupt)
+    assert [row[1::2] for row in other.execute(["XPENDING", key, "g", "-", "+", 9])[0]] == [[b"", 1]]
+    wait_for("all are handled", lambda: sorted(handle_all(other, group, done)) == JOBS)
+
+
+def test_the_events_of_a_lost_reply_come_first(connect, other, lossy, name, key):
+    """17."""
+    proxy, url = lossy
+    proxy.lose_reply_to, proxy.before_break = "XREADGROUP", lambda: other.append(NewEvent(name, name, len(JOBS)))
+    assert handle_all(connect(url, routes=False), Group(key, "g", lease=HOUR), []) == [*JOBS, len(JOBS)]
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_paused_worker_leaves_what_another_has_got(store, other, name, fails):
+    """18. Its handler blocks the event loop, and so its renewals."""
+    seen = []
+
+    def taken():
+        return len(other.execute(["XPENDING", name, "g", "-", "+", 9, "other"])[0])
+
+    def take_expired():
+        other.execute(["XAUTOCLAIM", name, "g", "other", int(BRIEF.total_seconds() * 1000), 0])
+        return taken() == len(JOBS)
+
+    async def pause(view, event):
+        seen.append(event.data)
+        if seen == [0]:
+            wait_for("the lease has expired", take_expired, every=0.05)
+            other.execute(["XGROUP", "CONFIG", name, "g", "LEASE", 3_600_000])
+        await view.read("nothing")  # the overdue renewal begins
+        if fails:
+            raise ConnectionError("the provider is down")
+
+    async def work():
+        async with AsyncClient(*store.urls(), timeout=DEADLINE_S) as db:
+            await db.work(Group(name, "g", lease=BRIEF), pause, follow=False)
+
+    asyncio.run(work())
+    assert (seen, taken()) == ([0], len(JOBS) - (not fails))
+
+
+@pytest.mark.parametrize("source", ["{}-1", "$ce-{}"])
+def test_a_plain_redis_entry_has_its_fields(db, name, source):
+    fields, seen = {"to": b"ann\r\n\xff", "stream_version": b"new", "stream_id": b"own", "empty": b""}, []
+    db.execute(["XADD", f"{name}-1", "*", *(word for pair in fields.items() for word in pair)])
+    db.append(NewEvent(f"{name}-1", "Typed", "text"))
+    db.work(Group(source.format(name), "g"), lambda view, event: seen.append(event), follow=False)
+    for events in seen, db.read(source.format(name)):
+        assert [(event.stream, event.version, event.fields) for event in events] == \
+            [(f"{name}-1", 0, fields), (f"{name}-1", 1, {})]
