@@ -57,9 +57,11 @@ def test_reads_page_in_both_directions(db, name):
 
 def test_partition_keys_are_the_server_s(db, store, name):
     explicit = "{0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11}"
-    for stream in name, f"a{{{name}}}b{{c}}", f"{{}}{name}{{x}}", f"{name}}}{{", f"{name}ä", explicit + name:
-        db.append(NewEvent(stream, name), NewEvent(keys.beside(stream, "next" + name), "Next"))
-        for each in stream, keys.beside(stream, "next" + name):
+    streams = name, f"a{{{name}}}b{{c}}", f"{{}}{name}{{x}}", f"{name}}}{{", f"{name}ä", f"{explicit}own{name}"
+    for number, stream in enumerate(streams):
+        neighbour = keys.beside(stream, f"next{number}{name}")  # a partition has each name under one key only
+        db.append(NewEvent(stream, name), NewEvent(neighbour, "Next"))
+        for each in stream, neighbour:
             [[key]] = store.admin("ESCAN", each, "+", "-", "COUNT", 1, "FIELDS", 1, "partition_key")["events"]
             assert key.decode() == str(keys.key_of(stream))
         assert [event.stream for event in db.read(f"$et-{name}", backwards=True, limit=1)] == [stream]
