@@ -17,7 +17,11 @@
  * 1. Only objects of this log are deleted, and only intact ones count as a cover.
  * 2. A restore would take no entry from a deleted object. Ranks are a total order, so the highest
  *    object with an entry survives even if deposed leaders delete by outdated listings.
- * 3. The object with the latest cut stays. An empty object takes over that cut first. */
+ * 3. The object with the latest cut stays. An empty object takes over that cut first.
+ *
+ * A cover may lack the content of a prepare, while the entry that settles it is still to be
+ * shipped. That entry was committed before the cover was stored. So an object with other content
+ * also stays until the archive has all that was committed by then. */
 #include "archived/core/internal.h"
 
 #define LEVEL_MAX 2U
@@ -102,8 +106,10 @@ static bool is_obsolete(const struct plan *plan, const struct listed *object, st
     if (object->content == CONTENT_SAME && !shields_another(listing, object) &&
         cover_end(listing, object, (struct cover){INT64_MAX, .is_same = true}) >= last)
         return true;
-    if (cover_end(listing, object, (struct cover){.stored_by_ms = step->begun_ms - undo_ms}) >=
-        last)
+    struct cover aged = {.stored_by_ms = step->begun_ms - undo_ms};
+    if (plan->current_ms < aged.stored_by_ms)
+        aged.stored_by_ms = plan->current_ms;
+    if (plan->current_ms != 0 && cover_end(listing, object, aged) >= last)
         return true;
     const size_t end = listing_first_from(listing, last);
     for (size_t i = listing_first_reaching(listing, object->name.after); i < end; i++)

@@ -1,0 +1,46 @@
+/* When the planner deletes an object that another one has replaced. */
+#include "archived/core/internal.h"
+#include "tests/unit/run.h"
+
+enum { UNDO_MS = 1000, COVERED_MS = 5000 };
+
+static const struct {
+    int64_t covered_ms, current_ms, now_ms;
+    bool is_same, is_deleted;
+} cases[] = {
+    {COVERED_MS, COVERED_MS + 1, COVERED_MS + UNDO_MS, .is_deleted = true},
+    {COVERED_MS, COVERED_MS + 1, COVERED_MS + UNDO_MS - 1, .is_deleted = false},
+    /* The cover may lack a prepare, and the archive the entry that settles it. */
+    {COVERED_MS, COVERED_MS - 1, COVERED_MS + UNDO_MS, .is_deleted = false},
+    {-COVERED_MS, 0, COVERED_MS, .is_deleted = false}, /* stored before this machine's start */
+    {COVERED_MS, 0, COVERED_MS, .is_same = true, .is_deleted = true},
+};
+
+START_TEST(other_content_stays_for_undo_ms_and_until_the_archive_has_caught_up)
+{
+    struct plan plan = {
+        .config.undo_ms = UNDO_MS, .state = PLAN_JOINED, .current_ms = cases[_i].current_ms};
+    struct step step = {.begun_ms = cases[_i].now_ms, .until_ms = INT64_MAX};
+    struct listed object = {.name = {.last = 3, .number = 1},
+                            .lineage = LINEAGE_OWN,
+                            .content = cases[_i].is_same ? CONTENT_SAME : CONTENT_DIFFERS,
+                            .usable_idx = 3};
+    listing_insert(&plan.listing, &object);
+    object.name.number++;
+    object.content = CONTENT_SAME;
+    object.stored_ms = cases[_i].covered_ms;
+    listing_insert(&plan.listing, &object);
+
+    ck_assert_int_eq(upkeep_delete_step(&plan, &step), cases[_i].is_deleted);
+    ck_assert(!cases[_i].is_deleted || (step.kind == STEP_DELETE && step.object.number == 1));
+    plan_release(&plan);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("archive_deleting");
+    tcase_add_loop_test(tcase, other_content_stays_for_undo_ms_and_until_the_archive_has_caught_up,
+                        0, sizeof cases / sizeof *cases);
+    return run_case(tcase);
+}
