@@ -15,6 +15,7 @@ static struct oracle_op *new_op(struct oracle *oracle, uint32_t client, uint32_t
 static void set_request(struct oracle *oracle, struct oracle_op *op, const struct msg *msg);
 static void set_scan(struct oracle_op *op, uint64_t from, uint64_t to, bool reverse, uint64_t count,
                      uint64_t bytes, uint64_t watermark);
+static struct oracle_op *find_op(const struct oracle_link *link, uint64_t id);
 static struct oracle_op *take_op(struct oracle_link *link, uint64_t id);
 static void on_answer(struct oracle *oracle, const struct oracle_op *op, const struct msg *msg);
 static uint64_t answered_id(const struct msg *msg);
@@ -223,6 +224,7 @@ void oracle_on_request(struct oracle *oracle, uint32_t client, uint32_t node, st
             link->first = op;
         else
             link->last->next = op;
+        op->prev = link->last;
         link->last = op;
         oracle->totals.ops++;
         if (msg.tag == TAG_append_req && !op->of_cross)
@@ -353,11 +355,10 @@ void oracle_on_reply(struct oracle *oracle, uint32_t client, uint32_t node, stru
             oracle_order_on_tail(oracle, node, &msg.u.order_tail);
         if (msg.tag == TAG_overdue)
             oracle_on_overdue(oracle, &msg.u.overdue);
-        for (const struct oracle_op *op = link->first; msg.tag == TAG_waits && op != NULL;
-             op = op->next) {
-            if (op->id == msg.u.waits.req_id)
-                oracle_op_waits(oracle, op);
-        }
+        const struct oracle_op *waiting =
+            msg.tag == TAG_waits ? find_op(link, msg.u.waits.req_id) : NULL;
+        if (waiting != NULL)
+            oracle_op_waits(oracle, waiting);
         if (msg.tag == TAG_order_tail || msg.tag == TAG_reached || msg.tag == TAG_overdue ||
             msg.tag == TAG_waits)
             continue;
@@ -407,21 +408,25 @@ static void on_answer(struct oracle *oracle, const struct oracle_op *op, const s
                     msg_name(op->tag));
 }
 
-static struct oracle_op *take_op(struct oracle_link *link, uint64_t id)
+/* From both ends: while many old requests wait for a key, new ones are answered. */
+static struct oracle_op *find_op(const struct oracle_link *link, uint64_t id)
 {
-    struct oracle_op *before = NULL;
-    for (struct oracle_op *op = link->first; op != NULL; before = op, op = op->next) {
-        if (op->id != id)
-            continue;
-        if (before == NULL)
-            link->first = op->next;
-        else
-            before->next = op->next;
-        if (link->last == op)
-            link->last = before;
-        return op;
+    for (struct oracle_op *old = link->first, *new = link->last; old != NULL;
+         old = old->next, new = new->prev) {
+        if (old->id == id || new->id == id)
+            return old->id == id ? old : new;
     }
     return NULL;
+}
+
+static struct oracle_op *take_op(struct oracle_link *link, uint64_t id)
+{
+    struct oracle_op *op = find_op(link, id);
+    if (op != NULL) {
+        *(op->prev != NULL ? &op->prev->next : &link->first) = op->next;
+        *(op->next != NULL ? &op->next->prev : &link->last) = op->prev;
+    }
+    return op;
 }
 
 static uint64_t answered_id(const struct msg *msg)

@@ -29,7 +29,7 @@
 
 /* A request that has reached a bucket and isn't answered. */
 struct oracle_op {
-    struct oracle_op *next;
+    struct oracle_op *prev, *next;
     uint64_t id;
     enum msg_tag tag;
     uint32_t client, node, tx, attempt;
