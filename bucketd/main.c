@@ -358,7 +358,8 @@ static void end_turn(void *ctx)
         tell_log_begun(d);
     if (!d->stopping && d->is_merging != bucket_is_merging(d->bucket)) {
         d->is_merging = !d->is_merging;
-        msg_pack_merging(child_outbox(d->child), &(struct msg_merging){d->is_merging});
+        msg_pack_merging(child_outbox(d->child),
+                         &(struct msg_merging){.is_active = d->is_merging});
     }
     if (bucket_is_released(d->bucket))
         child_released(d->child);

@@ -555,7 +555,8 @@ uint64_t netd_end_turn(struct netd *netd)
     if (format != 0)
         msg_pack_format_needed(supervisor_outbox(netd),
                                &(struct msg_format_needed){.format = format});
-    const struct msg_cut_wanted wanted = {cluster_take_wanted_cut(netd->services.cluster)};
+    const struct msg_cut_wanted wanted = {
+        .position = cluster_take_wanted_cut(netd->services.cluster)};
     if (wanted.position != 0)
         msg_pack_cut_wanted(supervisor_outbox(netd), &wanted);
     for (struct msg_inquiry_req inquiry; status_take_question(&netd->services, &inquiry);)
