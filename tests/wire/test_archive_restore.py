@@ -333,6 +333,14 @@ class Erased(NamedTuple):
     newer: list[Path]
 
 
+def has_mark(path: Path, mark: int) -> bool:
+    """A running node deletes an empty object as soon as it has a later cut."""
+    try:
+        return mark in marks_of(path.read_bytes())
+    except FileNotFoundError:
+        return False
+
+
 def erase(start: Start, folder: Path, before: Callable[[], object] = lambda: None) -> Erased:
     shutil.rmtree(folder)
     node, marks = start(QUICK | ERASING | {"archive.url": folder}), Marks([f"person-{n}" for n in range(8)], 400)
@@ -344,10 +352,10 @@ def erase(start: Start, folder: Path, before: Callable[[], object] = lambda: Non
         before()
         marks.erase(client, [9])
         first = set(objects(folder))
-        older = [path for path in first if 9 in marks_of(path.read_bytes())]
+        older = [path for path in first if has_mark(path, 9)]
 
     def replaced() -> list[Path]:
-        return [path for path in objects(folder) if path not in first and 1 in marks_of(path.read_bytes())]
+        return [path for path in objects(folder) if path not in first and has_mark(path, 1)]
 
     wait_for("the object is replaced", lambda: replaced() or None, every=0.05)
     wait_archived(node)
