@@ -7,7 +7,8 @@
  *
  * Invariants of the steps that run side by side:
  * 1. Only deletions and rewrites run beside their own kind, and never for the same entries.
- * 2. A listing begins only while no upload runs, so later uploads know all erasures that it does.
+ * 2. An upload beside a listing knows all erasures that the listing does. A listing waits for no
+ *    other upload, because with a slow storage there is always one.
  * 3. No step of the proof of erasures runs beside a listing. */
 #include "archived/core/internal.h"
 
@@ -102,7 +103,9 @@ static bool collides(const struct plan *plan, const struct step *step)
         const struct step *other = &plan->running[i];
         if (other->kind == STEP_LIST && (step->kind == STEP_LIST || step->work == WORK_PROVE))
             return true;
-        if (step->kind == STEP_LIST && (other->kind == STEP_WRITE || other->work == WORK_PROVE))
+        const bool is_older_upload =
+            other->kind == STEP_WRITE && other->erased_idx < step->erased_idx;
+        if (step->kind == STEP_LIST && (is_older_upload || other->work == WORK_PROVE))
             return true;
     }
     return false;
@@ -191,7 +194,7 @@ void work_check_invariants(const struct plan *plan)
             ASSERT(one->work != other->work || has_pieces(one->work));
             ASSERT(one->kind != STEP_LIST || other->work != WORK_PROVE);
             ASSERT(one->kind != STEP_LIST || other->kind != STEP_WRITE ||
-                   other->begun_ms >= one->begun_ms);
+                   other->erased_idx >= one->erased_idx);
         }
     }
 }

@@ -8,7 +8,7 @@ unit_tests = [
   ['shelf', 'proto/shelf_test.c', [proto_lib, common_lib]],
   ['filter', 'proto/filter_test.c', [proto_lib, common_lib]],
   ['key', 'proto/key_test.c', [proto_lib, common_lib]],
-  ['archive_deleting', 'archived/deleting_test.c', [archive_core_lib, proto_lib, common_lib]],
+  ['archive_plan', 'archived/plan_test.c', [archive_core_lib, proto_lib, common_lib]],
   ['archive_directory', 'archived/directory_test.c', [archive_formats_lib]],
   ['archive_rounds', 'archived/rounds_test.c', [archive_core_lib, proto_lib, common_lib]],
   ['archive_formats', 'archived/formats_test.c', [archive_formats_lib]],

@@ -1,4 +1,4 @@
-/* When the planner deletes an object that another one has replaced. */
+/* When the planner deletes an object that another one has replaced, and when it lists. */
 #include "archived/core/internal.h"
 #include "tests/unit/run.h"
 
@@ -37,10 +37,23 @@ START_TEST(other_content_stays_for_undo_ms_and_until_the_archive_has_caught_up)
 }
 END_TEST
 
+/* With a slow storage, some upload is always under way. */
+START_TEST(a_listing_waits_only_for_an_upload_that_knows_fewer_erasures)
+{
+    const bool is_outdated = _i == 1;
+    struct plan plan = {.state = PLAN_JOINED, .log.erased_idx = 7};
+    plan.running[0] =
+        (struct step){.kind = STEP_WRITE, .work = WORK_SHIP, .erased_idx = is_outdated ? 6 : 7};
+    ck_assert_int_eq(plan_next(&plan, 1, false, 1000).kind == STEP_LIST, !is_outdated);
+    plan_release(&plan);
+}
+END_TEST
+
 int main(void)
 {
-    TCase *tcase = tcase_create("archive_deleting");
+    TCase *tcase = tcase_create("archive_plan");
     tcase_add_loop_test(tcase, other_content_stays_for_undo_ms_and_until_the_archive_has_caught_up,
                         0, sizeof cases / sizeof *cases);
+    tcase_add_loop_test(tcase, a_listing_waits_only_for_an_upload_that_knows_fewer_erasures, 0, 2);
     return run_case(tcase);
 }
