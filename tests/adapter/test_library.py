@@ -207,6 +207,17 @@ def test_a_refusal_after_a_lost_reply_leaves_the_outcome_unknown(db, connect, lo
     assert db.append(NewEvent(name, "E"), key=raised.value.key) == [0]
 
 
+def test_the_caller_s_own_exception_is_no_tls_error(connect, lossy, name):
+    """Python makes it the context of each error that is raised meanwhile."""
+    proxy, url = lossy
+    for version, word in enumerate(["ECONSISTENCY", "XADD"]):
+        proxy.lose_reply_to = word
+        try:
+            raise FileNotFoundError
+        except FileNotFoundError:
+            assert connect(url, routes=False).append(NewEvent(name, "E")) == [version]
+
+
 def test_the_first_of_two_reads_is_the_guard(db, name):
     def count(view):
         if not (events := view.read(name)):

@@ -46,13 +46,19 @@ def refusal_of(error: BaseException | None, node: Node) -> RefusedError:
     """With the server's code and text."""
     text = str(error)
     code, _, rest = text.partition(" ")
-    if isinstance(error, exceptions.ConnectionError) and isinstance(error.__context__, TLS_MISTAKES):
-        return RefusedError("TLS", f"{text} Check the host's name and the option ssl_ca_certs", node.address)
     for kind, known in CODES:
         if isinstance(error, kind):
             return RefusedError(known, text, node.address)
     has_code = code in FINAL or code in PERHAPS_DONE or code in NOT_DONE or code in OTHER
     return RefusedError(code, rest, node.address) if has_code else RefusedError("ERR", text, node.address)
+
+
+def refusal_of_unsent(unsent: NotSentError, node: Node) -> RefusedError:
+    """Only opening a TLS connection can fail for a certificate. Elsewhere, such a context is the caller's own error."""
+    error, has_tls = unsent.__cause__, "connection_class" in node.options
+    if has_tls and isinstance(error, exceptions.ConnectionError) and isinstance(error.__context__, TLS_MISTAKES):
+        return RefusedError("TLS", f"{error} Check the host's name and the option ssl_ca_certs", node.address)
+    return refusal_of(error, node)
 
 
 def check(replies: list[Any]) -> list[Any]:
@@ -122,7 +128,7 @@ class Session:
                     raise self._give_up(RefusedError("CONNECTION", why, node.address), is_in_doubt=is_in_doubt)
                 return check((yield Send(node, commands, then, until)))
             except NotSentError as error:
-                refusal = refusal_of(error.__cause__, node)
+                refusal = refusal_of_unsent(error, node)
             except exceptions.RedisError as error:
                 refusal = refusal_of(error, node)
                 is_in_doubt |= writes and refusal.code in PERHAPS_DONE
@@ -194,7 +200,7 @@ class Session:
             try:
                 check((yield Send(node, [["PING"]])))
             except (NotSentError, exceptions.RedisError) as error:
-                refusal = refusal_of(error.__cause__ if isinstance(error, NotSentError) else error, node)
+                refusal = refusal_of_unsent(error, node) if isinstance(error, NotSentError) else refusal_of(error, node)
                 if refusal.code not in NOT_DONE | PERHAPS_DONE | {"TLS"}:
                     raise refusal from None
                 failures.append(refusal)
