@@ -8,10 +8,13 @@
 
 /* The filters take at most this part of the index cache. */
 #define FILTERS_PART 6U
+/* Lookups go to random pages, so it pays to cache them only if their table is at most this part. */
+#define CACHED_TABLE_PART 4U
 
 static enum err seek_in_pages(struct tables *tables, const struct lookup_table *table,
                               uint64_t hash, uint64_t key, bool backward, struct table_hit *hit);
-static enum err read_page(struct tables *tables, const struct lookup_table *table, uint32_t number);
+static enum err read_page(struct tables *tables, const struct lookup_table *table, uint32_t number,
+                          const struct table_page **ret_page);
 static enum err seek_in_page(const struct table_file *file, const struct table_page *page,
                              uint64_t hash, uint64_t key, bool backward, struct table_hit *hit);
 static void update_sums(struct tables *tables);
@@ -119,9 +122,10 @@ static enum err seek_in_pages(struct tables *tables, const struct lookup_table *
     if (file->header.pages == 0 || (number == 0 && backward))
         return ERR_NOTFOUND;
     for (number -= number > 0;; number = backward ? number - 1 : number + 1) {
-        enum err err = read_page(tables, table, number);
+        const struct table_page *page;
+        enum err err = read_page(tables, table, number, &page);
         if (err == ERR_OK)
-            err = seek_in_page(file, &tables->page, hash, key, backward, hit);
+            err = seek_in_page(file, page, hash, key, backward, hit);
         if (err != ERR_NOTFOUND || number == (backward ? 0 : file->header.pages - 1))
             return err;
         if (table_hash_of(file->fences[backward ? number : number + 1]) != table_hash_of(hash))
@@ -129,15 +133,28 @@ static enum err seek_in_pages(struct tables *tables, const struct lookup_table *
     }
 }
 
-static enum err read_page(struct tables *tables, const struct lookup_table *table, uint32_t number)
+/* A page enters the index cache only while that has room, so it never evicts another. */
+static enum err read_page(struct tables *tables, const struct lookup_table *table, uint32_t number,
+                          const struct table_page **ret_page)
 {
-    if (tables->page_of == table && tables->page_number == number)
+    struct index_cache *cache = &tables->segments->cache;
+    if (table->cached != NULL && table->cached[number] != NULL) {
+        *ret_page = index_cache_use(table->cached[number]);
         return ERR_OK;
-    const enum err err = table_file_read(&tables->segments->config.pager->disk, &table->file,
-                                         number, 1, &tables->page);
-    tables->page_of = err == ERR_OK ? table : NULL;
-    tables->page_number = number;
-    return err;
+    }
+    if (tables->page_of != table || tables->page_number != number) {
+        const enum err err = table_file_read(&tables->segments->config.pager->disk, &table->file,
+                                             number, 1, &tables->page);
+        tables->page_of = err == ERR_OK ? table : NULL;
+        tables->page_number = number;
+        if (err != ERR_OK)
+            return err;
+    }
+    if (table->cached != NULL && cache->bytes + 2 * sizeof tables->page <= cache->bytes_max)
+        memcpy(index_cache_add(cache, &table->cached[number], sizeof tables->page), &tables->page,
+               sizeof tables->page);
+    *ret_page = &tables->page;
+    return ERR_OK;
 }
 
 static uint32_t count_below(const struct table_page *page, uint64_t key)
@@ -230,6 +247,8 @@ void tables_add(struct tables *tables, const struct table_file *file)
     struct lookup_table *table = calloc(1, sizeof *table);
     ASSERT(table != NULL && tables->dropped.to == 0);
     table->file = *file;
+    if (table_file_bytes(&file->header) <= tables->segments->cache.bytes_max / CACHED_TABLE_PART)
+        table->cached = (struct cached_page **)calloc(file->header.pages, sizeof(void *));
     const struct table_range range = table_range_of(table);
     tables_drop(tables, range.from, range.to);
     tables_forget_dropped(tables);
@@ -273,6 +292,7 @@ static void update_sums(struct tables *tables)
         }
         filter_bytes += file->filter != NULL ? table_filter_bytes(&file->header) : 0;
         memory_bytes += table_directory_bytes(&file->header);
+        memory_bytes += tables->list[i]->cached != NULL ? file->header.pages * sizeof(void *) : 0;
         tables->bytes += table_file_bytes(&file->header);
         tables->covered += table_width(&file->header.id);
     }
@@ -286,6 +306,9 @@ static void free_table(struct tables *tables, struct lookup_table *table)
     if (tables->page_of == table)
         tables->page_of = NULL;
     pager_forget(tables->segments->config.pager, table->file.path);
+    if (table->cached != NULL)
+        index_cache_drop(&tables->segments->cache, table->cached, table->file.header.pages);
+    free((void *)table->cached);
     table_file_release(&table->file);
     free(table);
 }

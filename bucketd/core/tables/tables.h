@@ -25,7 +25,8 @@
 
 struct lookup_table {
     struct table_file file;
-    bool is_dropped; /* lookups don't use it, and it leaves the list when no job runs */
+    bool is_dropped;             /* lookups don't use it, and it leaves the list when no job runs */
+    struct cached_page **cached; /* a slot for each page; NULL: it is too large for the cache */
     /* Hashes that it was found not to have. An attempt that waits for the disk is repeated
      * (pager.h), and needn't read their pages again. */
     uint64_t absent[TABLE_ABSENT_SLOTS];

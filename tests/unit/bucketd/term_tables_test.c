@@ -98,6 +98,7 @@ START_TEST(queries_and_conditions_equal_a_brute_force_search)
     for (uint32_t page = 0; page < file->header.pages; page++)
         mem_disk_bytes(run->mem, file->path)->ptr[table_page_offset(page) + 20] ^= 1;
     terms()->page_of = NULL;
+    index_cache_evict(&terms()->segments->cache, 0);
     ask_at_random(10, false);
     ck_assert_uint_gt(terms()->damaged, 0);
     settle(MINUTE_NS);
