@@ -14,7 +14,8 @@
 
 #define PAUSES_PER_INTERVAL 5U
 #define PAUSE_INTERVALS_MAX 12U
-/* Upkeep that fails slowly takes at most one part in so many of a worker's time. */
+/* Upkeep that fails slowly takes at most one part in so many of a worker's time. It rests at most
+ * list_ms, or a share that has hung for a day would hold erasures up for four more. */
 #define SLOW_FAILURE_SHARE 5
 
 static bool propose_retry(struct plan *plan, struct step *step, work_propose_fn *propose);
@@ -171,8 +172,9 @@ static int64_t pause_ms(const struct plan *plan, const struct step *step,
     const uint64_t full_ms =
         min_u64(result->err == ERR_IO ? UINT64_MAX : doubled_ms, PAUSE_INTERVALS_MAX * interval_ms);
     const int64_t taken_ms = step->is_urgent ? 0 : now_ms - step->begun_ms;
-    return (int64_t)(full_ms - (result->random % (full_ms / 2))) +
-           ((SLOW_FAILURE_SHARE - 1) * taken_ms);
+    const uint64_t rest_ms =
+        min_u64((SLOW_FAILURE_SHARE - 1) * (uint64_t)taken_ms, plan->config.list_ms);
+    return (int64_t)(full_ms - (result->random % (full_ms / 2)) + rest_ms);
 }
 
 void plan_retry_by(struct plan *plan, int64_t at_ms)

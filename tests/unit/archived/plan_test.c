@@ -49,11 +49,24 @@ START_TEST(a_listing_waits_only_for_an_upload_that_knows_fewer_erasures)
 }
 END_TEST
 
+START_TEST(work_that_has_hung_for_a_day_resumes_within_a_listing)
+{
+    const int64_t day_ms = 86400000;
+    struct plan plan = {.state = PLAN_JOINED, .config = {.interval_ms = 5000, .list_ms = 3600000}};
+    const struct step step = plan_next(&plan, 1, false, 1000);
+    plan_on_ended(&plan, &step, &(struct step_result){.err = ERR_AGAIN}, day_ms);
+    ck_assert_int_ne(plan_next(&plan, 1, false, day_ms + 60000).kind, STEP_LIST);
+    ck_assert_int_eq(plan_next(&plan, 1, false, day_ms + 3660000).kind, STEP_LIST);
+    plan_release(&plan);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("archive_plan");
     tcase_add_loop_test(tcase, other_content_stays_for_undo_ms_and_until_the_archive_has_caught_up,
                         0, sizeof cases / sizeof *cases);
     tcase_add_loop_test(tcase, a_listing_waits_only_for_an_upload_that_knows_fewer_erasures, 0, 2);
+    tcase_add_test(tcase, work_that_has_hung_for_a_day_resumes_within_a_listing);
     return run_case(tcase);
 }
