@@ -15,10 +15,15 @@ uint64_t generation_new(uint64_t time_s, uint32_t random)
     return (time_s > 0 ? time_s : 1) << RANDOM_BITS | (random & RANDOM_MASK);
 }
 
+uint64_t generation_time_s(uint64_t generation)
+{
+    return generation >> RANDOM_BITS;
+}
+
 struct generation_name generation_name(uint64_t generation)
 {
     struct generation_name name = {"initial"};
-    const time_t time = (time_t)(generation >> RANDOM_BITS);
+    const time_t time = (time_t)generation_time_s(generation);
     struct tm utc;
     if (generation == GENERATION_INITIAL || gmtime_r(&time, &utc) == NULL)
         return name;

@@ -14,5 +14,6 @@ struct generation_name {
 };
 
 uint64_t generation_new(uint64_t time_s, uint32_t random);
+uint64_t generation_time_s(uint64_t generation);
 struct generation_name generation_name(uint64_t generation);
 bool generation_parse(const char *text, uint64_t *ret_generation);

@@ -35,6 +35,14 @@
 #define GROUP_PENDING_MAX   100000u
 /* Events in one answer, and ids in one request to a bucket. */
 #define GROUP_EVENTS_MAX 1000u
+/* The reason of a failure is one line, and a bucket's leader keeps so many in memory. */
+#define GROUP_REASON_LEN_MAX 255u
+#define GROUP_REASONS_MAX    10000u
+/* ESCHEDULES shows what is due next, and is no export. */
+#define SCHEDULES_LISTED_MAX 1000u
+/* The named readers of a node travel with each of its heartbeats. */
+#define READERS_MAX         128u
+#define READER_NAME_LEN_MAX 64u
 /* Groups that a node has figures for: each is six series in Prometheus. */
 #define GROUP_FIGURES_MAX 100u
 /* A group's own settings. A shorter lease would end before most replies are read. A delayed event

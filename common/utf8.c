@@ -54,3 +54,28 @@ void utf8_put_visible(struct buf *out, struct span bytes)
         p += hidden > 0 ? hidden : 1;
     }
 }
+
+bool text_parse_hex(struct span text, uint64_t *ret_value)
+{
+    uint64_t value = 0;
+    if (text.len == 0 || text.len > 2 * sizeof value)
+        return false;
+    for (size_t i = 0; i < text.len; i++) {
+        const unsigned digit = text.ptr[i] - (unsigned)'0', letter = (text.ptr[i] | 0x20U) - 'a';
+        if (digit > 9 && letter > 5)
+            return false;
+        value = value << 4 | (digit <= 9 ? digit : 10 + letter);
+    }
+    *ret_value = value;
+    return true;
+}
+
+void utf8_put(struct buf *out, uint32_t character)
+{
+    static const uint8_t heads[] = {0, 0xc0, 0xe0, 0xf0};
+    unsigned more = character < 0x80 ? 0 : character < 0x800 ? 1 : character < 0x10000 ? 2 : 3;
+    uint8_t *to = buf_extend(out, more + 1);
+    for (unsigned i = more; i > 0; i--, character >>= 6)
+        to[i] = (uint8_t)(0x80 | (character & 0x3f));
+    to[0] = (uint8_t)(heads[more] | character);
+}

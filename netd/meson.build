@@ -10,7 +10,8 @@ cluster_view_lib = static_library('cluster_view', 'cluster/view.c', 'cluster/siz
 # With hooks for planted bugs: the simulator compiles these again.
 netd_planted_sources = files('routing/far.c', 'routing/route.c',
   'transactions/plan.c', 'transactions/transaction.c')
-commands_planted_sources = files('commands/exec/appends.c', 'commands/groups/read.c', 'commands/range.c')
+commands_planted_sources = files('commands/commit/commit.c',
+  'commands/exec/appends.c', 'commands/groups/read.c', 'commands/range.c')
 # All that decides, without sockets, loops and clocks. Whoever links netd.c or the peers brings what env/env.h lists.
 netd_core_lib = static_library('netd_core',
   'netd.c', 'services.c',
@@ -29,6 +30,8 @@ netd_core_lib = static_library('netd_core',
   'commands/exec/keys.c', 'commands/exec/transactions.c', 'commands/exec/watch.c',
   'commands/pubsub.c', 'commands/sentinel.c', 'commands/leader.c', 'commands/erased.c',
   'commands/status.c',
+  'commands/args/commit.c', 'commands/commit/build.c', 'commands/commit/state.c', 'commands/groups/schedules.c',
+  'commands/order/checkpoints.c', 'order/boundaries.c', 'order/deletions.c', 'cluster/activity.c',
   'commands/act_table.c',
   'peers/alive.c', 'peers/detour.c', 'peers/gossip.c', 'peers/listing.c', 'peers/send.c',
   'peers/peers.c', 'peers/refusals.c',

@@ -447,6 +447,10 @@ void netd_print_stats(struct netd *netd, struct buf *out)
                live_lag_ms(netd->services.order.live, services_now_ms(&netd->services)));
     buf_printf(out, "cut_off %d\nstalled %d\n", netd->services.contact.is_cut_off,
                netd->services.contact.is_stalled);
+    buf_printf(out, "ecommits_committed %lu\necommits_repeat %lu\necommits_conflict %lu\n",
+               done->commits_committed, done->commits_repeat, done->commits_conflict);
+    activity_print(&netd->services.activity, cluster_peers(netd->services.cluster),
+                   services_time_ms(&netd->services), out);
     print_times_and_refusals(clients, out);
     print_transactions(netd->services.coordinator, out);
     accounts_print_stats(&clients->accounts, out);
@@ -493,6 +497,13 @@ void netd_tick(struct netd *netd)
     block_tick(&netd->services, now);
     sentinel_tick(&netd->services, now);
     lines_tick(&netd->services.lines, now);
+    if (activity_is_due(&services->activity, now))
+        activity_tick(&netd->services.activity, cluster_peers(services->cluster),
+                      &(struct traffic_counts){.appended = services->stats.events_appended,
+                                               .read = services->stats.events_read,
+                                               .pushed = hubs_pushed(services->hubs),
+                                               .append_times = netd->clients.requests.append_times},
+                      now, services_time_ms(services));
 }
 
 static void find_overloads(struct netd *netd, uint64_t now_ms)

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "netd/clients/clients.h"
+#include "netd/cluster/activity.h"
 #include "netd/cluster/positions.h"
 #include "netd/cluster/relay.h"
 #include "netd/env/env.h"
@@ -13,6 +14,7 @@
 struct command_stats {
     uint64_t commands, appends, events_appended, events_read;
     uint64_t conditions_held, conditions_failed;
+    uint64_t commits_committed, commits_repeat, commits_conflict;
 };
 
 /* Reads that wait for an event (netd/commands/block.h). */
@@ -51,6 +53,9 @@ struct services {
     char node_id[UUID_TEXT_LEN + 1]; /* of this start */
     struct buf error;                /* of the command being started */
     struct buf entry;                /* the payload that its XADD builds from fields */
+    struct buf extensions;           /* of the event that it adds */
+    struct buf lineage;              /* proto/lineage.h; empty until a read has needed it */
+    struct activity activity;
     struct command_stats stats;
     struct doubts_told told_of_doubts;
     struct blocked blocked;

@@ -55,10 +55,21 @@ enum deletion_flags {
     DELETION_DEQUEUES = 2,     /* the stream then begins behind its leading erased events */
     DELETION_ACKNOWLEDGES = 4, /* only events that are pending in `group`: it acknowledges them */
     DELETION_LEADING = 8,      /* all versions below `number`; the reply has one outcome */
+    /* EERASE. The stream must have had `number` events, and DELETION_STREAM takes only these. */
+    DELETION_BOUNDED = 16,
 };
 
 /* What has become of a version that was to be erased. */
 enum deletion_outcome { OUTCOME_NO_EVENT, OUTCOME_ERASED, OUTCOME_NEEDED };
+
+/* The `entry` in such an event's metadata; 0: there is none. */
+static inline uint64_t deletion_entry(struct span metadata)
+{
+    uint64_t entry = 0;
+    for (size_t at = strlen("{\"entry\":"); at < metadata.len && metadata.ptr[at] != ','; at++)
+        entry = (10 * entry) + (metadata.ptr[at] & 15U);
+    return entry;
+}
 
 /* The partition key of a partition's `$deletions`: all ones, but for the bits of uuid_hash. */
 static inline struct uuid deletions_key(uint32_t partition)

@@ -23,6 +23,13 @@ void extensions_add_schedule(struct buf *list, const struct schedule *schedule)
     buf_append_span(list, schedule->name);
 }
 
+void extensions_add_command(struct buf *list, const struct command_record *record)
+{
+    begin(list, EXTENSION_COMMAND, COMMAND_RECORD_BYTES);
+    store_u64(buf_extend(list, sizeof record->request_hash), record->request_hash);
+    *buf_extend(list, 1) = record->is_copy;
+}
+
 void extensions_add_retention(struct buf *list, const struct retention_change *change)
 {
     begin(list, EXTENSION_RETENTION, RETENTION_FIXED_BYTES + change->stream.len);
@@ -36,13 +43,15 @@ void extensions_add_retention(struct buf *list, const struct retention_change *c
 bool extensions_are_valid(struct span list)
 {
     const bool is_content = extensions_are_content(list);
+    const uint8_t *start = list.ptr;
     unsigned kind = 0;
     struct span bytes;
     if (is_content && list.len > EXTENSIONS_CONTENT_BYTES_MAX)
         return false;
     while (list.len > 0) {
         if (!take(&list, &kind, &bytes) || !is_valid(kind, bytes) ||
-            (kind < EXTENSION_RETENTION) != is_content)
+            (kind < EXTENSION_RETENTION) != is_content ||
+            (kind == EXTENSION_COMMAND && bytes.ptr != start + 2))
             return false;
     }
     return true;
@@ -64,6 +73,16 @@ bool extensions_schedule(struct span list, struct schedule *ret_schedule)
         return false;
     ret_schedule->due_ms = load_u64(bytes.ptr);
     ret_schedule->name = span_of(bytes.ptr + sizeof(uint64_t), bytes.len - sizeof(uint64_t));
+    return true;
+}
+
+bool extensions_command(struct span list, struct command_record *ret_record)
+{
+    struct span bytes;
+    if (!extensions_find(list, EXTENSION_COMMAND, &bytes))
+        return false;
+    *ret_record = (struct command_record){.request_hash = load_u64(bytes.ptr),
+                                          .is_copy = bytes.ptr[sizeof(uint64_t)] != 0};
     return true;
 }
 
@@ -111,5 +130,7 @@ static bool is_valid(unsigned kind, struct span bytes)
         return bytes.len > RETENTION_FIXED_BYTES &&
                bytes.len - RETENTION_FIXED_BYTES <= STREAM_ID_LEN_MAX &&
                load_u64(bytes.ptr + sizeof(uint64_t)) <= RETENTION_AGE_S_MAX;
+    if (kind == EXTENSION_COMMAND)
+        return bytes.len == COMMAND_RECORD_BYTES;
     return kind == EXTENSION_OUTCOMES;
 }

@@ -16,6 +16,8 @@
 enum extension_kind {
     /* Content: readers get it, and an erasure takes it. */
     EXTENSION_SCHEDULE = 1, /* due_ms u64 | the type of the copy */
+    /* Readers get it too, but an erasure leaves it. It stands first in its list. */
+    EXTENSION_COMMAND = 2, /* request_hash u64 | is_copy u8 */
     /* Bookkeeping, in `$deletions`: */
     EXTENSION_RETENTION = 64, /* max_len u64 | max_age_s u64 | acked u8 | partition key | stream */
     EXTENSION_OUTCOMES = 65,  /* as in append_reply, for a request that is repeated */
@@ -29,6 +31,13 @@ struct schedule {
     struct span name;
 };
 
+/* Of the event that records a command. */
+struct command_record {
+    uint64_t request_hash; /* never 0 */
+    bool is_copy;          /* the event was copied from another store, without its transaction */
+};
+#define COMMAND_RECORD_BYTES 9U
+
 struct retention_change {
     struct rec_stream_retention retention;
     struct uuid partition_key;
@@ -37,6 +46,7 @@ struct retention_change {
 
 void extensions_add(struct buf *list, enum extension_kind kind, struct span bytes);
 void extensions_add_schedule(struct buf *list, const struct schedule *schedule);
+void extensions_add_command(struct buf *list, const struct command_record *record);
 void extensions_add_retention(struct buf *list, const struct retention_change *change);
 
 /* This version knows each of them, and can read it. */
@@ -44,11 +54,20 @@ bool extensions_are_valid(struct span list);
 /* These are false where there is none. The results have views into the list. */
 bool extensions_find(struct span list, enum extension_kind kind, struct span *ret_bytes);
 bool extensions_schedule(struct span list, struct schedule *ret_schedule);
+bool extensions_command(struct span list, struct command_record *ret_record);
 bool extensions_retention(struct span list, struct retention_change *ret_change);
 
 static inline bool extensions_are_content(struct span list)
 {
     return list.len > 0 && list.ptr[0] < EXTENSION_RETENTION;
+}
+
+/* What an erasure leaves of a valid list. */
+static inline struct span extensions_after_erasure(struct span list)
+{
+    if (extensions_are_content(list))
+        list.len = list.ptr[0] == EXTENSION_COMMAND ? 2 + COMMAND_RECORD_BYTES : 0;
+    return list;
 }
 
 static inline bool extensions_have_schedule(struct span list)

@@ -20,6 +20,8 @@ enum group_op {
     GROUP_INFO,          /* found: group_info */
     GROUP_COUNT,         /* only key. count: its groups; found: its stream_retention, if any */
     GROUP_CONFIGURE,     /* config; number: enum group_setting. found: group_config */
+    GROUP_LINEAGE,       /* number: an id for the first history, if there is none. found: history */
+    GROUP_SCHEDULES,     /* count. found: waiting_schedule, the earliest first */
     GROUP_OPS
 };
 
@@ -34,6 +36,7 @@ enum group_flags {
     GROUP_TAKE_IDLE = 128, /* READ: also events that have been idle for `idle_ms` */
     GROUP_DELAY = 256,     /* NACK: they wait for `idle_ms`, in place of the group's backoff */
     GROUP_AFTER_POSITION = 512, /* CREATE, MOVE: it begins behind the position `number` */
+    GROUP_COUNTS = 1024,        /* READ: the answer tells the deliveries of each event */
 };
 
 /* What GROUP_CONFIGURE changes. */

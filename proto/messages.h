@@ -21,6 +21,17 @@ enum append_flags {
     APPEND_DELETES = 8,   /* its one event is for `$deletions` (proto/deletion.h) */
     APPEND_PREPARES = 16, /* holds keys for a transaction (messages_transactions.def) */
     APPEND_LOOKS_UP = 32, /* only asks for its first answer; ERR_NOTFOUND where there was none */
+    APPEND_CHECKS = 64,   /* beside that, without events: ERR_NOTFOUND where its guards hold */
+};
+
+/* What a guard demands of its stream. */
+enum guard_kind {
+    GUARD_WATCH,      /* `length` and `gone` are unchanged */
+    GUARD_VERSION,    /* its next version is `length` */
+    GUARD_EMPTY,      /* it has no event */
+    GUARD_INTACT,     /* nothing of it was erased at or above the partition's watermark `length` */
+    GUARD_KEY_INTACT, /* the same for all streams of the partition key */
+    GUARD_COMMAND,    /* no request with another hash than `length` has stored `event_id` */
 };
 
 enum read_mode {

@@ -22,6 +22,7 @@ void deleting_init(struct bucket *bucket)
                            .recovering = true,
                            .queued.seed = bucket->hash_seed,
                            .touched.streams.seed = bucket->hash_seed,
+                           .last.newer.seed = bucket->hash_seed,
                            .waiting.seed = bucket->hash_seed};
     const struct reclaim_config reclaim = {
         .env = bucket->env,

@@ -12,6 +12,7 @@
 #include "bucketd/core/planted.h"
 #include "bucketd/core/repair/rewrite.h"
 #include "common/partition_map.h"
+#include "proto/lineage.h"
 
 /* adopt_log gives each disk an id of its own. */
 #define DISK_ID_FOR_NOW 1U
@@ -439,6 +440,8 @@ static bool takes_change(struct child *child, const struct change *change)
         child->has_group[change->group] = groups_partitions(&of_child, &key, &first) > 0;
         break;
     }
+    case CHANGE_LINEAGE:
+        return config->bucket == LINEAGE_BUCKET;
     case CHANGE_DESTROY:
     case CHANGE_NAME:
     case CHANGE_FORGET:

@@ -194,6 +194,11 @@ enum planted {
     PLANT_SCHEDULE_NOT_LOADED, /* a start drops the schedules of the snapshot */
     PLANT_SCHEDULE_TWICE,      /* no later event ends a schedule, not even its copy */
     PLANT_PENDING_NOT_NEEDED,  /* ACKED looks only at how far groups have read */
+    /* Of ECOMMIT: and for these. */
+    PLANT_ANY_REQUEST_IS_OWN, /* a second request for a command is told that it has committed */
+    PLANT_ALWAYS_INTACT,      /* INTACT overlooks erasures */
+    PLANT_ANY_TICKET_HOLDS,   /* a ticket outlives its delivery */
+    PLANT_CONFLICT_BEFORE_REPEAT, /* another bucket's conflict hides that a command is done */
 };
 
 #ifdef PLANTED_BUGS

@@ -32,6 +32,13 @@ bool replies_must_wait(const struct replies *replies, enum command_class class)
     return false;
 }
 
+bool replies_must_wait_to_decide(const struct replies *replies, enum command_class class)
+{
+    const enum command_class other = class == CLASS_READ ? CLASS_APPEND : CLASS_READ;
+    return replies->blocked > 0 || replies->in_flight[CLASS_BARRIER] > 0 ||
+           replies->in_flight[other] > replies->deciding[other];
+}
+
 void replies_abandon(struct replies *replies)
 {
     for (struct request *request = replies->first, *next; request != NULL; request = next) {
@@ -87,7 +94,7 @@ struct request *request_new(struct replies *replies, enum command_class class, i
     request->class = request->timed_as = class;
     request->proto = proto;
     request->read_ns = replies->read_ns;
-    request->done = request->linearizable = false;
+    request->done = request->decides = request->has_level = false;
     request->resume = request->sent = request->cancel = NULL;
     request->command = NULL;
     memset(&request->append, 0, sizeof request->append); /* the largest of the union */
@@ -178,6 +185,7 @@ void request_done(struct request *request)
     if (request->class != CLASS_LOCAL) {
         ASSERT(replies->in_flight[request->class] > 0);
         replies->in_flight[request->class]--;
+        replies->deciding[request->class] -= request->decides;
     }
     bool first = replies->first == request;
     bool in_parts = first && replies->open; /* the beginning has left already */
@@ -254,5 +262,6 @@ void request_withdraw(struct request *request)
     replies->pending--;
     if (request->class != CLASS_LOCAL)
         replies->in_flight[request->class]--;
+    replies->deciding[request->class] -= request->decides;
     request_free(request);
 }

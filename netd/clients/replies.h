@@ -24,7 +24,9 @@ struct subscription;
 struct wait;
 
 /* Appends and reads of one connection never overlap, so that its commands take effect in the order
- * sent within each bucket. A barrier waits until nothing is in flight. */
+ * sent within each bucket. A barrier waits until nothing is in flight. Only the requests of
+ * decisions (`decides`) overlap each other, so that callers can share a connection: ECOMMIT checks
+ * whatever a read with STATE has missed. */
 enum command_class { CLASS_LOCAL, CLASS_APPEND, CLASS_READ, CLASS_BARRIER };
 
 /* One question to a bucket. Begins with what is set or looked at in each request. */
@@ -60,6 +62,7 @@ struct request_append {
     uint32_t partition;
     uint32_t tag_count; /* of all its events */
     uint64_t event_count;
+    uint64_t writer; /* append_req's `connection`; 0: its client's id */
     struct uuid partition_key;
     /* Writes the reply. False: the bucket's answer can't be read. */
     bool (*write)(struct request *request, const struct msg_append_reply *reply);
@@ -74,6 +77,7 @@ struct request_range {
     void (*begin)(struct request *request, struct buf *out, uint32_t found);
     void (*head)(struct request *request, struct buf *out, const struct lookup *lookup,
                  uint64_t count);
+    void (*then)(struct request *request); /* it writes the reply, in place of these two */
 };
 
 /* One command of a client. */
@@ -86,7 +90,9 @@ struct request {
     int proto;
     uint64_t read_ns; /* when its last byte was read; 0: its time isn't measured */
     bool done;
-    bool linearizable;  /* its lookups are, whatever its connection has chosen */
+    bool decides;       /* see request_mark_deciding */
+    bool has_level;     /* its lookups have `level`, whatever its connection has chosen */
+    enum consistency level;
     struct buf out;     /* the reply, where it has to wait */
     size_t reply_start; /* where it begins in the buffer that request_out gave */
     /* What the command sets, where it needs it. */
@@ -177,6 +183,7 @@ struct replies {
     struct request *first, *last;
     uint32_t pending;       /* requests in the queue */
     uint32_t in_flight[4];  /* by command_class */
+    uint32_t deciding[4];   /* of these */
     uint64_t waiting_bytes; /* replies that wait for their turn, and what reads keep meanwhile */
     uint64_t read_ns;       /* when the input was read that holds the next request; 0: unknown */
     uint64_t read_bytes;    /* expected of each read in flight: what recent ones had at most */
@@ -185,6 +192,8 @@ struct replies {
 
 /* A request of this class can't be started before others are answered. */
 bool replies_must_wait(const struct replies *replies, enum command_class class);
+/* The same for a read or an append that will be marked as deciding. */
+bool replies_must_wait_to_decide(const struct replies *replies, enum command_class class);
 /* The client went away: drops its requests. Appends that are in flight go on, and their answers are
  * dropped. */
 void replies_abandon(struct replies *replies);
@@ -199,6 +208,12 @@ void replies_sent(struct request_pool *pool, uint64_t now_ns);
 void replies_count_error(struct request_pool *pool, const char *code);
 
 struct request *request_new(struct replies *replies, enum command_class class, int proto);
+/* It is an ECOMMIT, or a read with STATE. */
+static inline void request_mark_deciding(struct request *request)
+{
+    request->decides = true;
+    request->replies->deciding[request->class]++;
+}
 /* A read keeps so much more memory until it ends. That slows its connection down as unsent replies
  * do. */
 static inline void request_keep(struct request *request, uint64_t bytes)

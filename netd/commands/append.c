@@ -52,6 +52,9 @@ enum handled cmd_eappend(struct request *request, struct args *args)
         return HANDLED_FAILED;
     if (event.stream.ptr[0] == '$')
         take_placeholder(request, &event);
+    if (event.command.is_copy && !rights_cover_all(request, KEY_WRITE))
+        return command_refuse(request, "NOPERM",
+                              "COMMAND_HASH needs the permission to write all streams");
     request->append.write = answer_event;
     request->append.partition_key = event.partition_key;
     return add_event(request, &event, 0, args->error);
@@ -122,6 +125,12 @@ enum handled cmd_xadd(struct request *request, struct args *args)
     return handled;
 }
 
+enum handled append_add(struct request *request, const struct append_args *event, struct buf *error)
+{
+    request->append.partition_key = event->partition_key;
+    return add_event(request, event, 0, error);
+}
+
 /* All that a client can append to a deletion log. It has no content, so it forges no record. */
 static void take_placeholder(struct request *request, struct append_args *event)
 {
@@ -175,6 +184,11 @@ static enum handled add_event(struct request *request, const struct append_args 
     if (handled == HANDLED_LATER && event->tags.len > 0)
         handled = add_tags(request, event->tags, error);
     const bool is_schedule = (event->given & (OPTION_DELAY | OPTION_DUE)) != 0;
+    services->extensions.len = 0;
+    if (event->command.request_hash != 0) {
+        extensions_add_command(&services->extensions, &event->command);
+        append_need_format(request, DATA_FORMAT_COMMITS);
+    }
     if (handled == HANDLED_LATER && is_schedule)
         handled = make_schedule(request, event, error);
     if (handled != HANDLED_LATER)
@@ -193,7 +207,8 @@ static enum handled add_event(struct request *request, const struct append_args 
             .payload = event->payload,
             .must_exist = event->must_exist,
             .tags = event->tags,
-            .extensions = is_schedule ? buf_span(&services->entry) : (struct span){0},
+            .extensions = buf_span(&services->extensions),
+            .other_id = event->other_id,
         });
     request->append.event_count++;
     if (event->stream.len > STREAM_SHORT_LEN_MAX)
@@ -223,8 +238,7 @@ static enum handled add_tags(struct request *request, struct span tags, struct b
     return HANDLED_TOO_BIG;
 }
 
-/* Into services->entry, which only plain entries use otherwise. The clock's millisecond has begun
- * already, so a delay counts from the next one. */
+/* The clock's millisecond has begun already, so a delay counts from the next one. */
 static enum handled make_schedule(struct request *request, const struct append_args *event,
                                   struct buf *error)
 {
@@ -238,8 +252,7 @@ static enum handled make_schedule(struct request *request, const struct append_a
                    event->due_ms);
         return HANDLED_FAILED;
     }
-    services->entry.len = 0;
-    extensions_add_schedule(&services->entry, &schedule);
+    extensions_add_schedule(&services->extensions, &schedule);
     append_need_format(request, DATA_FORMAT_WORKERS);
     return HANDLED_LATER;
 }
@@ -356,14 +369,15 @@ enum handled append_check_format(struct request *request, uint32_t format)
         return HANDLED_LATER;
     case FORMAT_WAIT:
         if (!router_awaits_restore(services->router))
-        return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
+            return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
         break;
     case FORMAT_REFUSED:
         break;
     }
-    request_error(request, "TRYAGAIN",
-                  router_awaits_restore(services->router) ? span_str(ROUTER_AWAITS_RESTORE)
-                                                          : buf_span(&services->error));
+    if (router_awaits_restore(services->router))
+        return command_refuse(request, "TRYAGAIN", ROUTER_AWAITS_RESTORE);
+    request_error(request, err_code(format >= DATA_FORMAT_COMMITS ? ERR_UPGRADE : ERR_BUSY),
+                  buf_span(&services->error));
     return HANDLED_DONE;
 }
 
@@ -407,7 +421,7 @@ void append_send(struct request *request, const struct append_demands *demands,
         .conditions = demands->conditions,
         .acks = demands->acks,
         .deletes = buf_span(&request->trims),
-        .connection = request->replies->client->id,
+        .connection = append_writer(request),
         .drawn_after = request->append.given_id ? 0 : router_reached(services->router, bucket),
     };
     router_submit(services->router, bucket, &request->call);

@@ -15,6 +15,7 @@ static bool is_deletion_log(struct span text, struct uuid *ret_key, struct span 
 static bool append_option(struct args *args, struct append_args *event, enum append_option option);
 static bool expected_version(struct args *args, struct append_args *event);
 static bool timestamp(struct args *args, struct append_args *event);
+static bool command_hash(struct args *args, struct append_args *event);
 static bool is_time(struct args *args, const struct append_args *event);
 static bool bytes(struct args *args, const char *what, struct span *ret_bytes);
 static bool event_head(struct args *args, struct append_args *event);
@@ -38,6 +39,11 @@ bool text_parse_u64(struct span text, uint64_t *ret_value)
 
 /* Clocks give seconds, too. As milliseconds, those of 1973 to 5138 lie between the 2nd of January
  * 1970 and 1973. */
+bool text_parse_digits(struct span text, uint64_t *ret_value)
+{
+    return text.len > 0 && text.ptr[0] != '+' && text_parse_u64(text, ret_value);
+}
+
 const char *text_wrong_unit(uint64_t timestamp_ms)
 {
     if (timestamp_ms >= 100000000 && timestamp_ms < SECONDS_END)
@@ -286,6 +292,8 @@ bool args_append(struct args *args, struct append_args *ret_event)
         /* Only here: in EMAPPEND this word is the name of the next event's stream. */
         if (option == 0 && args->at->type == RESP_STRING && text_is(args->at->value, "TAGS"))
             option = OPTION_TAGS;
+        if (option == 0 && text_is(args->at->value, "COMMAND_HASH"))
+            option = OPTION_COMMAND_HASH;
         if (option == 0 && follows_tags)
             return args_unexpected(
                 args, "an option or end of input; write tags as one argument, TAGS a,b");
@@ -314,6 +322,90 @@ bool args_multi_event(struct args *args, struct append_args *ret_event)
             return false;
     }
     return is_time(args, ret_event);
+}
+
+bool args_fail(struct args *args, const char *text)
+{
+    buf_printf(args->error, "%s", text);
+    return false;
+}
+
+bool args_schedule(struct args *args, struct append_args *event)
+{
+    const struct span value = args->at[1].value;
+    const bool is_delay = (event->given & OPTION_DELAY) != 0;
+    if (is_delay && (event->given & OPTION_DUE) != 0)
+        return args_fail(args, "delay and due both say when the event comes: expected one of them");
+    if (!text_parse_digits(value, &event->due_ms) ||
+        (is_delay ? event->due_ms > SCHEDULE_AHEAD_MS_MAX : event->due_ms < DELETION_TIME_SURE)) {
+        if (is_delay)
+            buf_printf(args->error, "delay must be 0 to %llu milliseconds (10 years), but got ",
+                       SCHEDULE_AHEAD_MS_MAX);
+        else
+            buf_printf(args->error,
+                       "due must be a Unix time in milliseconds, at least %llu, but got ",
+                       DELETION_TIME_SURE);
+        text_quote(args->error, value);
+        return false;
+    }
+    args->at += 2;
+    args->left -= 2;
+    return true;
+}
+
+bool args_fields(struct args *args, struct event_form *form)
+{
+    uint64_t count;
+    if (!args_u64(args, "number of fields", &count))
+        return false;
+    if (count < 1 || count > EVENT_FIELD_COUNT) {
+        buf_printf(args->error, "FIELDS %lu: expected 1 to %u fields", count, EVENT_FIELD_COUNT);
+        return false;
+    }
+    form->kind = FORM_FIELDS;
+    form->count = (uint8_t)count;
+    for (uint64_t i = 0; i < count; i++) {
+        enum event_field field;
+        if (args->left == 0 || !event_field_find(args->at->value, &field))
+            return args_unexpected(args, "a field of events, such as event_name or payload");
+        form->fields[i] = (uint8_t)field;
+        args->at++;
+        args->left--;
+    }
+    return true;
+}
+
+bool text_split_at(struct span text, struct span *ret_before, uint64_t *ret_number)
+{
+    const uint8_t *at = text.len > 0 ? memchr(text.ptr, '@', text.len) : NULL;
+    if (at == NULL ||
+        !text_parse_hex(span_of(at + 1, text.len - (size_t)(at + 1 - text.ptr)), ret_number))
+        return false;
+    *ret_before = span_of(text.ptr, (size_t)(at - text.ptr));
+    return true;
+}
+
+bool args_commit_event(struct args *args, struct append_args *event)
+{
+    bool parsed = args_event_name(args, &event->name) && bytes(args, "payload", &event->payload);
+    while (parsed && args->left > 0) {
+        const struct span word = args->at->value;
+        const unsigned option = text_is(word, "TAGS")    ? OPTION_TAGS
+                                : text_is(word, "DUE")   ? OPTION_DUE
+                                : text_is(word, "DELAY") ? OPTION_DELAY
+                                                         : option_at(args);
+        if ((option & (OPTION_TAGS | OPTION_METADATA | OPTION_TIMESTAMP)) != 0) {
+            parsed = append_option(args, event, option);
+        } else if (option == OPTION_DUE || option == OPTION_DELAY) {
+            parsed = args_once(args, (event->given & option) != 0, "DUE or DELAY") &&
+                     (args->left > 1 || args_fail(args, "DUE and DELAY need milliseconds"));
+            event->given |= option;
+            parsed = parsed && args_schedule(args, event);
+        } else {
+            break;
+        }
+    }
+    return parsed && is_time(args, event);
 }
 
 static bool event_head(struct args *args, struct append_args *event)
@@ -377,6 +469,8 @@ static bool append_option(struct args *args, struct append_args *event, enum app
     case OPTION_TOKEN:
         return args_once(args, repeats, "idempotency key") &&
                args_token(args, "idempotency key", 1, &event->token);
+    case OPTION_COMMAND_HASH:
+        return args_once(args, repeats, "command hash") && command_hash(args, event);
     case OPTION_NAME:
     case OPTION_DELAY:
     case OPTION_DUE:
@@ -404,6 +498,16 @@ static bool expected_version(struct args *args, struct append_args *event)
 static bool timestamp(struct args *args, struct append_args *event)
 {
     return args_u64(args, "TIMESTAMP in milliseconds", &event->timestamp_ms);
+}
+
+static bool command_hash(struct args *args, struct append_args *event)
+{
+    struct span text;
+    event->command.is_copy = true;
+    if (args->left == 0 || !text_parse_hex(args->at->value, &event->command.request_hash) ||
+        event->command.request_hash == 0)
+        return args_unexpected(args, "COMMAND_HASH as the field command_hash has it");
+    return bytes(args, "command hash", &text);
 }
 
 /* 0.1.0 stored seconds as they came. Copies of such events, which have their ids, are no mistake.

@@ -8,9 +8,12 @@
 #include "netd/commands/doubts.h"
 #include "netd/resp/events.h"
 #include "netd/resp/resp.h"
+#include "netd/routing/call.h"
 #include "netd/subscriptions/start.h"
 #include "proto/deletion.h"
+#include "proto/extensions.h"
 #include "proto/key.h"
+#include "proto/lineage.h"
 #include "proto/messages.h"
 
 struct args {
@@ -32,6 +35,7 @@ enum append_option {
     OPTION_TAGS = 256,
     OPTION_DELAY = 512, /* XADD's delay and due */
     OPTION_DUE = 1024,
+    OPTION_COMMAND_HASH = 2048,
 };
 
 /* One event as the client gave it. */
@@ -45,6 +49,8 @@ struct append_args {
     uint64_t expect_version;
     uint64_t timestamp_ms;
     uint64_t due_ms; /* with OPTION_DELAY: from now */
+    struct command_record command; /* the one that it records; zeroed: none */
+    struct span other_id;          /* as in new_event */
     unsigned given; /* enum append_option bits */
     bool must_exist; /* NOMKSTREAM beside a version */
     bool is_placeholder; /* of `$deletions`: proto/deletion.h */
@@ -56,7 +62,24 @@ struct range_args {
     bool reverse;
 };
 
+/* What a decision asks of ESCAN on a stream, and of EQUERY. */
+struct deciding_args {
+    bool wants_state;
+    bool has_level;
+    enum consistency level;
+};
+
+/* What a projection asks of ESCAN on an ordered key. */
+struct projecting_args {
+    bool has_checkpoint, wants_deletions, wants_whole;
+    struct reader_checkpoint checkpoint;
+    struct span reader; /* its name; empty: none */
+};
+
 struct scan_args {
+    bool is_ordered; /* set by the caller */
+    struct deciding_args deciding;
+    struct projecting_args projecting;
     struct range_args range;
     uint64_t count;
     struct uuid key; /* a stream's: as its name says it, until PARTITION_KEY is given */
@@ -98,6 +121,7 @@ struct xread_args {
     struct args names; /* of the group and the consumer */
     bool no_ack, claims;
     int64_t idle_ms; /* CLAIM's */
+    struct event_form form; /* FIELDS; without it, `count` is 0 */
 };
 
 /* An id as Redis has them: of two numbers. */
@@ -150,12 +174,21 @@ bool args_range(struct args *args, const char *noun, struct range_args *ret_rang
 
 /* EAPPEND's arguments, all of them. */
 bool args_append(struct args *args, struct append_args *ret_event);
+/* An EVENT of ECOMMIT, behind its stream and up to the next clause. */
+bool args_commit_event(struct args *args, struct append_args *event);
 /* A text of a client's choice that stands for an append: up to TOKEN_LEN_MAX bytes. */
 bool args_token(struct args *args, const char *what, size_t len_min, struct span *ret_token);
 /* The next event of an EMAPPEND, up to where another one starts. */
 bool args_multi_event(struct args *args, struct append_args *ret_event);
 /* COUNT, BLOCK, FIELDS; with by_stream PARTITION_KEY, else MATCH, EVENT and TAGS. */
 bool args_scan_options(struct args *args, bool by_stream, struct scan_args *scan);
+/* STATE or CONSISTENCY stands next; the second takes it. */
+bool args_is_deciding(const struct args *args);
+bool args_deciding(struct args *args, struct deciding_args *deciding);
+/* The token that a read with STATE has returned: "watermark@partition", the latter in hex. */
+bool args_state_token(struct args *args, uint32_t partition, uint64_t *ret_watermark);
+/* Splits "text@hex". False: it has no such end. */
+bool text_split_at(struct span text, struct span *ret_before, uint64_t *ret_number);
 /* FIELDS n field ...: the keyword was taken. */
 bool args_fields(struct args *args, struct event_form *form);
 /* MATCH pattern, EVENT n name ..., TAGS a,b: the keyword was taken. They add to a filter. */
@@ -215,6 +248,8 @@ bool args_xreadgroup(struct args *args, struct xread_args *ret_xread);
 /* args/xadd.c: XADD's arguments. A plain entry's payload is built in `entry`. */
 bool args_xadd(struct args *args, uint32_t partition_count, struct buf *entry,
                struct xadd_args *ret_xadd);
+/* Its field `delay` or `due` stands next with a value, and event->given has its bit. */
+bool args_schedule(struct args *args, struct append_args *event);
 /* One of a command's subcommands, and how many arguments follow it. */
 struct subcommand {
     const char *name;

@@ -231,17 +231,6 @@ bool text_parse_id(struct span text, uint64_t sub, struct entry_id *ret_id)
            (dash == NULL || text_parse_digits(span_of(dash + 1, text.len - len - 1), &ret_id->sub));
 }
 
-bool text_parse_digits(struct span text, uint64_t *ret_value)
-{
-    return text.len > 0 && text.ptr[0] != '+' && text_parse_u64(text, ret_value);
-}
-
-bool args_fail(struct args *args, const char *text)
-{
-    buf_printf(args->error, "%s", text);
-    return false;
-}
-
 int args_subcommand(struct args *args, const char *command, const struct subcommand *list)
 {
     char help[16];
@@ -314,6 +303,9 @@ static bool xread_options(struct args *args, bool of_group, struct xread_args *x
             args->left -= 2;
         } else if (of_group && args_take_word(args, "NOACK")) {
             xread->no_ack = true;
+        } else if (of_group && args_take_word(args, "FIELDS")) {
+            if (!args_fields(args, &xread->form))
+                return false;
         } else if (of_group && args->left > 1 && args_take_word(args, "CLAIM")) {
             if (!args_integer(args, "min-idle-time is not an integer or out of range",
                               &xread->idle_ms))

@@ -2,6 +2,7 @@
 #include "netd/commands/append.h"
 
 #include "netd/clients/login.h"
+#include "netd/commands/commit/commit.h"
 #include "netd/commands/exec/exec.h"
 #include "netd/commands/lookup.h"
 #include "netd/commands/mistakes.h"
@@ -48,7 +49,9 @@ bool command_start(struct services *services, struct client *client,
         client->transaction.open && command != NULL && (command->flags & COMMAND_AT_ONCE) == 0;
     enum command_class class =
         command == NULL || !permitted || queued ? CLASS_LOCAL : command->class;
-    if (replies_must_wait(&client->replies, class))
+    if (replies_must_wait(&client->replies, class) &&
+        (replies_must_wait_to_decide(&client->replies, class) ||
+         !commit_is_deciding(command, arguments, count)))
         return false;
     if (!lookups_have_room(services) && class != CLASS_LOCAL && is_wide(client, command, count)) {
         clients_stall(services->clients, client);

@@ -71,6 +71,8 @@ enum permission rights_ask(const struct user *user, const struct command *comman
 bool rights_refuse(struct request *request, const struct resp_arg *arguments, uint32_t count);
 /* For commands whose answers name streams that weren't in the question. rights: as user_may_key. */
 bool rights_show(const struct request *request, struct span stream, unsigned rights);
+/* The same for all streams. */
+bool rights_cover_all(const struct request *request, unsigned rights);
 /* The client is the operator, or deletion.streams names the stream. */
 bool rights_may_delete(const struct request *request, struct span stream);
 /* The same for XADD's MAXLEN and MINID: they also need the right to XTRIM. */
@@ -79,6 +81,8 @@ bool rights_may_trim(const struct request *request, struct span stream);
 enum handled rights_refuse_deletion(struct request *request, struct span stream);
 /* For a command that does what this other one does: whether the user may run that, and -NOPERM. */
 bool rights_may_run(const struct request *request, const char *command);
+/* The same, or a rule names the request's own command. */
+bool rights_may_stand_in(const struct request *request, const char *command);
 enum handled rights_refuse_command(struct request *request, const char *command);
 
 /* --- unknown.c --- */

@@ -1,7 +1,9 @@
-/* XDEL, XDELEX, XACKDEL, DEL, UNLINK, XTRIM and XCFGSET. Each stream takes one append to
+/* XDEL, XDELEX, XACKDEL, DEL, UNLINK, EERASE, XTRIM and XCFGSET. Each stream takes one append to
  * `$deletions` of its partition (proto/deletion.h); the bucket's leader finds out what goes. */
 #include "common/partition_map.h"
 #include "proto/deletion.h"
+
+#include <xxhash.h>
 
 #include "common/data_format.h"
 #include "common/json_quote.h"
@@ -24,10 +26,13 @@ static enum handled erase(struct request *request, struct deletion *deletion, st
 static struct args take_keys(struct args *args, uint32_t count);
 static enum handled start(struct request *request, const struct deletion *deletion);
 static enum handled check_keys(struct request *request, const struct deletion *deletion);
+static enum data_format format_of(const struct rec_deletion_ask *ask);
 static void print_payload(const struct request *request, struct buf *out);
 static void prepare(struct lookup *lookup, const struct deletion *deletion, const struct key *key,
                     struct span payload);
+static struct uuid id_of_bounded(const struct key *key, const struct rec_deletion_ask *ask);
 static void on_answer(struct call *call, const struct msg *reply);
+static void write_receipt(struct request *request, const struct msg_append_reply *reply);
 static void write_outcomes(struct request *request, const struct rec_deletion_ask *ask,
                            struct span outcomes);
 static void write_reply(struct request *request);
@@ -61,6 +66,20 @@ enum handled cmd_del(struct request *request, struct args *args)
     return start(request, &(struct deletion){.keys = take_keys(args, args->left),
                                              .event_name = DELETION_NAME_DELETED,
                                              .ask.kind = DELETION_STREAM});
+}
+
+enum handled cmd_eerase(struct request *request, struct args *args)
+{
+    if (args->left == 0)
+        return args_unexpected(args, "a stream"), HANDLED_FAILED;
+    struct deletion deletion = {.keys = take_keys(args, 1)};
+    request->bytes.len = 0;
+    if (!args_eerase(args, &request->bytes, &deletion.ask))
+        return HANDLED_FAILED;
+    const bool is_whole = deletion.ask.kind == DELETION_STREAM;
+    deletion.event_name = is_whole ? DELETION_NAME_DELETED : DELETION_NAME_ERASED;
+    deletion.right = is_whole ? "DEL" : "XDEL";
+    return start(request, &deletion);
 }
 
 enum handled cmd_xtrim(struct request *request, struct args *args)
@@ -168,9 +187,7 @@ static enum handled start(struct request *request, const struct deletion *deleti
         resp_number(request_out(request), 0);
         return HANDLED_DONE;
     }
-    handled = append_check_format(request, ask->flags != 0 || ask->kind == DELETION_CONFIGURE
-                                               ? DATA_FORMAT_WORKERS
-                                               : DATA_FORMAT_DELETION);
+    handled = append_check_format(request, format_of(ask));
     if (handled != HANDLED_LATER)
         return handled;
     struct args keys = deletion->keys;
@@ -218,6 +235,14 @@ static enum handled check_keys(struct request *request, const struct deletion *d
     return HANDLED_STALL;
 }
 
+static enum data_format format_of(const struct rec_deletion_ask *ask)
+{
+    if ((ask->flags & DELETION_BOUNDED) != 0)
+        return DATA_FORMAT_COMMITS;
+    return ask->flags != 0 || ask->kind == DELETION_CONFIGURE ? DATA_FORMAT_WORKERS
+                                                              : DATA_FORMAT_DELETION;
+}
+
 static void print_payload(const struct request *request, struct buf *out)
 {
     const struct client *client = request->replies->client;
@@ -236,9 +261,12 @@ static void prepare(struct lookup *lookup, const struct deletion *deletion, cons
     const struct uuid own_key = deletions_key(key->partition);
     const uint64_t now_ms = services_wall_ms(services);
     struct buf *body = &lookup->body;
+    const bool is_bounded = (deletion->ask.flags & DELETION_BOUNDED) != 0;
+    const struct uuid id =
+        is_bounded ? id_of_bounded(key, &deletion->ask)
+                   : uuid_event_id(now_ms, uuid_hash(&own_key), services_random(services, 16));
     rec_pack_new_event(body, &(struct rec_new_event){
-                                 .event_id = uuid_event_id(now_ms, uuid_hash(&own_key),
-                                                           services_random(services, 16)),
+                                 .event_id = id,
                                  .expect = EXPECT_ANY,
                                  .timestamp_ms = now_ms,
                                  .stream = span_str(DELETIONS_STREAM),
@@ -255,7 +283,7 @@ static void prepare(struct lookup *lookup, const struct deletion *deletion, cons
     lookup->call.bytes = (uint32_t)body->len;
     lookup->call.msg.tag = TAG_append_req;
     lookup->call.msg.u.append_req = (struct msg_append_req){
-        .flags = APPEND_DELETES,
+        .flags = APPEND_DELETES | (is_bounded ? APPEND_GIVEN_ID : 0),
         .partition = key->partition,
         .partition_key = own_key,
         .count = 1,
@@ -264,6 +292,17 @@ static void prepare(struct lookup *lookup, const struct deletion *deletion, cons
         .connection = lookup->request->replies->client->id,
         .drawn_after = router_reached(services->router, lookup->bucket),
     };
+}
+
+/* The same erasure has the same id. So a late copy gets the first reply, and writes no second
+ * record, which would tell projections of an erasure after newer events. */
+static struct uuid id_of_bounded(const struct key *key, const struct rec_deletion_ask *ask)
+{
+    const struct uuid own_key = deletions_key(key->partition);
+    const XXH128_hash_t what =
+        XXH3_128bits_withSeed(ask->versions.ptr, ask->versions.len, ask->number);
+    return uuid_of_token(&own_key, key->name, span_of(&key->partition_key, sizeof own_key),
+                         span_of(&what, sizeof what), UINT32_MAX);
 }
 
 static void on_answer(struct call *call, const struct msg *reply)
@@ -288,9 +327,23 @@ static void on_answer(struct call *call, const struct msg *reply)
              reply->u.append_reply.outcomes.len == 0)
         request_error(request, "ERR",
                       span_str("nothing was erased: upgrade all nodes before using IDS BELOW"));
+    else if (is_answered && (ask.flags & DELETION_BOUNDED) != 0)
+        write_receipt(request, &reply->u.append_reply);
     else if (has_client)
         write_reply(request);
     lookups_done(request);
+}
+
+static void write_receipt(struct request *request, const struct msg_append_reply *reply)
+{
+    struct buf *out = request_out(request);
+    resp_map(out, request->proto, 2);
+    resp_named_number(out, "erased", reply->deleted);
+    resp_bulk_str(out, "receipt");
+    if (reply->entry != 0)
+        resp_number(out, (int64_t)reply->entry);
+    else
+        resp_null(out, request->proto);
 }
 
 /* An id that stands twice has had its effect the first time. */

@@ -65,6 +65,16 @@ bool lookup_nodes_know(struct request *request, uint32_t format)
     return false;
 }
 
+enum handled lookup_demand_upgrade(struct request *request, uint32_t format)
+{
+    struct services *services = request->services;
+    if (format <= services->formats.ready ||
+        formats_are_known(&services->formats, format, &services->error))
+        return HANDLED_LATER;
+    request_error(request, err_code(ERR_UPGRADE), buf_span(&services->error));
+    return HANDLED_DONE;
+}
+
 /* Its client has all answers before this one, and its request those of the lookups before it. */
 static bool is_next(struct call *call)
 {
@@ -78,11 +88,10 @@ static bool is_next(struct call *call)
 /* A read that is woken has asked the leader when it began. */
 static enum consistency consistency_of(const struct request *request)
 {
-    const enum consistency asked = client_consistency(request->replies->client);
+    const enum consistency asked =
+        request->has_level ? request->level : client_consistency(request->replies->client);
     if (asked == CONSISTENCY_ANY || (request->command->flags & COMMAND_ANY_REPLICA) != 0)
         return CONSISTENCY_ANY;
-    if (request->linearizable)
-        return CONSISTENCY_LINEARIZABLE;
     return request->wait != NULL ? CONSISTENCY_NODE : asked;
 }
 

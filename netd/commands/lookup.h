@@ -14,6 +14,9 @@ void lookup_last(struct lookup *lookup, const struct key *key);
 /* For what stores nothing, but only nodes of this data format understand. False: some node doesn't,
  * and the error is written. */
 bool lookup_nodes_know(struct request *request, uint32_t format);
+/* The same with -UPGRADE, by which a library knows to take its older path. HANDLED_LATER: all do.
+ */
+enum handled lookup_demand_upgrade(struct request *request, uint32_t format);
 
 /* --- one --- */
 /* Asks, and calls `done` with the answer; again and again, if `done` wants that. */

@@ -1,6 +1,7 @@
 /* EQUERY: a filtered range of one partition, by positions (docs/guides/tags.md). */
 #include "netd/commands/args/query.h"
 #include "netd/commands/block.h"
+#include "netd/commands/commit/commit.h"
 #include "netd/commands/order/ordered.h"
 #include "netd/commands/range.h"
 
@@ -24,8 +25,10 @@ static enum handled start(struct request *request, const struct equery_args *equ
     if (!range_set_filter(request, buf_span(&equery->query.filter)))
         return HANDLED_DONE;
     /* The page shows a position, whichever fields its events have. */
-    const enum handled handled =
+    enum handled handled =
         ordered_admit_form(request, &(struct event_form){.kind = FORM_ORDER_MAP});
+    if (handled == HANDLED_LATER)
+        handled = commit_begin_read(request, &equery->deciding);
     if (handled != HANDLED_LATER) {
         lookups_end(request);
         return handled;
@@ -50,10 +53,12 @@ static enum handled start(struct request *request, const struct equery_args *equ
 static void write_head(struct request *request, struct buf *out, const struct lookup *lookup,
                        uint64_t count)
 {
-    reply_scan_place(out, request->proto, lookup->more, "position");
+    reply_scan_begin(out, request->proto, 3U + request->decides, lookup->more, "position");
     if (lookup->scan.reverse && !lookup->more)
         resp_null(out, request->proto);
     else
         reply_position(out, lookup->position);
+    if (request->decides)
+        commit_write_token(out, request->proto, lookup);
     reply_scan_events(out, request->proto, count);
 }

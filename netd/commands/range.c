@@ -124,7 +124,8 @@ static void on_chunk(struct call *call, const struct msg *reply)
                 (request->filter != NULL && is_late(request));
     lookup->more = chunk->more || chunk->count > count; /* COUNT 0 asks whether there is any */
     request->services->stats.events_read += count;
-    if (is_single(request) && lookup->found == 0 && last && count > 0 && request->filter == NULL) {
+    if (is_single(request) && lookup->found == 0 && last && count > 0 && request->filter == NULL &&
+        request->range.then == NULL) {
         if (!answer_at_once(lookup, chunk, count))
             fail(request, reply);
         return;
@@ -394,6 +395,11 @@ static bool is_cut(const struct lookup *lookup)
 
 static void answer(struct request *request)
 {
+    if (request->range.then != NULL) {
+        block_end(request);
+        request->range.then(request);
+        return;
+    }
     struct buf *out = request_out(request);
     uint32_t found = 0;
     for (uint32_t i = 0; i < request->lookup_count; i++)

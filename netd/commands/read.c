@@ -1,6 +1,7 @@
 /* EGET, ESCAN, EPSCAN, ESVER, EPSEQ. */
 #include "common/limits.h"
 #include "netd/commands/block.h"
+#include "netd/commands/commit/commit.h"
 #include "netd/commands/order/ordered.h"
 #include "netd/commands/range.h"
 #include "netd/resp/events.h"
@@ -98,13 +99,16 @@ static enum handled scan(struct request *request, struct scan_args *scan, const 
 {
     const struct range_args *range = &scan->range;
     enum handled handled = ordered_admit_form(request, &scan->form);
+    if (handled == HANDLED_LATER)
+        handled = commit_begin_read(request, &scan->deciding);
     if (handled != HANDLED_LATER) {
         lookups_end(request);
         return handled;
     }
     struct lookup *lookup = lookups_new(request, 1);
     lookup_events(lookup, key, range->from, range->to, range->reverse, scan->count);
-    if (!range->reverse && range->from > range->to) {
+    request->range.then = scan->deciding.wants_state ? commit_answer_state : NULL;
+    if (!range->reverse && range->from > range->to && !scan->deciding.wants_state) {
         lookup->more = false;
         write_head(request, request_out(request), lookup, 0);
         lookups_end(request);

@@ -3,6 +3,7 @@
 #include "common/operator_key.h"
 #include "common/retention.h"
 #include "netd/clients/accounts.h"
+#include "netd/commands/args/commit.h"
 #include "netd/commands/args/order.h"
 #include "netd/commands/args/query.h"
 #include "netd/commands/command.h"
@@ -20,7 +21,7 @@ struct keys {
 /* False: the arguments are wrong. */
 typedef bool keys_finder(struct args *args, struct keys *keys);
 static keys_finder keys_emappend, keys_xread, keys_partition, keys_epscan, keys_esub, keys_epsub,
-    keys_xreadgroup, keys_query;
+    keys_xreadgroup, keys_query, keys_commit;
 
 static keys_finder *const finders[] = {
 #define COMMAND(name, handler, arity, class, flags, key, group, summary, syntax, categories,       \
@@ -103,6 +104,12 @@ bool rights_show(const struct request *request, struct span stream, unsigned rig
     return user == NULL || user_may_key(user, stream, rights);
 }
 
+bool rights_cover_all(const struct request *request, unsigned rights)
+{
+    const struct user *user = request->replies->client->account;
+    return user == NULL || user_may_pattern(user, span_str("*"), rights);
+}
+
 bool rights_may_delete(const struct request *request, struct span stream)
 {
     return retention_allows(span_str(request->services->config->deletion.streams), stream) ||
@@ -119,6 +126,12 @@ bool rights_may_run(const struct request *request, const char *command)
 bool rights_may_trim(const struct request *request, struct span stream)
 {
     return rights_may_delete(request, stream) && rights_may_run(request, "XTRIM");
+}
+
+bool rights_may_stand_in(const struct request *request, const char *command)
+{
+    return rights_may_run(request, command) ||
+           user_names(request->replies->client->account, (unsigned)(request->command - commands));
 }
 
 enum handled rights_refuse_command(struct request *request, const char *command)
@@ -273,6 +286,30 @@ static bool keys_query(struct args *args, struct keys *keys)
     if (keys->denied)
         ask_filter(keys, &equery.query.filter);
     buf_release(&equery.query.filter);
+    return parsed;
+}
+
+/* Each clause needs what its counterpart in MULTI needs. Who may read a partition may guard its
+ * streams, which a query has shown. */
+static bool keys_commit(struct args *args, struct keys *keys)
+{
+    struct commit_parser parser = {.partition_count = keys->partition_count};
+    struct commit_clause clause;
+    bool parsed = args_commit_head(args, &parser);
+    if (parsed && parser.command_id.len > 0)
+        ask_key(keys, &parser.scope);
+    while (parsed && args->left > 0 && !keys->denied &&
+           (parsed = args_commit_clause(args, &parser, &clause))) {
+        const bool writes = clause.kind == CLAUSE_EVENT || clause.kind == CLAUSE_ACK;
+        keys->right = writes ? KEY_WRITE : clause.kind == CLAUSE_UNLESS ? KEY_READ : 0;
+        ask_key(keys, &clause.key);
+        keys->right = KEY_READ;
+        if (keys->denied && clause.kind == CLAUSE_UNLESS)
+            ask_filter(keys, &parser.filter);
+        else if (keys->denied && clause.kind == CLAUSE_INTACT)
+            ask_partition(keys, clause.key.partition);
+    }
+    buf_release(&parser.filter);
     return parsed;
 }
 

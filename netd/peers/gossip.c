@@ -61,6 +61,12 @@ void peers_set_note(struct peers *peers, struct span note)
     buf_append_span(&peers->note, note);
 }
 
+void peers_set_activity(struct peers *peers, struct span activity)
+{
+    peers->activity.len = 0;
+    buf_append_span(&peers->activity, activity);
+}
+
 void peers_set_silences(struct peers *peers, struct span silences)
 {
     peers->silences.len = 0;
@@ -108,6 +114,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .silences = buf_span(&peers->silences),
                                       .faults = peers->faults,
                                       .note = buf_span(&peers->note),
+                                      .activity = buf_span(&peers->activity),
                                       .wall_ns = netd_env_wall_ns(peers->env),
                                       .clock = peers->clock,
                                       .client_host = span_str(own->client.host),
@@ -186,6 +193,8 @@ enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *goss
     node->users = gossip->users;
     node->note.len = 0;
     buf_append_span(&node->note, gossip->note);
+    node->activity.len = 0;
+    buf_append_span(&node->activity, gossip->activity);
     node->rules = gossip->rules;
     node->faults = gossip->faults;
     node->overloads = gossip->overloads;
@@ -316,6 +325,7 @@ bool peers_get_node(const struct peers *peers, uint32_t node, struct peer_info *
         .format = at->format,
         .users = at->users,
         .note = buf_span(&at->note),
+        .activity = buf_span(&at->activity),
         .rules = at->rules,
         .faults = at->faults,
         .overloads = at->overloads,

@@ -55,7 +55,7 @@ struct peer_node {
     uint64_t health, load;
     uint64_t knows, format, sends; /* common/data_format.h */
     uint64_t users, rules, faults, overloads, list;
-    struct buf note;
+    struct buf note, activity;
     bool knows_detours;
     struct node_set neighbours, detoured, unstable;
     struct endpoints endpoints;
@@ -93,7 +93,7 @@ struct peers {
     uint64_t sends; /* the newest format of what leaves */
     uint64_t users, rules, faults, overloads, clock;
     struct endpoints endpoints;
-    struct buf buckets, silences, note;
+    struct buf buckets, silences, note, activity;
     struct peer_settings model; /* of a node whose generation this one has taken, or might */
     struct node_set neighbours, detoured, unstable; /* as of the last tick */
     uint64_t format_heard;

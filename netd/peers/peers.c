@@ -144,6 +144,7 @@ static void free_nodes(struct peers *peers)
         buf_release(&node->holds);
         buf_release(&node->refusal);
         buf_release(&node->note);
+        buf_release(&node->activity);
         peer_session_release(&node->session);
         peer_outbox_release(&node->outbox);
         peer_inbox_release(&node->inbox);
@@ -159,6 +160,7 @@ static void free_nodes(struct peers *peers)
     buf_release(&peers->buckets);
     buf_release(&peers->silences);
     buf_release(&peers->note);
+    buf_release(&peers->activity);
     free(peers);
 }
 

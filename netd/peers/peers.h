@@ -93,7 +93,7 @@ struct peer_info {
     uint64_t queued_bytes;
     uint64_t knows, format;     /* common/data_format.h: its program's newest, its directory's */
     uint64_t users, rules;      /* as in gossip */
-    struct span note;           /* the same */
+    struct span note, activity; /* the same */
     uint64_t faults, overloads; /* as in gossip */
     uint64_t list;              /* as in gossip */
     bool removed;               /* as the list of nodes says */
@@ -146,6 +146,7 @@ void peers_set_gossip(struct peers *peers, enum node_health health, uint64_t loa
 /* gossip_silence records, packed: told with the next gossip. */
 void peers_set_silences(struct peers *peers, struct span silences);
 void peers_set_note(struct peers *peers, struct span note);
+void peers_set_activity(struct peers *peers, struct span activity);
 /* Fills in what an empty node must know of the others. */
 void peers_get_others_data(const struct peers *peers, struct rec_netd_state *state);
 /* The same as lines of stats_reply. */

@@ -1,11 +1,14 @@
 /* Replies that carry events: constant byte runs between hand-formatted numbers and ids. */
 #include "netd/resp/events.h"
 
+#include <stdio.h>
+
 #include "common/limits.h"
 #include "common/stream_name.h"
 
 #include "netd/resp/entry.h"
 #include "netd/resp/put.h"
+#include "proto/deletion.h"
 #include "proto/extensions.h"
 
 /* A map's key, as resp_text writes it. */
@@ -21,6 +24,8 @@ static uint8_t *put_field(uint8_t *p, int proto, enum event_field field,
                           const struct rec_stored_event *event);
 static uint8_t *put_schedule(uint8_t *p, int proto, enum event_field field,
                              const struct rec_stored_event *event);
+static uint8_t *put_command_hash(uint8_t *p, int proto, const struct rec_stored_event *event);
+static uint8_t *put_stream_name(uint8_t *p, const struct rec_stored_event *event);
 static uint8_t *put_position(uint8_t *p, uint64_t position);
 static uint8_t *put_uuid(uint8_t *p, int proto, const struct uuid *uuid);
 static uint8_t *put_key(uint8_t *p, int proto, const struct rec_stored_event *event);
@@ -88,6 +93,7 @@ uint64_t reply_omits(const struct event_form *form)
         [EVENT_FIELD_partition_key] = PART_PARTITION_KEY | PART_STREAM, /* stream_name_key */
         [EVENT_FIELD_transaction_id] = PART_TRANSACTION_ID,
         [EVENT_FIELD_stream_id] = PART_STREAM,
+        [EVENT_FIELD_stream_name] = PART_PARTITION_KEY | PART_STREAM,
         [EVENT_FIELD_metadata] = PART_METADATA,
         [EVENT_FIELD_payload] = PART_PAYLOAD,
         [EVENT_FIELD_tags] = PART_TAGS,
@@ -228,7 +234,12 @@ void reply_multi_append_event(struct buf *out, int proto, const struct uuid *eve
 
 void reply_scan_place(struct buf *out, int proto, bool has_more, const char *name)
 {
-    resp_map(out, proto, 3);
+    reply_scan_begin(out, proto, 3, has_more, name);
+}
+
+void reply_scan_begin(struct buf *out, int proto, uint32_t pairs, bool has_more, const char *name)
+{
+    resp_map(out, proto, pairs);
     resp_text(out, proto, span_str("has_more"));
     resp_boolean(out, proto, has_more);
     resp_text(out, proto, span_str(name));
@@ -284,7 +295,8 @@ bool event_field_find(struct span name, enum event_field *ret_field)
 static void put_fields(struct buf *out, const struct event_form *form,
                        const struct rec_stored_event *event)
 {
-    size_t room = PUT_BYTES_MAX + form->count * (EVENT_NAME_LEN_MAX + PUT_BYTES_MAX);
+    size_t room =
+        PUT_BYTES_MAX + form->count * (STREAM_PREFIX_LEN + EVENT_NAME_LEN_MAX + PUT_BYTES_MAX);
     for (unsigned i = 0; i < form->count; i++)
         room += form->fields[i] == EVENT_FIELD_payload    ? event->payload.len
                 : form->fields[i] == EVENT_FIELD_metadata ? event->metadata.len
@@ -333,6 +345,10 @@ static uint8_t *put_field(uint8_t *p, int proto, enum event_field field,
     case EVENT_FIELD_due:
     case EVENT_FIELD_due_name:
         return put_schedule(p, proto, field, event);
+    case EVENT_FIELD_command_hash:
+        return put_command_hash(p, proto, event);
+    case EVENT_FIELD_stream_name:
+        return put_stream_name(p, event);
     case EVENT_FIELD_COUNT:
         break;
     }
@@ -348,6 +364,28 @@ static uint8_t *put_schedule(uint8_t *p, int proto, enum event_field field,
         return proto == 3 ? PUT_TEXT(p, "_\r\n") : PUT_TEXT(p, "$-1\r\n");
     return field == EVENT_FIELD_due ? put_header(p, ':', schedule.due_ms)
                                     : put_bulk(p, schedule.name);
+}
+
+static uint8_t *put_command_hash(uint8_t *p, int proto, const struct rec_stored_event *event)
+{
+    struct command_record record;
+    char text[17];
+    if (!extensions_command(event->extensions, &record))
+        return proto == 3 ? PUT_TEXT(p, "_\r\n") : PUT_TEXT(p, "$-1\r\n");
+    snprintf(text, sizeof text, "%016lx", record.request_hash);
+    return put_bulk(p, span_str(text));
+}
+
+/* As commands take it: with its partition key in front, unless the name implies that. */
+static uint8_t *put_stream_name(uint8_t *p, const struct rec_stored_event *event)
+{
+    struct buf name = {0};
+    if (uuid_is_nil(&event->partition_key) || is_deletions(&event->partition_key, event->stream))
+        return put_bulk(p, event->stream);
+    stream_name_print(&name, &event->partition_key, event->stream);
+    p = put_bulk(p, buf_span(&name));
+    buf_release(&name);
+    return p;
 }
 
 /* The positions from 2001 on all have 19 digits, so these needn't be counted and copied. */

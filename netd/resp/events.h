@@ -68,3 +68,5 @@ void reply_scan_events(struct buf *out, int proto, uint64_t count);
 /* XREAD's reply for so many keys with events, and what stands before the array of each. */
 void reply_xread_keys(struct buf *out, int proto, uint32_t count);
 void reply_xread_key(struct buf *out, int proto, struct span key);
+/* reply_scan_place for a page of so many pairs. */
+void reply_scan_begin(struct buf *out, int proto, uint32_t pairs, bool has_more, const char *name);

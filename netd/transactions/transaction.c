@@ -430,7 +430,8 @@ static void on_collected(struct coordinator_job *job, uint32_t index, const stru
         return;
     const enum err err = job_error_of(reply);
     /* What is invalid has never been stored. */
-    const bool differs = found || err == ERR_NOTFOUND || err == ERR_EXISTS || err == ERR_INVALID;
+    const bool differs = found || err == ERR_NOTFOUND || err == ERR_EXISTS || err == ERR_REPEAT ||
+                         err == ERR_INVALID;
     if (tx->outcome == OUTCOME_REPEATED && differs)
         fail(tx, ERR_EXISTS, "an event of this transaction is already stored by another one");
     else
@@ -465,7 +466,7 @@ static void count_outcome(const struct tx *tx)
     struct coordinator_stats *stats = &tx->job.coordinator->stats;
     if (tx->failure.error == ERR_OK && tx->outcome == OUTCOME_COMMITTED)
         stats->committed++;
-    else if (tx->failure.error == ERR_OK)
+    else if (tx->failure.error == ERR_OK || tx->failure.error == ERR_REPEAT)
         stats->repeated++;
     else if (tx->failure.error == ERR_CHANGED)
         stats->changed++;
@@ -535,6 +536,8 @@ static void keep_failure(struct tx *tx, const struct plan_key *key, const struct
     tx->failure.length = reply->u.fail_reply.length;
     tx->failure.watermark = reply->u.fail_reply.watermark;
     tx->failure.condition = reply->u.fail_reply.condition;
+    tx->failure.label = reply->u.fail_reply.label;
+    tx->failure.position = reply->u.fail_reply.position;
     tx->failure.key = key->submitted;
     buf_append_span(&tx->failure_text, reply->u.fail_reply.text);
     learn(tx, reply->u.fail_reply.high);

@@ -20,7 +20,8 @@ static enum err begin_segment(struct disk *disk, const struct adoption *adoption
 static enum err write_segment(struct disk *disk, const struct adoption *adoption,
                               const struct rewrite_start *start);
 
-uint64_t adopt_read_high(const char *dir, const struct wal_config *config, uint64_t segments)
+struct wal_stamps adopt_read_stamps(const char *dir, const struct wal_config *config,
+                                    uint64_t segments)
 {
     struct disk *disk = disk_read_open(dir);
     const struct wal_scan scan = {0};
@@ -30,15 +31,18 @@ uint64_t adopt_read_high(const char *dir, const struct wal_config *config, uint6
     enum err err = ERR_NOTFOUND;
     while (err != ERR_OK && segments > 0)
         err = wal_pass_open(&pass, &reader, disk, config, --segments, &scan, &front);
-    uint64_t high = 0;
+    struct wal_stamps stamps = {0};
     if (err == ERR_OK) {
         pass.deep = false;
         pass.complete = front.sealed;
-        high = wal_pass_run(&pass) == ERR_OK ? pass.state.stamps.high : front.checkpoint.high;
+        stamps.high = front.checkpoint.high;
+        stamps.reached = front.checkpoint.reached;
+        if (wal_pass_run(&pass) == ERR_OK)
+            stamps = pass.state.stamps;
         wal_pass_close(&pass);
     }
     disk_read_close(disk);
-    return high;
+    return stamps;
 }
 
 bool adopt_log(const struct adoption *adoption, const struct log *log, struct buf *sequences,
@@ -157,6 +161,8 @@ static enum err write_segment(struct disk *disk, const struct adoption *adoption
     if (err == ERR_OK && adoption->high != 0)
         err = rewrite_add_short(&rewrite, ENTRY_BOUND, start->state.term,
                                 span_of(&adoption->high, sizeof adoption->high));
+    if (err == ERR_OK && adoption->changes.len > 0)
+        err = rewrite_add_short(&rewrite, ENTRY_GROUP, start->state.term, adoption->changes);
     if (err == ERR_OK)
         err = rewrite_end(&rewrite, start->state.term, 0);
     if (err == ERR_OK)

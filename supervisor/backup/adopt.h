@@ -12,10 +12,12 @@ struct adoption {
     uint64_t segments;
     bool corrupt;  /* some of them are known to be, or to be missing */
     uint64_t high; /* new events come above it; 0: the store has no positions */
+    struct span changes; /* of an ENTRY_GROUP behind that bound; empty: none */
 };
 
-/* The highest position or bound in what is intact of the log in this directory. */
-uint64_t adopt_read_high(const char *dir, const struct wal_config *config, uint64_t segments);
+/* At the end of what is intact of the log in this directory. */
+struct wal_stamps adopt_read_stamps(const char *dir, const struct wal_config *config,
+                                    uint64_t segments);
 /* Says the last sequence of each partition in `sequences`. *ret_read_only: the last segment is
  * corrupt, so that no new one can begin. False: a message went to stderr. */
 bool adopt_log(const struct adoption *adoption, const struct log *log, struct buf *sequences,

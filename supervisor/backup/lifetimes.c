@@ -15,6 +15,7 @@
 #include "bucketd/core/groups/changes.h"
 #include "bucketd/core/log/entries.h"
 #include "common/partition_map.h"
+#include "proto/lineage.h"
 #include "proto/key.h"
 #include "supervisor/backup/cut_point.h"
 #include "supervisor/files/escaped.h"
@@ -187,6 +188,7 @@ void lifetimes_release(struct lifetimes *lifetimes)
     hash_index_release(&lifetimes->series);
     buf_release(&lifetimes->undated);
     buf_release(&lifetimes->texts);
+    buf_release(&lifetimes->lineage);
 }
 
 /* --- Reading a log --- */
@@ -220,6 +222,10 @@ static void read_changes(struct reading *reading, const struct wal_entry *entry)
     reading->entry = entry;
     for (struct change_reader reader = changes_read(wal_entry_changes(entry));
          changes_next(&reader);) {
+        if (reader.change.kind == CHANGE_LINEAGE) {
+            (void)lineage_extend(&reading->lifetimes->lineage, reader.change.histories);
+            continue;
+        }
         end_shape(reading, &reader.change);
         if (reader.change.kind == CHANGE_CREATE)
             begin_group(reading, &reader.change);
@@ -268,6 +274,7 @@ static void read_change(struct reading *reading, const struct change *change)
         reading->acks++;
         break;
     case CHANGE_HOLD:
+    case CHANGE_LINEAGE:
     case CHANGE_CREATE:
         break;
     }

@@ -41,6 +41,7 @@ struct lifetimes {
     uint32_t logs;
     struct buf undated; /* struct lifetime_edge, log by log */
     struct buf texts;
+    struct buf lineage; /* proto/lineage.h: a cut must not lose any of it either */
 };
 
 struct lifetimes_log {

@@ -5,15 +5,13 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/random.h>
 #include <sys/stat.h>
 
 #include "common/assert.h"
-#include "common/clock.h"
 #include "common/data_format.h"
-#include "common/generation.h"
 #include "common/layout.h"
 #include "common/partition_map.h"
+#include "proto/lineage.h"
 #include "supervisor/backup/adopt.h"
 #include "supervisor/backup/copy.h"
 #include "supervisor/backup/cut.h"
@@ -185,6 +183,7 @@ static void release(struct restore *restore)
     free(restore->sources);
     free(restore->buckets);
     buf_release(&restore->sequences);
+    buf_release(&restore->lineage.bytes);
     buf_release(&restore->warnings);
 }
 
@@ -362,6 +361,7 @@ static bool restore_buckets(struct restore *restore)
         due += bytes > 0 ? bytes * count_readings(restore, i) : 0;
         total += bytes;
     }
+    restore_begin_history(restore);
     unpacking_plan_division(restore, total);
     progress_begin(&restore->progress, "restore", due);
     for (uint32_t i = 0; i < count && restore->until.position != 0; i++) {
@@ -379,6 +379,11 @@ static bool restore_buckets(struct restore *restore)
                 return false;
         }
     }
+    for (uint32_t i = 0; i < count; i++) {
+        if (restore->buckets[i].source == NULL)
+            restore_limit_history(restore, i, NULL, NULL);
+    }
+    restore_end_history(restore);
     if (is_divided(restore) && !tree_remove(restore->copies))
         return false;
     for (uint32_t i = 0; i < restore->bucket_count; i++) { /* now that `high` is known */
@@ -440,8 +445,8 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
     if (is_copied(restore, bucket) && !restore_files(restore, bucket))
         return false;
     if (choice->source->meta->format >= DATA_FORMAT_ORDER)
-        restore->high =
-            max_u64(restore->high, adopt_read_high(place.dir.text, &place.wal, choice->segments));
+        restore->high = max_u64(
+            restore->high, adopt_read_stamps(place.dir.text, &place.wal, choice->segments).high);
     if (choice->corrupt && restore->truncates[bucket] && !truncate_bucket(restore, &place))
         return false;
     if (choice->source == NULL)
@@ -452,6 +457,7 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
 static bool decide_bucket(struct restore *restore, uint32_t bucket)
 {
     const struct place place = log_of(restore, bucket);
+    restore_limit_history(restore, bucket, place.dir.text, &place.wal);
     return until_decide(&restore->until, place.dir.text, &place.wal, &restore->buckets[bucket]);
 }
 
@@ -481,11 +487,13 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket)
     const struct choice *choice = &restore->buckets[bucket_of(bucket, place.wal.bucket_count)];
     place.wal.node = restore->member != NULL ? restore->member->node : 0;
     place.wal.bucket_count = (uint32_t)restore->bucket_count;
+    const struct span lineage = buf_span(&restore->lineage.bytes), none = {0};
     const struct adoption adoption = {.dir = place.dir.text,
                                       .config = &place.wal,
                                       .segments = restore->segments[bucket],
                                       .corrupt = choice->corrupt,
-                                      .high = restore->high};
+                                      .high = restore->high,
+                                      .changes = bucket == LINEAGE_BUCKET ? lineage : none};
     bool read_only = false;
     if (!adopt_log(&adoption, &restore->log, &restore->sequences, &read_only))
         return false;
@@ -581,9 +589,6 @@ static bool write_meta(struct restore *restore)
     json_object_set_new(meta->json, "logs", logs);
     for (size_t i = 0; i < restore->count; i++)
         meta_raise_format(meta, restore->sources[i].meta->format);
-    uint32_t random;
-    ASSERT(getrandom(&random, sizeof random, 0) == sizeof random);
-    restore->generation = generation_new(clock_wall_ms() / 1000, random);
     meta_set_generation(meta, restore->generation);
     meta->dir = restore->part;
     bool written = meta_save(meta, &error) == ERR_OK;

@@ -1,7 +1,8 @@
-/* The state of a restore, shared by restore.c (the steps), unpacking.c (an archive as its source)
- * and result.c (what it prints). False: a message went to stderr. */
+/* The state of a restore, shared by restore.c (the steps), unpacking.c (an archive as its source),
+ * lineage.c (its history) and result.c (what it prints). False: a message went to stderr. */
 #pragma once
 
+#include "bucketd/core/groups/changes.h"
 #include "supervisor/backup/restore.h"
 #include "supervisor/backup/schedules.h"
 #include "supervisor/backup/source.h"
@@ -28,6 +29,8 @@ struct restore {
     bool keeps_download;    /* a failure leaves `unpacked` for the next run */
     bool is_short_of_space; /* so each bucket leaves `unpacked` once it is divided */
     uint64_t generation;
+    struct rec_history history; /* that it begins; its id is 0 in a store of an older format */
+    struct changes lineage;     /* they add that one */
     struct buf sequences;
     struct schedule_count schedules;
     bool truncates[BUCKET_COUNT_MAX]; /* by bucket: --truncate names it */
@@ -45,6 +48,15 @@ void unpacking_plan_division(struct restore *restore, uint64_t bytes);
 bool unpacking_release(const struct restore *restore, uint32_t bucket);
 /* After a failure: removes what the next run can't use, and says what stays. */
 void unpacking_abandon(struct restore *restore);
+
+/* --- lineage.c --- */
+/* Before the logs are cut: draws the generation. */
+void restore_begin_history(struct restore *restore);
+/* For each bucket of the backups, when it is cut. dir: NULL if nothing is left of it. */
+void restore_limit_history(struct restore *restore, uint32_t bucket, const char *dir,
+                           const struct wal_config *wal);
+/* After all of them: fills `lineage`, and raises `high`. */
+void restore_end_history(struct restore *restore);
 
 /* --- result.c --- */
 void result_print(const struct restore *restore);

@@ -42,6 +42,10 @@ static void print_text(const struct restore *restore, uint64_t events)
                "configuration file, or with SIERRADB_BUCKET_COUNT.\n",
                meta->bucket_count, restore->bucket_count);
     until_print(&restore->until, events);
+    if (restore->history.id != 0)
+        printf("Checkpoints up to position %" PRIu64
+               " stay valid. Projections with a later one must be rebuilt.\n",
+               restore->history.shared);
     if (restore->schedules.waiting > 0)
         printf("Scheduled events that wait: %" PRIu64 ". Of these, %" PRIu64
                " are due, and fire as soon as the node starts.\n",
@@ -118,6 +122,8 @@ static void print_json(const struct restore *restore, uint64_t events)
                    restore->schedules.waiting, restore->schedules.due);
     if (restore->schedules.aging > 0)
         buf_printf(&out, ",\"streams_with_max_age\":%" PRIu64, restore->schedules.aging);
+    if (restore->history.id != 0)
+        buf_printf(&out, ",\"shared_position\":\"%" PRIu64 "\"", restore->history.shared);
     char asked[TIME_TEXT_LEN];
     if (restore->until.position != 0)
         buf_printf(&out,

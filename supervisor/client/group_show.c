@@ -16,7 +16,8 @@
 #include "supervisor/operator/group_list.h"
 #include "supervisor/operator/terminal.h"
 
-#define ROWS_DEFAULT 20U
+#define ROWS_DEFAULT  20U
+#define REASON_COLUMN 5U
 
 /* XPENDING doesn't tell a delayed event from one that was released without a delay. */
 enum list { CONSUMERS, HELD, DELAYED, PARKED, LISTS };
@@ -43,6 +44,7 @@ static bool is_same_key(const struct show *show, struct span listed);
 static bool take_pending(void *ctx, const struct group_event *event);
 static bool take_parked(void *ctx, const struct group_event *event);
 static void add_parked(struct show *show, const struct group_event *event);
+static void add_reason(struct show *show, const char *id);
 static bool ask_event(struct show *show, const char *id, struct span values[SEARCH_VALUES_MAX]);
 static bool add_row(struct show *show, enum list list);
 static void put_text(struct rows *rows, unsigned column, const char *key, struct span text);
@@ -85,11 +87,12 @@ static void init_lists(struct show *show)
 {
     static const char *const consumers[] = {"CONSUMER", "PENDING", "IDLE"};
     static const char *const held[] = {"ID", "DELIVERIES", "IDLE", "CONSUMER"};
-    static const char *const parked[] = {"ID", "DELIVERIES", "STREAM", "VERSION", "TYPE"};
+    static const char *const parked[] = {"ID", "DELIVERIES", "STREAM", "VERSION", "TYPE", "REASON"};
     table_init(&show->lists[CONSUMERS].table, consumers, 3, 1U);
     table_init(&show->lists[HELD].table, held, 4, 1U | 1U << 3);
     table_init(&show->lists[DELAYED].table, held, 2, 1U);
-    table_init(&show->lists[PARKED].table, parked, 5, 1U | 1U << 2 | 1U << 4);
+    table_init(&show->lists[PARKED].table, parked, 6, 1U | 1U << 2 | 1U << 4 | 1U << REASON_COLUMN);
+    show->lists[PARKED].table.hidden = 1U << REASON_COLUMN;
 }
 
 /* --- asking --- */
@@ -190,6 +193,7 @@ static void add_parked(struct show *show, const struct group_event *event)
     (void)add_row(show, PARKED);
     put_text(rows, 0, "id", span_str(event->id));
     put_number(rows, 1, "deliveries", event->deliveries);
+    add_reason(show, event->id);
     if (!ask_event(show, event->id, values) || !uuid_parse(values[KEY], &key))
         return;
     event_line_print_stream(&key, values[STREAM], &stream);
@@ -197,6 +201,26 @@ static void add_parked(struct show *show, const struct group_event *event)
     put_number(rows, 3, "version", resp_text_number(values[VERSION]));
     put_text(rows, 4, "name", values[NAME]);
     buf_release(&stream);
+}
+
+static void add_reason(struct show *show, const char *id)
+{
+    enum { REASON = 4 };
+    struct group_target *target = &show->target;
+    struct rows *rows = &show->lists[PARKED];
+    const struct span words[] = {span_str("XPENDING"), target->key,           target->name,
+                                 span_str("REASONS"),  span_str(id),          span_str(id),
+                                 span_str("1"),        span_str(GROUP_PARKED)};
+    struct span values[SEARCH_VALUES_MAX];
+    struct span reply;
+    if (!target->search.connection.knows_commands || !group_target_ask(target, words, 8, &reply) ||
+        group_reply_next(&reply).parts == 0)
+        return;
+    search_take_row(&reply, values);
+    if (values[REASON].len == 0)
+        return;
+    rows->table.hidden = 0;
+    put_text(rows, REASON_COLUMN, "reason", values[REASON]);
 }
 
 /* False also for a user who may read the group's key, but not the event's partition. */

@@ -11,6 +11,7 @@
 static void print_change(const struct change *change, struct buf *out);
 static void print_holding(const struct holding *holding, struct buf *out);
 static void print_config(struct span packed, struct buf *out);
+static void print_histories(struct span list, struct buf *out);
 static bool dump_timers(struct span bytes);
 
 bool dump_changes(struct span changes)
@@ -55,6 +56,9 @@ static void print_change(const struct change *change, struct buf *out)
         escaped_print(out, change->key);
         buf_printf(out, ", name ");
         escaped_print(out, change->name);
+        break;
+    case CHANGE_LINEAGE:
+        print_histories(change->histories, out);
         break;
     case CHANGE_DESTROY:
         buf_printf(out, "destroyed");
@@ -123,4 +127,11 @@ static bool dump_timers(struct span bytes)
            is_whole ? "" : "; DAMAGED: further ones can't be read");
     timer_table_clear(&table);
     return is_whole;
+}
+
+static void print_histories(struct span list, struct buf *out)
+{
+    buf_printf(out, "no group, but the store's lineage");
+    for (struct rec_history history; rec_next_history(&list, &history) == ERR_OK;)
+        buf_printf(out, "; history %lx shares up to position %lu", history.id, history.shared);
 }

@@ -173,6 +173,8 @@ static const char *change_name(const struct change *change)
         return "consumer_goes";
     case CHANGE_CONFIG:
         return "configured";
+    case CHANGE_LINEAGE:
+        return "lineage";
     case CHANGE_NEXT:
         return "next";
     case CHANGE_CLEAR:

@@ -177,6 +177,9 @@ static void put_content(const struct dump *dump, struct dump_line *line,
         dump_put(line, "due", dump_number(schedule.due_ms));
         dump_put(line, "due_name", dump_bytes(schedule.name));
     }
+    struct command_record command;
+    if (extensions_command(event->extensions, &command))
+        dump_put(line, "records_command", dump_as(DUMP_FLAG, true));
     if (dump->payload) {
         dump_put(line, "metadata", dump_bytes(event->metadata));
         dump_put(line, "payload", dump_bytes(event->payload));

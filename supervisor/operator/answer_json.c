@@ -9,6 +9,10 @@
 #include "supervisor/node/stats.h"
 #include "supervisor/operator/archive_json.h"
 
+#define CHECKPOINT_STAT "reader_checkpoint_"
+
+static json_t *readers_json(json_t *netd_stats);
+static json_int_t reader_ms(const json_t *stats, const char *what, const char *name);
 static json_t *texts_json(struct span list);
 static json_t *text_json(struct span text);
 static json_t *process_json(const struct rec_status_process *p, bool replicated,
@@ -48,8 +52,35 @@ json_t *status_json(const struct msg_status_reply *m)
         json_array_size(waits_for) == 0, "waits_for", waits_for, "processes", processes);
     ASSERT(status != NULL);
     json_object_set_new(status, "problems", texts_json(m->problems));
+    json_object_set_new(status, "readers", readers_json(netd_stats));
     set_if_there(status, "archive", archive_json_of_node(m));
     return status;
+}
+
+/* netd has three stats for each (netd/cluster/activity.h). Names stay percent-encoded. */
+static json_t *readers_json(json_t *netd_stats)
+{
+    json_t *readers = json_array();
+    json_t *checkpoint;
+    const char *stat;
+    json_object_foreach (netd_stats, stat, checkpoint) {
+        if (strncmp(stat, CHECKPOINT_STAT, strlen(CHECKPOINT_STAT)) != 0)
+            continue;
+        const char *name = stat + strlen(CHECKPOINT_STAT);
+        json_array_append_new(readers,
+                              json_pack("{s:s, s:o, s:I, s:I}", "name", name, "checkpoint",
+                                        json_sprintf("%lld", json_integer_value(checkpoint)),
+                                        "lag_ms", reader_ms(netd_stats, "lag", name), "idle_ms",
+                                        reader_ms(netd_stats, "idle", name)));
+    }
+    return readers;
+}
+
+static json_int_t reader_ms(const json_t *stats, const char *what, const char *name)
+{
+    char stat[256];
+    (void)snprintf(stat, sizeof stat, "reader_%s_%s_ms", what, name);
+    return json_integer_value(json_object_get(stats, stat));
 }
 
 /* Of report_problem records. */
@@ -134,7 +165,7 @@ static json_t *stats_json(struct span text)
     ASSERT(object != NULL);
     struct span name, value;
     while (stats_next(&text, &name, &value)) {
-        char key[64], number[24] = {0};
+        char key[256], number[24] = {0};
         snprintf(key, sizeof key, "%.*s", (int)name.len, (const char *)name.ptr);
         bool numeric = value.len > 0 && value.len < sizeof number;
         for (size_t i = 0; numeric && i < value.len; i++)

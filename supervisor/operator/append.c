@@ -274,7 +274,7 @@ static bool add_event(struct append *append, const struct event_line *event, str
 static void write_command(const struct event_line *event, struct buf *out)
 {
     char id[UUID_TEXT_LEN], expected[24], timestamp[24];
-    struct span args[15] = {span_str("EAPPEND"), event->stream, event->name, span_str("EVENT_ID"),
+    struct span args[17] = {span_str("EAPPEND"), event->stream, event->name, span_str("EVENT_ID"),
                             event->id};
     unsigned count = 5;
     if (event->id.len > 0 && !is_event_id(event->id, event->stream)) {
@@ -305,6 +305,10 @@ static void write_command(const struct event_line *event, struct buf *out)
     if (event->tags.len > 0) {
         args[count++] = span_str("TAGS");
         args[count++] = event->tags;
+    }
+    if (event->command_hash.len > 0) {
+        args[count++] = span_str("COMMAND_HASH");
+        args[count++] = event->command_hash;
     }
     resp_command(out, args, count);
 }

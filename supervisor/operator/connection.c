@@ -207,6 +207,8 @@ static void take_hello(struct connection *connection, struct span hello)
     const struct span version = value_of(hello, "sierradb_version");
     const bool is_0_3 = version.len >= 4 && memcmp(version.ptr, "0.3.", 4) == 0;
     connection->knows_due = connection->knows_tags && !is_0_3;
+    const bool is_0_4 = version.len >= 4 && memcmp(version.ptr, "0.4.", 4) == 0;
+    connection->knows_commands = connection->knows_due && !is_0_4;
 }
 
 /* Empty where the node doesn't send this field. */

@@ -16,6 +16,7 @@ struct connection {
     bool has_positions; /* they are on: reading them raises no data format */
     bool knows_tags;    /* else it refuses them in FIELDS, too */
     bool knows_due;     /* the same for the fields of scheduled events; it implies knows_tags */
+    bool knows_commands; /* the same for command_hash; it implies knows_due */
 };
 
 /* False: no node runs, or it takes no connection; a message went to stderr, and nothing is to be

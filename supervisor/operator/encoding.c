@@ -1,6 +1,8 @@
 /* Tells encodings apart as RFC 4627 does: JSON begins with two ASCII characters. */
 #include "supervisor/operator/encoding.h"
 
+#include "common/utf8.h"
+
 /* A byte order mark in UTF-8. */
 #define MARK_LEN 3u
 
@@ -8,16 +10,6 @@ static bool begins_with(struct span text, const char *bytes, size_t len);
 static void find_encoding(struct decoder *decoder);
 static size_t decode_utf16(struct span input, bool is_big, bool at_end, struct buf *out);
 static uint32_t unit_at(const uint8_t *p, bool is_big);
-
-void utf8_put(struct buf *out, uint32_t character)
-{
-    static const uint8_t heads[] = {0, 0xc0, 0xe0, 0xf0};
-    unsigned more = character < 0x80 ? 0 : character < 0x800 ? 1 : character < 0x10000 ? 2 : 3;
-    uint8_t *to = buf_extend(out, more + 1);
-    for (unsigned i = more; i > 0; i--, character >>= 6)
-        to[i] = (uint8_t)(0x80 | (character & 0x3f));
-    to[0] = (uint8_t)(heads[more] | character);
-}
 
 void decoder_run(struct decoder *decoder, bool at_end, struct buf *out)
 {

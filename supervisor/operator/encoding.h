@@ -4,9 +4,6 @@
 #include "common/buf.h"
 #include "common/utf8.h"
 
-/* Appends a character. Half of one, a surrogate, becomes bytes that aren't valid. */
-void utf8_put(struct buf *out, uint32_t character);
-
 enum encoding { ENCODING_UNKNOWN, ENCODING_UTF8, ENCODING_UTF16_LE, ENCODING_UTF16_BE };
 
 /* An input whose bytes come in pieces. A zeroed struct is at its begin. */

@@ -86,6 +86,10 @@ void event_line_print_json(const struct event_line *event, struct buf *out)
     if (event->position != 0) /* a string: JavaScript and jq would round the number */
         buf_printf(out, ",\"position\":\"%lu\"", event->position);
     schedules_print_json(event->due_ms, event->due_name, out);
+    if (event->command_hash.len > 0) {
+        buf_printf(out, ",\"command_hash\":");
+        json_text_quote(event->command_hash, out);
+    }
     print_tags(event->tags, out);
     print_content(event, out);
     print_bytes("metadata", event->metadata, out);
@@ -347,9 +351,10 @@ static bool is_begun(struct span line)
 /* Serializers write null for what has no value. */
 static bool is_left_out(struct span name, struct span value)
 {
-    static const char *const names[] = {
-        "stream",      "name",         "id",     "version", "timestamp", "payload", "metadata",
-        "payload_hex", "metadata_hex", "fields", "tags",    "due",       "due_name"};
+    static const char *const names[] = {"stream",       "name",        "id",       "version",
+                                        "timestamp",    "payload",     "metadata", "payload_hex",
+                                        "metadata_hex", "fields",      "tags",     "due",
+                                        "due_name",     "command_hash"};
     if (!span_equal(value, span_str("null")))
         return false;
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
@@ -385,6 +390,8 @@ static bool take_member(struct span name, struct span value, struct event_memory
         return parse_fields(name, value, memory, &event->payload, error);
     if (span_equal(name, span_str("tags")))
         return take_tags(name, value, memory, &event->tags, error);
+    if (span_equal(name, span_str("command_hash")))
+        return take_text(name, value, memory, &event->command_hash, error);
     if (span_equal(name, span_str("due")))
         return take_time(name, value, &event->due_ms, error);
     if (span_equal(name, span_str("due_name")))

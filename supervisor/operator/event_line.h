@@ -21,6 +21,7 @@ struct event_line {
     uint64_t version, timestamp_ms; /* or EVENT_NOT_GIVEN */
     uint64_t due_ms;                /* of a scheduled event; else 0 or EVENT_NOT_GIVEN */
     struct span due_name;           /* the type that it gets then */
+    struct span command_hash;       /* of an event that records a command */
     uint64_t position;              /* only printed; 0: the line has none */
     bool has_only_fields;           /* only read: they stand in the line without a name */
 };

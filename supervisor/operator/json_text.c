@@ -22,7 +22,6 @@ static bool scan_digits(struct scan *scan);
 static void scan_blanks(struct scan *scan);
 static bool take(struct scan *scan, char c);
 static bool fail(struct scan *scan, const char *expected);
-static uint32_t hex4(const uint8_t *digits);
 
 /* --- The grammar --- */
 
@@ -189,38 +188,7 @@ bool json_text_next(struct span *inside, struct span *ret_item)
 
 bool json_text_unquote(struct span string, struct buf *out)
 {
-    static const char escaped[] = "\"\\/bfnrt", meant[] = "\"\\/\b\f\n\r\t";
-    const uint8_t *p = string.ptr + 1, *end = string.ptr + string.len - 1;
-    while (p < end) {
-        const uint8_t *escape = memchr(p, '\\', (size_t)(end - p));
-        size_t len = (size_t)((escape != NULL ? escape : end) - p);
-        buf_append(out, p, len);
-        p += len;
-        if (p == end)
-            break;
-        if (p[1] != 'u') {
-            buf_append(out, &meant[strchr(escaped, p[1]) - escaped], 1);
-            p += 2;
-            continue;
-        }
-        uint32_t c = hex4(p + 2);
-        p += 6;
-        if ((c & 0xfc00) == 0xd800 && end - p >= 6 && p[0] == '\\' && p[1] == 'u' &&
-            (hex4(p + 2) & 0xfc00) == 0xdc00) {
-            c = 0x10000 + ((c & 0x3ff) << 10 | (hex4(p + 2) & 0x3ff));
-            p += 6;
-        }
-        if ((c & 0xfffff800) == 0xd800)
-            return false;
-        utf8_put(out, c);
-    }
-    return true;
-}
-
-static uint32_t hex4(const uint8_t *digits)
-{
-    char text[5] = {(char)digits[0], (char)digits[1], (char)digits[2], (char)digits[3], '\0'};
-    return (uint32_t)strtoul(text, NULL, 16);
+    return json_text_unescape(span_of(string.ptr + 1, string.len - 2), out);
 }
 
 bool json_text_has_controls(struct span text)

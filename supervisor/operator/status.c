@@ -44,6 +44,7 @@ static const char *const titles[COLUMNS] = {
 static const uint8_t spare[] = {TERM, LINK, RESTARTS, PID, LEADER, UPTIME, FSYNC, READS, ROLE};
 
 static void fill_row(const json_t *process, char row[COLUMNS][TABLE_CELL_LEN]);
+static void print_readers(const json_t *status, unsigned columns, struct buf *out);
 static void print_set_aside(const json_t *process, unsigned columns, struct buf *out);
 static void print_erasures(const json_t *process, unsigned columns, struct buf *out);
 static void print_merges(const json_t *process, unsigned columns, struct buf *out);
@@ -91,8 +92,21 @@ void status_print(const json_t *status, unsigned columns, struct buf *out)
         print_merges(json_array_get(processes, i), columns, out);
     for (size_t i = 0; i < json_array_size(processes); i++)
         status_print_groups(json_array_get(processes, i), columns, out);
+    print_readers(status, columns, out);
     parked_notes_print(status, columns, out);
     archive_lines_print(status, columns, out);
+}
+
+static void print_readers(const json_t *status, unsigned columns, struct buf *out)
+{
+    const json_t *readers = json_object_get(status, "readers");
+    for (size_t i = 0; i < json_array_size(readers); i++) {
+        const json_t *reader = json_array_get(readers, i);
+        text_print(out, columns, "reader %s: checkpoint %s, lag %.1f s, last seen %.1f s ago",
+                   text_of(reader, "name"), text_of(reader, "checkpoint"),
+                   json_number_value(json_object_get(reader, "lag_ms")) / 1000,
+                   json_number_value(json_object_get(reader, "idle_ms")) / 1000);
+    }
 }
 
 static void print_set_aside(const json_t *process, unsigned columns, struct buf *out)

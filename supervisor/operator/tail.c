@@ -36,7 +36,7 @@
 
 /* What is asked of each event, in this order. NUMBER: its position, or else its sequence. */
 enum { PARTITION, NUMBER, KEY, STREAM, VERSION, NAME, ID, TIME, METADATA, PAYLOAD, TAGS };
-enum { DUE = TAGS + 1, DUE_NAME, FIELDS };
+enum { DUE = TAGS + 1, DUE_NAME, COMMAND_HASH, FIELDS };
 
 struct tail {
     struct connection connection;
@@ -243,7 +243,8 @@ static enum err print_sources(struct tail *tail, enum source_kind kind)
                                                [PAYLOAD] = "payload",
                                                [TAGS] = "tags",
                                                [DUE] = "due",
-                                               [DUE_NAME] = "due_name"};
+                                               [DUE_NAME] = "due_name",
+                                               [COMMAND_HASH] = "command_hash"};
     enum err err;
     sources_release(&tail->sources);
     newest_release(&tail->newest);
@@ -273,7 +274,9 @@ static enum err print_all(struct tail *tail)
 /* A node may be upgraded while the connection is lost. */
 static unsigned fields_count(const struct tail *tail)
 {
-    return tail->connection.knows_due ? FIELDS : tail->connection.knows_tags ? DUE : TAGS;
+    if (tail->connection.knows_commands)
+        return FIELDS;
+    return tail->connection.knows_due ? COMMAND_HASH : tail->connection.knows_tags ? DUE : TAGS;
 }
 
 /* Finds where the sources end. The last events of a single one without gaps need no search. */
@@ -560,6 +563,7 @@ static void print(void *ctx, const struct span event[])
                               .tags = event[TAGS],
                               .due_ms = resp_text_number(event[DUE]),
                               .due_name = event[DUE_NAME],
+                              .command_hash = event[COMMAND_HASH],
                               .version = resp_text_number(event[VERSION]),
                               .timestamp_ms = resp_text_number(event[TIME])};
     if (tail->selection.needs_order)

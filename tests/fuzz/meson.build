@@ -3,6 +3,7 @@
 fuzz_targets = [
   ['archive', ['archive_fuzz.c'], [archive_formats_lib], 3000],
   ['args', ['args_fuzz.c'], [netd_core_lib, proto_lib, common_lib], 5000],
+  ['commit', ['commit_fuzz.c'], [netd_core_lib, proto_lib, common_lib], 5000],
   ['config', ['config_fuzz.c'], [common_lib], 5000],
   ['filter', ['filter_fuzz.c'], [proto_lib, common_lib], 5000],
   ['mdns', ['mdns_fuzz.c'], [netd_core_lib, proto_lib, common_lib], 5000],

@@ -28,7 +28,7 @@ test('cluster sim determinism', csim, args: ['--seeds', '10', '--check-determini
 # Whole nodes, whose clients speak RESP (tests/sim/run --nodes).
 nodes_sim = executable('nodes-sim',
   'nodes/actor.c', 'nodes/crowds.c', 'nodes/deadlines.c', 'nodes/faults.c', 'nodes/lasting.c', 'nodes/machine.c',
-  'nodes/main.c', 'nodes/oracle.c', 'nodes/queues.c', 'nodes/replica.c',
+  'nodes/commits.c', 'nodes/main.c', 'nodes/oracle.c', 'nodes/queues.c', 'nodes/replica.c',
   'nodes/roles.c', 'nodes/socket.c', 'nodes/wire.c', 'nodes/wire_absent.c', 'nodes/world.c', commands_planted_sources,
   'disk.c', 'disk_tree.c', 'fiber.c', 'node.c', 'sched.c', 'trace.c',
   include_directories: root,

@@ -1,4 +1,4 @@
-"""Stands between clients and a node: it records the requests, and can lose replies."""
+"""Stands between clients and a node: it records the requests, and can lose or delay them, or their replies."""
 
 import contextlib
 import select
@@ -7,7 +7,7 @@ import threading
 
 from .resp import Parser, encode, is_push
 
-APPENDS = {"XADD", "EAPPEND", "EMAPPEND"}
+APPENDS = {"XADD", "EAPPEND", "EMAPPEND", "ECOMMIT"}
 PIPELINE_GAP_S = 0.05
 
 
@@ -21,6 +21,10 @@ class Proxy:
         self.port = self.listener.getsockname()[1]
         self.commands = []
         self.lose_reply_to = None  # a command's name; once
+        self.hold_back = None  # a command's name; once. The node gets it only by `deliver_late`
+        self.held = []
+        self.replies = {}  # by a command's name, a list of what it answers itself
+        self.sessions = []  # the requests of each connection
         self.appends_to_lose = 0  # so many more appends or transactions lose their reply, unless they are repeats
         self.lost = []  # those requests
         self.before_break = lambda: None
@@ -37,6 +41,7 @@ class Proxy:
             for sock in near, far:
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             requests, replies, unanswered, transaction = Parser(), Parser(), 0, []
+            self.sessions.append(session := [])
             while True:
                 # Of a transaction that is sent without waiting, no reply at all should arrive.
                 goes_on = transaction and self.appends_to_lose and select.select([near], [], [], PIPELINE_GAP_S)[0]
@@ -48,6 +53,15 @@ class Proxy:
                 for name, *arguments in receive(near, requests)[1]:
                     name = name.decode()
                     self.commands.append(name)
+                    session.append([name, *arguments])
+                    if name == self.hold_back:
+                        self.hold_back = None
+                        self.held.append((far.dup(), session[-1]))
+                        self.before_break()
+                        return
+                    if self.replies.get(name):
+                        near.sendall(self.replies[name].pop(0))
+                        continue
                     far.sendall(encode(self.renamed.get(name, name), *arguments))
                     unanswered += 1
                     if self.loses([name.upper(), *arguments], transaction):
@@ -55,6 +69,16 @@ class Proxy:
                             unanswered -= sum(not is_push(frame) for frame in receive(far, replies)[1])
                         self.before_break()
                         return
+
+    def deliver_late(self):
+        """The node gets the oldest request that was held back, on its own connection. Returns the reply."""
+        far, request = self.held.pop(0)
+        parser, frames = Parser(), []
+        with far:
+            far.sendall(encode(*request))
+            while not frames:
+                frames = receive(far, parser)[1]
+        return frames[0]
 
     def loses(self, request, transaction):
         """transaction: the connection's requests since MULTI."""

@@ -5,8 +5,9 @@
 
 static struct groups *begin(struct consumers *consumers);
 static enum err check_group(struct consumers *consumers, const struct msg_append_req *req,
-                            const struct rec_group_acks *acks, struct groups *groups);
-static void refuse(struct events *events, uint32_t link, uint64_t req_id, enum err err,
+                            const struct rec_group_acks *acks, struct groups *groups,
+                            uint64_t *label);
+static void refuse(struct events *events, uint32_t link, struct msg_fail_reply reply, enum err err,
                    const struct rec_group_acks *acks);
 
 bool acks_check(struct consumers *consumers, uint32_t link, const struct msg_append_req *req)
@@ -15,14 +16,15 @@ bool acks_check(struct consumers *consumers, uint32_t link, const struct msg_app
     struct decision *decision = &consumers->decision;
     struct span list = req->acks;
     struct rec_group_acks acks = {0};
+    struct msg_fail_reply refusal = {.req_id = req->req_id};
     struct groups *groups = begin(consumers);
     enum err err = groups != NULL ? ERR_OK : ERR_READ;
     while (err == ERR_OK && list.len > 0)
         err = rec_next_group_acks(&list, &acks) == ERR_OK
-                  ? check_group(consumers, req, &acks, groups)
+                  ? check_group(consumers, req, &acks, groups, &refusal.label)
                   : ERR_INVALID;
     if (err != ERR_OK)
-        refuse(events, link, req->req_id, err, &acks);
+        refuse(events, link, refusal, err, &acks);
     if ((req->flags & APPEND_PREPARES) == 0)
         events->append.events[0].acks = buf_span(&decision->changes.bytes);
     return err == ERR_OK;
@@ -58,7 +60,8 @@ static struct groups *begin(struct consumers *consumers)
 }
 
 static enum err check_group(struct consumers *consumers, const struct msg_append_req *req,
-                            const struct rec_group_acks *acks, struct groups *groups)
+                            const struct rec_group_acks *acks, struct groups *groups,
+                            uint64_t *label)
 {
     struct decision *decision = &consumers->decision;
     struct group *group = groups_find(groups, acks->key, acks->group);
@@ -66,6 +69,8 @@ static enum err check_group(struct consumers *consumers, const struct msg_append
         return ERR_NOGROUP;
     decision->groups = groups;
     decision->group = group;
+    if (!tickets_hold(decision, acks->tickets, label))
+        return ERR_CHANGED;
     enum err err = (req->flags & APPEND_PREPARES) != 0
                        ? rules_prepare(decision, acks->places)
                        : rules_commit(decision, acks->places, &req->partition_key);
@@ -74,7 +79,7 @@ static enum err check_group(struct consumers *consumers, const struct msg_append
     return err;
 }
 
-static void refuse(struct events *events, uint32_t link, uint64_t req_id, enum err err,
+static void refuse(struct events *events, uint32_t link, struct msg_fail_reply reply, enum err err,
                    const struct rec_group_acks *acks)
 {
     struct buf text = {0};
@@ -85,8 +90,8 @@ static void refuse(struct events *events, uint32_t link, uint64_t req_id, enum e
     else
         buf_printf(&text, "%s", err_text(err));
     events->counts.conflicts += err == ERR_CHANGED;
-    answers_refuse(
-        &events->answers, link,
-        &(struct msg_fail_reply){.req_id = req_id, .error = err, .text = buf_span(&text)}, true);
+    reply.error = err;
+    reply.text = buf_span(&text);
+    answers_refuse(&events->answers, link, &reply, true);
     buf_release(&text);
 }

@@ -3,6 +3,7 @@
 #include "bucketd/core/consumers/task.h"
 
 #include "bucketd/core/events/skips.h"
+#include "bucketd/core/groups/reasons.h"
 #include "common/partition_map.h"
 
 static void meet_group(struct group_task *task, const struct group *group);
@@ -10,9 +11,11 @@ static enum err check_leader(struct group_task *task);
 static enum err ask_rules(struct group_task *task, struct groups *groups, struct group *group);
 static enum err find_no_group(struct group_task *task, const struct groups *groups);
 static enum err create(struct group_task *task, const struct groups *groups);
+static enum err tell_lineage(struct decision *decision);
 static enum err describe(struct group_task *task, const struct groups *groups);
 static enum err find_ends(struct group_task *task, const struct groups *groups);
 static enum err carry_out(struct group_task *task, struct groups *groups, struct group *group);
+static void keep_reasons(struct groups *groups, const struct decision *decision);
 static void answer(struct group_task *task, bool wrote);
 
 static uint64_t now_of(const struct events *events)
@@ -111,6 +114,12 @@ static enum err ask_rules(struct group_task *task, struct groups *groups, struct
     struct decision *decision = &task->consumers->decision;
     if (req->op == GROUP_CREATE)
         return create(task, groups);
+    if (req->op == GROUP_LINEAGE)
+        return tell_lineage(decision);
+    if (req->op == GROUP_SCHEDULES) {
+        timer_table_list_schedules(&task->consumers->ledger->timers, req->count, &decision->found);
+        return ERR_OK;
+    }
     if (rules[req->op] == NULL)
         return describe(task, groups);
     if (group == NULL)
@@ -126,6 +135,8 @@ static enum err ask_rules(struct group_task *task, struct groups *groups, struct
         decision->consumer = groups_note_asker(groups, group, req->consumer, decision->now_ns);
     bool needs_ends = req->op == GROUP_MOVE || req->op == GROUP_READ || req->op == GROUP_CLAIM;
     enum err err = needs_ends ? find_ends(task, groups) : ERR_OK;
+    if (req->tickets.len > 0)
+        tickets_narrow(decision);
     if (err == ERR_OK)
         rules[req->op](decision);
     return err;
@@ -157,6 +168,18 @@ static enum err create(struct group_task *task, const struct groups *groups)
     if (err == ERR_OK)
         rules_create(decision, &task->key);
     return err;
+}
+
+static enum err tell_lineage(struct decision *decision)
+{
+    buf_append_span(&decision->found, buf_span(&decision->groups->lineage));
+    if (decision->found.len > 0)
+        return ERR_OK;
+    rec_pack_history(&decision->found, &(struct rec_history){.id = decision->req->number});
+    changes_add(&decision->changes,
+                &(struct change){.kind = CHANGE_LINEAGE, .histories = buf_span(&decision->found)});
+    decision->needs_entry = true;
+    return ERR_OK;
 }
 
 static enum err describe(struct group_task *task, const struct groups *groups)
@@ -236,6 +259,8 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
             lag_forget(group);
             wakeups_on_move(group);
         }
+        if (task->req->op == GROUP_NACK && task->req->number != NACK_SILENT)
+            keep_reasons(groups, decision);
         if (decision->is_limited)
             group_metrics_warn(events, groups, group);
     }
@@ -266,6 +291,16 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
     }
     answer(task, decision->needs_entry);
     return ERR_OK;
+}
+
+/* A failure without a reason removes that of an earlier one. */
+static void keep_reasons(struct groups *groups, const struct decision *decision)
+{
+    struct span places = decision->req->places;
+    for (struct group_place place; place_next(&places, &place);) {
+        if (group_find_pending(decision->group, place) != NULL)
+            reasons_set(&groups->reasons, decision->group->number, place, decision->req->reason);
+    }
 }
 
 /* An answer without an entry of its own is right only if this replica still leads. `seen` is for

@@ -153,7 +153,7 @@ static bool is_valid(const struct consumers *consumers, const struct msg_group_r
     return req->op < GROUP_OPS && (names_key || (req->op == GROUP_INFO && req->key.len == 0)) &&
            req->group.len <= GROUP_NAME_LEN_MAX && req->consumer.len <= GROUP_NAME_LEN_MAX &&
            req->token != 0 && req->token <= UINT32_MAX && places.len == 0 &&
-           count <= GROUP_EVENTS_MAX &&
+           count <= GROUP_EVENTS_MAX && req->reason.len <= GROUP_REASON_LEN_MAX &&
            (!gives || (req->count > 0 && req->count <= GROUP_EVENTS_MAX && req->bytes > 0));
 }
 

@@ -62,6 +62,7 @@ void deletions_release(struct deletions *deletions)
     buf_release(&deletions->lengths);
     erasures_clear(&deletions->waiting);
     erasures_clear(&deletions->touched.streams);
+    last_erasures_release(&deletions->last);
     erased_clear(&deletions->done);
 }
 
@@ -136,6 +137,11 @@ static void push(struct deletions *deletions, uint64_t idx, const struct event_v
                                                                .first_before = event->first_before,
                                                                .first = event->first});
         item.body = buf_span(&deletions->scratch);
+    }
+    struct deletion deletion;
+    for (struct span list = event->deletes; deletion_next(&list, &deletion);) {
+        if (deletion_erases(&deletion))
+            last_erasures_add(&deletions->last, event->partition, &deletion, event->sequence + 1);
     }
     uncommitted_push(&deletions->queue, &item);
     add_queued(deletions, &item);

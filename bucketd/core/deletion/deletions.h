@@ -8,6 +8,7 @@
 
 #include "bucketd/core/deletion/erasures.h"
 #include "bucketd/core/deletion/erased.h"
+#include "bucketd/core/deletion/last_erasures.h"
 #include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/uncommitted.h"
 #include "proto/shelf.h"
@@ -34,6 +35,7 @@ struct deletions {
     struct erasures queued;
     size_t queued_bytes; /* of that set, when it was last made from the queue */
     struct buf scratch;
+    struct last_erasures last; /* committed or not, and also those that were cut */
 
     /* Of those that are committed: */
     uint64_t changes, rises; /* count all, and those that trim */

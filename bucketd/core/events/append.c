@@ -13,6 +13,8 @@ static enum err serve_transactions(struct appends *appends);
 static enum err append_now(struct appends *appends, uint32_t link,
                            const struct msg_append_req *req);
 static bool may_be_stored(struct appends *appends, uint32_t link, const struct msg_append_req *req);
+static void only_check(struct appends *appends, uint32_t link, const struct msg_append_req *req);
+static void answer_not_stored(struct events *events, uint32_t link, uint64_t req_id);
 static bool answer_duplicate(struct events *events, uint32_t link,
                              const struct msg_append_req *req);
 static enum err store(struct appends *appends, uint32_t link, const struct msg_append_req *req);
@@ -207,9 +209,13 @@ static enum err append_now(struct appends *appends, uint32_t link, const struct 
 static bool may_be_stored(struct appends *appends, uint32_t link, const struct msg_append_req *req)
 {
     struct events *events = appends->events;
+    if ((req->flags & APPEND_CHECKS) != 0) {
+        only_check(appends, link, req);
+        return false;
+    }
     if (!checks_validate(appends->writer, link, req))
         return false;
-    if (PLANTED(events->config, PLANT_GUARDS_FIRST) && !versions_check_guards(events, link, req))
+    if (PLANTED(events->config, PLANT_GUARDS_FIRST) && !guards_check(events, link, req))
         return false;
     if (PLANTED(events->config, PLANT_CONDITION_FIRST) && !conditions_check(events, link, req))
         return false;
@@ -224,15 +230,34 @@ static bool may_be_stored(struct appends *appends, uint32_t link, const struct m
         !waiters_admit(appends->transactions, link, req))
         return false;
     if ((req->flags & APPEND_LOOKS_UP) != 0) {
-        checks_refuse(events, link,
-                      &(struct msg_fail_reply){.req_id = req->req_id,
-                                               .error = ERR_NOTFOUND,
-                                               .text = span_str("these events aren't stored")},
-                      true);
+        answer_not_stored(events, link, req->req_id);
         return false;
     }
     return (req->deadline == 0 || checks_deadline(events, link, req)) &&
            checks_conditions(appends->writer, link, req);
+}
+
+/* It waits for held keys as an append does, and its answer for a proof of leadership. So it is a
+ * linearizable read. */
+static void only_check(struct appends *appends, uint32_t link, const struct msg_append_req *req)
+{
+    struct events *events = appends->events;
+    if (req->count > 0)
+        request_fail(events->env, link, req->req_id, ERR_INVALID, "a check has no events");
+    else if (query_partition(events, link, req->req_id, req->partition) != NULL &&
+             (!waiters_are_possible(appends->transactions) ||
+              waiters_admit(appends->transactions, link, req)) &&
+             checks_conditions(appends->writer, link, req))
+        answer_not_stored(events, link, req->req_id);
+}
+
+static void answer_not_stored(struct events *events, uint32_t link, uint64_t req_id)
+{
+    checks_refuse(events, link,
+                  &(struct msg_fail_reply){.req_id = req_id,
+                                           .error = ERR_NOTFOUND,
+                                           .text = span_str("these events aren't stored")},
+                  true);
 }
 
 /* False: none of its events is stored. */
@@ -286,6 +311,7 @@ static void reply_appended(struct events *events, uint32_t link, struct msg_appe
 {
     reply->events = store_pack_events(events, (uint32_t)reply->count);
     reply->deleted = events->append.deleted;
+    reply->entry = events->append.entry;
     reply->outcomes = buf_span(&events->append.outcomes);
     struct buf *out = answers_begin(&events->answers, link, reply->req_id, false);
     if (out == NULL)

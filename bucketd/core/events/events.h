@@ -172,9 +172,7 @@ uint64_t stamps_time_ms(const struct events *events, uint64_t now_ns);
 /* Its position would lie above its deadline. */
 bool stamps_is_late(struct events *events, const struct msg_append_req *req);
 
-/* --- versions.c: both fail the request and return false where a demand isn't met --- */
-/* The streams that it names must be as long as it says. */
-bool versions_check_guards(struct events *events, uint32_t link, const struct msg_append_req *req);
+/* --- versions.c: these fail the request and return false where a demand isn't met --- */
 /* Checks each event's expectation against the state after the events before it, and gives versions.
  */
 bool versions_check(struct events *events, uint32_t link, const struct msg_append_req *req);
@@ -193,6 +191,8 @@ bool trims_apply(struct events *events, uint32_t link, const struct msg_append_r
 /* False: the request is failed, because this MINID is a time. */
 bool trims_check_ask(struct events *events, uint32_t link, const struct msg_append_req *req,
                      const struct rec_deletion_ask *ask, uint64_t next);
+/* Below which version it deletes a stream whose next version is this; 0: it is no such ask. */
+uint64_t trims_erased_below(const struct rec_deletion_ask *ask, uint64_t next);
 /* Raises where the stream begins, as far as the ask goes. Errors as in needs.h. */
 enum err trims_find_first(struct events *events, uint32_t partition, const struct uuid *key,
                           const struct rec_deletion_ask *ask, struct tx_stream *stream) MUST_CHECK;

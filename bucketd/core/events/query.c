@@ -287,7 +287,7 @@ static struct query *query_new(struct events *events, uint32_t link, uint64_t re
     query->req_id = req_id;
     query->receiver = NULL;
     query->changes = events->deletions->changes;
-    query->found = query->found_bytes = query->shown = 0;
+    query->found = query->found_bytes = query->shown = query->first_before = 0;
     query->is_on_shelf = false;
     query->omit = 0;
     query->bytes = UINT64_MAX;
@@ -546,6 +546,7 @@ static void add_record(struct query *query, const struct event_view *event)
     query->found_bytes += sizeof(struct stored_event_head) + event->stream.len + event->name.len +
                           event->metadata.len + event->payload.len + event->tags.len;
     query->found++;
+    query->first_before = event->first_before;
 }
 
 static void answer_events(struct events *events, struct query *query, bool more)
@@ -564,6 +565,7 @@ static void answer_events(struct events *events, struct query *query, bool more)
                                      .watermark = source->watermark,
                                      .stale = query->stale,
                                      .first = first_of(source),
+                                     .first_before = query->first_before,
                                      .position = by_position ? query->reached.position : 0,
                                      .events = buf_span(&query->records)};
     query_receiver *receiver = query->receiver;

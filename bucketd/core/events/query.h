@@ -44,6 +44,7 @@ struct query {
     uint64_t changes;            /* of the deletions, when it was asked */
     bool stale;                  /* as was the watermark when it was taken */
     uint64_t found, found_bytes; /* with the parts that are omitted */
+    uint64_t first_before;       /* as in events_reply */
     struct buf records;          /* packed stored_event */
     uint64_t shown;              /* on the shelf: place of the last event; 0: none */
     bool is_on_shelf;            /* what it reads is there already */

@@ -31,10 +31,10 @@ struct append_scratch {
     struct buf reply;
     struct reader reader;  /* of the checks; its wait is that of the first waiting append */
     bool waits;            /* a check needs bytes from the disk, and hasn't answered the request */
-    bool deletes_or_trims; /* or is a placeholder, has extensions, or carries a start */
-    uint64_t deleted;      /* for append_reply */
-    uint64_t bytes;        /* of its events, as append.max_transaction_bytes counts them */
-    uint64_t key;          /* of a prepare: the one that is being checked */
+    bool deletes_or_trims; /* or is a placeholder, has a schedule, or carries a start */
+    uint64_t deleted, entry; /* for append_reply */
+    uint64_t bytes;          /* of its events, as append.max_transaction_bytes counts them */
+    uint64_t key;            /* of a prepare: the one that is being checked */
     /* What its conditions may still take: those that netd hasn't read for, and the others. */
     struct match_budget budget, budget_after_read;
     bool told_of_cancelling; /* the log has warned of a queue that lost a schedule */

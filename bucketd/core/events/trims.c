@@ -97,9 +97,15 @@ bool trims_check_ask(struct events *events, uint32_t link, const struct msg_appe
                      const struct rec_deletion_ask *ask, uint64_t next)
 {
     char text[24 + sizeof DELETION_TIME_TEXT];
-    if (!asks_for_time(ask, next))
+    int len;
+    if (asks_for_time(ask, next))
+        len = snprintf(text, sizeof text, "%lu" DELETION_TIME_TEXT, ask->number);
+    else if ((ask->flags & DELETION_BOUNDED) != 0 && ask->number > next)
+        len = snprintf(text, sizeof text,
+                       "nothing was erased: the stream has had %lu events, so none has version %lu",
+                       next, ask->number - 1);
+    else
         return true;
-    const int len = snprintf(text, sizeof text, "%lu" DELETION_TIME_TEXT, ask->number);
     checks_refuse(events, link,
                   &(struct msg_fail_reply){.req_id = req->req_id,
                                            .error = ERR_INVALID,
@@ -109,11 +115,18 @@ bool trims_check_ask(struct events *events, uint32_t link, const struct msg_appe
     return false;
 }
 
+uint64_t trims_erased_below(const struct rec_deletion_ask *ask, uint64_t next)
+{
+    if (ask->kind != DELETION_STREAM)
+        return 0;
+    return (ask->flags & DELETION_BOUNDED) != 0 ? min_u64(ask->number, next) : next;
+}
+
 enum err trims_find_first(struct events *events, uint32_t partition, const struct uuid *key,
                           const struct rec_deletion_ask *ask, struct tx_stream *stream)
 {
     struct stream_ends *ends = &stream->ends;
-    uint64_t first = ask->kind == DELETION_STREAM ? ends->next : 0;
+    uint64_t first = trims_erased_below(ask, ends->next);
     if (ask->kind == DELETION_KEEP || (ask->kind == DELETION_CONFIGURE && ask->number > 0))
         first = ends->next - min_u64(ends->next, ask->number);
     else if (ask->kind == DELETION_BELOW)

@@ -1,5 +1,4 @@
-/* What a transaction demands of streams: that watched ones haven't changed, and the versions that
- * its events expect. */
+/* The versions that a transaction's events expect, and those that they get. */
 #include "bucketd/core/events/events.h"
 
 #include <stdio.h>
@@ -26,39 +25,6 @@ static void fail_version(struct events *events, uint32_t link, const struct msg_
 static bool is_missing(const struct rec_new_event *event, const struct tx_stream *stream)
 {
     return event->must_exist != 0 && stream->ends.first == stream->ends.next;
-}
-
-bool versions_check_guards(struct events *events, uint32_t link, const struct msg_append_req *req)
-{
-    struct span list = req->guards;
-    struct rec_guard guard;
-    enum err err;
-    if (PLANTED(events->config, PLANT_GUARDS_ON_COMMITTED) &&
-        commit_partition(&events->partitions, req->partition)->watermark <
-            wal_next_seq(events->wal, (uint32_t)req->partition))
-        return true;
-    while ((err = rec_next_guard(&list, &guard)) == ERR_OK) {
-        struct stream_ends ends;
-        err = versions_ends(events, (uint32_t)req->partition, &req->partition_key, guard.stream,
-                            &ends);
-        if (err != ERR_OK) {
-            fail_read(events, link, req, err);
-            return false;
-        }
-        if (guard.length == ends.next && guard.gone == (ends.next > 0 && ends.first == ends.next))
-            continue;
-        events->counts.conflicts++;
-        checks_refuse(events, link,
-                      &(struct msg_fail_reply){.req_id = req->req_id,
-                                               .error = ERR_CHANGED,
-                                               .text = span_str(err_text(ERR_CHANGED))},
-                      true);
-        return false;
-    }
-    if (err == ERR_NOTFOUND)
-        return true;
-    request_fail(events->env, link, req->req_id, ERR_INVALID, "the list of guards is malformed");
-    return false;
 }
 
 bool versions_check(struct events *events, uint32_t link, const struct msg_append_req *req)
@@ -118,7 +84,7 @@ static bool give(struct events *events, uint32_t link, const struct msg_append_r
         if ((may_trim || stream->ends.first > 0) &&
             !trims_apply(events, link, req, i, &asks, stream))
             return false;
-        scratch->deletes_or_trims |= event->extensions.len > 0;
+        scratch->deletes_or_trims |= stream->gets_schedule;
     }
     return true;
 }

@@ -28,6 +28,8 @@ enum change_kind {
     CHANGE_DONE, /* it is acknowledged */
     /* Of the group: */
     CHANGE_CONFIG, /* config */
+    /* Of no group: */
+    CHANGE_LINEAGE, /* histories */
 };
 
 static inline bool change_is_of_event(enum change_kind kind)
@@ -66,7 +68,8 @@ struct change {
     struct span key;
     union {
         struct span name;
-        struct span config; /* one group_config */
+        struct span config;    /* one group_config */
+        struct span histories; /* they extend the lineage (proto/lineage.h) */
     };
 };
 

@@ -27,6 +27,7 @@ void decision_release(struct decision *decision)
     buf_release(&decision->idle);
     buf_release(&decision->quiet);
     buf_release(&decision->unheld);
+    buf_release(&decision->held);
 }
 
 void decision_change(struct decision *decision, struct change change)

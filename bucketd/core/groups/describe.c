@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "bucketd/core/groups/reasons.h"
 #include "common/assert.h"
 
 static uint64_t idle_ms_of(const struct decision *decision, const struct part *part,
@@ -42,6 +43,7 @@ void rules_list(struct decision *decision)
                 .consumer = holder_name(group, event->holding.holder),
                 .idle_ms = idle_ms != UINT64_MAX ? idle_ms : 0,
                 .deliveries = event->holding.deliveries,
+                .reason = reasons_find(&decision->groups->reasons, group->number, place),
                 .waits = event->earlier != NO_PENDING || event->due_ns > decision->now_ns};
             rec_pack_group_pending(&decision->found, &record);
             left--;

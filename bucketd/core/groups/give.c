@@ -372,7 +372,7 @@ static void claim(struct giving *giving, struct group_place place, const struct 
     uint64_t since_ns = leases_since_ns(decision->groups, decision->group, event);
     bool idle = holding->holder == HOLDER_NOBODY ||
                 (decision->now_ns - since_ns) / NS_IN_MS >= decision->req->idle_ms;
-    bool may = (decision->req->flags & GROUP_OWN) != 0
+    bool may = (decision->req->flags & GROUP_OWN) != 0 || decision->req->tickets.len > 0
                    ? own && !event->is_stalled
                    : pending_is_known(event) && holding->holder != HOLDER_PARKED &&
                          event->due_ns <= decision->now_ns && event->earlier == NO_PENDING &&
@@ -448,7 +448,7 @@ static bool answer_with(struct giving *giving, struct group_place place, struct 
     struct wish *last = count > 0 ? BUF_ITEMS(struct wish, &decision->wishes) + count - 1 : NULL;
     giving->given++;
     if (event != NULL && event->len > 0) {
-        if (last == NULL && giving->terms.claims)
+        if (last == NULL && (giving->terms.claims || (decision->req->flags & GROUP_COUNTS) != 0))
             rec_pack_group_idle(&decision->idle, &idle);
         if (last == NULL)
             buf_append(&decision->found, decision->known->records.ptr + event->at, event->len);

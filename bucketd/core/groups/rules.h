@@ -57,6 +57,8 @@ struct decision {
     struct buf found, idle;       /* the reply's */
 
     struct tags tags;
+    struct msg_group_req narrowed; /* by tickets_narrow; its places are in ... */
+    struct buf held;               /* ... this */
 };
 
 /* UINT64_MAX: its events have no leases. */
@@ -154,3 +156,9 @@ uint64_t rules_oldest_ns(const struct group *group);
 /* Adds a group_info to `out`. unread: events that the group hasn't looked at. */
 void rules_describe(const struct group *group, uint64_t unread, bool is_full, bool with_consumers,
                     uint64_t now_ns, struct buf *out);
+
+/* --- tickets.c --- */
+/* From now on, decision->req has only the places whose tickets hold. */
+void tickets_narrow(struct decision *decision);
+/* All of this bucket do. *label: that of the last one that was looked at. */
+bool tickets_hold(const struct decision *decision, struct span tickets, uint64_t *label);

@@ -4,11 +4,13 @@
 #include <stdlib.h>
 
 #include "bucketd/core/env.h"
+#include "bucketd/core/groups/reasons.h"
 #include "common/assert.h"
 #include "common/glob.h"
 #include "common/limits.h"
 #include "common/partition_map.h"
 #include "proto/filter.h"
+#include "proto/lineage.h"
 
 static bool patterns_admit(struct span filter, struct span stream);
 static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns);
@@ -50,6 +52,8 @@ void groups_clear(struct groups *groups)
         destroy(groups, groups_at(groups, groups_count(groups) - 1));
     buf_release(&groups->sorted);
     buf_release(&groups->by_number);
+    buf_release(&groups->lineage);
+    buf_release(&groups->reasons);
 }
 
 bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns)
@@ -94,6 +98,9 @@ void groups_save(const struct groups *groups, struct changes *out)
 {
     for (size_t i = 0; i < groups_count(groups); i++)
         save_group(groups_at(groups, i), out);
+    if (groups->lineage.len > 0)
+        changes_add(
+            out, &(struct change){.kind = CHANGE_LINEAGE, .histories = buf_span(&groups->lineage)});
 }
 
 struct group *groups_find(const struct groups *groups, struct span key, struct span name)
@@ -214,6 +221,8 @@ void groups_drop_asker(struct groups *groups, struct group *group, struct consum
 
 static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns)
 {
+    if (change->kind == CHANGE_LINEAGE)
+        return lineage_extend(&groups->lineage, change->histories);
     struct group *group = slot_get(&groups->by_number, change->group);
     if (group == NULL || change->kind == CHANGE_CREATE)
         return group == NULL && change->kind == CHANGE_CREATE && create(groups, change);
@@ -390,6 +399,9 @@ static void remove_event(struct groups *groups, struct group *group, struct part
                          struct pending *event)
 {
     count_left(group, event->holding.holder);
+    if (groups->reasons.len > 0)
+        reasons_set(&groups->reasons, group->number,
+                    (struct group_place){part->partition, event->number}, (struct span){0});
     chains_remove(groups, group, part, event);
     part_remove(part, (uint32_t)(event - part->events));
     group->pending--;

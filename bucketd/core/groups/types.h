@@ -95,12 +95,14 @@ struct groups {
     struct buf sorted;                  /* struct group *, by label */
     struct buf by_number;               /* the same; NULL: a free number */
     uint64_t parts, consumers, pending; /* of all groups */
+    struct buf lineage;                 /* proto/lineage.h */
 
     /* The leader's (chains.h): */
     bool is_indexed;
     uint64_t changes; /* This rises whenever a group may have moved on. */
     struct hash_index chains_by_tag, chains_by_group, leases;
     TAILQ_HEAD(, chain) suspects;
+    struct buf reasons; /* reasons.h */
 };
 
 /* Its events wait for earlier ones of their partition key or stream, and always have leases. */

@@ -166,9 +166,7 @@ size_t event_write_emptied(uint8_t *to, const struct event_read *event, uint64_t
                                    .timestamp_ms = view->timestamp_ms,
                                    .position = view->position,
                                    .stream = view->stream,
-                                   .extensions = extensions_are_content(view->extensions)
-                                                     ? (struct span){0}
-                                                     : view->extensions,
+                                   .extensions = extensions_after_erasure(view->extensions),
                                    .acks = event->acks,
                                    .first_before = view->first_before,
                                    .first = view->first,

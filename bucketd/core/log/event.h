@@ -118,6 +118,5 @@ static inline void event_show_emptied(struct event_view *event)
     event->more = (uint8_t)((event->more & ~MORE_TAGS) | MORE_EMPTIED);
     event->name = span_str(ERASED_NAME);
     event->tags.len = event->metadata.len = event->payload.len = 0;
-    if (extensions_are_content(event->extensions))
-        event->extensions.len = 0;
+    event->extensions = extensions_after_erasure(event->extensions);
 }

@@ -6,6 +6,7 @@
 
 #include "bucketd/core/events/commit.h"
 #include "common/assert.h"
+#include "common/json_quote.h"
 
 /* The answer is full with so many names. One segment's file may add as many at once. */
 #define TALLIES_MAX INDEX_NAMES_MAX
@@ -55,6 +56,7 @@ void sieve_release(struct sieve *sieve)
     buf_release(&sieve->tallies);
     buf_release(&sieve->keys);
     buf_release(&sieve->lowered);
+    buf_release(&sieve->unescaped);
 }
 
 bool sieve_is_full(const struct sieve *sieve)
@@ -80,13 +82,21 @@ uint64_t sieve_add(struct sieve *sieve, const struct event_view *event, uint64_t
     return cost + event->metadata.len + event->payload.len;
 }
 
+/* As it is, or as JSON encoders escape it. */
 static bool has_text(struct sieve *sieve, struct span bytes)
 {
     if (sieve->text.len == 0 || bytes.len < sieve->text.len)
         return sieve->text.len == 0;
     sieve->lowered.len = 0;
     put_lowered(&sieve->lowered, bytes);
-    return memmem(sieve->lowered.ptr, bytes.len, sieve->text.ptr, sieve->text.len) != NULL;
+    if (memmem(sieve->lowered.ptr, bytes.len, sieve->text.ptr, sieve->text.len) != NULL)
+        return true;
+    if (memchr(bytes.ptr, '\\', bytes.len) == NULL)
+        return false;
+    sieve->lowered.len = sieve->unescaped.len = 0;
+    json_text_unescape(bytes, &sieve->unescaped);
+    put_lowered(&sieve->lowered, buf_span(&sieve->unescaped));
+    return memmem(sieve->lowered.ptr, sieve->lowered.len, sieve->text.ptr, sieve->text.len) != NULL;
 }
 
 /* A to Z become a to z, 16 bytes at a time. */

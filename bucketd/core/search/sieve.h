@@ -20,7 +20,7 @@ struct sieve {
     struct buf tallies, keys;
     uint32_t *cells; /* by the key's hash: its tally's number + 1; 0: empty */
 
-    struct buf lowered;
+    struct buf lowered, unescaped;
 };
 
 /* ERR_INVALID: the request asks what no netd asks. It is to be released after that, too. */

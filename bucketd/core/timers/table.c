@@ -331,3 +331,26 @@ static void check_set(const struct timer_set *set)
     for (size_t at = 0; uncommitted_next(&set->undo, &at, &item); idx = item.idx)
         ASSERT(item.idx >= idx && item.head.len == sizeof(struct timer_slot));
 }
+
+/* A heap shows only its first timer, so these leave it for a moment. */
+void timer_table_list_schedules(struct timer_table *table, uint64_t count, struct buf *out)
+{
+    struct timers *heap = &table->schedules.by_time;
+    struct {
+        struct timer *timer;
+        uint64_t at_ns;
+    } taken[SCHEDULES_LISTED_MAX];
+    size_t listed = 0;
+    timer_table_catch_up(table, UINT64_MAX);
+    for (; listed < min_u64(count, SCHEDULES_LISTED_MAX) && timers_are_set(heap); listed++) {
+        struct schedule_timer *next = timer_table_next_schedule(table);
+        rec_pack_waiting_schedule(out, &(struct rec_waiting_schedule){.due_ms = next->due_ms,
+                                                                      .partition = next->partition,
+                                                                      .sequence = next->sequence});
+        taken[listed].timer = &next->base.timer;
+        taken[listed].at_ns = next->base.timer.at_ns;
+        timers_set(heap, &next->base.timer, UINT64_MAX);
+    }
+    for (size_t i = 0; i < listed; i++)
+        timers_set(heap, taken[i].timer, taken[i].at_ns);
+}

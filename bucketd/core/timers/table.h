@@ -129,3 +129,6 @@ static inline struct schedule_timer *timer_table_next_schedule(const struct time
 {
     return (struct schedule_timer *)timers_first(&table->schedules.by_time);
 }
+
+/* Appends a waiting_schedule for each of the earliest ones, SCHEDULES_LISTED_MAX at most. */
+void timer_table_list_schedules(struct timer_table *table, uint64_t count, struct buf *out);

@@ -42,7 +42,7 @@ const char *checks_unpack(struct events *events, const struct msg_append_req *re
     if (problem != NULL)
         return problem;
     uint32_t tags_in_all = scratch->schedules = 0;
-    scratch->bytes = scratch->deleted = scratch->outcomes.len = 0;
+    scratch->bytes = scratch->deleted = scratch->entry = scratch->outcomes.len = 0;
     reserve_scratch(scratch, (uint32_t)req->count);
     for (uint32_t i = 0; i < req->count; i++) {
         struct rec_new_event *event = &scratch->records[i];
@@ -50,7 +50,7 @@ const char *checks_unpack(struct events *events, const struct msg_append_req *re
             return "fewer events than the transaction says";
         problem = event_problem(req, event, event_bytes_max);
         if (problem == NULL && event->extensions.len > 0) {
-            scratch->schedules++;
+            scratch->schedules += extensions_have_schedule(event->extensions);
             if (!extensions_are_content(event->extensions) ||
                 !extensions_are_valid(event->extensions))
                 return "an event's extensions are not valid";
@@ -94,7 +94,7 @@ bool checks_size(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t
 bool checks_conditions(struct writer *writer, uint32_t link, const struct msg_append_req *req)
 {
     struct events *events = writer->events;
-    if (req->guards.len > 0 && !versions_check_guards(events, link, req))
+    if (req->guards.len > 0 && !guards_check(events, link, req))
         return false;
     if (req->conditions.len > 0 && !conditions_check(events, link, req))
         return false;

@@ -8,9 +8,11 @@
 static bool are_valid(struct events *events, uint32_t link, const struct msg_append_req *req);
 static void refuse_after(struct events *events, uint32_t link, uint64_t req_id, uint64_t after);
 static enum err find_match(struct events *events, const struct msg_append_req *req,
-                           const struct rec_condition *condition);
+                           const struct rec_condition *condition, uint64_t *position);
+static enum err find_position(struct events *events, const struct msg_append_req *req,
+                              uint64_t sequence, uint64_t *ret_position);
 static void refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
-                   uint64_t index, enum err verdict);
+                   struct msg_fail_reply reply, enum err verdict);
 
 bool conditions_check(struct events *events, uint32_t link, const struct msg_append_req *req)
 {
@@ -19,11 +21,12 @@ bool conditions_check(struct events *events, uint32_t link, const struct msg_app
     struct span list = req->conditions;
     struct rec_condition condition;
     for (uint64_t i = 0; rec_next_condition(&list, &condition) == ERR_OK; i++) {
-        const enum err err = find_match(events, req, &condition);
+        struct msg_fail_reply refusal = {.condition = i, .label = condition.label};
+        const enum err err = find_match(events, req, &condition, &refusal.position);
         if (err == ERR_NOTFOUND || (err == ERR_FAR && PLANTED(events->config, PLANT_FAR_HOLDS)))
             continue;
         if (err == ERR_OK || err == ERR_FAR)
-            refuse(events, link, req, i, err == ERR_OK ? ERR_CHANGED : ERR_FAR);
+            refuse(events, link, req, refusal, err == ERR_OK ? ERR_CHANGED : ERR_FAR);
         else if (err == ERR_INVALID)
             request_fail(events->env, link, req->req_id, ERR_INVALID,
                          "a condition's filter is malformed, or has another partition key");
@@ -89,9 +92,9 @@ static void refuse_after(struct events *events, uint32_t link, uint64_t req_id, 
     buf_release(&text);
 }
 
-/* Ends as match_find does, or with ERR_INVALID. */
+/* Ends as match_find does, or with ERR_INVALID. *position: the match's, if it has a label. */
 static enum err find_match(struct events *events, const struct msg_append_req *req,
-                           const struct rec_condition *condition)
+                           const struct rec_condition *condition, uint64_t *position)
 {
     const struct partition *partition = commit_partition(&events->partitions, req->partition);
     struct filter *filter = NULL;
@@ -113,20 +116,32 @@ static enum err find_match(struct events *events, const struct msg_append_req *r
     filter_free(filter);
     const bool is_ignored =
         PLANTED(events->config, PLANT_CONDITION_ON_COMMITTED) && sequence >= partition->watermark;
+    if (err == ERR_OK && !is_ignored && condition->label != 0)
+        return find_position(events, req, sequence, position);
     return err == ERR_OK && is_ignored ? ERR_NOTFOUND : err;
+}
+
+static enum err find_position(struct events *events, const struct msg_append_req *req,
+                              uint64_t sequence, uint64_t *ret_position)
+{
+    struct event_view match;
+    const enum err err = query_read(events, (uint32_t)req->partition, &req->partition_key,
+                                    (struct span){0}, sequence, &match);
+    if (err == ERR_OK)
+        *ret_position = position_of(match.position, match.partition, match.sequence);
+    return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
 }
 
 /* The answer leaves when the log is committed up to here, so a read can reach its watermark. That
  * read also sees the deletions that the search has seen. ERR_FAR decides nothing, and needs no
  * proof of leadership. */
 static void refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
-                   uint64_t index, enum err verdict)
+                   struct msg_fail_reply reply, enum err verdict)
 {
-    struct msg_fail_reply reply = {.req_id = req->req_id,
-                                   .error = verdict,
-                                   .text = span_str(err_text(verdict)),
-                                   .watermark = wal_next_seq(events->wal, (uint32_t)req->partition),
-                                   .condition = index};
+    reply.req_id = req->req_id;
+    reply.error = verdict;
+    reply.text = span_str(err_text(verdict));
+    reply.watermark = wal_next_seq(events->wal, (uint32_t)req->partition);
     events->counts.conflicts += verdict == ERR_CHANGED;
     if (verdict == ERR_FAR || !PLANTED(events->config, PLANT_CONDITION_TOLD_EARLY)) {
         checks_refuse(events, link, &reply, verdict == ERR_CHANGED);

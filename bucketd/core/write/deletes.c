@@ -36,6 +36,7 @@ static const struct pending *pass_over(struct taking *taking, const struct chain
                                        const struct pending *pending, struct bisection *versions);
 static bool take(struct taking *taking, const struct chain *chain, const struct pending *pending);
 static void describe_one(struct buf *text, const struct deletion *deletion);
+static uint64_t end_of_deletions(struct events *events, uint32_t partition, uint64_t count);
 static bool is_lost(const struct events *events, enum err err);
 static enum err readable_end(struct events *events, uint32_t partition, uint64_t *ret_next);
 
@@ -125,6 +126,7 @@ bool deletes_check(struct writer *writer, uint32_t link, const struct msg_append
     event->acks = buf_span(&decision->changes.bytes);
     event->extensions = buf_span(&scratch->extensions);
     deletes_describe(events, buf_span(&scratch->deletes), event);
+    scratch->entry = deletion_entry(event->metadata);
     return true;
 }
 
@@ -171,7 +173,7 @@ static enum err resolve(struct writer *writer, uint32_t partition,
                                       .next = ends.next,
                                       .first_before = ends.first,
                                       .first = first,
-                                      .erased_below = ask->kind == DELETION_STREAM ? first : 0,
+                                      .erased_below = trims_erased_below(ask, ends.next),
                                       .count = first - ends.first};
     if (err != ERR_OK || ask->kind != DELETION_EVENTS)
         return err;
@@ -336,6 +338,9 @@ void deletes_load(struct events *events)
         const struct uuid key = deletions_key(partition);
         struct stream_ends ends = {0};
         enum err err = versions_ends(events, partition, &key, name, &ends);
+        if (err != ERR_OK || ends.next > 0)
+            last_erasures_forget(&deletions->last, partition,
+                                 end_of_deletions(events, partition, ends.next));
         lacks_some |= err != ERR_OK;
         if (is_lost(events, err))
             err = readable_end(events, partition, &ends.next);
@@ -359,6 +364,17 @@ void deletes_load(struct events *events)
                   "effect=\"erased events stay on the disk, and %s\" help=\"%s\"",
                   raft_is_alone(events->raft) ? "may be shown" : "other replicas answer reads",
                   "sierradb verify shows which part of the log is corrupt");
+}
+
+/* The watermark behind the last of these events of `$deletions`. In doubt, the end of the log. */
+static uint64_t end_of_deletions(struct events *events, uint32_t partition, uint64_t count)
+{
+    const struct uuid key = deletions_key(partition);
+    struct event_view last;
+    if (count > 0 &&
+        query_read(events, partition, &key, span_str(DELETIONS_STREAM), count - 1, &last) == ERR_OK)
+        return last.sequence + 1;
+    return wal_next_seq(events->wal, partition);
 }
 
 /* No repair will bring it back, so the other erasures don't wait for it. Nobody is told that it was

@@ -9,6 +9,10 @@
 #include "bucketd/core/log/event.h"
 #include "common/stream_name.h"
 
+static enum err find_event(struct events *events, const struct msg_append_req *req, uint32_t i,
+                           struct event_view *ret_stored);
+static enum err judge_command(const struct events *events, const struct command_record *asked,
+                              const struct event_view *stored);
 static bool same_content(const struct rec_new_event *asked, const struct event_view *stored);
 static bool same_schedule(struct span asked, struct span stored);
 
@@ -16,13 +20,11 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
                          struct duplicate *found)
 {
     struct append_scratch *scratch = &events->append;
-    const uint64_t after = append_ids_after(req);
     bool same = true;
     *found = (struct duplicate){0};
     for (uint32_t i = 0; i < req->count; i++) {
         struct event_view stored;
-        enum err err = reader_find(&events->scans, &scratch->reader, &scratch->records[i].event_id,
-                                   after, req->count - i, &stored);
+        enum err err = find_event(events, req, i, &stored);
         if (err == ERR_NOTFOUND || (PLANTED(events->config, PLANT_RETRY_UNERASES) &&
                                     err == ERR_OK && (stored.more & MORE_EMPTIED) != 0)) {
             same = false;
@@ -32,6 +34,12 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
             return append_must_wait(events, err) ? ERR_AGAIN : ERR_READ;
         if (found->event_id == NULL)
             found->event_id = &scratch->records[i].event_id;
+        struct command_record command;
+        if (extensions_command(scratch->records[i].extensions, &command) && !command.is_copy)
+            err = judge_command(events, &command, &stored);
+        found->position = position_of(stored.position, stored.partition, stored.sequence);
+        if (err != ERR_OK)
+            return err;
         if (i == 0) {
             found->transaction_id = stored.transaction_id;
             found->first_seq = stored.sequence;
@@ -48,6 +56,8 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
         scratch->events[i].position = stored.position;
         for (struct deletion deletion; deletion_next(&stored.deletes, &deletion);)
             scratch->deleted += deletion.count;
+        if ((stored.more & MORE_DELETES) != 0)
+            scratch->entry = deletion_entry(stored.metadata);
         struct span outcomes;
         if (extensions_find(stored.extensions, EXTENSION_OUTCOMES, &outcomes))
             buf_append_span(&scratch->outcomes, outcomes);
@@ -55,6 +65,20 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
             break;
     }
     return same ? ERR_OK : found->event_id != NULL ? ERR_EXISTS : ERR_NOTFOUND;
+}
+
+enum err duplicates_find_command(struct events *events, const struct rec_guard *guard,
+                                 uint64_t *position)
+{
+    struct event_view stored;
+    const enum err err =
+        reader_find(&events->scans, &events->append.reader, &guard->event_id, 0, 1, &stored);
+    if (err == ERR_NOTFOUND)
+        return ERR_OK;
+    if (err != ERR_OK)
+        return err == ERR_AGAIN ? ERR_AGAIN : ERR_READ;
+    *position = position_of(stored.position, stored.partition, stored.sequence);
+    return judge_command(events, &(struct command_record){.request_hash = guard->length}, &stored);
 }
 
 void duplicates_refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
@@ -69,6 +93,15 @@ void duplicates_refuse(struct events *events, uint32_t link, const struct msg_ap
                      "%s: stored data is corrupt",
                      retry ? "outcome unknown, a first try may be stored"
                            : "can't check whether the event ids are new");
+    } else if (err == ERR_REPEAT) {
+        checks_refuse(events, link,
+                      &(struct msg_fail_reply){
+                          .req_id = req->req_id,
+                          .error = ERR_REPEAT,
+                          .text = span_str(err_text(ERR_REPEAT)),
+                          .watermark = wal_next_seq(events->wal, (uint32_t)req->partition),
+                          .position = found->position},
+                      false);
     } else if (err == ERR_EXISTS) {
         char id[UUID_TEXT_LEN + 1] = {0};
         char text[96];
@@ -80,6 +113,31 @@ void duplicates_refuse(struct events *events, uint32_t link, const struct msg_ap
                                                .text = span_of(text, (size_t)len)},
                       false);
     }
+}
+
+static enum err find_event(struct events *events, const struct msg_append_req *req, uint32_t i,
+                           struct event_view *ret_stored)
+{
+    struct reader *reader = &events->append.reader;
+    const struct rec_new_event *event = &events->append.records[i];
+    struct uuid other;
+    const enum err err = reader_find(&events->scans, reader, &event->event_id,
+                                     append_ids_after(req), req->count - i, ret_stored);
+    if (err != ERR_NOTFOUND || event->other_id.len != sizeof other)
+        return err;
+    memcpy(other.bytes, event->other_id.ptr, sizeof other);
+    return reader_find(&events->scans, reader, &other, 0, req->count - i, ret_stored);
+}
+
+/* The stored event has a command's id. ERR_OK: this very request has stored it. */
+static enum err judge_command(const struct events *events, const struct command_record *asked,
+                              const struct event_view *stored)
+{
+    struct command_record record;
+    if (!extensions_command(stored->extensions, &record))
+        return ERR_EXISTS;
+    const bool is_own = record.request_hash == asked->request_hash && !record.is_copy;
+    return is_own || PLANTED(events->config, PLANT_ANY_REQUEST_IS_OWN) ? ERR_OK : ERR_REPEAT;
 }
 
 /* A late retry must not bring erased content back. Of a deletion, the leader wrote a part. */

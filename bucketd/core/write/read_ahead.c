@@ -65,7 +65,8 @@ static void look_up_key(struct lookups *lookups, const struct msg_append_req *re
         look_up_stream(lookups, req->partition, event.stream);
     }
     for (list = req->guards; rec_next_guard(&list, &guard) == ERR_OK && may_go_on(lookups);)
-        look_up_stream(lookups, req->partition, guard.stream);
+        if (guard.kind <= GUARD_EMPTY)
+            look_up_stream(lookups, req->partition, guard.stream);
 }
 
 /* Counts an item. One that the pager has no room for is looked up in a later attempt. */

@@ -13,7 +13,9 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
     const struct stream_ref stream = {
         partition, &ask->partition_key, ask->stream, {deletion->first_before, deletion->next}};
     struct stored_retention before;
-    if (ask->kind != DELETION_CONFIGURE && ask->kind != DELETION_STREAM)
+    const bool ends_stream =
+        ask->kind == DELETION_STREAM && deletion->erased_below == deletion->next;
+    if (ask->kind != DELETION_CONFIGURE && !ends_stream)
         return true;
     const enum err err = evicted_find_setting(events, &stream, &before);
     if (append_must_wait(events, err))

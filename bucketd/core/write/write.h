@@ -148,11 +148,20 @@ bool checks_deadline(struct events *events, uint32_t link, const struct msg_appe
  * fields stay. False: there is none, or it is malformed. */
 bool checks_next_key(const struct events *events, struct span *keys, struct msg_append_req *part);
 
+/* --- guards.c --- */
+/* False: the request is answered, or waits for the disk. */
+bool guards_check(struct events *events, uint32_t link, const struct msg_append_req *req);
+
 /* --- duplicates.c --- */
+/* For GUARD_COMMAND. ERR_OK: it holds. ERR_REPEAT: the command was recorded at *position.
+ * ERR_EXISTS: an event that records no command has its id. ERR_AGAIN, ERR_READ. */
+enum err duplicates_find_command(struct events *events, const struct rec_guard *guard,
+                                 uint64_t *position);
 struct duplicate {
     const struct uuid *event_id; /* the first one that is stored */
     struct uuid transaction_id;
     uint64_t first_seq;
+    uint64_t position; /* with ERR_REPEAT */
 };
 /* With other replicas, a request may arrive after its own retry. */
 static inline bool duplicates_are_possible(const struct events *events,

@@ -213,3 +213,30 @@ static bool take_limit(struct args *args, const char *what, uint64_t most, uint6
     buf_printf(args->error, "syntax error: %s is given twice", what);
     return false;
 }
+
+bool args_eerase(struct args *args, struct buf *versions, struct rec_deletion_ask *ret_ask)
+{
+    const bool is_whole = args_take_word(args, "THROUGH");
+    uint64_t last = 0;
+    if (!is_whole && !args_take_word(args, "VERSIONS"))
+        return args_unexpected(args, "THROUGH and the last version to erase, or VERSIONS");
+    if (args->left > DELETION_VERSIONS_MAX) {
+        buf_printf(args->error, "%u versions: expected at most %u", args->left,
+                   DELETION_VERSIONS_MAX);
+        return false;
+    }
+    do {
+        uint64_t version;
+        if (!args_u64(args, "a version", &version))
+            return false;
+        last = max_u64(last, min_u64(version, INT64_MAX));
+        if (!is_whole)
+            BUF_PUSH(uint64_t, versions, version);
+    } while (!is_whole && args->left > 0);
+    versions_sort(versions);
+    *ret_ask = (struct rec_deletion_ask){.kind = is_whole ? DELETION_STREAM : DELETION_EVENTS,
+                                         .flags = DELETION_BOUNDED,
+                                         .number = last + 1,
+                                         .versions = buf_span(versions)};
+    return args_end(args);
+}

@@ -24,3 +24,5 @@ bool args_dequeue(struct args *args, bool *ret_acked, struct args *ret_ids);
 
 /* XCFGSET's arguments behind the key. PERSIST leaves all fields 0. */
 bool args_retention(struct args *args, struct rec_stream_retention *ret_retention);
+/* EERASE's arguments behind the stream. The ask's versions are a view into `versions`. */
+bool args_eerase(struct args *args, struct buf *versions, struct rec_deletion_ask *ret_ask);

@@ -81,6 +81,29 @@ bool args_place(struct args *args, const struct key *key, struct group_place *re
     return true;
 }
 
+bool args_is_ticket(const struct args *args)
+{
+    struct span id;
+    uint64_t token;
+    return args->left > 0 && text_split_at(args->at->value, &id, &token);
+}
+
+bool args_ticket(struct args *args, const struct key *key, struct rec_group_ticket *ret_ticket)
+{
+    struct entry_id id;
+    struct span text;
+    uint64_t token;
+    if (args->left == 0 || !text_split_at(args->at->value, &text, &token) ||
+        !text_parse_id(text, 0, &id) || (key->kind == KEY_OF_GROUPS ? id.sub == 0 : id.sub != 1))
+        return args_unexpected(args, "a ticket, as XREADGROUP with FIELDS returns it for this key");
+    const struct group_place place = place_from(key, id);
+    *ret_ticket = (struct rec_group_ticket){
+        .partition = place.partition, .number = place.number, .token = token};
+    args->at++;
+    args->left--;
+    return true;
+}
+
 bool args_places(struct args *args, const struct key *key, struct buf *places)
 {
     struct group_place place;
@@ -142,6 +165,23 @@ static bool fail_nack_option(struct args *args, struct span word)
     return false;
 }
 
+/* A long one is cut between two characters: a failure must not go unreported for its text. */
+static bool nack_reason(struct args *args, struct msg_group_req *req)
+{
+    struct span *reason = &req->reason;
+    if (!args_take_word(args, "REASON"))
+        return true;
+    if (req->number == NACK_SILENT)
+        return args_fail(args, "REASON goes with FAIL or FATAL: SILENT reports no failure");
+    if (!args_text(args, "the text of REASON", reason))
+        return false;
+    if (reason->len > GROUP_REASON_LEN_MAX) {
+        for (reason->len = GROUP_REASON_LEN_MAX; (reason->ptr[reason->len] & 0xc0) == 0x80;)
+            reason->len--;
+    }
+    return true;
+}
+
 /* DELAY may stand before IDS, or behind the ids. */
 static bool nack_delay(struct args *args, struct msg_group_req *req)
 {
@@ -180,7 +220,8 @@ bool args_nack(struct args *args, struct msg_group_req *req, struct args *ret_id
     ret_ids->left = (uint32_t)count;
     args->at += count;
     args->left -= (uint32_t)count;
-    return nack_delay(args, req) && (args->left == 0 || fail_nack_option(args, args->at->value));
+    return nack_delay(args, req) && nack_reason(args, req) && nack_delay(args, req) &&
+           (args->left == 0 || fail_nack_option(args, args->at->value));
 }
 
 bool args_claimer(struct args *args, const char *command, struct msg_group_req *req)

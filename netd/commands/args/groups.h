@@ -20,6 +20,9 @@ bool args_holder(struct args *args, struct span *ret_name);
 
 /* The id of one event. */
 bool args_place(struct args *args, const struct key *key, struct group_place *ret_place);
+/* A ticket is an id, an @, and the token of a delivery in hex. The first is never an error. */
+bool args_is_ticket(const struct args *args);
+bool args_ticket(struct args *args, const struct key *key, struct rec_group_ticket *ret_ticket);
 /* All further arguments, as struct group_place. */
 bool args_places(struct args *args, const struct key *key, struct buf *places);
 /* The first place behind an id. */

@@ -105,6 +105,8 @@ static bool parse_read_options(struct args *args, unsigned *given, struct equery
                      args_u64(args, "BLOCK in milliseconds", &equery->block_ms);
         } else if (args_take_word(args, "FIELDS")) {
             parsed = once(args, given, GIVEN_FIELDS, "fields") && args_fields(args, &equery->form);
+        } else if (args_is_deciding(args)) {
+            parsed = args_deciding(args, &equery->deciding);
         } else {
             break;
         }

@@ -25,6 +25,7 @@ struct query_args {
 
 struct equery_args {
     struct query_args query;
+    struct deciding_args deciding;
     bool reverse;
     uint64_t position; /* AFTER, or (reverse) BEFORE: POSITION_MAX for + */
     uint64_t count;

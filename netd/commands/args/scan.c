@@ -2,10 +2,15 @@
 #include "common/event_tags.h"
 #include "common/limits.h"
 #include "netd/commands/args.h"
+#include "netd/commands/args/order.h"
 #include "proto/filter.h"
 #include "proto/pattern.h"
 #include "proto/mismatch.h"
 
+static bool is_projecting(const struct args *args);
+static bool parse_projecting(struct args *args, struct projecting_args *projecting);
+static bool parse_checkpoint(struct args *args, struct reader_checkpoint *checkpoint);
+static bool parse_reader(struct args *args, struct span *name);
 static uint32_t count_words(const struct buf *filter, bool names);
 
 bool args_scan_options(struct args *args, bool by_stream, struct scan_args *scan)
@@ -39,6 +44,12 @@ bool args_scan_options(struct args *args, bool by_stream, struct scan_args *scan
         } else if (!by_stream && args_take_word(args, "TAGS")) {
             if (!args_tags_filter(args, &scan->filter))
                 return false;
+        } else if (by_stream && args_is_deciding(args)) {
+            if (!args_deciding(args, &scan->deciding))
+                return false;
+        } else if (scan->is_ordered && is_projecting(args)) {
+            if (!parse_projecting(args, &scan->projecting))
+                return false;
         } else {
             return args_unexpected(
                 args, by_stream ? "PARTITION_KEY, COUNT, BLOCK, FIELDS or end of input"
@@ -48,25 +59,42 @@ bool args_scan_options(struct args *args, bool by_stream, struct scan_args *scan
     return true;
 }
 
-bool args_fields(struct args *args, struct event_form *form)
+bool args_is_deciding(const struct args *args)
 {
-    uint64_t count;
-    if (!args_u64(args, "number of fields", &count))
-        return false;
-    if (count < 1 || count > EVENT_FIELD_COUNT) {
-        buf_printf(args->error, "FIELDS %lu: expected 1 to %u fields", count, EVENT_FIELD_COUNT);
-        return false;
+    return args->left > 0 &&
+           (text_is(args->at->value, "STATE") || text_is(args->at->value, "CONSISTENCY"));
+}
+
+bool args_deciding(struct args *args, struct deciding_args *deciding)
+{
+    if (!args_take_word(args, "CONSISTENCY")) {
+        deciding->wants_state = true;
+        return args_take_word(args, "STATE");
     }
-    form->kind = FORM_FIELDS;
-    form->count = (uint8_t)count;
-    for (uint64_t i = 0; i < count; i++) {
-        enum event_field field;
-        if (args->left == 0 || !event_field_find(args->at->value, &field))
-            return args_unexpected(args, "a field of events, such as event_name or payload");
-        form->fields[i] = (uint8_t)field;
-        args->at++;
-        args->left--;
-    }
+    if (!args_once(args, deciding->has_level, "consistency"))
+        return false;
+    deciding->has_level = true;
+    if (args_take_word(args, "NODE"))
+        deciding->level = CONSISTENCY_NODE;
+    else if (args_take_word(args, "LINEARIZABLE"))
+        deciding->level = CONSISTENCY_LINEARIZABLE;
+    else if (args_take_word(args, "ANY"))
+        deciding->level = CONSISTENCY_ANY;
+    else
+        return args_unexpected(args, "CONSISTENCY any, node or linearizable");
+    return true;
+}
+
+bool args_state_token(struct args *args, uint32_t partition, uint64_t *ret_watermark)
+{
+    struct span watermark;
+    uint64_t its_partition;
+    if (args->left == 0 || !text_split_at(args->at->value, &watermark, &its_partition) ||
+        its_partition != partition || !text_parse_digits(watermark, ret_watermark))
+        return args_unexpected(
+            args, "the token that a read of this stream or key has returned with STATE");
+    args->at++;
+    args->left--;
     return true;
 }
 
@@ -133,6 +161,52 @@ bool args_item_tags(struct args *args, struct buf *filter, uint32_t *ret_count)
     args->at++;
     args->left--;
     return true;
+}
+
+static bool is_projecting(const struct args *args)
+{
+    const struct span word = args->at->value;
+    return text_is(word, "AFTER") || text_is(word, "READER") || text_is(word, "DELETIONS") ||
+           text_is(word, "WHOLE");
+}
+
+static bool parse_projecting(struct args *args, struct projecting_args *projecting)
+{
+    if (args_take_word(args, "AFTER")) {
+        const bool is_first = args_once(args, projecting->has_checkpoint, "checkpoint");
+        projecting->has_checkpoint = true;
+        return is_first && parse_checkpoint(args, &projecting->checkpoint);
+    }
+    if (args_take_word(args, "READER"))
+        return args_once(args, projecting->reader.len > 0, "reader") &&
+               parse_reader(args, &projecting->reader);
+    projecting->wants_deletions |= args_take_word(args, "DELETIONS");
+    projecting->wants_whole |= args_take_word(args, "WHOLE");
+    return true;
+}
+
+static bool parse_checkpoint(struct args *args, struct reader_checkpoint *checkpoint)
+{
+    static const char what[] = "AFTER the checkpoint of an earlier page, a position, or 0";
+    struct span position;
+    if (args->left == 0 || !text_split_at(args->at->value, &position, &checkpoint->history))
+        return args_event_position(args, what, &checkpoint->position);
+    if (!text_parse_digits(position, &checkpoint->position) || checkpoint->position > POSITION_MAX)
+        return args_unexpected(args, what);
+    args->at++;
+    args->left--;
+    return true;
+}
+
+static bool parse_reader(struct args *args, struct span *name)
+{
+    if (!args_text(args, "the name of READER", name))
+        return false;
+    if (name->len > 0 && name->len <= READER_NAME_LEN_MAX)
+        return true;
+    buf_printf(args->error, "the name of READER must have 1 to %u bytes, but got %zu",
+               READER_NAME_LEN_MAX, name->len);
+    return false;
 }
 
 static uint32_t count_words(const struct buf *filter, bool names)

@@ -8,7 +8,6 @@ static bool xadd_options(struct args *args, struct xadd_args *xadd);
 static bool xadd_id(struct args *args, struct xadd_args *xadd);
 static bool xadd_event(struct args *args, struct append_args *event);
 static bool xadd_field(struct args *args, struct append_args *event);
-static bool xadd_schedule(struct args *args, struct append_args *event);
 static void build_entry(const struct args *args, struct buf *entry);
 
 bool args_xadd(struct args *args, uint32_t partition_count, struct buf *entry,
@@ -139,33 +138,10 @@ static bool xadd_field(struct args *args, struct append_args *event)
     if (values[i] != NULL)
         *values[i] = value;
     else if (fields[i].bit != OPTION_TIMESTAMP)
-        return xadd_schedule(args, event);
+        return args_schedule(args, event);
     else if (!text_parse_digits(value, &event->timestamp_ms) ||
              text_wrong_unit(event->timestamp_ms) != NULL) {
         buf_printf(args->error, "timestamp must be a number of milliseconds, but got ");
-        text_quote(args->error, value);
-        return false;
-    }
-    args->at += 2;
-    args->left -= 2;
-    return true;
-}
-
-static bool xadd_schedule(struct args *args, struct append_args *event)
-{
-    const struct span value = args->at[1].value;
-    const bool is_delay = (event->given & OPTION_DELAY) != 0;
-    if (is_delay && (event->given & OPTION_DUE) != 0)
-        return args_fail(args, "delay and due both say when the event comes: expected one of them");
-    if (!text_parse_digits(value, &event->due_ms) ||
-        (is_delay ? event->due_ms > SCHEDULE_AHEAD_MS_MAX : event->due_ms < DELETION_TIME_SURE)) {
-        if (is_delay)
-            buf_printf(args->error, "delay must be 0 to %llu milliseconds (10 years), but got ",
-                       SCHEDULE_AHEAD_MS_MAX);
-        else
-            buf_printf(args->error,
-                       "due must be a Unix time in milliseconds, at least %llu, but got ",
-                       DELETION_TIME_SURE);
         text_quote(args->error, value);
         return false;
     }

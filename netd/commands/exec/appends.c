@@ -38,6 +38,8 @@ enum handled exec_appends_prepare(struct exec *exec, struct buf *error)
     enum handled handled = HANDLED_LATER;
     exec->appends = calloc(exec->transaction.count + 1, sizeof *exec->appends);
     ASSERT(exec->appends != NULL);
+    exec->on_failure = fail;
+    watch_add_guards(exec);
     for (const struct queued *queued = exec->transaction.first;
          queued != NULL && handled == HANDLED_LATER; queued = queued->next) {
         if (queued->command->class == CLASS_APPEND)
@@ -50,41 +52,57 @@ enum handled exec_appends_prepare(struct exec *exec, struct buf *error)
     handled = append_check(request);
     if (handled == HANDLED_LATER)
         handled = prepare_acks(exec, error);
-    if (handled != HANDLED_LATER)
-        return handled;
-    if (!exec_has_one_key(exec) || !group_acks_are_in(&exec->acks, request->append.partition))
+    return handled == HANDLED_LATER ? exec_appends_plan(exec) : handled;
+}
+
+/* Meanwhile the append keeps the flags of those before it. */
+void exec_append_begin(struct exec *exec, const struct command *command)
+{
+    struct request *request = exec->request;
+    struct request_append *all = &request->append;
+    exec->appends[exec->append_count] = (struct exec_append){
+        .command = command,
+        .given_id = all->given_id,
+        .given_key = all->given_key,
+        .first = all->event_count,
+        .events_at = request->bytes.len,
+        .trims_at = request->trims.len,
+    };
+    all->given_id = all->given_key = false;
+}
+
+void exec_append_end(struct exec *exec)
+{
+    struct request *request = exec->request;
+    struct request_append *all = &request->append;
+    struct exec_append *append = &exec->appends[exec->append_count++];
+    const struct exec_append before = *append;
+    append->partition_key = all->partition_key;
+    append->given_id = all->given_id;
+    append->given_key = all->given_key;
+    append->count = all->event_count - append->first;
+    append->events_end = request->bytes.len;
+    append->trims_end = request->trims.len;
+    append->write = all->write;
+    all->given_id |= before.given_id;
+    all->given_key |= before.given_key;
+}
+
+enum handled exec_appends_plan(struct exec *exec)
+{
+    if (exec->append_count == 0 || !exec_has_one_key(exec) ||
+        !group_acks_are_in(&exec->acks, exec->request->append.partition))
         return admit_keys(exec);
-    for (uint32_t i = PLANTED(request->services, PLANT_FIRST_GUARD_DROPPED);
-         i < watches_count(&exec->transaction.watches); i++)
-        exec_pack_guard(&exec->guards, watches_at(&exec->transaction.watches, i));
     return HANDLED_LATER;
 }
 
 static enum handled prepare_append(struct exec *exec, const struct queued *queued,
                                    struct buf *error)
 {
-    struct request *request = exec->request;
-    struct request_append *all = &request->append;
-    const struct request_append before = *all;
-    const size_t events_at = request->bytes.len, trims_at = request->trims.len;
     struct args args = {.at = queued->args + 1, .left = queued->count - 1, .error = error};
-    all->given_id = all->given_key = false;
-    const enum handled handled = command_handle(queued->command, request, &args);
-    exec->appends[exec->append_count++] = (struct exec_append){
-        .command = queued->command,
-        .partition_key = all->partition_key,
-        .given_id = all->given_id,
-        .given_key = all->given_key,
-        .first = before.event_count,
-        .count = all->event_count - before.event_count,
-        .events_at = events_at,
-        .events_end = request->bytes.len,
-        .trims_at = trims_at,
-        .trims_end = request->trims.len,
-        .write = all->write,
-    };
-    all->given_id |= before.given_id;
-    all->given_key |= before.given_key;
+    exec_append_begin(exec, queued->command);
+    const enum handled handled = command_handle(queued->command, exec->request, &args);
+    exec_append_end(exec);
     return handled;
 }
 
@@ -131,11 +149,15 @@ static enum handled admit_keys(struct exec *exec)
 
 void exec_appends_send(struct exec *exec)
 {
+    struct span guards = buf_span(&exec->guard_records);
+    if (PLANTED(exec->request->services, PLANT_FIRST_GUARD_DROPPED) &&
+        rec_next_guard(&guards, &(struct rec_guard){0}) != ERR_OK)
+        guards.len = 0;
     if (key_count(exec) > 0)
         submit(exec);
     else
         append_send(exec->request,
-                    &(struct append_demands){.guards = buf_span(&exec->guards),
+                    &(struct append_demands){.guards = guards,
                                              .conditions = buf_span(&exec->condition_records),
                                              .acks = buf_span(&exec->acks.packed)},
                     on_appended);
@@ -155,7 +177,7 @@ static void on_appended(struct request *request, const struct msg *reply)
     } else if (reply->tag == TAG_fail_reply && reply->u.fail_reply.error == ERR_CROSSSLOT) {
         fall_back(request);
     } else {
-        fail(exec, reply);
+        exec->on_failure(exec, reply);
     }
 }
 
@@ -192,7 +214,7 @@ static void submit(struct exec *exec)
             .keys = BUF_ITEMS(struct rec_prepared_key, &exec->keys.list),
             .key_count = key_count(exec),
             .acks = buf_span(&exec->acks.packed),
-            .connection = request->replies->client->id,
+            .connection = append_writer(request),
             .deadline_ms = services_now_ms(services) + services->config->network.request_timeout_ms,
             .ctx = exec,
             .done = on_outcome,
@@ -209,11 +231,11 @@ static void on_outcome(void *ctx, const struct transaction_outcome *outcome)
     if (outcome->failure != NULL) {
         struct msg reply = {.tag = TAG_fail_reply, .u.fail_reply = *outcome->failure};
         reply.u.fail_reply.event = event_among_all(exec, outcome->failure);
-        fail(exec, &reply);
+        exec->on_failure(exec, &reply);
     } else if (take_parts(exec, outcome->parts)) {
         succeed(exec, !outcome->duplicate);
     } else {
-        fail(exec, &(struct msg){.tag = TAG_append_reply});
+        exec->on_failure(exec, &(struct msg){.tag = TAG_append_reply});
     }
 }
 
@@ -309,6 +331,7 @@ void exec_appends_release(struct exec *exec)
     buf_release(&exec->conditions);
     buf_release(&exec->condition_records);
     buf_release(&exec->guards);
+    buf_release(&exec->guard_records);
     exec_keys_release(&exec->keys);
     group_acks_release(&exec->acks);
     buf_release(&exec->appended);

@@ -4,7 +4,6 @@
 #include "netd/commands/args/query.h"
 #include "netd/commands/exec/exec.h"
 
-static struct uuid key_of_all_appends(const struct exec *exec);
 static bool add_condition(struct exec *exec, struct args *args, const struct uuid *written,
                           struct query_size *size);
 static bool is_spelled_right(struct args *args, const struct query_args *query,
@@ -31,7 +30,7 @@ enum handled cmd_eunless(struct request *request, struct args *args)
 enum handled exec_conditions_prepare(struct exec *exec, struct buf *error)
 {
     struct request *request = exec->request;
-    const struct uuid written = key_of_all_appends(exec);
+    const struct uuid written = exec_written_key(exec);
     struct query_size size = {0};
     for (const struct queued *queued = exec->next; queued != NULL; queued = queued->next) {
         if ((queued->command->flags & COMMAND_CONDITION) == 0)
@@ -67,13 +66,27 @@ void exec_conditions_failed(struct exec *exec, const struct msg_fail_reply *fail
     }
 }
 
-/* Nil unless there is exactly one. */
-static struct uuid key_of_all_appends(const struct exec *exec)
+struct uuid exec_written_key(const struct exec *exec)
 {
     for (uint32_t i = 1; i < exec->append_count; i++)
         if (!uuid_equal(&exec->appends[i].partition_key, &exec->appends[0].partition_key))
             return (struct uuid){0};
     return exec->append_count > 0 ? exec->appends[0].partition_key : (struct uuid){0};
+}
+
+bool exec_add_condition(struct exec *exec, struct args *args, const struct eunless_args *eunless,
+                        const struct uuid *written, uint64_t label)
+{
+    struct exec_condition condition = {.partition_key = eunless->query.key,
+                                       .partition = eunless->query.partition,
+                                       .record_at = exec->condition_records.len};
+    rec_pack_condition(&exec->condition_records,
+                       &(struct rec_condition){.after = eunless->after,
+                                               .filter = buf_span(&eunless->query.filter),
+                                               .label = label});
+    condition.record_end = exec->condition_records.len;
+    BUF_PUSH(struct exec_condition, &exec->conditions, condition);
+    return is_spelled_right(args, &eunless->query, written);
 }
 
 static bool add_condition(struct exec *exec, struct args *args, const struct uuid *written,
@@ -82,17 +95,7 @@ static bool add_condition(struct exec *exec, struct args *args, const struct uui
     struct eunless_args eunless = {0};
     const bool parsed =
         args_eunless(args, exec->request->services->config->partition.count, size, &eunless) &&
-        is_spelled_right(args, &eunless.query, written);
-    if (parsed) {
-        struct exec_condition condition = {.partition_key = eunless.query.key,
-                                           .partition = eunless.query.partition,
-                                           .record_at = exec->condition_records.len};
-        rec_pack_condition(&exec->condition_records,
-                           &(struct rec_condition){.after = eunless.after,
-                                                   .filter = buf_span(&eunless.query.filter)});
-        condition.record_end = exec->condition_records.len;
-        BUF_PUSH(struct exec_condition, &exec->conditions, condition);
-    }
+        exec_add_condition(exec, args, &eunless, written, 0);
     buf_release(&eunless.query.filter);
     return parsed;
 }

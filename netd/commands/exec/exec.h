@@ -1,4 +1,4 @@
-/* An EXEC under way.
+/* An EXEC under way. ECOMMIT (../commit) fills the same struct from its arguments.
  *
  *   ../multi.c    MULTI, DISCARD, EXEC: one command after another
  *   watch.c       WATCH, UNWATCH, and the check of an EXEC that appends nothing
@@ -7,6 +7,7 @@
  *   keys.c        all three sorted by partition key, for the coordinator */
 #pragma once
 
+#include "netd/commands/args/query.h"
 #include "netd/commands/command.h"
 #include "netd/commands/groups/acks.h"
 
@@ -22,6 +23,12 @@ struct exec_append {
     uint64_t first_in_key;        /* ... and its first event among those of that key */
     uint64_t first_sequence;      /* once it is stored */
     bool (*write)(struct request *request, const struct msg_append_reply *reply);
+};
+
+/* A watched stream, or a guard of ECOMMIT. */
+struct exec_guard {
+    struct uuid partition_key;
+    size_t record_at, record_end; /* in guard_records */
 };
 
 /* One EUNLESS. */
@@ -52,11 +59,13 @@ struct exec {
     bool stepping;       /* a command that ends within its own start must not start the next one */
     /* The watched streams are checked, or the appends sent and answered. */
     void (*go_on)(struct exec *exec, enum exec_outcome outcome);
+    /* In place of that, if a bucket or the coordinator has failed the appends. */
+    void (*on_failure)(struct exec *exec, const struct msg *reply);
 
     struct exec_append *appends; /* one for each append command, in order */
     uint32_t append_count, next_append;
     struct buf conditions, condition_records; /* struct exec_condition; packed, in that order */
-    struct buf guards;                        /* where there is one key */
+    struct buf guards, guard_records;         /* the same of struct exec_guard */
     struct exec_keys keys;                    /* where it takes two phases */
     struct group_acks acks;
     bool stored;
@@ -69,12 +78,19 @@ struct exec {
 void watch_check(struct exec *exec);
 /* A WATCH with these arguments has failed before any bucket was asked. */
 void watch_refused(struct client *client, struct args keys);
+/* One for each watched stream. */
+void watch_add_guards(struct exec *exec);
 /* The transaction appends to a stream that a failed WATCH has named. */
 bool watch_lacks_a_stream(const struct exec *exec);
 
 /* --- appends.c --- */
 /* Packs the events of all appends into EXEC's own request. HANDLED_LATER: they can be sent. */
 enum handled exec_appends_prepare(struct exec *exec, struct buf *error);
+/* Its steps. Between the first two, one append packs its events into the request. */
+void exec_append_begin(struct exec *exec, const struct command *command);
+void exec_append_end(struct exec *exec);
+/* Chooses between one entry and two phases. Without appends, it only fills exec->keys. */
+enum handled exec_appends_plan(struct exec *exec);
 /* Ends with `go_on`, unless the client has left. */
 void exec_appends_send(struct exec *exec);
 /* Writes the reply of the next append command. */
@@ -91,6 +107,11 @@ static inline struct span exec_append_events(const struct exec *exec, uint32_t i
 /* --- conditions.c --- */
 /* After the appends are packed. HANDLED_DONE: the transaction is refused. */
 enum handled exec_conditions_prepare(struct exec *exec, struct buf *error);
+/* The partition key of all appends; nil unless there is exactly one. */
+struct uuid exec_written_key(const struct exec *exec);
+/* written: that key. label: as in the record. False: the error is in `args`. */
+bool exec_add_condition(struct exec *exec, struct args *args, const struct eunless_args *eunless,
+                        const struct uuid *written, uint64_t label);
 /* One of them has met a match, which the connection's next read must show. */
 void exec_conditions_failed(struct exec *exec, const struct msg_fail_reply *failure);
 static inline uint32_t exec_condition_count(const struct exec *exec)
@@ -103,15 +124,15 @@ static inline struct exec_condition *exec_condition_at(const struct exec *exec, 
 }
 
 /* --- keys.c --- */
-/* Appends, watched streams and conditions: there are no more partition keys than these. */
+/* Appends, guards and conditions: there are no more partition keys than these. */
 static inline uint32_t exec_member_count(const struct exec *exec)
 {
-    return exec->append_count + watches_count(&exec->transaction.watches) +
+    return exec->append_count + (uint32_t)BUF_COUNT(struct exec_guard, &exec->guards) +
            exec_condition_count(exec);
 }
 /* All of them have the same partition key. Sharing a partition isn't enough. */
 bool exec_has_one_key(const struct exec *exec);
-void exec_pack_guard(struct buf *out, const struct watched *stream);
+void exec_add_guard(struct exec *exec, const struct uuid *key, const struct rec_guard *guard);
 /* Fills exec->keys. */
 void exec_keys_pack(struct exec *exec);
 void exec_keys_release(struct exec_keys *keys);

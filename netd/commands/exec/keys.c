@@ -1,11 +1,11 @@
-/* Sorts a transaction's appends, watched streams and conditions by partition key. They aren't
+/* Sorts a transaction's appends, guards and conditions by partition key. They aren't
  * hashed: a client could choose keys that all have the same hash. */
 #include <stdlib.h>
 
 #include "common/assert.h"
 #include "netd/commands/exec/exec.h"
 
-/* An append, a watched stream or a condition. */
+/* An append, a guard or a condition. */
 struct member {
     struct uuid key;
     uint32_t number; /* in that order */
@@ -14,6 +14,7 @@ struct member {
 static struct member member_at(const struct exec *exec, uint32_t number);
 static int compare_members(const void *a, const void *b);
 static void add_append(struct exec *exec, struct exec_append *append, struct rec_prepared_key *key);
+static void add_guard(struct exec *exec, uint32_t index);
 static void add_condition(struct exec *exec, struct exec_condition *condition);
 static void set_views(struct exec_keys *keys);
 static struct span take(struct span *rest, size_t len);
@@ -29,18 +30,18 @@ bool exec_has_one_key(const struct exec *exec)
     return true;
 }
 
-void exec_pack_guard(struct buf *out, const struct watched *stream)
+void exec_add_guard(struct exec *exec, const struct uuid *key, const struct rec_guard *guard)
 {
-    rec_pack_guard(out, &(struct rec_guard){.stream = stream->name,
-                                            .length = stream->length,
-                                            .gone = stream->gone});
+    struct exec_guard added = {.partition_key = *key, .record_at = exec->guard_records.len};
+    rec_pack_guard(&exec->guard_records, guard);
+    added.record_end = exec->guard_records.len;
+    BUF_PUSH(struct exec_guard, &exec->guards, added);
 }
 
 /* The buffers move while they grow, so the keys' views have only their lengths until the end. */
 void exec_keys_pack(struct exec *exec)
 {
     struct exec_keys *keys = &exec->keys;
-    const struct watches *watches = &exec->transaction.watches;
     const uint32_t count = exec_member_count(exec);
     const uint32_t first_condition = count - exec_condition_count(exec);
     struct member *members = calloc(count, sizeof *members);
@@ -57,7 +58,7 @@ void exec_keys_pack(struct exec *exec)
             if (number < exec->append_count)
                 add_append(exec, &exec->appends[number], &key);
             else if (number < first_condition)
-                exec_pack_guard(&keys->guards, watches_at(watches, number - exec->append_count));
+                add_guard(exec, number - exec->append_count);
             else
                 add_condition(exec, exec_condition_at(exec, number - first_condition));
         }
@@ -85,11 +86,12 @@ static struct member member_at(const struct exec *exec, uint32_t number)
 {
     if (number < exec->append_count)
         return (struct member){exec->appends[number].partition_key, number};
-    const struct watches *watches = &exec->transaction.watches;
-    const uint32_t watched = number - exec->append_count;
-    if (watched < watches_count(watches))
-        return (struct member){watches_at(watches, watched)->key, number};
-    const uint32_t condition = watched - watches_count(watches);
+    const uint32_t guard = number - exec->append_count;
+    const uint32_t guard_count = (uint32_t)BUF_COUNT(struct exec_guard, &exec->guards);
+    if (guard < guard_count)
+        return (struct member){BUF_ITEMS(struct exec_guard, &exec->guards)[guard].partition_key,
+                               number};
+    const uint32_t condition = guard - guard_count;
     return (struct member){exec_condition_at(exec, condition)->partition_key, number};
 }
 
@@ -122,6 +124,13 @@ static void add_append(struct exec *exec, struct exec_append *append, struct rec
         trim.event = trim.event - append->first + append->first_in_key;
         rec_pack_deletion_ask(&keys->trims, &trim);
     }
+}
+
+static void add_guard(struct exec *exec, uint32_t index)
+{
+    const struct exec_guard *guard = BUF_ITEMS(struct exec_guard, &exec->guards) + index;
+    buf_append(&exec->keys.guards, exec->guard_records.ptr + guard->record_at,
+               guard->record_end - guard->record_at);
 }
 
 static void add_condition(struct exec *exec, struct exec_condition *condition)

@@ -141,6 +141,17 @@ enum handled cmd_unwatch(struct request *request, struct args *args)
     return HANDLED_DONE;
 }
 
+void watch_add_guards(struct exec *exec)
+{
+    const struct watches *watches = &exec->transaction.watches;
+    for (uint32_t i = 0; i < watches_count(watches); i++) {
+        const struct watched *stream = watches_at(watches, i);
+        exec_add_guard(exec, &stream->key,
+                       &(struct rec_guard){
+                           .stream = stream->name, .length = stream->length, .gone = stream->gone});
+    }
+}
+
 bool watch_lacks_a_stream(const struct exec *exec)
 {
     const struct watches *watches = &exec->transaction.watches;
@@ -170,7 +181,9 @@ void watch_check(struct exec *exec)
         lookup_last(&lookups[i], &key);
     }
     request->cancel = cancel;
-    request->linearizable = !exec_has_one_key(exec);
+    request->level = CONSISTENCY_LINEARIZABLE;
+    request->has_level =
+        !exec_has_one_key(exec) && client_consistency(request->replies->client) != CONSISTENCY_ANY;
     lookups_send(request, NULL, on_checked);
 }
 

@@ -14,6 +14,7 @@ struct ack_command {
 struct ack_id {
     struct group_place place;
     uint32_t command;
+    struct rec_group_ticket ticket; /* without a label, there is none */
 };
 
 static int compare_groups(const struct ack_command *a, const struct ack_command *b);
@@ -42,6 +43,18 @@ enum handled group_acks_add(struct group_acks *acks, const struct services *serv
         BUF_PUSH(struct ack_id, &acks->ids, id);
     }
     return HANDLED_LATER;
+}
+
+void group_acks_add_ticket(struct group_acks *acks, const struct key *key, struct span group,
+                           const struct rec_group_ticket *ticket)
+{
+    struct ack_command command = {.group = group};
+    const struct ack_id id = {.place = {(uint32_t)ticket->partition, ticket->number},
+                              .command = (uint32_t)BUF_COUNT(struct ack_command, &acks->commands),
+                              .ticket = *ticket};
+    key_print(key, &command.key);
+    BUF_PUSH(struct ack_command, &acks->commands, command);
+    BUF_PUSH(struct ack_id, &acks->ids, id);
 }
 
 bool group_acks_pack(struct group_acks *acks, struct request *request)
@@ -105,19 +118,23 @@ static void pack_sorted(struct group_acks *acks)
     struct ack_command *list = BUF_ITEMS(struct ack_command, &acks->commands);
     const struct ack_id *ids = BUF_ITEMS(struct ack_id, &acks->ids);
     size_t count = BUF_COUNT(struct ack_id, &acks->ids);
-    struct buf places = {0};
+    struct buf places = {0}, tickets = {0};
     for (size_t i = 0; i < count; i++) {
         struct ack_command *command = &list[ids[i].command];
         if (places.len == 0 || place_compare(&ids[i - 1].place, &ids[i].place) != 0) {
             place_pack(&places, ids[i].place);
             command->count++;
         }
+        if (ids[i].ticket.label != 0)
+            rec_pack_group_ticket(&tickets, &ids[i].ticket);
         if (i + 1 < count && compare_groups(command, &list[ids[i + 1].command]) == 0)
             continue;
         rec_pack_group_acks(&acks->packed, &(struct rec_group_acks){.key = buf_span(&command->key),
                                                                     .group = command->group,
-                                                                    .places = buf_span(&places)});
-        places.len = 0;
+                                                                    .places = buf_span(&places),
+                                                                    .tickets = buf_span(&tickets)});
+        places.len = tickets.len = 0;
     }
     buf_release(&places);
+    buf_release(&tickets);
 }

@@ -15,6 +15,9 @@ struct group_acks {
 /* Takes the arguments of an XACK, which must outlive `acks`. HANDLED_LATER: they are right. */
 enum handled group_acks_add(struct group_acks *acks, const struct services *services,
                             struct args *args);
+/* The same for an ACK of ECOMMIT. */
+void group_acks_add_ticket(struct group_acks *acks, const struct key *key, struct span group,
+                           const struct rec_group_ticket *ticket);
 /* Fills `packed` for the request's appends. False: they can't go together, and the error is
  * written. */
 bool group_acks_pack(struct group_acks *acks, struct request *request);

@@ -68,6 +68,7 @@ static enum handled start_pending(struct group_work *work, struct args *args)
         group_summarise(work);
         return HANDLED_LATER;
     }
+    work->wants_reasons = args_take_word(args, "REASONS");
     bool fits = args->left >= 3 && args->left <= 6;
     if (fits && args_take_word(args, "IDLE") && !args_integer(args, NULL, &idle_ms))
         return HANDLED_FAILED;
@@ -96,11 +97,13 @@ static void on_pending(struct group_work *work)
     resp_array(out, count);
     for (size_t i = 0; i < count; i++) {
         const struct found *found = BUF_ITEMS(struct found, &all) + i;
-        resp_array(out, 4);
+        resp_array(out, 4U + work->wants_reasons);
         group_write_id(out, &work->key, found->place);
         resp_bulk(out, found->pending.consumer);
         resp_number(out, found->pending.held ? (int64_t)found->pending.idle_ms : -1);
         resp_number(out, (int64_t)found->pending.deliveries);
+        if (work->wants_reasons)
+            resp_bulk(out, found->pending.reason);
     }
     buf_release(&all);
     group_end(work);
@@ -110,9 +113,15 @@ static void on_pending(struct group_work *work)
 
 static enum handled start_claim(struct group_work *work, struct args *args)
 {
-    if (!group_take_names(work, args) || !args_claimer(args, "XCLAIM", &work->req) ||
-        !args_claim(args, &work->key, &work->places, &work->req.flags))
+    if (!group_take_names(work, args) || !args_claimer(args, "XCLAIM", &work->req))
         return HANDLED_FAILED;
+    const enum handled handled = group_take_tickets(work, args);
+    if (handled != HANDLED_LATER)
+        return handled;
+    if (!args_claim(args, &work->key, &work->places, &work->req.flags))
+        return HANDLED_FAILED;
+    if (work->tickets.len > 0 && (work->req.flags & GROUP_JUST_IDS) == 0)
+        return command_refuse(work->request, "ERR", "a ticket can only be renewed: add JUSTID");
     if (!group_nodes_know(work))
         return HANDLED_DONE;
     work->claimed = write_claim;

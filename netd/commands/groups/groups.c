@@ -231,7 +231,11 @@ static bool is_complete(struct group_work *work)
 static enum handled start_ack(struct group_work *work, struct args *args)
 {
     work->req.op = GROUP_ACK;
-    if (!group_take_names(work, args) || !args_places(args, &work->key, &work->places))
+    const enum handled handled =
+        group_take_names(work, args) ? group_take_tickets(work, args) : HANDLED_FAILED;
+    if (handled != HANDLED_LATER)
+        return handled;
+    if (!args_places(args, &work->key, &work->places))
         return HANDLED_FAILED;
     if (!group_nodes_know(work))
         return HANDLED_DONE;
@@ -252,10 +256,12 @@ static enum handled start_nack(struct group_work *work, struct args *args)
 {
     work->req.op = GROUP_NACK;
     struct args ids;
-    if (!group_take_names(work, args) || !args_nack(args, &work->req, &ids) ||
-        !args_places(&ids, &work->key, &work->places))
+    if (!group_take_names(work, args) || !args_nack(args, &work->req, &ids))
         return HANDLED_FAILED;
-    const enum handled handled = check_format(work);
+    enum handled handled = group_take_tickets(work, &ids);
+    if (handled == HANDLED_LATER)
+        handled =
+            args_places(&ids, &work->key, &work->places) ? check_format(work) : HANDLED_FAILED;
     if (handled == HANDLED_LATER)
         group_ask_places(work, on_given_back);
     return handled;

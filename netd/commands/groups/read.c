@@ -9,6 +9,7 @@
 #include "bucketd/core/planted.h"
 #include "common/assert.h"
 #include "common/data_format.h"
+#include "netd/commands/append.h"
 #include "netd/commands/block.h"
 #include "netd/commands/groups/work.h"
 #include "netd/resp/entry.h"
@@ -32,7 +33,8 @@ struct gift {
 
 struct group_reading {
     uint64_t count, flags, token, idle_ms;
-    struct buf out; /* the keys that have an answer */
+    struct event_form form; /* FIELDS */
+    struct buf out;         /* the keys that have an answer */
     uint32_t found;
     struct buf gifts; /* struct gift */
     bool trusts_news, slept, delivered;
@@ -62,6 +64,7 @@ struct returning {
 
 static group_starter start;
 static bool take_sources(struct group_work *work, struct args *args);
+static enum handled take_fields(struct group_work *work, const struct xread_args *xread);
 static void begin_round(struct group_work *work, uint32_t first, uint32_t end);
 static void read_source(struct group_work *work);
 static uint32_t pick_bucket(const struct group_reading *reading, uint32_t count);
@@ -124,6 +127,9 @@ static enum handled start(struct group_work *work, struct args *args)
     if (xread.claims && !lookup_nodes_know(request, DATA_FORMAT_WORKERS))
         return HANDLED_DONE;
     reading->flags |= xread.claims ? GROUP_TAKE_IDLE : 0;
+    const enum handled handled = xread.form.count > 0 ? take_fields(work, &xread) : HANDLED_LATER;
+    if (handled != HANDLED_LATER)
+        return handled;
     reading->idle_ms = (uint64_t)xread.idle_ms;
     request->expires_ms = block_until(services, (uint64_t)xread.block_ms);
     request->blocks = xread.block;
@@ -160,6 +166,20 @@ static bool take_sources(struct group_work *work, struct args *args)
             return false;
     }
     return true;
+}
+
+/* The format rises now, so that the ECOMMIT of a ticket can't be refused for it. */
+static enum handled take_fields(struct group_work *work, const struct xread_args *xread)
+{
+    struct group_reading *reading = work->reading;
+    for (uint32_t i = 0; i < reading->source_count; i++) {
+        if (!reading->sources[i].is_new)
+            return command_refuse(work->request, "ERR", "FIELDS goes only with the ID >");
+    }
+    reading->form = xread->form;
+    reading->form.proto = (uint8_t)work->request->proto;
+    reading->flags |= GROUP_COUNTS;
+    return append_check_format(work->request, DATA_FORMAT_COMMITS);
 }
 
 /* --- a round --- */
@@ -303,9 +323,15 @@ static void on_events(struct group_work *work, const struct msg_group_reply *rep
     struct span idle_list = reply->idle;
     for (struct span list = reply->found; rec_next_stored_event(&list, &event) == ERR_OK;) {
         const size_t at = reading->out.len;
-        struct rec_group_idle idle;
+        struct rec_group_idle idle = {0};
+        const bool is_counted = rec_next_group_idle(&idle_list, &idle) == ERR_OK;
+        if (reading->form.count > 0) {
+            group_write_delivery(work, &reading->out, &reading->form, &event,
+                                 min_u64(idle.deliveries + 1, INT64_MAX));
+            continue;
+        }
         group_write_event(work, &reading->out, &event);
-        if (rec_next_group_idle(&idle_list, &idle) == ERR_OK)
+        if (is_counted)
             reply_entry_extend(&reading->out, at, idle.idle_ms, idle.deliveries);
     }
     /* An earlier question to this bucket that has failed was repeated by this one. */

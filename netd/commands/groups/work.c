@@ -1,6 +1,7 @@
 /* What all commands about consumer groups do: keep their arguments, ask buckets, word refusals. */
 #include "netd/commands/groups/work.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -13,6 +14,8 @@
 
 static struct group_work *work_new(const struct args *args);
 static void cancel(struct request *request);
+static int compare_tickets(const void *a, const void *b);
+static void note_delivered(struct group_work *work, const struct rec_stored_event *event);
 static void pack_places(struct group_work *work, struct buf *chunks);
 static void send_all(struct group_work *work, group_step *answered);
 static void on_answer(struct call *call, const struct msg *reply);
@@ -62,6 +65,7 @@ void group_free(struct group_work *work)
     buf_release(&work->key_text);
     buf_release(&work->places);
     buf_release(&work->packed);
+    buf_release(&work->tickets);
     buf_release(&work->entries);
     free(work);
 }
@@ -94,6 +98,37 @@ void group_set_key(struct group_work *work, const struct key *key)
     work->key_text.len = 0;
     key_print(key, &work->key_text);
     work->req.key = buf_span(&work->key_text);
+}
+
+enum handled group_take_tickets(struct group_work *work, struct args *args)
+{
+    struct rec_group_ticket tickets[GROUP_EVENTS_MAX];
+    size_t count = 0;
+    for (; args_is_ticket(args) && count < GROUP_EVENTS_MAX; count++) {
+        struct rec_group_ticket *ticket = &tickets[count];
+        if (!args_ticket(args, &work->key, ticket))
+            return HANDLED_FAILED;
+        BUF_PUSH(struct group_place, &work->places,
+                 ((struct group_place){(uint32_t)ticket->partition, ticket->number}));
+    }
+    if (count == 0)
+        return HANDLED_LATER;
+    if (args_is_ticket(args) || args_is_entry_id(args)) {
+        buf_printf(args->error, "expected either ids, or at most %u tickets", GROUP_EVENTS_MAX);
+        return HANDLED_FAILED;
+    }
+    qsort(tickets, count, sizeof *tickets, compare_tickets);
+    for (size_t i = 0; i < count; i++)
+        rec_pack_group_ticket(&work->tickets, &tickets[i]);
+    work->req.tickets = buf_span(&work->tickets);
+    return lookup_demand_upgrade(work->request, DATA_FORMAT_COMMITS);
+}
+
+static int compare_tickets(const void *a, const void *b)
+{
+    const struct rec_group_ticket *x = a, *y = b;
+    return place_compare(&(struct group_place){(uint32_t)x->partition, x->number},
+                         &(struct group_place){(uint32_t)y->partition, y->number});
 }
 
 enum data_format group_format(const struct key *key)
@@ -303,11 +338,34 @@ void group_write_id(struct buf *out, const struct key *key, struct group_place p
 void group_write_event(struct group_work *work, struct buf *out,
                        const struct rec_stored_event *event)
 {
-    struct services *services = work->request->services;
     if (work->key.kind == KEY_OF_GROUPS)
         reply_entry_among_all(out, event);
     else
         reply_entry(out, work->key.kind == KEY_PARTITION, event);
+    note_delivered(work, event);
+}
+
+void group_write_delivery(struct group_work *work, struct buf *out, const struct event_form *form,
+                          const struct rec_stored_event *event, uint64_t deliveries)
+{
+    struct entry_id id = {work->key.kind == KEY_STREAM ? event->version : event->sequence, 1};
+    char ticket[64];
+    if (work->key.kind == KEY_OF_GROUPS)
+        id = (struct entry_id){event->partition, event->sequence + 1};
+    (void)snprintf(ticket, sizeof ticket, "%lu-%lu@%lx", id.number, id.sub, work->req.token);
+    resp_array(out, 3);
+    resp_bulk_str(out, ticket);
+    resp_number(out, (int64_t)deliveries);
+    struct rec_stored_event named = *event; /* buckets leave out the name that the key has */
+    if (work->key.kind == KEY_STREAM)
+        named.stream = work->key.name;
+    reply_event(out, form, &named);
+    note_delivered(work, event);
+}
+
+static void note_delivered(struct group_work *work, const struct rec_stored_event *event)
+{
+    struct services *services = work->request->services;
     services->stats.events_read++;
     if (config_has_others(services->config))
         session_saw(&work->request->replies->client->session, (uint32_t)event->partition,

@@ -22,6 +22,8 @@ struct group_work {
     struct msg_group_req req; /* what they are asked */
     struct buf places;        /* struct group_place: the events that it is about */
     struct buf packed;        /* places or a config, as they travel */
+    struct buf tickets;       /* as they travel */
+    bool wants_reasons;       /* XPENDING's */
     group_step *answered;     /* all buckets that were asked have */
 
     /* Claims: */
@@ -51,6 +53,9 @@ void group_free(struct group_work *work);
 /* Takes a key and a group's name. */
 bool group_take_names(struct group_work *work, struct args *args);
 void group_set_key(struct group_work *work, const struct key *key);
+/* Takes tickets as long as there are any, and adds their events to work->places. Ids may not follow
+ * them. HANDLED_LATER: they are right, or there is none. */
+enum handled group_take_tickets(struct group_work *work, struct args *args);
 /* False, and -TRYAGAIN is written: some node runs a version without groups of this key. */
 bool group_nodes_know(const struct group_work *work);
 /* The data format that a group of this key needs. */
@@ -83,6 +88,10 @@ void group_write_id(struct buf *out, const struct key *key, struct group_place p
 /* Writes an event as an entry. From now on the client's other reads find it, too. */
 void group_write_event(struct group_work *work, struct buf *out,
                        const struct rec_stored_event *event);
+
+/* The same as [ticket, deliveries, fields]. The ticket has the token of work->req. */
+void group_write_delivery(struct group_work *work, struct buf *out, const struct event_form *form,
+                          const struct rec_stored_event *event, uint64_t deliveries);
 
 /* --- claims.c --- */
 /* Gives req.consumer again what it holds, from a place on and work->wanted events at most: fills

@@ -9,6 +9,9 @@
 #include "proto/filter.h"
 
 static enum handled start(struct request *request, const struct ordered_args *asked);
+static enum handled admit_projecting(struct request *request, struct args *args,
+                                     struct ordered_args *asked);
+static bool may_see_deletions(const struct request *request, const struct key *key);
 
 enum handled ordered_admit(struct request *request, const struct key *key)
 {
@@ -77,7 +80,7 @@ enum handled ordered_xread(struct request *request, struct args *args,
 enum handled ordered_escan(struct request *request, struct args *args)
 {
     struct ordered_args asked = {.reply = ORDERED_ESCAN};
-    struct scan_args options = {.form = request->lookup.form};
+    struct scan_args options = {.is_ordered = true, .form = request->lookup.form};
     enum handled handled = HANDLED_FAILED;
     options.form.kind = FORM_ORDER_MAP;
     if (args_ordered_key(args, &asked.key) && args_position_range(args, &asked.range) &&
@@ -87,8 +90,11 @@ enum handled ordered_escan(struct request *request, struct args *args)
         asked.form = options.form;
         asked.block = options.block && !asked.range.reverse;
         asked.block_ms = options.block_ms;
-        handled = start(request, &asked);
+        asked.projecting = options.projecting;
+        handled = admit_projecting(request, args, &asked);
     }
+    if (handled == HANDLED_LATER)
+        handled = start(request, &asked);
     buf_release(&options.filter);
     return handled;
 }
@@ -101,4 +107,33 @@ static enum handled start(struct request *request, const struct ordered_args *as
     if (handled == HANDLED_LATER)
         ordered_read_start(request, asked);
     return handled;
+}
+
+static enum handled admit_projecting(struct request *request, struct args *args,
+                                     struct ordered_args *asked)
+{
+    const struct projecting_args *options = &asked->projecting;
+    if (asked->range.reverse && (options->has_checkpoint || options->wants_deletions ||
+                                 options->wants_whole || options->reader.len > 0))
+        return args_fail(args, "AFTER, DELETIONS, WHOLE and READER only read forwards"),
+               HANDLED_FAILED;
+    if (options->wants_deletions && !may_see_deletions(request, &asked->key))
+        return command_refuse(request, "NOPERM",
+                              "DELETIONS on this key shows those of all streams: it needs the "
+                              "permission to read $deletions-* or $all");
+    if (!options->has_checkpoint)
+        return HANDLED_LATER;
+    if (asked->range.from != 0)
+        return args_fail(args, "AFTER says where the range begins: expected - as its start"),
+               HANDLED_FAILED;
+    asked->range.from = min_u64(options->checkpoint.position + 1, POSITION_MAX);
+    return append_check_format(request, DATA_FORMAT_COMMITS);
+}
+
+/* An erased event has lost its type and tags. */
+static bool may_see_deletions(const struct request *request, const struct key *key)
+{
+    const struct user *user = request->replies->client->account;
+    return key_is_category(key) || rights_show(request, span_str("$all"), KEY_READ) ||
+           user_may_pattern(user, span_str("$deletions-*"), KEY_READ);
 }

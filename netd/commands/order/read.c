@@ -9,6 +9,9 @@
 
 #include "common/assert.h"
 #include "netd/commands/block.h"
+#include "netd/commands/order/checkpoints.h"
+#include "netd/order/boundaries.h"
+#include "netd/order/deletions.h"
 #include "netd/order/filters.h"
 #include "netd/order/reader.h"
 
@@ -16,6 +19,8 @@
 #define GATHER_MS_MAX 1000U
 /* A read of more events always waits for a place (netd/order/places.h), unless it may block. */
 #define SHORT_COUNT_MAX 64U
+/* With WHOLE, a page takes at most so many further events. */
+#define WHOLE_MORE_MAX 1000U
 #define OMIT_ALL                                                                                   \
     (PART_PARTITION_KEY | PART_TRANSACTION_ID | PART_STREAM | PART_METADATA | PART_PAYLOAD |       \
      PART_TAGS)
@@ -35,11 +40,24 @@ struct ordered_read {
     uint64_t counted;        /* its events that aren't written yet */
     bool is_answered;
     uint64_t charged; /* among the memory of blocked reads */
+
+    /* For asked.projecting: */
+    struct deletion_merge *deletions; /* it reads through `reader`; NULL: none */
+    struct buf rows;                  /* struct page_row, for each event in `body` */
+    uint64_t page_count;              /* what the client has asked for, once `count` was raised */
+    uint64_t cut_at; /* the position of the first event that was taken back; 0: none */
+    struct buf name;
+    uint64_t oldest_ms; /* as in named_reader */
 };
 
 static void on_turn(struct request *request);
 static void on_wake(void *ctx);
 static void find_end(struct ordered_read *read);
+static void check_checkpoint(struct ordered_read *read);
+static void on_lineage(struct call *call, const struct msg *reply);
+static void take(struct ordered_read *read, const struct rec_stored_event *event);
+static void follow(struct ordered_read *read);
+static bool awaits_boundary(struct ordered_read *read);
 static void gather(struct ordered_read *read);
 static void on_pending(struct ordered_read *read);
 static void on_end(struct ordered_read *read);
@@ -53,6 +71,21 @@ static void fail(struct ordered_read *read);
 static void finish(struct ordered_read *read);
 static void release(struct request *request);
 
+/* The reader whose step was the last one. */
+static struct order_reader *lowest(struct ordered_read *read)
+{
+    return read->deletions != NULL ? read->deletions->lowest : &read->reader;
+}
+
+/* Where the next page begins. */
+static uint64_t next_position(const struct ordered_read *read)
+{
+    if (read->cut_at != 0)
+        return read->cut_at;
+    return read->deletions != NULL ? deletion_merge_from(read->deletions)
+                                   : reader_from(&read->reader);
+}
+
 void ordered_read_start(struct request *request, const struct ordered_args *asked)
 {
     struct services *services = request->services;
@@ -61,17 +94,25 @@ void ordered_read_start(struct request *request, const struct ordered_args *aske
     read->request = request;
     read->asked = *asked;
     read->step = asked->after_end ? find_end : gather;
+    const struct projecting_args *projecting = &asked->projecting;
+    const uint64_t needed = (projecting->wants_whole ? PART_TRANSACTION_ID : 0) |
+                            (projecting->wants_deletions ? PART_STREAM | PART_PARTITION_KEY : 0);
+    if (projecting->has_checkpoint)
+        read->step = check_checkpoint;
     read->filters = order_filters_new(&asked->key, asked->filter);
     request_keep(request, order_filters_bytes(&read->filters));
     reader_init(&read->reader, &services->order,
                 &(struct reader_config){
                     .range = asked->range,
                     .filters = {read->filters.list[0], read->filters.list[1]},
-                    .omit = reply_omits(&asked->form),
+                    .omit = reply_omits(&asked->form) & ~needed,
                     .consistency = client_consistency(request->replies->client),
                     .wake = on_wake,
                     .ctx = read,
                 });
+    if (projecting->wants_deletions && read->filters.list[0] != NULL) /* `$all` has them anyway */
+        read->deletions = deletion_merge_new(&read->reader, asked->range, &asked->key);
+    buf_append_span(&read->name, projecting->reader);
     buf_append_span(&request->bytes, asked->key.text);
     request->ordered = read;
     request->cancel = release;
@@ -131,6 +172,27 @@ static void find_end(struct ordered_read *read)
         answer(read, false);
 }
 
+static void check_checkpoint(struct ordered_read *read)
+{
+    if (read->request->services->lineage.len == 0) {
+        checkpoints_ask_lineage(read->request, on_lineage);
+    } else if (checkpoints_accept(read->request, read->asked.projecting.checkpoint)) {
+        read->step = gather;
+        gather(read);
+    } else {
+        finish(read);
+    }
+}
+
+static void on_lineage(struct call *call, const struct msg *reply)
+{
+    struct request *request = (struct request *)((char *)call - offsetof(struct request, call));
+    if (checkpoints_take_lineage(request, reply))
+        order_wake(&request->services->order, &request->ordered->reader.alarm);
+    else
+        finish(request->ordered);
+}
+
 /* --- gathering --- */
 
 /* What may be held of the reply: less, the more is held for others. */
@@ -138,7 +200,8 @@ static uint64_t body_bytes_max(const struct ordered_read *read)
 {
     const struct request *request = read->request;
     const struct services *services = request->services;
-    return client_share(request->replies->client,
+    return (read->page_count > 0 ? 2 : 1) *
+           client_share(request->replies->client,
                         min_u64(services->config->network.reply_bytes,
                                 2 * history_share_bytes(&services->order.base)));
 }
@@ -160,13 +223,12 @@ static void gather(struct ordered_read *read)
     enum order_step step = ORDER_READY;
     while (read->found < asked->count || looks_on) {
         const struct rec_stored_event *event;
-        step =
-            reader_peek(reader, min_u64(asked->count - read->found, UINT32_MAX) + looks_on, &event);
+        const uint64_t wanted = min_u64(asked->count - read->found, UINT32_MAX) + looks_on;
+        step = read->deletions != NULL ? deletion_merge_peek(read->deletions, wanted, &event)
+                                       : reader_peek(reader, wanted, &event);
         if (step != ORDER_READY || read->found == asked->count || read->body.len >= bytes_max)
             break;
-        reply_event(&read->body, &asked->form, event);
-        reader_pop(reader);
-        read->found++;
+        take(read, event);
     }
     if (step == ORDER_END) {
         on_end(read);
@@ -183,10 +245,26 @@ static void gather(struct ordered_read *read)
     }
 }
 
+static void take(struct ordered_read *read, const struct rec_stored_event *event)
+{
+    if (read->found++ == 0)
+        read->oldest_ms =
+            event->position != 0 ? event->position / POSITIONS_PER_MS : event->timestamp_ms;
+    if (read->asked.projecting.wants_whole)
+        BUF_PUSH(struct page_row, &read->rows,
+                 ((struct page_row){event->transaction_id, event->transaction_events,
+                                    stored_event_position(event), read->body.len}));
+    reply_event(&read->body, &read->asked.form, event);
+    if (read->deletions != NULL)
+        deletion_merge_pop(read->deletions);
+    else
+        reader_pop(&read->reader);
+}
+
 /* The reader waits, or has failed. A client that can go on from a part of the reply gets that. */
 static void on_pending(struct ordered_read *read)
 {
-    struct order_reader *reader = &read->reader;
+    struct order_reader *reader = lowest(read);
     const struct ordered_args *asked = &read->asked;
     const bool has_failed = reader->waiter.failure.err != ERR_OK;
     const bool has_moved = asked->reply == ORDERED_ESCAN && !asked->block &&
@@ -204,7 +282,7 @@ static void on_pending(struct ordered_read *read)
 /* Of the range, or of the store. */
 static void on_end(struct ordered_read *read)
 {
-    struct order_reader *reader = &read->reader;
+    struct order_reader *reader = lowest(read);
     const struct order_range *left = &reader->config.range;
     if (read->found > 0 || !read->asked.block || (!left->reverse && left->from > left->to)) {
         answer(read, false);
@@ -226,7 +304,17 @@ static void begin_blocking(struct ordered_read *read)
     read->charged = bytes;
     hubs_charge(request->services->hubs, (int64_t)bytes);
     block_enter(request, on_expired);
-    reader_follow(&read->reader);
+    follow(read);
+}
+
+static void follow(struct ordered_read *read)
+{
+    struct request *request = read->request;
+    if (!read->reader.follows) {
+        reader_follow(&read->reader);
+        if (read->deletions != NULL)
+            reader_follow(&read->deletions->log);
+    }
     read->step = gather;
     order_wake(&request->services->order, &read->reader.alarm);
 }
@@ -234,7 +322,40 @@ static void begin_blocking(struct ordered_read *read)
 static void on_expired(struct request *request)
 {
     struct ordered_read *read = request->ordered;
-    answer(read, !reader_is_caught_up(&read->reader));
+    answer(read, !reader_is_caught_up(lowest(read)));
+}
+
+/* Takes back the events behind the last boundary between transactions. If there is none, the read
+ * goes on for one, within its limits; after those, transactions count as far as they were seen. */
+static bool awaits_boundary(struct ordered_read *read)
+{
+    const struct page_row *rows = BUF_ITEMS(struct page_row, &read->rows);
+    const uint64_t now_ms = services_now_ms(read->request->services);
+    const uint64_t wanted = read->page_count > 0 ? read->page_count : read->found;
+    uint64_t kept = boundaries_find(rows, read->found, wanted, true);
+    const bool may_go_on =
+        lowest(read)->waiter.failure.err == ERR_OK && next_position(read) <= read->asked.range.to;
+    if (kept == 0 && may_go_on && read->page_count == 0) {
+        read->page_count = read->asked.count;
+        read->asked.count = read->found + WHOLE_MORE_MAX;
+        read->late_ms = now_ms + GATHER_MS_MAX;
+        block_end(read->request);
+        follow(read);
+        return true;
+    }
+    if (kept == 0 && may_go_on && now_ms < read->late_ms && read->found < read->asked.count &&
+        read->body.len < body_bytes_max(read)) {
+        reader_alarm(&read->reader);
+        return true;
+    }
+    if (kept == 0)
+        kept = boundaries_find(rows, read->found, wanted, false);
+    if (kept < read->found) {
+        read->cut_at = rows[kept].position;
+        read->body.len = rows[kept].offset;
+        read->found = kept;
+    }
+    return false;
 }
 
 /* --- replies --- */
@@ -242,10 +363,19 @@ static void on_expired(struct request *request)
 static void answer(struct ordered_read *read, bool has_more)
 {
     struct request *request = read->request;
+    if (read->rows.len > 0 && awaits_boundary(read))
+        return;
+    if (read->name.len > 0)
+        activity_note_reader(
+            &request->services->activity,
+            &(struct rec_named_reader){.name = buf_span(&read->name),
+                                       .checkpoint = max_u64(read->asked.range.from, 1) - 1,
+                                       .oldest_ms = read->oldest_ms,
+                                       .seen_ms = services_time_ms(request->services)});
     struct buf *out = request_out(request);
     const enum ordered_reply reply = read->asked.reply;
     if (reply == ORDERED_ESCAN) {
-        write_scan_head(read, out, has_more);
+        write_scan_head(read, out, has_more || read->cut_at != 0);
     } else if (read->found == 0 && (reply == ORDERED_XREAD || has_more)) {
         resp_null_array(out, request->proto);
     } else {
@@ -265,11 +395,14 @@ static void write_scan_head(const struct ordered_read *read, struct buf *out, bo
 {
     const int proto = read->request->proto;
     const struct order_range *left = &read->reader.config.range;
-    reply_scan_place(out, proto, has_more, "next");
+    const bool has_checkpoint = read->asked.projecting.has_checkpoint;
+    reply_scan_begin(out, proto, 3U + has_checkpoint, has_more, "next");
     if (left->reverse && !has_more)
         resp_null(out, proto);
     else
-        reply_position(out, reader_from(&read->reader));
+        reply_position(out, next_position(read));
+    if (has_checkpoint)
+        checkpoints_write(read->request, out, next_position(read) - 1);
     reply_scan_events(out, proto, read->found);
 }
 
@@ -329,7 +462,7 @@ static void write_rest(struct ordered_read *read)
 
 static void fail(struct ordered_read *read)
 {
-    const struct order_failure *failure = &read->reader.waiter.failure;
+    const struct order_failure *failure = &lowest(read)->waiter.failure;
     request_error(read->request, err_code(failure->err), span_str(failure->text));
     finish(read);
 }
@@ -348,7 +481,11 @@ static void release(struct request *request)
     block_end(request);
     hubs_charge(request->services->hubs, -(int64_t)read->charged);
     places_leave(&request->services->order.places, &read->place, read->is_answered);
+    router_cancel(request->services->router, &request->call);
+    deletion_merge_free(read->deletions);
     reader_release(&read->reader);
+    buf_release(&read->rows);
+    buf_release(&read->name);
     order_filters_release(&read->filters);
     request_keep_nothing(request);
     buf_release(&read->body);

@@ -18,6 +18,7 @@ struct ordered_args {
     struct order_range range;
     bool after_end; /* the range begins behind the end of the store */
     uint64_t count;
+    struct projecting_args projecting;
     struct event_form form;
     bool block;        /* wait for an event if there is none ... */
     uint64_t block_ms; /* ... so long; 0: as long as it takes */

@@ -13,8 +13,9 @@
 #define PLANT_SEEDS 100U
 
 static const char *const plant_names[] = {
-    "dollar-too-early", "first-guard-dropped", "delivery-forgotten", "schedule-early",
-    "delay-forgotten",  "schedule-not-loaded", "schedule-twice",     "pending-not-needed"};
+    "dollar-too-early",   "first-guard-dropped", "delivery-forgotten", "schedule-early",
+    "delay-forgotten",    "schedule-not-loaded", "schedule-twice",     "pending-not-needed",
+    "any-request-is-own", "always-intact",       "any-ticket-holds",   "conflict-before-repeat"};
 #define PLANTS (sizeof plant_names / sizeof *plant_names)
 
 struct command_line {

@@ -399,7 +399,9 @@ static void begin_workers(struct world *world)
 {
     begin(world, deadlines_keep, (uint32_t)prng_range(&world->prng, 1, 3));
     begin(world, queues_produce, (uint32_t)prng_range(&world->prng, 1, 2));
+    begin(world, commits_submit, (uint32_t)prng_range(&world->prng, 2, 3));
     world->writers = world->actors;
+    begin(world, commits_project, 1);
     begin(world, queues_consume, (uint32_t)prng_range(&world->prng, 2, 4));
 }
 

@@ -12,7 +12,7 @@
  *   actor.c    a client: it sends commands and waits for replies, on a fiber
  *   roles.c    what clients do, and what they expect
  *   crowds.c   the clients of an overload
- *   deadlines.c, queues.c  the clients of --workers, with their oracles
+ *   commits.c, deadlines.c, queues.c  the clients of --workers, with their oracles
  *   oracle.c   all events that were sent and seen
  *   main.c     the command line
  *
@@ -150,7 +150,8 @@ struct world {
     struct machine machines[ORACLE_NODES_MAX];
     struct path paths[ORACLE_NODES_MAX][ORACLE_NODES_MAX];
     struct oracle oracle;
-    struct buf jobs; /* of queues.c */
+    struct buf jobs;      /* of queues.c */
+    struct buf transfers; /* of commits.c */
     enum phase phase;
     uint64_t judged_since_ns;              /* probes must make progress; 0: they needn't now */
     uint64_t delivered_ns;                 /* when a consumer last got events */

@@ -30,6 +30,7 @@ static void teardown(void)
     one_client_release(&client);
     buf_release(&services.error);
     buf_release(&services.entry);
+    buf_release(&services.extensions);
     config_release(&config);
 }
 

@@ -53,6 +53,7 @@ static void teardown(void)
     router_free(services.router);
     buf_release(&services.error);
     buf_release(&services.entry);
+    buf_release(&services.extensions);
     buf_release(&outbox);
     config_release(&config);
     uv_loop_close(&loop);

@@ -144,14 +144,15 @@ START_TEST(what_a_form_omits)
                 PART_PARTITION_KEY | PART_TRANSACTION_ID | PART_STREAM);
     check_omits(&(struct event_form){.kind = FORM_PARTITION_ENTRY}, PART_TRANSACTION_ID);
     for (uint8_t field = 0; field < EVENT_FIELD_COUNT; field++) {
-        const uint64_t needed = field == EVENT_FIELD_partition_key
-                                    ? PART_PARTITION_KEY | PART_STREAM
-                                : field == EVENT_FIELD_transaction_id ? PART_TRANSACTION_ID
-                                : field == EVENT_FIELD_stream_id      ? PART_STREAM
-                                : field == EVENT_FIELD_metadata       ? PART_METADATA
-                                : field == EVENT_FIELD_payload        ? PART_PAYLOAD
-                                : field == EVENT_FIELD_tags           ? PART_TAGS
-                                                                      : 0;
+        const uint64_t needed =
+            field == EVENT_FIELD_partition_key || field == EVENT_FIELD_stream_name
+                ? PART_PARTITION_KEY | PART_STREAM
+            : field == EVENT_FIELD_transaction_id ? PART_TRANSACTION_ID
+            : field == EVENT_FIELD_stream_id      ? PART_STREAM
+            : field == EVENT_FIELD_metadata       ? PART_METADATA
+            : field == EVENT_FIELD_payload        ? PART_PAYLOAD
+            : field == EVENT_FIELD_tags           ? PART_TAGS
+                                                  : 0;
         check_omits(&(struct event_form){.kind = FORM_FIELDS,
                                          .proto = 3,
                                          .count = 2,

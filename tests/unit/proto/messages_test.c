@@ -210,7 +210,7 @@ START_TEST(a_record_keeps_all_its_fields)
     rec_pack_guard(&out, &(struct rec_guard){0});
     struct cursor cursor = cursor_of(buf_span(&out));
     ck_assert_int_eq(cursor_array(&cursor, &count), ERR_OK);
-    ck_assert_uint_eq(count, 3);
+    ck_assert_uint_eq(count, 6);
     buf_release(&out);
 }
 END_TEST

@@ -1,0 +1,87 @@
+/* Guards: what a transaction demands of streams that it needn't write (enum guard_kind). */
+#include "bucketd/core/write/write.h"
+
+static enum err judge(struct events *events, const struct msg_append_req *req,
+                      const struct rec_guard *guard, struct msg_fail_reply *refusal);
+static bool is_intact(const struct events *events, const struct msg_append_req *req,
+                      const struct rec_guard *guard);
+static void refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
+                   struct msg_fail_reply *refusal);
+
+bool guards_check(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
+    struct span list = req->guards;
+    if (PLANTED(events->config, PLANT_GUARDS_ON_COMMITTED) &&
+        commit_partition(&events->partitions, req->partition)->watermark <
+            wal_next_seq(events->wal, (uint32_t)req->partition))
+        return true;
+    while (list.len > 0) {
+        struct rec_guard guard;
+        if (rec_next_guard(&list, &guard) != ERR_OK || guard.kind > GUARD_COMMAND) {
+            request_fail(events->env, link, req->req_id, ERR_INVALID,
+                         "the list of guards is malformed");
+            return false;
+        }
+        struct msg_fail_reply refusal = {.req_id = req->req_id, .label = guard.label};
+        refusal.error = judge(events, req, &guard, &refusal);
+        if (refusal.error != ERR_OK) {
+            refuse(events, link, req, &refusal);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Adds what it has found to the refusal. */
+static enum err judge(struct events *events, const struct msg_append_req *req,
+                      const struct rec_guard *guard, struct msg_fail_reply *refusal)
+{
+    if (guard->kind == GUARD_COMMAND)
+        return duplicates_find_command(events, guard, &refusal->position);
+    if (guard->kind == GUARD_INTACT || guard->kind == GUARD_KEY_INTACT)
+        return is_intact(events, req, guard) ? ERR_OK : ERR_CHANGED;
+    struct stream_ends ends;
+    const enum err err =
+        versions_ends(events, (uint32_t)req->partition, &req->partition_key, guard->stream, &ends);
+    if (err != ERR_OK)
+        return err == ERR_AGAIN ? ERR_AGAIN : ERR_READ;
+    const bool is_empty = ends.first == ends.next;
+    bool holds = guard->kind == GUARD_EMPTY ? is_empty : guard->length == ends.next;
+    if (guard->kind == GUARD_WATCH)
+        holds = holds && guard->gone == (ends.next > 0 && is_empty);
+    refusal->length = is_empty ? 0 : ends.next;
+    return holds ? ERR_OK : ERR_CHANGED;
+}
+
+/* A token beyond the log's end is of another partition or store. An erasure there was cut. */
+static bool is_intact(const struct events *events, const struct msg_append_req *req,
+                      const struct rec_guard *guard)
+{
+    const uint32_t partition = (uint32_t)req->partition;
+    const uint64_t end = wal_next_seq(events->wal, partition);
+    const struct span key = span_of(req->partition_key.bytes, sizeof req->partition_key);
+    if (guard->length >= end)
+        return guard->length == end;
+    return last_erasures_find(&events->deletions->last, partition,
+                              guard->kind == GUARD_INTACT ? guard->stream : key) <= guard->length ||
+           PLANTED(events->config, PLANT_ALWAYS_INTACT);
+}
+
+static void refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
+                   struct msg_fail_reply *refusal)
+{
+    const enum err err = (enum err)refusal->error;
+    if (append_must_wait(events, err))
+        return;
+    if (err == ERR_READ) {
+        request_fail(events->env, link, req->req_id, ERR_READ,
+                     "can't read the stream's version: stored data is corrupt");
+        return;
+    }
+    events->counts.conflicts += err == ERR_CHANGED;
+    refusal->text = span_str(err_text(err));
+    /* Without a label, netd would take a watermark for the sign of a condition. */
+    if (refusal->label != 0 || err == ERR_REPEAT)
+        refusal->watermark = wal_next_seq(events->wal, (uint32_t)req->partition);
+    checks_refuse(events, link, refusal, true);
+}

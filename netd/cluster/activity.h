@@ -1,0 +1,41 @@
+/* What applications do in the whole cluster, for monitoring: their traffic, and how far their named
+ * readers are. Each node measures its own clients, and tells the others with its heartbeats.
+ * Nothing of it is stored, and nothing decides by it. Pure. */
+#pragma once
+
+#include "common/histogram.h"
+#include "common/limits.h"
+#include "netd/peers/peers.h"
+
+/* A reader that has stopped is shown for so long. */
+#define READER_KEPT_MS (24ULL * 3600 * 1000)
+
+/* Since netd's start. */
+struct traffic_counts {
+    uint64_t appended, read, pushed;
+    struct histogram append_times;
+};
+
+/* Zeroed is empty. */
+struct activity {
+    struct known_reader {
+        struct rec_named_reader record; /* its name has only a length */
+        uint8_t name[READER_NAME_LEN_MAX];
+    } readers[READERS_MAX];
+    uint32_t reader_count;
+
+    struct traffic_counts counted;
+    uint64_t counted_ms; /* loop time */
+    struct rec_traffic traffic;
+};
+
+/* Unless a later read of it is known. If there is no room, the one that was seen least lately goes.
+ */
+void activity_note_reader(struct activity *activity, const struct rec_named_reader *reader);
+bool activity_is_due(const struct activity *activity, uint64_t now_ms);
+/* When it is due. peers: NULL on a single node. time_ms: Unix time. */
+void activity_tick(struct activity *activity, struct peers *peers,
+                   const struct traffic_counts *counts, uint64_t now_ms, uint64_t time_ms);
+/* Lines for stats_reply, of all nodes together. */
+void activity_print(const struct activity *activity, const struct peers *peers, uint64_t time_ms,
+                    struct buf *out);

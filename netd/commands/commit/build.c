@@ -1,0 +1,215 @@
+/* Fills a commit's EXEC from its clauses, and gives its events their ids (commit.h). */
+#include <stdio.h>
+#include <stdlib.h>
+#include <xxhash.h>
+
+#include "common/assert.h"
+#include "netd/commands/append.h"
+#include "netd/commands/commit/commit.h"
+
+/* No IDEMPOTENCY_KEY gets this index, so none has the id of a command. */
+#define COMMAND_INDEX UINT32_MAX
+/* EVENT stream type payload */
+#define EVENT_ARGUMENTS_MIN 4U
+
+struct build {
+    struct commit *commit;
+    struct commit_parser parser;
+    struct args *args;
+    bool lacks_record; /* there is a command, and no event has recorded it yet */
+    bool has_conditions;
+};
+
+static void take_command(struct build *build);
+static enum handled add_clause(struct build *build);
+static enum handled add_event(struct build *build, struct append_args *event);
+static bool find_older_id(const struct append_args *event, struct span request_id,
+                          const char *digits, struct uuid *ret_id);
+static bool is_complete(const struct build *build);
+static bool add_conditions(struct build *build, struct args clauses);
+static const char *denied_command(const struct build *build);
+static enum handled admit(struct commit *commit);
+
+enum handled commit_build(struct commit *commit, struct args *args)
+{
+    struct exec *exec = &commit->exec;
+    struct build build = {.commit = commit,
+                          .parser.partition_count =
+                              exec->request->services->config->partition.count,
+                          .args = args};
+    if (!args_commit_head(args, &build.parser))
+        return HANDLED_FAILED;
+    exec->appends = malloc((1 + (args->left / EVENT_ARGUMENTS_MIN)) * sizeof *exec->appends);
+    ASSERT(exec->appends != NULL);
+    if (build.parser.command_id.len > 0)
+        take_command(&build);
+    const struct args clauses = *args;
+    enum handled handled = HANDLED_LATER;
+    while (args->left > 0 && handled == HANDLED_LATER)
+        handled = add_clause(&build);
+    buf_release(&build.parser.filter);
+    if (handled == HANDLED_LATER &&
+        (!is_complete(&build) || (build.has_conditions && !add_conditions(&build, clauses))))
+        return HANDLED_FAILED;
+    if (handled != HANDLED_LATER)
+        return handled;
+    const char *denied = denied_command(&build);
+    return denied != NULL ? rights_refuse_command(exec->request, denied) : admit(commit);
+}
+
+static void take_command(struct build *build)
+{
+    const struct commit_parser *parser = &build->parser;
+    const struct key *scope = &parser->scope;
+    build->lacks_record = true;
+    build->commit->scope_key = scope->partition_key;
+    build->commit->command = (struct rec_guard){
+        .kind = GUARD_COMMAND,
+        .event_id = uuid_of_token(&scope->partition_key, scope->name, span_str(""),
+                                  parser->command_id, COMMAND_INDEX)};
+}
+
+static enum handled add_clause(struct build *build)
+{
+    struct commit *commit = build->commit;
+    struct commit_clause clause;
+    if (!args_commit_clause(build->args, &build->parser, &clause))
+        return HANDLED_FAILED;
+    if (clause.kind == CLAUSE_EVENT)
+        return add_event(build, &clause.event);
+    const uint32_t label = build->parser.guards;
+    commit->ack_count += clause.kind == CLAUSE_ACK;
+    if (label > COMMIT_GUARDS_MAX || commit->ack_count > GROUP_EVENTS_MAX) {
+        buf_printf(build->args->error, "too many guards: expected at most %u, and %u of them ACK",
+                   COMMIT_GUARDS_MAX, GROUP_EVENTS_MAX);
+        return HANDLED_TOO_BIG;
+    }
+    BUF_PUSH(struct commit_guard, &commit->guards,
+             ((struct commit_guard){clause.kind, clause.key.partition}));
+    if (clause.kind == CLAUSE_UNLESS) {
+        build->has_conditions = true;
+    } else if (clause.kind == CLAUSE_ACK) {
+        clause.ack.ticket.label = label;
+        group_acks_add_ticket(&commit->exec.acks, &clause.key, clause.ack.group,
+                              &clause.ack.ticket);
+    } else {
+        clause.guard.label = label;
+        exec_add_guard(&commit->exec, &clause.key.partition_key, &clause.guard);
+    }
+    return HANDLED_LATER;
+}
+
+static enum handled add_event(struct build *build, struct append_args *event)
+{
+    struct commit *commit = build->commit;
+    struct exec *exec = &commit->exec;
+    const struct span request_id = build->parser.request_id;
+    const uint32_t number = exec->append_count;
+    struct uuid other_id;
+    event->given |= OPTION_EVENT_ID;
+    if (build->lacks_record && uuid_equal(&event->partition_key, &commit->scope_key)) {
+        build->lacks_record = false;
+        commit->command.length = max_u64(XXH3_64bits(request_id.ptr, request_id.len), 1);
+        event->event_id = commit->command.event_id;
+        event->command.request_hash = commit->command.length;
+    } else {
+        char digits[16];
+        (void)snprintf(digits, sizeof digits, "%u", number);
+        event->event_id =
+            uuid_of_token(&event->partition_key, event->stream, request_id, span_str(digits), 0);
+        if (build->parser.is_compat && find_older_id(event, request_id, digits, &other_id))
+            event->other_id = span_of(other_id.bytes, sizeof other_id);
+    }
+    exec_append_begin(exec, exec->request->command);
+    const enum handled handled = append_add(exec->request, event, build->args->error);
+    exec_append_end(exec);
+    event->other_id = (struct span){0};
+    if (handled != HANDLED_LATER)
+        commit_name_clause(build->args->error, CLAUSE_EVENT, number);
+    return handled;
+}
+
+/* That of IDEMPOTENCY_KEY id-N. False: no key can be so long. */
+static bool find_older_id(const struct append_args *event, struct span request_id,
+                          const char *digits, struct uuid *ret_id)
+{
+    struct buf key = {0};
+    buf_append_span(&key, request_id);
+    buf_printf(&key, "-%s", digits);
+    const bool fits = key.len <= TOKEN_LEN_MAX;
+    if (fits)
+        *ret_id =
+            uuid_of_token(&event->partition_key, event->stream, span_str(""), buf_span(&key), 0);
+    buf_release(&key);
+    return fits;
+}
+
+static bool is_complete(const struct build *build)
+{
+    const struct commit_parser *parser = &build->parser;
+    struct args *args = build->args;
+    if (parser->events > 0 && build->lacks_record) {
+        buf_printf(args->error, "no EVENT can record the COMMAND: expected one in its scope ");
+        text_quote(args->error, parser->scope.text);
+        return args_fail(args, ", or in a stream with the same partition key");
+    }
+    if (parser->events == 0 && build->commit->ack_count > 1)
+        return args_fail(args,
+                         "without an EVENT, expected at most one ACK: XACK takes many tickets");
+    return parser->events + parser->guards + parser->command_id.len > 0 ||
+           args_fail(args,
+                     "there is nothing to store or check: expected an EVENT, a guard or a COMMAND");
+}
+
+/* A second pass over the clauses, since the check of a condition's key needs all events. */
+static bool add_conditions(struct build *build, struct args clauses)
+{
+    struct exec *exec = &build->commit->exec;
+    struct commit_parser parser = {.partition_count = build->parser.partition_count};
+    const struct uuid written = exec_written_key(exec);
+    struct commit_clause clause;
+    bool is_right = true;
+    while (is_right && clauses.left > 0 && args_commit_clause(&clauses, &parser, &clause)) {
+        if (clause.kind != CLAUSE_UNLESS)
+            continue;
+        const struct eunless_args *condition = &clause.unless.condition;
+        is_right = exec_add_condition(exec, &clauses, condition, &written, parser.guards);
+        if (clause.unless.has_token)
+            exec_add_guard(exec, &condition->query.key,
+                           &(struct rec_guard){.stream = span_str("*"),
+                                               .kind = GUARD_KEY_INTACT,
+                                               .length = clause.unless.token,
+                                               .label = parser.guards});
+    }
+    if (!is_right)
+        commit_name_clause(clauses.error, CLAUSE_UNLESS, parser.guards - 1);
+    buf_release(&parser.filter);
+    return is_right;
+}
+
+/* A category such as +@all must not give back what the user's other rules deny. */
+static const char *denied_command(const struct build *build)
+{
+    const struct request *request = build->commit->exec.request;
+    if (build->parser.events > 0 && !rights_may_stand_in(request, "XADD") &&
+        !rights_may_run(request, "EAPPEND"))
+        return "XADD";
+    if (build->commit->ack_count > 0 && !rights_may_stand_in(request, "XACK"))
+        return "XACK";
+    return build->has_conditions && !rights_may_stand_in(request, "EUNLESS") ? "EUNLESS" : NULL;
+}
+
+/* An older leader would skip the guards that it doesn't know. */
+static enum handled admit(struct commit *commit)
+{
+    struct exec *exec = &commit->exec;
+    struct request *request = exec->request;
+    enum handled handled = append_check_format(request, DATA_FORMAT_COMMITS);
+    if (handled == HANDLED_LATER && exec->append_count > 0)
+        handled = append_check(request);
+    if (handled != HANDLED_LATER)
+        return handled;
+    if (!group_acks_pack(&exec->acks, request))
+        return HANDLED_DONE;
+    return exec_member_count(exec) > 0 ? exec_appends_plan(exec) : HANDLED_LATER;
+}

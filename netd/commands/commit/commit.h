@@ -1,0 +1,49 @@
+/* ECOMMIT: a transaction in one request, with all its guards, so that any copy of it is safe.
+ *
+ *   build.c    turns its arguments into the appends, guards and conditions of an EXEC
+ *   commit.c   sends them, asks what a refusal leaves open, and replies
+ *   state.c    the reads before it: ESCAN and EQUERY with STATE
+ *
+ * A command is recorded by one of the request's own events. That has an id derived from the
+ * command, so the search for duplicates finds it, and a hash of the request's id, which tells this
+ * request's copies from other requests. */
+#pragma once
+
+#include "netd/commands/args/commit.h"
+#include "netd/commands/exec/exec.h"
+
+/* What a conflict tells of a guard. */
+struct commit_guard {
+    enum clause_kind kind;
+    uint32_t partition;
+};
+
+struct commit {
+    struct exec exec;  /* first */
+    struct buf guards; /* struct commit_guard, by number */
+    uint32_t ack_count;
+
+    /* With COMMAND: */
+    struct uuid scope_key;
+    struct rec_guard command; /* its kind is GUARD_COMMAND only then */
+    bool asks_command;        /* a refusal by one bucket doesn't rule out a repeat in another */
+    struct buf packed_command;
+
+    struct msg_fail_reply failure; /* `error` is ERR_OK while there is none */
+    struct buf failure_text;
+};
+
+/* --- build.c --- */
+/* HANDLED_LATER: it can be sent. */
+enum handled commit_build(struct commit *commit, struct args *args);
+
+/* --- state.c --- */
+/* The command will be marked as deciding (netd/clients/replies.h). */
+bool commit_is_deciding(const struct command *command, const struct resp_arg *arguments,
+                        uint32_t count);
+/* Applies the options to a read. HANDLED_LATER: it may begin. */
+enum handled commit_begin_read(struct request *request, const struct deciding_args *deciding);
+/* For request->range.then: replies with the stream's page and its state. */
+void commit_answer_state(struct request *request);
+/* The pair `token` of a page that this lookup has read. */
+void commit_write_token(struct buf *out, int proto, const struct lookup *lookup);

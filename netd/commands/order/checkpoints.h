@@ -1,0 +1,15 @@
+/* Checkpoints of ordered reads (proto/lineage.h). A restore starts all processes anew, so netd asks
+ * for the store's lineage only once. */
+#pragma once
+
+#include "netd/commands/command.h"
+
+/* With request->call, which the caller cancels if its client leaves. `done` passes the answer to
+ * checkpoints_take_lineage. */
+void checkpoints_ask_lineage(struct request *request,
+                             void (*done)(struct call *, const struct msg *));
+/* False, for both: the error is written. */
+bool checkpoints_take_lineage(struct request *request, const struct msg *reply);
+bool checkpoints_accept(struct request *request, struct reader_checkpoint checkpoint);
+/* The pair `checkpoint` of a page that ends at this position. */
+void checkpoints_write(const struct request *request, struct buf *out, uint64_t position);

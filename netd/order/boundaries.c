@@ -1,0 +1,54 @@
+/* Sorts the rows by transaction to find where each one ends (boundaries.h). */
+#include "netd/order/boundaries.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+
+struct member {
+    struct uuid transaction_id;
+    size_t row;
+};
+
+static void find_ends(const struct page_row *rows, size_t count, bool awaits_rest, size_t *ends);
+static int compare_members(const void *a, const void *b);
+
+size_t boundaries_find(const struct page_row *rows, size_t count, size_t wanted, bool awaits_rest)
+{
+    size_t *ends = calloc(count + 1, sizeof *ends);
+    size_t kept = 0, open_until = 0;
+    ASSERT(ends != NULL);
+    find_ends(rows, count, awaits_rest, ends);
+    for (size_t i = 0; i < count && (i < wanted || kept == 0); i++) {
+        open_until = max_u64(open_until, ends[i]);
+        if (open_until == i + 1)
+            kept = i + 1;
+    }
+    free(ends);
+    return kept;
+}
+
+/* The first row of each transaction gets the number of the row behind its last one. */
+static void find_ends(const struct page_row *rows, size_t count, bool awaits_rest, size_t *ends)
+{
+    struct member *members = calloc(count + 1, sizeof *members);
+    ASSERT(members != NULL);
+    for (size_t i = 0; i < count; i++)
+        members[i] = (struct member){rows[i].transaction_id, i};
+    qsort(members, count, sizeof *members, compare_members);
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        const size_t row = members[first].row;
+        while (end < count && uuid_equal(&members[end].transaction_id, &rows[row].transaction_id))
+            end++;
+        const bool is_open = awaits_rest && end - first < rows[row].transaction_events;
+        ends[row] = is_open ? SIZE_MAX : members[end - 1].row + 1;
+    }
+    free(members);
+}
+
+static int compare_members(const void *a, const void *b)
+{
+    const struct member *x = a, *y = b;
+    const int order = memcmp(&x->transaction_id, &y->transaction_id, sizeof x->transaction_id);
+    return order != 0 ? order : (x->row > y->row) - (x->row < y->row);
+}

@@ -1,0 +1,57 @@
+/* The history that a restore begins (proto/lineage.h), and how much it shares with the one before.
+ * A backup of an older format has had no checkpoints, and stays readable for older programs. */
+#include <sys/random.h>
+
+#include "common/assert.h"
+#include "common/clock.h"
+#include "common/data_format.h"
+#include "common/generation.h"
+#include "supervisor/backup/adopt.h"
+#include "supervisor/backup/restoring.h"
+
+void restore_begin_history(struct restore *restore)
+{
+    struct rec_history *history = &restore->history;
+    uint32_t random;
+    ASSERT(getrandom(&random, sizeof random, 0) == sizeof random);
+    restore->generation = generation_new(clock_wall_ms() / 1000, random);
+    history->shared = restore->until.position != 0 ? restore->until.position : POSITION_MAX;
+    for (size_t i = 0; i < restore->count; i++) {
+        const struct meta *meta = restore->sources[i].meta;
+        if (meta->format >= DATA_FORMAT_COMMITS)
+            history->id = restore->generation;
+        if (meta->generation != GENERATION_NONE)
+            history->parent = max_u64(history->parent, meta->generation);
+    }
+}
+
+/* A log that is no part of a consistent cut may lack whatever came after its last event. */
+void restore_limit_history(struct restore *restore, uint32_t bucket, const char *dir,
+                           const struct wal_config *wal)
+{
+    struct rec_history *history = &restore->history;
+    const struct choice *choice = &restore->buckets[bucket];
+    if (history->id == 0 || (dir == NULL && !restore->truncates[bucket]))
+        return;
+    const uint64_t reached =
+        dir != NULL ? adopt_read_stamps(dir, wal, choice->segments).reached : 0;
+    history->restored = max_u64(history->restored, reached);
+    if (dir == NULL || choice->source->position == 0 || choice->warnings != NULL)
+        history->shared = min_u64(history->shared, reached >= POSITION_FLOOR ? reached : 0);
+    else if (restore->until.position == 0)
+        history->shared = min_u64(history->shared, choice->source->position);
+}
+
+/* The lost history has ended by now. With new positions above this moment, its own can be told. */
+void restore_end_history(struct restore *restore)
+{
+    struct rec_history *history = &restore->history;
+    struct buf *histories = &restore->until.lifetimes.lineage;
+    if (history->id == 0)
+        return;
+    history->restored = max_u64(history->restored, history->shared);
+    history->bound = restore->high = max_u64(restore->high, clock_wall_ms() * POSITIONS_PER_MS);
+    rec_pack_history(histories, history);
+    changes_add(&restore->lineage,
+                &(struct change){.kind = CHANGE_LINEAGE, .histories = buf_span(histories)});
+}

@@ -1,0 +1,266 @@
+/* Clerks that submit the same commands by ECOMMIT, and send each request until it is answered. A
+ * projection counts what they have stored. */
+#include <stdio.h>
+
+#include "tests/sim/nodes/roles.h"
+
+#define WALLETS  5U
+#define WORD_LEN 64U
+
+/* It has one event in each of two wallets. Their token is its index. */
+struct transfer {
+    bool is_done;     /* somebody was told so */
+    bool has_winner;  /* somebody was told `committed` */
+    bool is_doubtful; /* a copy of a refused request may have come late */
+    uint32_t projected;
+};
+
+struct word {
+    char text[WORD_LEN];
+};
+
+struct stream_state {
+    struct word last, token;
+};
+
+enum answer { ANSWER_COMMITTED, ANSWER_REPEAT, ANSWER_CONFLICT };
+
+static struct transfer *transfer_of(struct world *world, uint64_t number)
+{
+    ASSERT(number < BUF_COUNT(struct transfer, &world->transfers));
+    return &BUF_ITEMS(struct transfer, &world->transfers)[number];
+}
+
+static struct word word_of(struct resp_item item)
+{
+    struct word word = {"empty"};
+    if (item.type != RESP_ITEM_NULL)
+        snprintf(word.text, sizeof word.text, "%.*s", (int)item.text.len, item.text.ptr);
+    return word;
+}
+
+/* In the map that the last reply is. */
+static const struct resp_item *value_of(const struct actor *actor, const char *name)
+{
+    const struct resp_item *items = BUF_ITEMS(struct resp_item, &actor->items);
+    size_t at = 1;
+    for (; !span_equal(items[at].text, span_str(name)); at++)
+        ASSERT(at + 2 < BUF_COUNT(struct resp_item, &actor->items));
+    return &items[at + 1];
+}
+
+static void pause_and_move(struct actor *actor)
+{
+    actor_sleep(actor, 50 * MS);
+    roles_wander(actor);
+}
+
+static struct stream_state read_state(struct actor *actor, const char *kind, uint64_t number,
+                                      const char *level)
+{
+    while (!actor_ask(actor, "ESCAN %s-%lu + - STATE CONSISTENCY %s COUNT 0", kind, number, level))
+        pause_and_move(actor);
+    return (struct stream_state){word_of(*value_of(actor, "last")),
+                                 word_of(*value_of(actor, "token"))};
+}
+
+/* Frees the clauses. Now and then it hangs up, so that two copies are under way. */
+static enum answer commit(struct actor *actor, struct buf *clauses, bool *ret_has_copies)
+{
+    const uint64_t id = prng_below(&actor->prng, UINT32_MAX) << 8 | actor->number;
+    for (*ret_has_copies = false;; *ret_has_copies = true, pause_and_move(actor)) {
+        actor_send(actor, "ECOMMIT REQUEST %lx %.*s", id, (int)clauses->len, clauses->ptr);
+        if (prng_chance(&actor->prng, 100000)) {
+            roles_think(actor, 5 * MS);
+            actor_disconnect(actor);
+        } else if (actor_read(actor) || actor_got(actor, "WRONGVER")) {
+            break;
+        } else if (actor_got(actor, "EXISTS")) {
+            trace_fail(&actor->world->trace, "request %lx is taken for another one", id);
+        }
+    }
+    buf_release(clauses);
+    if (actor_got(actor, "WRONGVER"))
+        return ANSWER_CONFLICT;
+    return span_equal(value_of(actor, "outcome")->text, span_str("repeat")) ? ANSWER_REPEAT
+                                                                            : ANSWER_COMMITTED;
+}
+
+static void expect_conflict(struct actor *actor, struct buf *clauses, const char *why)
+{
+    bool has_copies;
+    if (prng_chance(&actor->prng, 700000))
+        buf_printf(clauses, " EVENT forbidden-%lu Done -", prng_below(&actor->prng, WALLETS));
+    if (commit(actor, clauses, &has_copies) != ANSWER_CONFLICT)
+        trace_fail(&actor->world->trace, "c%u commits, though %s", actor->number, why);
+}
+
+static void expect_next(struct actor *actor, const struct word *last, struct resp_item version)
+{
+    const uint64_t next = strcmp(last->text, "empty") == 0 ? 0 : strtoull(last->text, NULL, 10) + 1;
+    if (resp_text_number(version.text) != next)
+        trace_fail(&actor->world->trace, "c%u commits, but not behind version %s", actor->number,
+                   last->text);
+}
+
+static void submit(struct actor *actor, uint64_t number)
+{
+    struct world *world = actor->world;
+    const uint64_t from = number % WALLETS;
+    const uint64_t to = (from + 1 + number / WALLETS % (WALLETS - 1)) % WALLETS;
+    const struct stream_state payer = read_state(actor, "wallet", from, "node");
+    const struct stream_state payee = read_state(actor, "wallet", to, "node");
+    const bool was_done = transfer_of(world, number)->is_done;
+    const bool is_refusal = was_done && prng_chance(&actor->prng, 300000);
+    struct buf clauses = {0};
+    bool has_copies;
+    buf_printf(&clauses, "COMMAND wallet-%lu %lu EXPECT wallet-%lu %s INTACT wallet-%lu %s", from,
+               number, from, payer.last.text, from, payer.token.text);
+    buf_printf(&clauses, " EXPECT wallet-%lu %s", to,
+               was_done && prng_chance(&actor->prng, 500000) ? "empty" : payee.last.text);
+    if (!is_refusal)
+        buf_printf(&clauses, " EVENT wallet-%lu Got %lu EVENT wallet-%lu Paid %lu", to, number,
+                   from, number);
+    const enum answer answer = commit(actor, &clauses, &has_copies);
+    struct transfer *transfer = transfer_of(world, number);
+    if (was_done && answer != ANSWER_REPEAT)
+        trace_fail(&world->trace, "transfer %lu was done, and is no repeat", number);
+    else if (answer == ANSWER_COMMITTED && transfer->has_winner)
+        trace_fail(&world->trace, "two requests have committed transfer %lu", number);
+    else if (answer == ANSWER_COMMITTED) {
+        expect_next(actor, &payee.last, value_of(actor, "versions")[1]);
+        expect_next(actor, &payer.last, value_of(actor, "versions")[2]);
+    }
+    transfer->has_winner |= answer == ANSWER_COMMITTED;
+    transfer->is_done |= answer != ANSWER_CONFLICT;
+    transfer->is_doubtful |= answer == ANSWER_CONFLICT && has_copies;
+}
+
+/* To the clerk's own stream. Returns the version. */
+static struct word append(struct actor *actor, const char *kind)
+{
+    struct buf clauses = {0};
+    bool has_copies;
+    buf_printf(&clauses, "EVENT %s-%u Made -", kind, actor->number);
+    ASSERT(commit(actor, &clauses, &has_copies) == ANSWER_COMMITTED);
+    return word_of(value_of(actor, "versions")[1]);
+}
+
+/* An erasure and an append between a read and its commit, and then a late copy of the erasure. */
+static void decide_on_erased(struct actor *actor)
+{
+    const char *how = prng_chance(&actor->prng, 500000) ? "THROUGH" : "VERSIONS";
+    const struct word erased = append(actor, "consent");
+    const struct stream_state read = read_state(actor, "consent", actor->number, "node");
+    struct buf clauses = {0};
+    while (!actor_ask(actor, "EERASE consent-%u %s %s", actor->number, how, erased.text))
+        pause_and_move(actor);
+    const struct word newer = append(actor, "consent");
+    buf_printf(&clauses, "EXPECT consent-%u %s INTACT consent-%u %s", actor->number, newer.text,
+               actor->number, read.token.text);
+    expect_conflict(actor, &clauses, "what it has read is erased");
+    actor_ask(actor, "EERASE consent-%u %s %s", actor->number, how, erased.text);
+    if (strcmp(read_state(actor, "consent", actor->number, "linearizable").last.text, newer.text) !=
+        0)
+        trace_fail(&actor->world->trace, "a copy of an erasure takes a newer event");
+}
+
+/* Of the one event that its group has. Returns the ticket. */
+static struct word await_delivery(struct actor *actor)
+{
+    for (;; pause_and_move(actor)) {
+        if (!actor_ask(actor,
+                       "XREADGROUP GROUP work c BLOCK 500 FIELDS 1 payload STREAMS task-%u >",
+                       actor->number))
+            continue;
+        for (size_t i = 0; i < BUF_COUNT(struct resp_item, &actor->items); i++) {
+            const struct resp_item item = BUF_ITEMS(struct resp_item, &actor->items)[i];
+            if (item.type == '$' && memchr(item.text.ptr, '@', item.text.len) != NULL)
+                return word_of(item);
+        }
+    }
+}
+
+/* After XNACK SILENT the consumer and the count of deliveries are the same again. */
+static void handle_twice(struct actor *actor)
+{
+    const struct word task = append(actor, "task");
+    struct word stale = await_delivery(actor);
+    bool has_copies;
+    if (prng_chance(&actor->prng, 700000))
+        actor_ask(actor, "XNACK task-%u work SILENT IDS 1 %s", actor->number, stale.text);
+    for (enum answer answer = ANSWER_CONFLICT; answer == ANSWER_CONFLICT;) {
+        const struct word ticket = await_delivery(actor);
+        struct buf late = {0};
+        struct buf own = {0};
+        buf_printf(&late, "ACK task-%u work %s", actor->number, stale.text);
+        expect_conflict(actor, &late, "its event was delivered again");
+        buf_printf(&own, "ACK task-%u work %s EVENT result-%u Done -", actor->number, ticket.text,
+                   actor->number);
+        answer = commit(actor, &own, &has_copies);
+        stale = ticket;
+    }
+    if (strcmp(word_of(value_of(actor, "versions")[1]).text, task.text) != 0)
+        trace_fail(&actor->world->trace, "c%u has not one result for each task", actor->number);
+}
+
+void commits_submit(struct actor *actor)
+{
+    struct world *world = actor->world;
+    while (!actor_ask(actor, "XGROUP CREATE task-%u work 0 MKSTREAM LEASE 1500", actor->number) &&
+           !actor_got(actor, "BUSYGROUP"))
+        pause_and_move(actor);
+    for (; world->phase == PHASE_WORK; roles_think(actor, SECOND), roles_wander(actor)) {
+        const uint64_t choice = prng_below(&actor->prng, 10);
+        if (choice < 4 || world->transfers.len == 0)
+            BUF_PUSH(struct transfer, &world->transfers, (struct transfer){0});
+        const uint64_t count = BUF_COUNT(struct transfer, &world->transfers);
+        if (choice < 8)
+            submit(actor, choice < 7 ? count - 1 : prng_below(&actor->prng, count));
+        else if (choice == 8)
+            decide_on_erased(actor);
+        else
+            handle_twice(actor);
+    }
+    world->writers--;
+}
+
+static void audit(struct world *world)
+{
+    for (uint64_t i = 0; i < BUF_COUNT(struct transfer, &world->transfers); i++) {
+        const struct transfer *one = transfer_of(world, i);
+        const bool is_right = one->projected == 0
+                                  ? !one->is_done
+                                  : one->projected == 2 && (one->has_winner || one->is_doubtful);
+        if (!is_right)
+            trace_fail(&world->trace, "transfer %lu has %u events; done: %d, with a winner: %d", i,
+                       one->projected, one->is_done, one->has_winner);
+        world->totals.transfers += one->projected / 2;
+    }
+}
+
+/* Nothing is restored, so all nodes take each checkpoint. */
+void commits_project(struct actor *actor)
+{
+    struct world *world = actor->world;
+    struct word checkpoint = {"0"};
+    for (bool is_done = false; !is_done; roles_think(actor, 100 * MS), roles_wander(actor)) {
+        const bool is_quiet = world->phase == PHASE_AUDITED;
+        if (!actor_ask(actor,
+                       "ESCAN $ce-wallet - + AFTER %s COUNT %lu %sDELETIONS READER r BLOCK 1000 "
+                       "FIELDS 1 payload",
+                       checkpoint.text, PICK(&actor->prng, 1, 3, 100),
+                       prng_chance(&actor->prng, 500000) ? "WHOLE " : "")) {
+            if (actor_got(actor, "RESTORED"))
+                trace_fail(&world->trace, "n%u refuses the checkpoint %s", actor->node,
+                           checkpoint.text);
+            continue;
+        }
+        const struct resp_item *rows = value_of(actor, "events");
+        for (uint64_t i = 0; i < rows->parts; i++)
+            transfer_of(world, resp_text_number(rows[2 + 2 * i].text))->projected++;
+        checkpoint = word_of(*value_of(actor, "checkpoint"));
+        is_done = is_quiet && rows->parts == 0;
+    }
+    audit(world);
+}

@@ -1,0 +1,39 @@
+/* The table behind INTACT, beyond its bound. */
+#include "bucketd/core/deletion/last_erasures.h"
+
+#include <stdio.h>
+
+#include "tests/unit/run.h"
+
+#define ERASURES 40000U
+#define NAME_LEN 200
+
+static struct span name_of(char name[static NAME_LEN + 1], uint32_t number)
+{
+    snprintf(name, NAME_LEN + 1, "%0*u", NAME_LEN, number);
+    return span_str(name);
+}
+
+START_TEST(it_errs_only_towards_later_and_only_for_old_reads)
+{
+    struct last_erasures last = {0};
+    char name[NAME_LEN + 1];
+    uint32_t missed = 0;
+    for (uint32_t i = 1; i <= ERASURES; i++)
+        last_erasures_add(&last, 3, &(struct deletion){.stream = name_of(name, i)}, i);
+    for (uint32_t i = 1; i <= ERASURES; i++)
+        missed += last_erasures_find(&last, 3, name_of(name, i)) < i;
+    ck_assert_uint_eq(missed, 0);
+    const uint64_t forgotten = last_erasures_find(&last, 3, span_str("untouched"));
+    ck_assert(forgotten > 0 && forgotten < ERASURES - 5000);
+    ck_assert_uint_eq(last_erasures_find(&last, 4, span_str("untouched")), 0);
+    last_erasures_release(&last);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("last_erasures");
+    tcase_add_test(tcase, it_errs_only_towards_later_and_only_for_old_reads);
+    return run_case(tcase);
+}
