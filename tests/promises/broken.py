@@ -13,6 +13,7 @@ class Fault(enum.Enum):
     CHANGED = "a read has other content than the append"
     NOT_READ = "a read lacks an event"
     NOT_COPIED = "a copy lacks an event"
+    RESTORE_UNNOTICED = "a projection goes on with events that a restore has lost"
     # Gone is gone.
     ERASED_IS_READ = "a read shows erased content"
     ERASED_ON_DISK = "a file has content that is reported as gone"
@@ -20,6 +21,8 @@ class Fault(enum.Enum):
     ERASURE_NOT_REPEATED = "the listed erasures, repeated after a restore, leave content"
     # Limits hold.
     STORED_TWICE = "the log has an event that no acknowledged append or schedule accounts for"
+    COMMAND_TWICE = "a request or a command that was stored isn't recognised"
+    GUARD_IGNORED = "a request is committed although a guard doesn't hold"
     READ_TWICE = "a reader got an event again, or out of order"
     NOT_ITS_EVENT = "a group or a reader got an event that its key doesn't cover"
     FIRED_EARLY = "a schedule has fired before it was due"

@@ -12,7 +12,8 @@ EXEMPT = {
     "it prints a text of help": "HELP XGROUP|HELP XINFO|HELP",
     "it is for Sentinel's clients": "PSUBSCRIBE PUNSUBSCRIBE ROLE SENTINEL SUBSCRIBE UNSUBSCRIBE",
     "its reply follows from that of EXISTS": "MEMORY OBJECT PTTL TTL",
-    "it is an overview for people, and may be incomplete": "DBSIZE ENAMES ESTREAMS XINFO|CONSUMERS XINFO|GROUPS",
+    "it is an overview for people, and may be incomplete":
+        "DBSIZE ENAMES ESCHEDULES ESTREAMS XINFO|CONSUMERS XINFO|GROUPS",
     "it settles a transaction whose commit record is lost, which takes corruption": "ETRANSACTIONS",
 }
 

@@ -97,6 +97,23 @@ def erase_below(world: World, ref: str, version: int) -> None:
     observe(world, stream)
 
 
+def erase_bounded(world: World, ref: str, versions: Sequence[int], is_through: bool) -> None:
+    """A restore may have lost the versions."""
+    stream = world.model.stream(ref)
+    observe(world, stream)
+    if versions[-1] >= len(stream.events):
+        return
+    world.store.ask("EERASE", ref, *(["THROUGH", versions[-1]] if is_through else ["VERSIONS", *versions]),
+                    is_write=True)
+    catch_up(world, stream.partition)
+    for version in range(versions[-1] + 1) if is_through else versions:
+        if is_through:
+            stream.events[version].is_erased = True
+        else:
+            mark_erased(stream.events[version])
+    observe(world, stream)
+
+
 def erase_person(world: World, tag: str) -> None:
     """docs/guides/deletion.md, "Erasing by tag", and what that page says of the copies of trimmed events."""
     while erase_tagged(world, tag):

@@ -6,12 +6,13 @@ numbers, which pick from the streams, groups and requests that there are. So a f
 import functools
 import re
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any, TypeVar
 
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
-from . import deleters, disasters, readers, workers, writers
+from . import committers, deleters, disasters, projections, readers, workers, writers
 from .broken import Fault, expect
 from .history import World, observe_all
 from .model import DAY_S, HOUR_S, Draft, Event, Selection, Stream, Trim
@@ -80,6 +81,7 @@ class Product(RuleBasedStateMachine):
         self.site, self.on_failure, self.has_ended = site, on_failure, False
         self.world: World = None
         self.refs: list[str] = []
+        self.projections = [projections.Projection(Selection(key)) for key in ("$all", "$ce-job", "$et-Paid")]
         self.saved: disasters.Saved | None = None
 
     @initialize(config=configs, has_archive=flags, refs=st.lists(one_of(*STREAMS), min_size=2, max_size=4, unique=True),
@@ -166,6 +168,20 @@ class Product(RuleBasedStateMachine):
         else:
             self.send(when, writers.transact, *arguments)
 
+    @rule(drawn=st.lists(drafts, max_size=3), read=st.lists(numbers, min_size=1, max_size=2),
+          command=one_of(None, 0, 1, 2), clicks=st.lists(whens, min_size=1, max_size=2), erased=st.none() | numbers)
+    @step
+    def commit(self, drawn, read, command, clicks, erased):
+        """Each click is a request of its own, with equal events."""
+        all = [self.draft(number, type.replace("$entry", "Noted"), *rest) for number, type, *rest in drawn]
+        reads = [committers.read(self.world, stream) for stream in dict.fromkeys(map(self.stream, read))]
+        scope = all[-1].stream if all else reads[0].stream.ref
+        request = committers.Request(0, all, reads, None if command is None else (scope, command))
+        if erased is not None:
+            deleters.erase(self.world, self.stream(erased).ref, self.versions(self.stream(erased), [erased]))
+        for when in clicks if request.command else clicks[:1]:
+            self.send(when, committers.commit, replace(request, id=next(self.world.marks)))
+
     @rule(numbers=st.lists(one_of(*range(30)), min_size=1, max_size=3))
     @step
     def late(self, numbers):
@@ -211,6 +227,12 @@ class Product(RuleBasedStateMachine):
             if ids and outcome != "nothing":
                 self.send(when, *self.outcome(name, ids, outcome, other))
 
+    @rule(group=numbers, consumer=one_of(*CONSUMERS), other=numbers, is_released=flags, when=whens)
+    @step
+    def handle(self, group, consumer, other, is_released, when):
+        if ticket := committers.take_ticket(self.world, self.group(group), consumer):
+            self.send(when, committers.handle, self.group(group), ticket, self.draft(other, TYPES[1]), is_released)
+
     def outcome(self, name: workers.Name, ids: list[str], what: str, other: int) -> tuple[Any, ...]:
         if what == "XACKDEL" and Selection(name[0]).is_stream:
             return deleters.erase_jobs, name[0], [int(id.partition("-")[0]) for id in ids], other % 2 == 0, name[1]
@@ -232,7 +254,8 @@ class Product(RuleBasedStateMachine):
     def retain(self, stream, how, when):
         self.send(when, deleters.retain, self.stream(stream).ref, how if how.max_len or how.max_age_s else None)
 
-    @rule(stream=numbers, command=one_of("XDEL", "XDEL", "XDELEX", "XDELEX", "XDELEX", "BELOW", "DEL", "UNLINK"),
+    @rule(stream=numbers,
+          command=one_of("XDEL", "XDEL", "XDELEX", "XDELEX", "XDELEX", "BELOW", "DEL", "UNLINK", "THROUGH", "VERSIONS"),
           picks=st.lists(numbers, min_size=1, max_size=3), acked=flags, when=whens)
     @step
     def erase(self, stream, command, picks, acked, when):
@@ -241,6 +264,8 @@ class Product(RuleBasedStateMachine):
             self.send(when, deleters.erase, stream.ref, self.versions(stream, picks))
         elif command == "XDELEX":
             self.send(when, deleters.erase_jobs, stream.ref, self.versions(stream, picks), acked)
+        elif command in ("THROUGH", "VERSIONS"):
+            self.send(when, deleters.erase_bounded, stream.ref, self.versions(stream, picks), command == "THROUGH")
         elif command == "BELOW":
             self.send(when, deleters.erase_below, stream.ref, self.versions(stream, picks)[0] + 1)
         else:
@@ -256,6 +281,11 @@ class Product(RuleBasedStateMachine):
         readers.read_on(self.world, reader, way)
         if not has_checkpoint:
             reader.unsubscribe()
+
+    @rule(number=numbers, is_whole=flags)
+    @step
+    def project(self, number, is_whole):
+        projections.catch_up(self.world, pick(self.projections, number), is_whole)
 
     @rule(stream=numbers, way=one_of(*readers.LOOKUPS, "browse"), tag=one_of(None, *TAGS))
     @step
@@ -313,6 +343,7 @@ class Product(RuleBasedStateMachine):
         elif self.saved is None:
             self.saved = disasters.save(self.world, kind)
         elif what == "restore":
+            projections.catch_up(self.world, pick(self.projections, TAGS.index(tag)), is_whole=False)
             disasters.restore(self.world, self.saved, more_buckets, while_running)
             self.saved = None
 
@@ -331,6 +362,8 @@ class Product(RuleBasedStateMachine):
         self.drain()
         for reader in [*world.readers.values(), readers.Reader(Selection("$all"))]:
             readers.read_on(world, reader, "scan" if reader.subscriber is None else "subscription")
+        for projection in self.projections:
+            projections.catch_up(world, projection, is_whole=True)
         for ref in self.refs:
             readers.read_on(world, readers.Reader(Selection(ref)), "XRANGE")
         deleters.check_gone(world)

@@ -213,6 +213,8 @@ class Model:
         self.logs: list[list[Event]] = [[] for _ in range(PARTITIONS)]
         self.deletion_logs = [Stream(f"$deletions-{partition}") for partition in range(PARTITIONS)]
         self.groups: dict[tuple[str, str], Group] = {}  # by key and name
+        self.requests: set[int] = set()  # of ECOMMIT, those that were stored
+        self.commands: set[tuple[str, int]] = set()
         for partition, stream in enumerate(self.deletion_logs):
             stream.name, stream.partition = "$deletions", partition
 

@@ -86,12 +86,13 @@ def take(world: World, name: Name, way: str, consumer: str, count: int) -> list[
 
 
 def read(world: World, name: Name, way: str, consumer: str, count: int) -> list[Any]:
-    options = {"CLAIM": ["CLAIM", 0], "NOACK": ["NOACK"]}.get(way, [])
+    options = {"CLAIM": ["CLAIM", 0], "NOACK": ["NOACK"], "FIELDS": ["FIELDS", 2, "event_name", "payload"]}
     replies = []
 
     def is_refused_without_reason() -> object:
-        replies.append(ask(world, name, "XREADGROUP", "GROUP", name[1], consumer, "COUNT", count, *options, "STREAMS",
-                           name[0], "0" if way == "history" else ">", may_fail=("MAXSIZE",), may_repeat=way != "NOACK"))
+        replies.append(ask(world, name, "XREADGROUP", "GROUP", name[1], consumer, "COUNT", count,
+                           *options.get(way, []), "STREAMS", name[0], "0" if way == "history" else ">",
+                           may_fail=("MAXSIZE",), may_repeat=way != "NOACK"))
         return isinstance(replies[-1], Error) and not may_be_full(world, world.model.groups[name]) and (
             f"{world.model.groups[name]}: {replies[-1].text}")
 

@@ -1,0 +1,98 @@
+"""ECOMMIT: commands, guards and tickets."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from support.resp import Error
+
+from . import workers, writers
+from .broken import Fault, expect
+from .history import World, observe
+from .model import Draft, Event, Stream
+
+
+@dataclass(frozen=True)
+class Read:
+    """What a decision has seen of a stream."""
+
+    stream: Stream
+    last: int | None
+    token: bytes
+    events: Sequence[Event]
+
+
+@dataclass(frozen=True)
+class Request:
+    """command: its scope and its id."""
+
+    id: int
+    drafts: Sequence[Draft]
+    reads: Sequence[Read] = ()
+    command: tuple[str, int] | None = None
+    ack: Sequence[object] = ()
+
+    def words(self) -> list[object]:
+        words = ["ECOMMIT", "REQUEST", self.id, *(["COMMAND", *self.command] if self.command else []), *self.ack]
+        for read in self.reads:
+            words += ["EXPECT", read.stream.ref, "empty" if read.last is None else read.last,
+                      "INTACT", read.stream.ref, read.token]
+        for draft in self.drafts:
+            words += ["EVENT", draft.stream, draft.type, draft.payload,
+                      *writers.words_of({"TAGS": ",".join(draft.tags) or None, "DELAY": draft.delay_ms})]
+        return words
+
+
+def read(world: World, stream: Stream) -> Read:
+    state = world.store.ask("ESCAN", stream.ref, "-", "+", "STATE", "COUNT", 0)
+    known = list(stream.events)
+    observe(world, stream)
+    expect(state["first"] <= stream.first, Fault.NOT_READ, f"{stream.ref} has the state {state}")
+    return Read(stream, state["last"], state["token"], [event for event in known if event.is_promised])
+
+
+def commit(world: World, request: Request) -> bool:
+    """Whether this copy is the first that is told `committed`."""
+    model, sent = world.model, world.store.moment()
+    broken = [read.stream.ref for read in request.reads if is_outdated(world, read)]
+    reply = world.store.ask(*request.words(), is_write=True, may_fail=("WRONGVER", *["NOGROUP"] * bool(request.ack)))
+    outcome = "conflict" if isinstance(reply, Error) else reply["outcome"].decode()
+    was_stored = request.id in model.requests
+    if was_stored or request.command in model.commands:
+        expect(outcome == ("committed" if was_stored else "repeat"), Fault.COMMAND_TWICE, f"{request.id}: {reply}")
+    else:
+        expect(outcome != "repeat", Fault.NOT_STORED, f"the command {request.command} is taken for a repeat")
+        expect(outcome == "conflict" or not broken, Fault.GUARD_IGNORED, broken)
+    world.store.site.happened[f"ECOMMIT: {outcome}"] += 1
+    if outcome != "committed" or not request.drafts:
+        return False
+    appends = [writers.Append(draft, "ECOMMIT") for draft in request.drafts]
+    writers.stored(world, appends, [{"stream_version": version} for version in reply["versions"]], sent)
+    model.requests.add(request.id)
+    model.commands.update(filter(None, [request.command]))
+    return not was_stored
+
+
+def is_outdated(world: World, read: Read) -> bool:
+    """For certain. A restore replaces the model's streams."""
+    stream = world.model.stream(read.stream.ref)
+    return stream is read.stream and read.last is not None and (
+        len(stream.events) > read.last + 1 or any(event.is_erased for event in read.events))
+
+
+def take_ticket(world: World, name: workers.Name, consumer: str) -> str | None:
+    for ticket, _, (type, payload) in workers.read(world, name, "FIELDS", consumer, 1):
+        id = ticket.decode().partition("@")[0]
+        workers.delivered(world, world.model.groups[name], id, [b"event_name", type, b"payload", payload], "new")
+        return ticket.decode()
+    return None
+
+
+def handle(world: World, name: workers.Name, ticket: str, draft: Draft, is_released: bool) -> None:
+    id = ticket.partition("@")[0]
+    if is_released:
+        workers.release(world, name, [id], "SILENT")
+    if commit(world, Request(draft.mark, [draft], ack=["ACK", *name, ticket])):
+        expect(not is_released, Fault.GUARD_IGNORED, f"the ticket {ticket}, which was given back")
+        for event in workers.events_of(world, name, [id]):
+            world.model.groups[name].finished.add(event)
+            world.model.groups[name].acked.add(event)
