@@ -1,12 +1,12 @@
 """Fixtures of the adapter's and the library's tests: one store for the whole run, used by restricted users."""
 
+import functools
 import os
 import uuid
 from urllib.parse import urlsplit
 
 import pytest
-from driven import Driven
-from sierradb import Client
+from driver import DRIVERS, Driver, RemoteClient
 from store import Store
 from support.node import first_port
 from support.proxy import Proxy
@@ -53,12 +53,26 @@ def proxy(env, monkeypatch):
         yield made
 
 
-@pytest.fixture(params=[Client, pytest.param(Driven, marks=pytest.mark.slow)], ids=["blocking", "asyncio"])
-def connect(request, store):
+@pytest.fixture(scope="session")
+def drivers():
+    started = {}
+    yield lambda name: started.get(name) or started.setdefault(name, Driver(name))
+    for driver in started.values():
+        driver.end()
+
+
+@pytest.fixture(params=[pytest.param(name, marks=[pytest.mark.slow] * (name == "asyncio")) for name in DRIVERS])
+def library(request, drivers):
+    """Makes a client. test_python*.py replace it by Python's clients in their own process."""
+    return functools.partial(RemoteClient, drivers(request.param))
+
+
+@pytest.fixture
+def connect(library, store):
     made = []
 
     def make(*urls, **options):
-        made.append(request.param(*(urls or store.urls()), **{"timeout": DEADLINE_S} | options))
+        made.append(library(*(urls or store.urls()), **{"timeout": DEADLINE_S} | options))
         return made[-1]
 
     yield make

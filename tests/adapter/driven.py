@@ -1,4 +1,4 @@
-"""Lets one test serve both clients."""
+"""Lets one test, and one driver, serve both of Python's clients."""
 
 import asyncio
 import inspect
@@ -18,8 +18,11 @@ class Driven:
         threading.Thread(target=self.loop.run_forever, daemon=True).start()
 
     def wait(self, value):
+        if inspect.isasyncgen(value):
+            return iter(lambda: self.wait(anext(value, None)), None)
+
         async def finish():
-            return [item async for item in value] if inspect.isasyncgen(value) else await value
+            return await value
 
         return asyncio.run_coroutine_threadsafe(finish(), self.loop).result(DEADLINE_S)
 
@@ -27,6 +30,7 @@ class Driven:
         class View:
             def __init__(view, inner):
                 view.read = lambda *args, **options: self.wait(inner.read(*args, **options))
+                view.fold = lambda *args, **options: self.wait(inner.fold(*args, **options))
 
         return lambda inner, *args: asyncio.to_thread(function, View(inner), *args)
 

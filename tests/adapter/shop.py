@@ -38,6 +38,20 @@ def enrol(student, course):
     return decide
 
 
+def commands(name):
+    """Each with a stream that it appends to, and how many events."""
+    def guarded(view):
+        view.read(f"{name}-rules")
+        return NewEvent(name, "Noted", 0)
+
+    def deadline(view):
+        view.read(f"{name}-due")
+        return NewEvent(f"{name}-due", "Due", due=timedelta(hours=1))
+
+    return [(transfer(name, name, 1), name, 2), (transfer(name, f"{name}-to", 1), f"{name}-to", 1),
+            (guarded, name, 1), (deadline, f"{name}-due", 1), (enrol(name, name), name + "{school}", 1)]
+
+
 def project(db, path, follow):
     """A second application of an event fails on the primary key."""
     sql = sqlite3.connect(path)
@@ -58,7 +72,7 @@ def project(db, path, follow):
 
 def welcome(view, event):
     print(flush=True)
-    return NewEvent("letters", "Sent", [event.stream, event.version, len(view.read("letters"))])
+    return NewEvent("s-letters", "Sent", [event.stream, event.version, len(view.read("s-letters"))])
 
 
 WELCOME = Group("$et-Moved", "welcome", **QUICK)

@@ -25,16 +25,28 @@ def users_line(tenant):
             f"user {tenant}-told on >password {repeated} {told} {commands}\n")
 
 
+def shop_lines():
+    """`shop` has its application's keys, and what the guide adds. The others have more, or are from before 0.5.0."""
+    guide = Path(ROOT, "docs", "guides", "python.md").read_text(encoding="utf-8").partition("\n## Permissions\n")[2]
+    added = " ".join(pattern for pattern in re.findall(r"`(\S*~\S+)`", guide)
+                     if not re.search("partition|command", pattern))
+    own = "~*t" + "[0-9a-f]" * 12 + "* ~*{school} ~? ~s-* ~account-* ~person-* ~order-* ~routed-* ~$ce-* ~$et-* ~$tag-*"
+    commands = "+@all -@admin -@dangerous"
+    return (f"user shop on >password {own} {added} {commands}\n"
+            f"user wide on >password ~* {commands}\nuser older on >password ~* {commands} -ecommit -eerase\n")
+
+
 class Store:
     def __init__(self, folder, node_count, port):
         users = folder / "users"
         users.touch(0o600)
         users.write_text("".join(users_line(f"t{number}") for number in range(TENANTS))
                          + "user no-multi on >password ~* +@all -multi\n"
-                         + "user shop on >password ~* +@all -@admin -@dangerous\n")
+                         + shop_lines())
         config = {"partition.count": 256, "bucket.count": 2, "network.users_file": users, "deletion.streams": "*",
                   "network.password": LoopbackCluster.PASSWORD, "append.strict_versioning": True,
                   "deletion.rules": "snapshot-trimmed*=1 tracking-*=1"}
+        self.config = config
         self.tenants = (f"t{number}" for number in range(TENANTS))
         free = (each for each in range(port, port + 30) if port_free(each))
         if node_count == 1:
@@ -50,6 +62,15 @@ class Store:
         else:
             self.nodes[0].start()
 
+    def restore(self, backup):
+        """Starts one node with that data, at the first node's address."""
+        first = self.nodes[0]
+        node = Node(first.dir, first.port, self.config, wait=None, password=LoopbackCluster.PASSWORD)
+        node.listen = first.listen
+        node.cli("-d", node.dir, "restore", backup)
+        self.cluster, self.nodes = None, [node]
+        node.start(wait=False)
+
     def admin(self, *command):
         """Runs a command as a user who may do everything."""
         node = next(node for node in self.nodes if node.process)
@@ -59,9 +80,9 @@ class Store:
             client.ok("ECONSISTENCY", "LINEARIZABLE")
             return client.ok(*command)
 
-    def urls(self):
+    def urls(self, user="shop"):
         """For the client library."""
-        return [f"redis://shop:password@{node.listen}:{node.port}" for node in self.nodes]
+        return [f"redis://{user}:password@{node.listen}:{node.port}" for node in self.nodes]
 
     def environment(self, application="Application"):
         """The variables of a new tenant. That application's partition is empty, so its notifications count from 1."""

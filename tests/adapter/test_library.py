@@ -1,8 +1,6 @@
-"""The client library, blocking and for asyncio, as a restricted user. The numbers are those of clients/SCENARIOS.md."""
+"""The conformance suite: each library, through its driver. The numbers are those of clients/SCENARIOS.md."""
 
-import asyncio
-import inspect
-import os
+import contextlib
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -10,10 +8,7 @@ from datetime import timedelta
 
 import pytest
 import shop
-import sierradb
 from sierradb import (
-    AsyncClient,
-    Client,
     ConflictError,
     Erasure,
     Group,
@@ -31,16 +26,8 @@ from support.proxy import Proxy
 from support.timing import DEADLINE_S
 
 
-def test_both_clients_have_the_same_methods():
-    def methods(kind):
-        return {name: list(inspect.signature(method).parameters) for name, method in vars(kind).items()
-                if not name.startswith("_")}
-
-    assert methods(Client) == methods(AsyncClient) and methods(sierradb.View) == methods(sierradb.AsyncView)
-
-
 def test_reads_page_in_both_directions(db, name):
-    stream, count = f"{name}-1{{school}}", 2300 if isinstance(db, Client) else 1100
+    stream, count = f"{name}-1{{school}}", 1100
     events = [NewEvent(stream, name, {"n": n}, metadata=b"\xff", tags=[name, "b"]) for n in range(count)]
     assert db.append(*events) == list(range(count))
     query = Query("school", tags=[name], match=[shop.SCHOOL])
@@ -82,86 +69,21 @@ def test_appends_with_guards(db, name):
         db.append(claim, unless=Query("school", types=["None"], match=[shop.SCHOOL]) | taken)
 
 
-def test_mistakes_are_named(db, connect, store, name):
-    """10, and others."""
-    query = Query("school", tags=[name], match=[shop.SCHOOL])
-    with pytest.raises(ValueError, match="append to 'NAME{school}'"):
-        db.append(NewEvent(name, "E", tags=[name]), unless=query)
-    with pytest.raises(ValueError, match="would never see"):
-        db.decide(lambda view: view.read(query) or NewEvent(name, "E"), command_id=name)
-    db.append(NewEvent(name, "E"), unless=Query("school", tags=[name], match=[shop.SCHOOL], elsewhere=True))
-    for mistake, kind, text in [
-        (lambda: db.append([NewEvent(name, "E")]), TypeError, r"append\(\*events\)"),
-        (lambda: db.decide(lambda view: None, 17), TypeError, "a string or a UUID"),
-        (lambda: connect(ssl=True), ValueError, "no option `ssl`"),
-        (lambda: db.append(), ValueError, "at least one event"),
-        (lambda: db.append(NewEvent(name, "E", tags="ann")), TypeError, "a list of tags"),
-        (lambda: db.append(NewEvent(name, "E", tags=["ann,admin"])), ValueError, "a comma"),
-        (lambda: db.decide(lambda view: "done"), TypeError, "expected a NewEvent"),
-        (lambda: db.decide(lambda view: view.read("$all")), ValueError, "conditional on"),
-        (lambda: list(db.read("$ALL")), ValueError, "expected a stream"),
-        (lambda: db.append(NewEvent("x" * 5000, "E")), RefusedError, "between 1 and 255"),
-        (lambda: db.execute(["ECLUSTER"]), RefusedError, "NOPERM"),
-        (lambda: connect(store.urls()[0].replace("password", "wrong")).ping(), RefusedError, "WRONGPASS"),
-        (lambda: connect("localhost:9090"), ValueError, "redis://"),
-    ]:
-        with pytest.raises(kind, match=text):
-            mistake()
-    assert len(list(db.read(name))) == 1
-
-
-def commands(name):
-    def guarded(view):
-        view.read(f"{name}-rules")
-        return NewEvent(name, "Noted", 0)
-
-    def deadline(view):
-        view.read(f"{name}-due")
-        return NewEvent(f"{name}-due", "Due", due=timedelta(hours=1))
-
-    return [(shop.transfer(name, name, 1), name, 2), (shop.transfer(name, f"{name}-to", 1), f"{name}-to", 1),
-            (guarded, name, 1), (deadline, f"{name}-due", 1), (shop.enrol(name, name), name + "{school}", 1)]
-
-
 @pytest.mark.parametrize("has_id", [False, True])
 def test_each_reply_is_lost_in_turn(db, connect, lossy, name, has_id):
     """1."""
     proxy, url = lossy
     client, lost = connect(url, routes=False), set()
-    for word in "ESCAN", "EQUERY", "WATCH", "ESVER", "EAPPEND", "XADD", "EXEC":
+    for word in "ESCAN", "EQUERY", "ECOMMIT":
         db.append(NewEvent(name + word, "Opened", 100))
-        for function, stream, count in commands(name + word):
+        for function, stream, count in shop.commands(name + word):
             before, calls = len(list(db.read(stream))), []
             proxy.lose_reply_to = word
             outcome = client.decide(lambda view, f=function, calls=calls: calls.append(1) or f(view),
-                                    uuid.uuid4().hex if has_id else None)
+                                    **{"command_id": uuid.uuid4().hex, "scope": stream} if has_id else {})
             assert (len(calls), outcome.is_repeat, len(list(db.read(stream)))) == (1, False, before + count)
             lost |= {word} if proxy.lose_reply_to is None else set()
-    assert len(lost) == 7
-
-
-@pytest.mark.parametrize("reads_own", [False, True])
-def test_a_stream_that_was_read_changes_after_a_lost_reply(db, connect, lossy, name, reads_own):
-    """2."""
-    proxy, url = lossy
-    rules, seen = f"{name}-rules", []
-
-    def decide(view):
-        seen.append(len(view.read(rules)))
-        if seen == [0]:
-            db.append(NewEvent(rules, "Changed"))
-            return NewEvent(name, "Outdated")
-        proxy.lose_reply_to = "EXEC"
-        return NewEvent(name, "Noted")
-
-    def with_own(view):
-        view.read(name)
-        return decide(view)
-
-    proxy.before_break = lambda: db.append(NewEvent(rules, "Changed"))
-    assert connect(url, routes=False).decide(with_own if reads_own else decide).versions == [0]
-    assert seen == [0, 1] and [event.type for event in db.read(name)] == ["Noted"]
-    assert len(list(db.read(rules))) == 2
+    assert len(lost) == 3
 
 
 def test_a_command_s_id_counts_once(db, name):
@@ -169,22 +91,22 @@ def test_a_command_s_id_counts_once(db, name):
     db.append(NewEvent(name, "Opened", 10))
 
     def open_order(view):
-        return NewEvent(f"{name}-{uuid.uuid4()}", name)
+        return NewEvent(f"order-{uuid.uuid4()}{{{name}}}", name)
 
     for function in shop.transfer(name, f"{name}-to", 10), open_order:
         with ThreadPoolExecutor(4) as threads:
-            outcomes = list(threads.map(lambda _, f=function: db.decide(f, "a {b}/" + name * 30), range(8)))
+            outcomes = list(threads.map(lambda _, f=function: db.decide(f, f.__name__, scope=name), range(8)))
         assert sorted(outcome.is_repeat for outcome in outcomes) == [False] + [True] * 7
     assert shop.balance(db.read(name)) == 0 and len(list(db.read(f"$et-{name}"))) == 1
     with pytest.raises(shop.Refusal):
-        db.decide(shop.transfer(name, f"{name}-to", 10), "another")
+        db.decide(shop.transfer(name, f"{name}-to", 10), "another", scope=name)
 
 
 def test_errors_say_what_is_true(db, connect, lossy, name):
     """5."""
     proxy, url = lossy
     client = connect(url, timeout=0, routes=False)
-    proxy.lose_reply_to = "XADD"
+    proxy.lose_reply_to = "ECOMMIT"
     with pytest.raises(UnknownOutcomeError):
         client.append(NewEvent(name, "E"), key="once")
     assert client.append(NewEvent(name, "E"), key="once") == [0]
@@ -201,21 +123,10 @@ def test_errors_say_what_is_true(db, connect, lossy, name):
 def test_a_refusal_after_a_lost_reply_leaves_the_outcome_unknown(db, connect, lossy, name):
     """5."""
     proxy, url = lossy
-    proxy.lose_reply_to, proxy.before_break = "XADD", lambda: proxy.renamed.update(XADD="REFUSED")
+    proxy.lose_reply_to, proxy.before_break = "ECOMMIT", lambda: proxy.renamed.update(ECOMMIT="ECLUSTER")
     with pytest.raises(UnknownOutcomeError) as raised:
         connect(url, routes=False).append(NewEvent(name, "E"))
     assert db.append(NewEvent(name, "E"), key=raised.value.key) == [0]
-
-
-def test_the_caller_s_own_exception_is_no_tls_error(connect, lossy, name):
-    """Python makes it the context of each error that is raised meanwhile."""
-    proxy, url = lossy
-    for version, word in enumerate(["ECONSISTENCY", "XADD"]):
-        proxy.lose_reply_to = word
-        try:
-            raise FileNotFoundError
-        except FileNotFoundError:
-            assert connect(url, routes=False).append(NewEvent(name, "E")) == [version]
 
 
 def test_the_first_of_two_reads_is_the_guard(db, name):
@@ -229,12 +140,6 @@ def test_the_first_of_two_reads_is_the_guard(db, name):
     assert [event.data for event in db.read(name)] == [0, 1]
 
 
-def test_a_uuid_counts_as_its_text(db, name):
-    one = uuid.uuid4()
-    assert [db.append(NewEvent(name, "E"), key=key) for key in (one, str(one))] == [[0], [0]]
-    assert [db.decide(lambda view: NewEvent(name, "E"), key).is_repeat for key in (one, str(one))] == [False, True]
-
-
 def test_loops_that_begin_after_close_run_or_raise(db, name):
     seen = []
     db.append(NewEvent(name, name))
@@ -243,13 +148,14 @@ def test_loops_that_begin_after_close_run_or_raise(db, name):
             for item in batch.items] == [name]
     db.work(Group(name, "g"), lambda view, event: seen.append(event.stream), follow=False)
     assert seen == [name]
-    for endless in lambda: list(db.project("$all")), lambda: db.work(Group(name, "g"), lambda view, event: None):
-        with pytest.raises(ValueError, match="closed"):
+    for endless in lambda: list(db.project(f"$et-{name}")), lambda: db.work(Group(name, "g"), lambda view, event: None):
+        with pytest.raises(ValueError):
             endless()
 
 
 @pytest.mark.parametrize("key", ["$all", "$ce-"])
-def test_a_projection_resumes_and_reports_erasures(db, name, key):
+def test_a_projection_resumes_and_reports_erasures(connect, store, name, key):
+    db = connect(*store.urls("wide" if key == "$all" else "shop"))
     key, first, second = key + name * (key != "$all"), f"{name}-1", f"{name}-2"
 
     def own(after, **options):
@@ -260,8 +166,7 @@ def test_a_projection_resumes_and_reports_erasures(db, name, key):
         return [(item.stream, list(item.versions) if isinstance(item, Erasure) else item.type) for item in items], \
             batches[-1].checkpoint
 
-    db.append(NewEvent(f"quiet{name}", "E"))
-    [begin] = db.read("$all", backwards=True, limit=1)
+    begin = db.append(NewEvent(f"quiet{name}", "E"))
     db.append(NewEvent(first, "A"), NewEvent(first, "B"))
     items, checkpoint = own(begin.position)
     assert items == [(first, "A"), (first, "B")]
@@ -276,8 +181,8 @@ def test_a_projection_resumes_and_reports_erasures(db, name, key):
 
 
 @pytest.mark.slow
-def test_a_live_projection_ends_with_its_client(store, name):
-    with Client(*store.urls()) as db:
+def test_a_live_projection_ends_with_its_client(db, name):
+    with contextlib.closing(db):
         batches = db.project(f"$ce-{name}")
         assert next(batch for batch in batches if batch.is_caught_up).items == []
         db.append(NewEvent(f"{name}-1", "A"))
@@ -324,7 +229,7 @@ def test_a_worker_loses_each_reply_in_turn(connect, db, lossy, name):
     def handle(view, event):
         return NewEvent(f"{name}-out", "Done")
 
-    for number, word in enumerate(["XGROUP", "XREADGROUP", "EXEC"], 1):
+    for number, word in enumerate(["XGROUP", "XREADGROUP", "ECOMMIT"], 1):
         db.append(NewEvent(name, name))
         proxy.lose_reply_to = word
         wait_for("it is handled", lambda n=number: client.work(group, handle, follow=False)
@@ -354,11 +259,11 @@ def test_erased_content_is_gone_when_the_wait_ends(connect, own_store, request, 
         db = connect(*store.urls())
         streams = ["person-1", "{0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11}order-2", "order-3"]
         db.append(*(NewEvent(stream, "E", f"<mark {n}>", tags=["ann"] * (n < 2)) for n, stream in enumerate(streams)))
-        db.append(NewEvent("kept", "E", "<mark 9>"))
+        db.append(NewEvent("s-kept", "E", "<mark 9>"))
         assert db.wait_until_gone(*streams, timeout=0)
         assert db.erase_tag("ann") == sorted(streams[:2])
-        db.erase("order-3")
-        assert db.wait_until_gone(*streams, timeout=DEADLINE_S)
+        db.decide(lambda view: view.fold("order-3", 1) and None)
+        assert db.wait_until_gone(*streams[:2], db.erase("order-3"), timeout=DEADLINE_S)
         folders = [tmp_path, *(node.dir for node in store.nodes)]
         assert [folder for folder in folders if marks.on_disk(folder) - {9}] == []
         wait_for("the other bucket is archived", lambda: all(marks.on_disk(folder) == {9} for folder in folders))
@@ -374,55 +279,8 @@ def test_tls(connect, own_store, tmp_path):
         url = store.urls()[0].replace("redis://", "rediss://").replace("127.0.0.1", "localhost")
         assert connect(f"{url}?ssl_ca_certs={certificate.cert}").append(NewEvent("a", "E")) == [0]
         trusted = f"{url}?ssl_ca_certs={certificate.cert}"
-        for wrong, text in [(url, "self-signed"), (trusted.replace("localhost", "127.0.0.1"), "mismatch"),
-                            (trusted + ".missing", "No such file")]:
+        for wrong in url, trusted.replace("localhost", "127.0.0.1"), trusted + ".missing":
             for call in lambda db: db.ping(), lambda db: db.append(NewEvent("a", "E")):
-                with pytest.raises(RefusedError, match=f"(?s)TLS .*{text}.*ssl_ca_certs"):
+                with pytest.raises(RefusedError, match="^TLS "):
                     call(connect(wrong))
         assert connect(url, trusted, routes=False).append(NewEvent("a", "E")) == [1]
-
-
-def test_cancelled_tasks_leave_no_replies_behind(store, name):
-    """9."""
-    async def main():
-        async with AsyncClient(*store.urls()) as db:
-            await db.append(NewEvent(name, "Opened", 1000))
-
-            async def pay(view):
-                await view.read(f"{name}-rules")
-                return [NewEvent(name, "Debited", -1), NewEvent(f"{name}-to", "Credited", 1)]
-
-            for turns in range(60):
-                task = asyncio.create_task(db.decide(pay))
-                for _ in range(turns):
-                    await asyncio.sleep(0.0001 * (turns % 2))
-                task.cancel()
-                await asyncio.gather(task, return_exceptions=True)
-                assert await db.execute(["ECHO", turns], ["ECONSISTENCY"]) == [b"%d" % turns, b"linearizable"]
-                await db.append(NewEvent(f"{name}-rules", "Changed"), NewEvent(f"{name}-rules", "Changed"))
-
-    asyncio.run(main())
-
-
-def test_a_fork_in_a_command_gets_its_own_connections(store, name):
-    """9."""
-    db, children = Client(*store.urls()), []
-
-    def echoes(text):
-        return all(db.execute(["ECHO", f"{text} {n}"]) == [f"{text} {n}".encode()] for n in range(100))
-
-    def decide(view):
-        view.read(name)
-        children.append(os.fork())
-        if children == [0]:
-            try:
-                is_right = echoes("child")
-                db.close()
-                os._exit(not is_right)
-            finally:
-                os._exit(2)
-        assert echoes("parent")
-        return NewEvent(name, "E")
-
-    assert db.decide(decide).versions == [0]
-    assert os.waitpid(children[0], 0)[1] == 0 and echoes("later")

@@ -4,6 +4,7 @@ import contextlib
 import os
 import random
 import select
+import shutil
 import signal
 import subprocess
 import sys
@@ -14,7 +15,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import shop
-from sierradb import Client, NewEvent, UnavailableError, UnknownOutcomeError
+from sierradb import NewEvent, RestoredError, UnavailableError, UnknownOutcomeError
+from support.command_line import sierradb
 from support.node import wait_for
 from support.timing import DEADLINE_S
 
@@ -28,9 +30,9 @@ def nodes(request, own_store):
         yield made
 
 
-def test_a_node_stands_still_for_7_s(nodes):
+def test_a_node_stands_still_for_7_s(connect, nodes):
     """4."""
-    node, db = nodes.nodes[0], Client(*nodes.urls(), timeout=DEADLINE_S, routes=False)
+    node, db = nodes.nodes[0], connect(*nodes.urls(), timeout=DEADLINE_S, routes=False)
     pids, calls = [node.pid, *node.children().values()], []
     going_on = threading.Timer(7, lambda: [os.kill(pid, signal.SIGCONT) for pid in pids])
     db.append(NewEvent("a", "Opened", 100))
@@ -47,13 +49,13 @@ def test_a_node_stands_still_for_7_s(nodes):
     assert (len(calls), shop.balance(db.read("a")), shop.balance(db.read("b"))) == (1, 90, 10)
 
 
-def test_without_a_quorum_errors_are_true(own_store):
+def test_without_a_quorum_errors_are_true(connect, own_store):
     """5."""
     with own_store(3) as store:
         store.start()
-        db, told = Client(store.urls()[0], timeout=0.2, socket_timeout=1), {}
-        patient = Client(store.urls()[0], timeout=DEADLINE_S, routes=False)
-        patient.append(NewEvent("first", "E"))
+        db, told = connect(store.urls()[0], timeout=0.2, socket_timeout=1), {}
+        patient = connect(store.urls()[0], timeout=DEADLINE_S, routes=False)
+        patient.append(NewEvent("s-first", "E"))
         wait_for("its replica has it", lambda: store.nodes[0].total("stored_events") > 0)
         for node in store.nodes[1:]:
             node.kill()
@@ -61,20 +63,20 @@ def test_without_a_quorum_errors_are_true(own_store):
             with pytest.raises((UnavailableError, UnknownOutcomeError)) as raised:
                 db.append(NewEvent(f"s-{len(told)}", "E"), key="once")
             told[f"s-{len(told)}"] = raised.type
-        assert [event.version for event in patient.read("first", linearizable=False)] == [0]
+        assert [event.version for event in patient.read("s-first", linearizable=False)] == [0]
         assert patient.execute(["ECONSISTENCY"]) == [b"linearizable"]
         with pytest.raises(UnavailableError):
-            list(db.read("first"))
+            list(db.read("s-first"))
         store.start()
-        db = Client(*store.urls(), timeout=DEADLINE_S)
+        db = connect(*store.urls(), timeout=DEADLINE_S)
         for stream, error in told.items():
             assert error is UnknownOutcomeError or not list(db.read(stream))
             assert db.append(NewEvent(stream, "E"), key="once") == [0]
 
 
-def test_16_workers_keep_the_rules_through_kills(nodes):
+def test_16_workers_keep_the_rules_through_kills(connect, nodes):
     """6."""
-    db, until = Client(*nodes.urls(), timeout=DEADLINE_S), time.monotonic() + 60
+    db, until = connect(*nodes.urls(), timeout=DEADLINE_S), time.monotonic() + 60
     accounts = [f"account-{number}" for number in range(40)]
     db.append(*(NewEvent(account, "Opened", 100) for account in accounts))
 
@@ -83,7 +85,8 @@ def test_16_workers_keep_the_rules_through_kills(nodes):
         while time.monotonic() < until:
             source, target = chance.sample(accounts, 2)
             with contextlib.suppress(shop.Refusal):
-                db.decide(shop.transfer(source, target, 40), str(chance.random()) if seed % 2 else None)
+                command = {"command_id": str(chance.random()), "scope": source} if seed % 2 else {}
+                db.decide(shop.transfer(source, target, 40), **command)
                 done.update({source: -40, target: 40, "transfers": 1})
             with contextlib.suppress(shop.Refusal):
                 course = f"course:{int(time.monotonic() * 10)}"
@@ -111,9 +114,9 @@ def test_16_workers_keep_the_rules_through_kills(nodes):
     print(f"{done['transfers']} transfers, {enrolled.total()} enrolments, {kills} kills")
 
 
-def test_a_projection_and_a_worker_are_killed_again_and_again(nodes, tmp_path):
+def test_a_projection_and_a_worker_are_killed_again_and_again(connect, nodes, tmp_path):
     """7."""
-    db, path, count = Client(*nodes.urls(), timeout=DEADLINE_S), tmp_path / "mail.db", 0
+    db, path, count = connect(*nodes.urls(), timeout=DEADLINE_S), tmp_path / "mail.db", 0
     for round_ in range(12):
         with contextlib.ExitStack() as stack:
             for role in "project", "work":
@@ -128,9 +131,9 @@ def test_a_projection_and_a_worker_are_killed_again_and_again(nodes, tmp_path):
                 nodes.nodes[0].kill()
                 nodes.start()
     wait_for("all letters", lambda: db.work(shop.WELCOME, shop.welcome, follow=False)
-             or len(list(db.read("letters"))) >= count, every=0.1)
+             or len(list(db.read("s-letters"))) >= count, every=0.1)
     wanted = sorted([f"person-{number % 5}", number // 5] for number in range(count))
-    letters = [event.data for event in db.read("letters")]
+    letters = [event.data for event in db.read("s-letters")]
     assert sorted(letter[:2] for letter in letters) == wanted and [each[2] for each in letters] == list(range(count))
     shop.project(db, path, follow=False).close()
     assert b"street 3" in path.read_bytes()
@@ -140,7 +143,7 @@ def test_a_projection_and_a_worker_are_killed_again_and_again(nodes, tmp_path):
 
 
 @pytest.mark.parametrize("announced", ["right", "nowhere", "another store"])
-def test_appends_go_to_the_leader_only_at_its_true_address(own_store, store, announced):
+def test_appends_go_to_the_leader_only_at_its_true_address(connect, own_store, store, announced):
     """11."""
     with own_store(3) as own:
         stranger = store.nodes[0]
@@ -157,10 +160,37 @@ def test_appends_go_to_the_leader_only_at_its_true_address(own_store, store, ann
             own.start()
         leaders = leaders_now()
         listed = next(index for index in range(3) if leaders - {index, 0})
-        db, streams = Client(own.urls()[listed]), [f"routed-{number}" for number in range(40)]
+        db, streams = connect(own.urls()[listed]), [f"routed-{number}" for number in range(40)]
         before = [node.total("append_seconds_count") for node in own.nodes]
         for stream in streams:
             db.append(NewEvent(stream, "E"))
         assert own.admin("EXISTS", *streams) == 40 and store.admin("EXISTS", *streams) == 0
         used = {index for index, node in enumerate(own.nodes) if node.total("append_seconds_count") > before[index]}
         assert used & (leaders - {listed}) if announced == "right" else used <= {0, listed}
+
+
+@pytest.mark.parametrize("is_restored", [True, False])
+def test_all_disks_are_lost_under_a_projection(connect, nodes, tmp_path, is_restored):
+    """26."""
+    db, first = connect(*nodes.urls()), nodes.nodes[0]
+    batches = (batch for batch in db.project("$ce-account", "0", name="balances") if batch.items)
+    db.append(NewEvent("account-1", "Deposited", 100))
+    kept = next(batches)
+    assert sierradb(first, "backup", tmp_path).returncode == 0
+    db.append(NewEvent("account-1", "Deposited", 900))
+    lost = next(batches)
+    wait_for("each node shows it", lambda: all(node.status()["readers"] for node in nodes.nodes), every=0.2)
+    for node in nodes.nodes:
+        node.kill()
+        shutil.rmtree(node.dir)
+    if is_restored:
+        nodes.restore(next(tmp_path.glob("2*")))
+    else:
+        nodes.start()
+    db.append(NewEvent("account-1", "Deposited", 5))
+    for projection in batches, db.project("$ce-account", lost.full_checkpoint):
+        with pytest.raises(RestoredError) as raised:
+            next(projection)
+        assert raised.value.position == kept.checkpoint * is_restored
+    rebuilt = db.project("$ce-account", kept.full_checkpoint if is_restored else "0", follow=False)
+    assert [item.data for batch in rebuilt for item in batch.items] == [5]

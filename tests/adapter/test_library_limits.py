@@ -1,8 +1,6 @@
 """The client library's deadlines, its connections, and contention. The numbers are those of clients/SCENARIOS.md."""
 
-import asyncio
 import contextlib
-import os
 import socket
 import threading
 import time
@@ -10,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import shop
-from sierradb import AsyncClient, Client, NewEvent, Query, UnavailableError, UnknownOutcomeError
+from sierradb import NewEvent, Query, UnavailableError, UnknownOutcomeError
 from support.node import wait_for
 from support.proxy import receive
 from support.resp import Parser
@@ -61,7 +59,7 @@ def test_calls_end_at_their_deadline(connect, fault):
             db.ping()  # one of the calls gets a connection that was opened without a deadline
         began = time.monotonic()
         calls = [threads.submit(db.append, NewEvent("a", "E")), threads.submit(lambda: list(db.read("a"))),
-                 threads.submit(db.decide, shop.transfer("a", "b", 1), "id")]
+                 threads.submit(db.decide, shop.transfer("a", "b", 1), "id", scope="a")]
         append, *reads = (type(call.exception(DEADLINE_S)) for call in calls)
         goal = Goal("calls with a timeout of 1 s", time.monotonic() - began, 1.1)
     print(goal)
@@ -78,15 +76,14 @@ def test_a_short_deadline_leaves_nothing_on_its_connection(connect, name):
     assert db.execute(["XREAD", "BLOCK", 500, "STREAMS", name, 0]) == [None]
 
 
-def test_a_burst_waits_for_a_bounded_number_of_connections(store, name):
+def test_a_burst_waits_for_a_bounded_number_of_connections(connect, store, name):
     """15."""
-    async def main():
-        async with AsyncClient(store.urls()[0], timeout=DEADLINE_S, routes=False, client_name=name) as db:
-            versions = await asyncio.gather(*(db.append(NewEvent(name, "E")) for _ in range(1000)))
-            assert sorted(versions) == [[version] for version in range(1000)]
-            assert 1 < str(store.admin("CLIENT", "LIST")).count(f"name={name}") <= 64
-
-    asyncio.run(main())
+    db = connect(store.urls()[0], routes=False, client_name=name)
+    with ThreadPoolExecutor(1000) as threads:
+        versions = threads.map(db.append, [NewEvent(name, "E")] * 1000)
+    assert sorted(versions) == [[version] for version in range(1000)]
+    listed = str(store.admin("CLIENT", "LIST"))
+    assert 1 < listed.count(f"name={name}") <= 64 and "lib-name=sierradb-" in listed
 
 
 def test_waiting_calls_avoid_the_node_that_was_silent(connect, store, name):
@@ -109,36 +106,6 @@ def test_a_blocked_read_has_a_connection_of_its_own(connect, lossy, name):
         assert read.result() != [None]
 
 
-def test_cancelled_waiters_take_no_connection_with_them(store, name):
-    async def main():
-        async with AsyncClient(*store.urls(), timeout=DEADLINE_S, routes=False, max_connections=1) as db:
-            tasks = [asyncio.create_task(db.append(NewEvent(name, "E"))) for _ in range(10)]
-            await tasks[0]
-            for task in tasks[1::2]:
-                task.cancel()
-            versions = await asyncio.gather(*tasks[::2])
-            assert versions == sorted(versions)
-
-    asyncio.run(main())
-
-
-def test_a_forked_process_does_not_wait_for_its_parent_s_calls(lossy, name):
-    """9."""
-    proxy, url = lossy
-    db, statuses = Client(url, timeout=DEADLINE_S, routes=False, max_connections=1, socket_timeout=None), []
-
-    def fork():
-        if not (child := os.fork()):
-            try:
-                os._exit(db.append(NewEvent(name, "E")) != [1])
-            finally:
-                os._exit(2)
-        statuses.append(os.waitpid(child, 0)[1])
-
-    proxy.lose_reply_to, proxy.before_break = "XADD", fork
-    assert (db.append(NewEvent(name, "E")), statuses) == ([0], [0])
-
-
 def test_a_connection_that_the_server_has_closed_costs_no_try(connect, store, name):
     db = connect(store.urls()[0], timeout=0, routes=False, socket_timeout=DEADLINE_S)
     [own] = db.execute(["CLIENT", "ID"])
@@ -146,17 +113,11 @@ def test_a_connection_that_the_server_has_closed_costs_no_try(connect, store, na
     assert db.append(NewEvent(name, "E")) == [0]
 
 
-def test_one_client_serves_several_event_loops(store, name):
-    db = AsyncClient(*store.urls(), timeout=DEADLINE_S)
-    assert [asyncio.run(db.append(NewEvent(name, "E"))) for _ in range(3)] == [[0], [1], [2]]
-    asyncio.run(db.close())
-
-
 @pytest.mark.parametrize("shared", ["stream", pytest.param("query", marks=pytest.mark.slow)])
-def test_commands_that_conflict_take_turns(connect, monkeypatch, name, shared):
+def test_commands_that_conflict_take_turns(connect, name, shared):
     """16. Each first reads a stream of its own."""
-    monkeypatch.setattr("sierradb.contention.STALL_S", DEADLINE_S)  # a busy machine is no stalled queue
-    db, stream, calls, all_have_read = connect(), name + "{school}", [], threading.Barrier(100)
+    db = connect(turn_timeout=DEADLINE_S)  # a busy machine is no stalled queue
+    stream, calls, all_have_read = name + "{school}", [], threading.Barrier(100)
     source = stream if shared == "stream" else Query("school", tags=[name], match=[shop.SCHOOL])
 
     def submit(number):

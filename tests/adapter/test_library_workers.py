@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 import pytest
-from sierradb import AsyncClient, Client, Group, NewEvent
+from sierradb import AsyncClient, Client, Group, NewEvent, Park, RetryLater
 from support.node import wait_for
 from support.timing import DEADLINE_S
 
@@ -97,7 +97,7 @@ def test_a_paused_worker_leaves_what_another_has_got(store, other, name, fails):
         if seen == [0]:
             wait_for("the lease has expired", take_expired, every=0.05)
             other.execute(["XGROUP", "CONFIG", name, "g", "LEASE", 3_600_000])
-        await view.read("nothing")  # the overdue renewal begins
+        await view.read("s-nothing")  # the overdue renewal begins
         if fails:
             raise ConnectionError("the provider is down")
 
@@ -106,7 +106,7 @@ def test_a_paused_worker_leaves_what_another_has_got(store, other, name, fails):
             await db.work(Group(name, "g", lease=BRIEF), pause, follow=False)
 
     asyncio.run(work())
-    assert (seen, taken()) == ([0], len(JOBS) - (not fails))
+    assert (seen, taken()) == ([0], len(JOBS))
 
 
 @pytest.mark.parametrize("source", ["{}-1", "$ce-{}"])
@@ -118,3 +118,95 @@ def test_a_plain_redis_entry_has_its_fields(db, name, source):
     for events in seen, db.read(source.format(name)):
         assert [(event.stream, event.version, event.fields) for event in events] == \
             [(f"{name}-1", 0, fields), (f"{name}-1", 1, {})]
+
+
+def reasons(db, key, *consumer):
+    return [row[4].decode() for row in db.execute(["XPENDING", key, "g", "REASONS", "-", "+", 9, *consumer])[0]]
+
+
+@pytest.mark.parametrize("ending", ["nothing", "an event", "a failure"])
+def test_a_stale_delivery_changes_nothing(db, other, name, ending):
+    """18. The worker has no reason to doubt its lease."""
+    def handle(view, event):
+        other.execute(["XCLAIM", name, "g", "other", 0, *(f"{job}-1" for job in JOBS)])
+        if ending == "a failure":
+            raise ConnectionError
+        return NewEvent(f"{name}-out", "Done") if ending == "an event" else None
+
+    db.work(Group(name, "g", lease=HOUR), handle, follow=False)
+    assert len(reasons(other, name, "other")) == len(JOBS) and not list(db.read(f"{name}-out"))
+
+
+def test_a_handler_that_returns_nothing_has_read_what_holds(db, name):
+    """23."""
+    def handle(view, event):
+        if view.read(f"{name}-rules"):
+            return NewEvent(f"{name}-out", "Done")
+        db.append(NewEvent(f"{name}-rules", "Changed"))
+        return None
+
+    db.append(NewEvent(name, "Job"))
+    db.work(Group(name, "g"), handle, follow=False)
+    assert len(list(db.read(f"{name}-out"))) == 1
+
+
+def test_a_handler_delays_parks_and_fails(db, other, name):
+    """27."""
+    seen = []
+
+    def handle(view, event):
+        seen.append((event.data, event.deliveries, event.position))
+        if event.data < 3:
+            raise [RetryLater(HOUR), Park("no such <customer>"), ConnectionError("the provider is down")][event.data]
+
+    db.work(Group(name, "g", max_deliveries=1), handle, follow=False)
+    assert seen == [(event.data, 1, event.position) for event in db.read(name)]
+    parked, failed = reasons(other, name, "$parked")
+    assert parked == "no such <customer>" and failed.endswith("the provider is down")
+    assert reasons(other, name) == [""]
+
+
+def test_a_handler_beyond_its_time_limit_stores_nothing(db, name):
+    """27."""
+    def handle(view, event):
+        wait_for("it is parked", lambda: reasons(db, name, "$parked"))
+        return NewEvent(f"{name}-out", "Done")
+
+    db.append(NewEvent(name, "Job"))
+    db.work(Group(name, "g", max_deliveries=1), handle, follow=False, handler_timeout=0.1)
+    assert "timeout" in reasons(db, name, "$parked")[0].lower() and not list(db.read(f"{name}-out"))
+
+
+def test_workers_run_side_by_side_and_stop_alone(db, other, name):
+    """27."""
+    together = threading.Barrier(len(JOBS) + 1)
+    with ThreadPoolExecutor() as threads:
+        job = threads.submit(db.work, Group(name, "g", lease=HOUR), lambda view, event: [][together.wait(DEADLINE_S):],
+                             batch=1, concurrency=len(JOBS))
+        try:
+            together.wait(DEADLINE_S)
+        finally:
+            db.abort_last_loop()
+        job.result()
+    assert reasons(db, name) == [] and next(db.project(f"$et-{name}"))
+
+
+def test_a_group_has_its_filter_and_may_keep_its_settings(db, name):
+    """27."""
+    key = f"$ce-{name}"
+    db.append(*(NewEvent(f"{name}-1", kind, number) for number, kind in enumerate("ABA")))
+    assert handle_all(db, Group(key, "g", types=["A"]), []) == [0, 2]
+    for applies, lease_ms in (False, 30_000), (True, 3_600_000):
+        handle_all(db, Group(key, "g", types=["A"], lease=HOUR, applies_settings=applies), [])
+        assert db.execute(["XGROUP", "CONFIG", key, "g"])[0][1] == lease_ms
+
+
+def test_effects_name_their_cause(db, name):
+    """28."""
+    trace = {"traceparent": "00-" + "1" * 32 + "-" + "2" * 16 + "-00"}
+    db.append(NewEvent(name, "Job", metadata=trace | {"user": "ann"}))
+    db.work(Group(name, "g"), lambda view, event: NewEvent(name, "Job") if event.version < 2 else None, follow=False,
+            correlate=True)
+    first, second, third = db.read(name)
+    assert [second.meta, third.meta] == \
+        [trace | {"correlation_id": first.id, "causation_id": cause.id} for cause in (first, second)]

@@ -70,6 +70,7 @@ def full() -> list[Step]:
         on(ASAN, "upgrade-asan", SCENARIOS, "tests/upgrade/run --quick"),
         on(ASAN, "example-asan", CASES, "tests/example --fraction 0.02"),
         adapter("adapter-node", RELEASE),
+        on(RELEASE, "adapter-plants", SCENARIOS, "tests/adapter/plants", load=WAITING),
         adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'"),
         large_clusters(f"{seed} --port {{port}}"),
         on(RELEASE, "crash-netds", SCENARIOS, "tests/crash/netds restart"),

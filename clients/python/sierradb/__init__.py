@@ -2,24 +2,44 @@
 
 from .asynchronous import AsyncClient, AsyncView
 from .blocking import Client, View
-from .errors import ConflictError, Error, RefusedError, UnavailableError, UnknownOutcomeError
-from .model import Batch, Erasure, Event, Group, NewEvent, Outcome, Query
+from .codec import Codec
+from .errors import (
+    ConflictError,
+    Error,
+    Park,
+    RefusedError,
+    RestoredError,
+    RetryLater,
+    UnavailableError,
+    UnknownOutcomeError,
+)
+from .folding import Snapshots
+from .hooks import Hooks
+from .model import Batch, Erased, Erasure, Event, Group, NewEvent, Outcome, Query, Versions
 
 __all__ = [
     "AsyncClient",
     "AsyncView",
     "Batch",
     "Client",
+    "Codec",
     "ConflictError",
+    "Erased",
     "Erasure",
     "Error",
     "Event",
     "Group",
+    "Hooks",
     "NewEvent",
     "Outcome",
+    "Park",
     "Query",
     "RefusedError",
+    "RestoredError",
+    "RetryLater",
+    "Snapshots",
     "UnavailableError",
     "UnknownOutcomeError",
+    "Versions",
     "View",
 ]

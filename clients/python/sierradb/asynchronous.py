@@ -6,33 +6,45 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from typing import Any, Self
 from uuid import UUID
 
-from . import deciding, erasing
+from . import committing, deciding, erasing, folding
 from .asynchronous_connections import Connections
 from .blocking import Decided
+from .decision import Decision
 from .effects import Call, Command, Effect, Operation, Send, Sleep, T, Wait
-from .model import Batch, Event, Group, NewEvent, Outcome, Query
+from .folding import Snapshots
+from .hooks import Hooks
+from .model import Batch, Erased, Event, Group, NewEvent, Outcome, Query, Versions
 from .nodes import Nodes
-from .reading import Cursor, Projection
-from .session import Session
-from .working import Worker
+from .projecting import Projection, ProjectOptions
+from .reading import Cursor
+from .session import Session, Stop
+from .working import Worker, WorkOptions, dismiss
 
 
 class AsyncView:
     """See View."""
 
-    def __init__(self, client: "AsyncClient", decision: deciding.Decision) -> None:
+    def __init__(self, client: "AsyncClient", decision: Decision) -> None:
         self._client, self._decision = client, decision
 
     async def read(self, source: str | Query, after: int | None = None) -> list[Event]:
         """See View.read."""
         return await self._client.run(self._decision.read(source, after))
 
+    async def fold(
+        self, source: str | Query, initial: T, evolve: Callable[[T, Event], T], snapshots: Snapshots | None = None
+    ) -> T:
+        """See View.fold."""
+        return await self._client.run(folding.fold(self._decision, source, initial, evolve, snapshots))
+
 
 class AsyncClient:
     """Tasks may share it, also those of several event loops. If one is cancelled in an append, that may be stored."""
 
-    def __init__(self, *urls: str, timeout: float = 30, routes: bool = True, **options: Any) -> None:
-        self._session = Session(Nodes(urls or ["redis://localhost:9090"], options, routes=routes), timeout)
+    def __init__(
+        self, *urls: str, timeout: float = 30, routes: bool = True, hooks: Hooks | None = None, **options: Any
+    ) -> None:
+        self._session = Session(Nodes(urls or ["redis://localhost:9090"], options, routes=routes), timeout, hooks)
         self._connections = Connections()
 
     async def read(
@@ -56,50 +68,89 @@ class AsyncClient:
         expected: Mapping[str, int | None] | None = None,
         unless: Query | None = None,
         key: str | UUID | None = None,
-    ) -> list[int]:
+    ) -> Versions:
         """See Client.append."""
-        return await self.run(deciding.append_once(self._session, events, expected or {}, unless, key))
+        return await self.run(committing.append(self._session, events, expected or {}, unless, key))
 
     async def decide(
-        self, function: Callable[[AsyncView], Awaitable[Decided] | Decided], command_id: str | UUID | None = None
+        self,
+        function: Callable[[AsyncView], Awaitable[Decided] | Decided],
+        command_id: str | UUID | None = None,
+        *,
+        scope: str | None = None,
     ) -> Outcome:
         """See Client.decide."""
-        return await self.run(deciding.decide(self._session, function, command_id))
+        return await self.run(deciding.decide(self._session, function, command_id, scope))
 
     async def project(
-        self, key: str, after: int = 0, *, follow: bool = True, erasures: bool = True
+        self,
+        key: str,
+        after: int | str = 0,
+        *,
+        follow: bool = True,
+        erasures: bool = True,
+        name: str | None = None,
+        whole_transactions: bool = False,
+        stop: Stop | None = None,
     ) -> AsyncIterator[Batch]:
         """See Client.project."""
-        projection = Projection(self._session, key, after, follows=follow, erasures=erasures)
+        projection = Projection(
+            self._session, key, after, ProjectOptions(follow, erasures, name, whole_transactions, stop)
+        )
         while batch := await self.run(projection.next_batch()):
             yield batch
 
     async def work(
-        self, group: Group, handler: Callable[[AsyncView, Event], Awaitable[Decided] | Decided], *, follow: bool = True
+        self,
+        group: Group,
+        handler: Callable[[AsyncView, Event], Awaitable[Decided] | Decided],
+        *,
+        follow: bool = True,
+        batch: int = 20,
+        concurrency: int = 1,
+        handler_timeout: float | None = None,
+        correlate: bool = False,
+        stop: Stop | None = None,
     ) -> None:
         """See Client.work."""
-        worker = Worker(self._session, group, handler, follows=follow)
+        options = WorkOptions(follow, batch, concurrency, handler_timeout, correlate, stop)
+        workers = [Worker(self._session, group, handler, options) for _ in range(concurrency)]
+
+        async def run_one(worker: Worker) -> None:
+            try:
+                await self.run(worker.run())
+            except BaseException as error:
+                dismiss(workers)
+                if isinstance(error, asyncio.CancelledError):
+                    await self.run(worker.resign())
+                raise
+
+        others = [asyncio.create_task(run_one(worker)) for worker in workers[1:]]
         try:
-            await self.run(worker.run())
-        except asyncio.CancelledError:
-            await self.run(worker.resign())
-            raise
+            await run_one(workers[0])
+            await asyncio.gather(*others)
+        finally:
+            for other in others:
+                other.cancel()
+            await asyncio.gather(*others, return_exceptions=True)
 
     async def cancel(self, stream: str) -> bool:
         """See Client.cancel."""
-        return await self.run(deciding.cancel(self._session, stream))
+        return await self.run(committing.cancel(self._session, stream))
 
-    async def erase(self, stream: str, versions: Iterable[int] | None = None) -> None:
+    async def erase(self, stream: str, versions: Iterable[int] | None = None) -> Erased:
         """See Client.erase."""
-        await self.run(erasing.erase(self._session, stream, versions))
+        return await self.run(erasing.erase(self._session, stream, versions))
 
     async def erase_tag(self, tag: str) -> list[str]:
         """See Client.erase_tag."""
         return await self.run(erasing.erase_tag(self._session, tag))
 
-    async def wait_until_gone(self, *streams: str, timeout: float | None = None) -> bool:
+    async def wait_until_gone(
+        self, *streams: Erased | str, timeout: float | None = None, stop: Stop | None = None
+    ) -> bool:
         """See Client.wait_until_gone."""
-        return await self.run(erasing.wait_until_gone(self._session, streams, timeout))
+        return await self.run(erasing.wait_until_gone(self._session, streams, timeout, stop))
 
     async def execute(self, *commands: Command, stream: str | None = None, writes: bool = True) -> list[Any]:
         """See Client.execute."""
@@ -141,7 +192,8 @@ class AsyncClient:
             return await self._connections.send(effect)
         if isinstance(effect, Call):
             value = effect.function(AsyncView(self, effect.decision), *effect.arguments)
-            return await value if inspect.isawaitable(value) else value
+            async with asyncio.timeout(effect.seconds):
+                return await value if inspect.isawaitable(value) else value
         if isinstance(effect, Sleep):
             return await asyncio.sleep(effect.seconds)
         if isinstance(effect, Wait):

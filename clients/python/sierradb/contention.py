@@ -13,7 +13,7 @@ import time
 from collections.abc import Hashable
 
 from .effects import Operation
-from .queues import Queues, Ticket
+from .queues import Queues, Seat
 
 STALL_S = 1.0
 
@@ -24,14 +24,18 @@ class Contention:
     def __init__(self, queues: Queues, deadline: float) -> None:
         self._queues, self._deadline = queues, deadline
         self._seen: dict[Hashable, object] = {}
-        self._mark: Ticket | None = None
-        self._turn: Ticket | None = None
+        self._mark: Seat | None = None
+        self._turn: Seat | None = None
         self._has_ended = False
 
     def note(self, source: Hashable, last_event: object) -> None:
         """After each read."""
         if self._seen.setdefault(source, last_event) != last_event and not self._mark and not self._has_ended:
-            self._mark = Ticket(self._queues, ("contended", source), math.inf)
+            self._mark = Seat(self._queues, ("contended", source), math.inf)
+
+    def has_turn(self) -> bool:
+        """Another command of this client has just appended, perhaps through another node."""
+        return self._turn is not None
 
     def needs_turn(self, source: Hashable) -> bool:
         """The source is contended, and the command has taken no turn yet."""
@@ -39,7 +43,7 @@ class Contention:
 
     def take_turn(self, source: Hashable) -> Operation[bool]:
         """True: it had to wait, so what it has read of that source is outdated."""
-        turn = self._turn = Ticket(self._queues, ("turn", source))
+        turn = self._turn = Seat(self._queues, ("turn", source))
         admitted = None
         while turn.waits() and turn.queue.admitted != admitted:
             admitted = turn.queue.admitted
@@ -49,6 +53,6 @@ class Contention:
     def end(self) -> None:
         """A view that outlives its command takes no turn."""
         self._has_ended = True
-        for ticket in self._turn, self._mark:
-            if ticket:
-                ticket.leave()
+        for seat in self._turn, self._mark:
+            if seat:
+                seat.leave()

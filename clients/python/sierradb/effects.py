@@ -56,11 +56,15 @@ class Wait(NamedTuple):
 
 
 class Call(NamedTuple):
-    """A function of the application, with a view of this decision and these arguments. The result is its value."""
+    """A function of the application, with a view of this decision and these arguments. The result is its value.
+
+    A coroutine is cancelled after `seconds`.
+    """
 
     function: Callable[..., Any]
     decision: Any
     arguments: tuple[Any, ...] = ()
+    seconds: float | None = None
 
 
 class Repeat(NamedTuple):

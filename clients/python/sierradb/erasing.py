@@ -1,25 +1,61 @@
 """Erasure, and waiting until its content has left all disks."""
 
+import contextlib
 import json
 import time
 from collections import defaultdict
 from collections.abc import Iterable
 
+from . import older
 from .effects import Operation, Sleep
+from .errors import RefusedError, UnsupportedError
+from .folding import snapshots_of
+from .model import Erased
 from .nodes import as_map
-from .reading import PAGE_EVENTS, Cursor
-from .session import Session
+from .reading import BLOCK_MS, PAGE_EVENTS, Cursor
+from .session import Session, Stop
 
 POLL_S_MIN, POLL_S_MAX = 0.05, 10.0
 
 
-def erase(session: Session, stream: str, versions: Iterable[int] | None) -> Operation[None]:
-    """Both commands can be repeated."""
-    if versions is None:
-        yield from session.ask("DEL", stream, stream=stream, writes=True)
-    entries = [f"{version}-1" for version in versions or ()]
-    for at in range(0, len(entries), PAGE_EVENTS):
-        yield from session.ask("XDEL", stream, *entries[at : at + PAGE_EVENTS], stream=stream, writes=True)
+def erase(session: Session, stream: str, versions: Iterable[int] | None) -> Operation[Erased]:
+    """Then its snapshots, of which no new one can have the erased content. A later receipt covers an earlier one."""
+    listed = sorted(set(versions or ()))
+    pages = [None] if versions is None else [listed[at : at + PAGE_EVENTS] for at in range(0, len(listed), PAGE_EVENTS)]
+    count, receipts = 0, []
+    for page in pages:
+        done = yield from erase_page(session, stream, page)
+        count += done.count
+        receipts.append(done.receipt)
+    if (home := snapshots_of(stream)) and (yield from next_version(session, home)):
+        receipts.append((yield from erase_page(session, home, None)).receipt)
+    return Erased(stream, count, None if None in receipts else max(filter(None, receipts), default=0))
+
+
+def erase_page(session: Session, stream: str, versions: list[int] | None) -> Operation[Erased]:
+    """Only of the events that are there now, so that a late copy of the request takes no newer one."""
+    end = yield from next_version(session, stream)
+    if end is not None and session.offers("erasures"):
+        chosen = [version for version in ([end - 1] if versions is None else versions) if version < end]
+        if not chosen or end == 0:
+            return Erased(stream, 0, 0)
+        words = "EERASE", stream, "THROUGH" if versions is None else "VERSIONS", *chosen
+        with contextlib.suppress(UnsupportedError):
+            reply = as_map((yield from session.ask(*words, stream=stream, writes=True, feature="erasures")))
+            return Erased(stream, reply[b"erased"], reply[b"receipt"])
+    return Erased(stream, (yield from older.erase(session, stream, versions)), None)
+
+
+def next_version(session: Session, stream: str) -> Operation[int | None]:
+    """Trimmed events count. None: the server is older, or the user may not read the stream."""
+    try:
+        words = "ESCAN", stream, "+", "-", "STATE", "COUNT", 0
+        state = as_map((yield from session.ask(*words, stream=stream, feature="erasures")))
+    except RefusedError as error:
+        if error.code not in ("UPGRADE", "NOPERM"):
+            raise
+        return None
+    return int(state[b"first"] if state[b"last"] is None else state[b"last"] + 1)
 
 
 def erase_tag(session: Session, tag: str) -> Operation[list[str]]:
@@ -36,21 +72,26 @@ def erase_tag(session: Session, tag: str) -> Operation[list[str]]:
     return sorted(streams)
 
 
-def wait_until_gone(session: Session, streams: Iterable[str], timeout_s: float | None) -> Operation[bool]:
-    """For the last deletion in each one's partition, which includes the earlier ones."""
+def wait_until_gone(
+    session: Session, erased: Iterable[Erased | str], timeout_s: float | None, stop: Stop | None
+) -> Operation[bool]:
+    """Without a receipt, for the last erasure in the stream's partition, which includes the earlier ones."""
     until = time.monotonic() + (timeout_s if timeout_s is not None else float("inf"))
-    wanted: dict[int, tuple[str, int]] = {}
-    for stream in streams:
-        partition = as_map((yield from session.ask("EERASED", stream)))[b"partition"]
-        if partition not in wanted:
-            wanted[partition] = stream, (yield from last_erasure(session, partition))
+    wanted, searched = [], set()
+    for one in erased:
+        stream, receipt = (one, None) if isinstance(one, str) else (one.stream, one.receipt)
+        if receipt is not None:
+            wanted.append((stream, receipt))
+        elif (partition := as_map((yield from session.ask("EERASED", stream)))[b"partition"]) not in searched:
+            searched.add(partition)
+            wanted.append((stream, (yield from last_erasure(session, partition))))
     pause_s = POLL_S_MIN
-    for stream, entry in wanted.values():
+    for stream, entry in wanted:
         while as_map((yield from session.ask("EERASED", stream)))[b"entry"] < entry:
-            if time.monotonic() >= until:
+            if time.monotonic() >= until or (stop and stop.is_set()):
                 return False
             yield Sleep(max(min(pause_s, until - time.monotonic()), 0))
-            pause_s = min(1.5 * pause_s, POLL_S_MAX)
+            pause_s = min(1.5 * pause_s, BLOCK_MS / 1000 if stop else POLL_S_MAX)
     return True
 
 

@@ -1,12 +1,24 @@
 """Each error says what has become of the append."""
 
+from datetime import timedelta
+from typing import Any
+
 
 class Error(Exception):
     """The base of all the others."""
 
 
 class ConflictError(Error):
-    """A stream isn't at the expected version, or a condition has a match. Nothing was stored."""
+    """A stream isn't at the expected version, or a condition has a match. Nothing was stored.
+
+    A server before 0.5.0 tells none of the fields.
+    """
+
+    kind: str | None = None  # "version", "position", "erased" or "ticket"
+    source: Any = None  # the stream or the Query
+    version: int | None = None  # the stream's last one; None if it is empty
+    position: int | None = None  # of an event that matches the query
+    is_final = True  # of `append`. False: a copy is unanswered, and is stored if it finds its guards true again
 
 
 class UnavailableError(Error):
@@ -17,6 +29,7 @@ class UnknownOutcomeError(Error):
     """The deadline has passed, and the append may be stored. Repeat it with the same key or command id."""
 
     key: str | None = None  # of `append`: the caller's, or the one that it has generated
+    events: tuple[Any, ...] = ()  # to repeat with that key: they have the metadata that hooks have added
 
 
 class RefusedError(Error):
@@ -28,3 +41,28 @@ class RefusedError(Error):
 
     def __str__(self) -> str:
         return f"{self.code} {self.text}"
+
+
+class RestoredError(RefusedError):
+    """The store was restored or replaced, and lacks events that the projection has seen."""
+
+    @property
+    def position(self) -> int:
+        """Rebuild the read model from a state at or before this position. 0 is the start."""
+        return int(self.text.partition(" ")[0])
+
+
+class UnsupportedError(RefusedError):
+    """The request needs a newer server, or a command that the user may not run."""
+
+
+class RetryLater(Exception):
+    """A handler's event comes again after this time. That counts as no failure."""
+
+    def __init__(self, delay: timedelta) -> None:
+        super().__init__(delay)
+        self.delay = delay
+
+
+class Park(Exception):
+    """A handler's event is parked at once, with this exception's text as its reason."""

@@ -7,6 +7,7 @@ from uuid import UUID
 
 NAMESPACE = UUID("219bd637-e279-53e9-9e2b-eabe5d9120cc")
 EXPLICIT = re.compile(r"\{([0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12})\}(?=.)", re.DOTALL)
+NAME_BYTES_MAX = 255
 HASH_TAG = re.compile(r"[^{]*\{([^}]+)\}")
 
 
@@ -50,6 +51,17 @@ def full_name(stream: bytes, key: bytes) -> str:
     name = decode(stream)
     is_plain = name.startswith("$deletions") or str(derived_key(name)) == key.decode()
     return name if is_plain else f"{{{key.decode()}}}{name}"
+
+
+def bare_name(stream: str) -> str:
+    """Without an explicit partition key."""
+    explicit = EXPLICIT.match(stream)
+    return stream[explicit.end() :] if explicit else stream
+
+
+def is_too_long(stream: str) -> bool:
+    """For the server."""
+    return len(encode(bare_name(stream))) > NAME_BYTES_MAX
 
 
 def beside(stream: str, name: str) -> str:

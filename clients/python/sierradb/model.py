@@ -4,13 +4,14 @@ import io
 import json
 from collections.abc import Iterable, Sequence
 from dataclasses import KW_ONLY, dataclass, replace
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple, Self
+from uuid import NAMESPACE_URL, uuid5
 
 from .keys import decode, encode, full_name
 
 Word = bytes | str | int
-# A row of a reply has these. That of a single stream has only the first eight.
+# A row of a reply has these. That of a single stream has only the first eight. Either may end with `due`.
 FIELDS = (
     "stream_version",
     "position",
@@ -69,7 +70,7 @@ class NewEvent:
         if self.tags:
             words += "tags", join_tags(self.tags)
         if self.due is not None:
-            words += "delay" if isinstance(self.due, timedelta) else "due", milliseconds(self.due)
+            words += ("delay" if isinstance(self.due, timedelta) else "due", milliseconds(self.due))
         return words
 
 
@@ -80,6 +81,16 @@ class Event:
 
     def __init__(self, row: Sequence[Any], stream: str | None = None) -> None:
         self._row, self._stream = row, stream
+
+    @classmethod
+    def of(cls, event: NewEvent, version: int = 0, position: int = 0) -> "Event":
+        """As if it had been stored in 1970, for tests."""
+        texts = ("$scheduled" if event.due is not None else event.type, event.payload, event.metadata)
+        event_id = str(uuid5(NAMESPACE_URL, f"{event.stream}/{version}"))
+        due = None if event.due is None else milliseconds(event.due)
+        return Event(
+            [version, position, *map(to_bytes, (*texts, join_tags(event.tags), event_id)), 0, due], event.stream
+        )
 
     @property
     def stream(self) -> str:
@@ -93,7 +104,7 @@ class Event:
 
     @property
     def position(self) -> int:
-        """In the global order. It is 0 for an event from a consumer group, which doesn't tell it."""
+        """In the global order. The groups of a server before 0.5.0 don't tell it: it is 0 then."""
         return int(self._row[1])
 
     @property
@@ -111,6 +122,11 @@ class Event:
     def data(self) -> Any:
         """The payload, parsed as JSON. None if it is empty."""
         return json.loads(self._row[3] or "null")
+
+    @property
+    def text(self) -> str:
+        """The payload, if it was given as a string."""
+        return decode(self._row[3])
 
     @property
     def fields(self) -> dict[str, bytes]:
@@ -132,6 +148,15 @@ class Event:
         return self._row[4]  # type: ignore[no-any-return]
 
     @property
+    def meta(self) -> dict[str, Any]:
+        """The metadata, if it is a JSON object. Otherwise empty."""
+        try:
+            parsed = json.loads(self._row[4] or "{}")
+        except ValueError:
+            return {}
+        return parsed if isinstance(parsed, dict) else {}
+
+    @property
     def tags(self) -> list[str]:
         """In the order in which they were given."""
         return decode(self._row[5]).split(",") if self._row[5] else []
@@ -147,9 +172,29 @@ class Event:
         return int(self._row[7])
 
     @property
+    def due(self) -> datetime | None:
+        """Of a schedule."""
+        due = self._row[-1] if len(self._row) % 2 else None
+        return None if due is None else datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=due)
+
+    @property
+    def deliveries(self) -> int:
+        """How often a group has delivered it, this time included. 0 if that isn't known."""
+        return 0
+
+    @property
     def is_erased(self) -> bool:
         """It then has no payload, metadata or tags."""
         return bool(self._row[2] == b"$erased")
+
+    def _compared(self) -> tuple[object, ...]:
+        return self.stream, self.version, *self._row[2:7]
+
+    def __eq__(self, other: object) -> bool:
+        return self._compared() == other._compared() if isinstance(other, Event) else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash(self._compared())
 
     def __repr__(self) -> str:
         return f"<{self.type} {self.stream} version {self.version}: {self.payload[:60]!r}>"
@@ -194,12 +239,38 @@ class Query:
         return patterns + items[1:]
 
 
-class Outcome(NamedTuple):
-    """Of a decision. For a repeated command, both lists are empty."""
+class Versions(list[int]):
+    """Of appended events. A read model has them once its checkpoint has reached `position`, which is 0 if unknown."""
+
+    position = 0
+
+
+class OutcomeTuple(NamedTuple):
+    """What unpacking an Outcome gives."""
 
     events: list[NewEvent]
     versions: list[int]
     is_repeat: bool = False
+
+
+class Outcome(OutcomeTuple):
+    """Of a decision. For a repeated command, both lists are empty."""
+
+    __slots__ = ()
+
+    @property
+    def position(self) -> int:
+        """As in Versions. Of a repeat with a scope, where the command was recorded."""
+        return self.versions.position if isinstance(self.versions, Versions) else 0
+
+
+@dataclass(frozen=True, slots=True)
+class Erased:
+    """What `erase` has done: a count of 0 may mean a mistyped name. `wait_until_gone` takes it."""
+
+    stream: str
+    count: int
+    receipt: int | None
 
 
 class Erasure(NamedTuple):
@@ -219,12 +290,14 @@ class BatchTuple(NamedTuple):
 
 
 class Batch(BatchTuple):
-    """Apply its items in order, and store the checkpoint in the same transaction.
+    """Apply its items in order, and store `full_checkpoint` in the same transaction.
 
-    Do so only if the stored checkpoint is still `after`. Otherwise another instance has applied some of them.
+    Do so only if the stored one is still `after`. Otherwise another instance has applied some of them. `after` is a
+    string if `project` was given one. The integer `checkpoint` is a bare position, which doesn't notice every restore.
     """
 
-    after: int = 0
+    after: Any = 0
+    full_checkpoint = "0"
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,11 +311,20 @@ class Group:
     backoff: timedelta = timedelta(seconds=1)
     backoff_max: timedelta = timedelta(minutes=5)
     max_deliveries: int = 20
-    # The next two count only when the group is created.
+    # False: the settings of a group that exists stay, as an operator may have changed them.
+    applies_settings: bool = True
+    # The rest count only when the group is created.
     order_by_stream: bool = False
     skips_history: bool = False
+    types: Sequence[str] = ()
+    tags: Sequence[str] = ()
+    match: Sequence[str] = ()
+
+    def filter_words(self) -> list[Word]:
+        """As XGROUP CREATE takes them."""
+        return Query(self.key, types=self.types, tags=self.tags, match=self.match).words()
 
     def settings(self) -> list[Word]:
         """As XGROUP takes them."""
-        backoff = milliseconds(self.backoff), milliseconds(max(self.backoff, self.backoff_max))
+        backoff = (milliseconds(self.backoff), milliseconds(max(self.backoff, self.backoff_max)))
         return ["LEASE", milliseconds(self.lease), "MAXDELIVERIES", self.max_deliveries, "BACKOFF", *backoff]

@@ -15,6 +15,7 @@ from .keys import partition_of
 # A URL overrides these.
 DEFAULT_OPTIONS = {"port": 9090, "socket_connect_timeout": 2.0, "socket_timeout": 5.0, "max_connections": 64}
 FIXED_OPTIONS = {"protocol": 2, "decode_responses": False, "encoding_errors": "surrogateescape"}
+LIBRARY, VERSION = "sierradb-python", "0.2.0"
 TABLE_S = 5.0
 SHUN_S_MIN, SHUN_S_MAX = 5.0, 600.0
 
@@ -29,6 +30,14 @@ def boot_of(table: dict[bytes, Any]) -> int:
     return int(table[b"boots"][table[b"node"]]) if b"boots" in table else 0
 
 
+def identity() -> dict[str, Any]:
+    """The options by which CLIENT LIST shows this library. redis-py has renamed them."""
+    driver_info = getattr(redis, "DriverInfo", None)
+    if driver_info is None:
+        return {"lib_name": LIBRARY, "lib_version": VERSION}
+    return {"driver_info": driver_info(name=LIBRARY, lib_version=VERSION)}
+
+
 def parse_node(url: str, defaults: dict[str, Any]) -> Node:
     """Neither the URL nor the parser's message is shown in an error: they can contain the password."""
     if "ssl" in defaults:
@@ -36,6 +45,8 @@ def parse_node(url: str, defaults: dict[str, Any]) -> Node:
     try:
         parts = urlsplit(url)
         options = DEFAULT_OPTIONS | defaults | parse_url(url) | FIXED_OPTIONS
+        if not options.keys() & {"lib_name", "lib_version", "driver_info"}:
+            options |= identity()
         if parts.scheme == "rediss" and options.get("ssl_cert_reqs", "required") not in (None, "none", ssl.CERT_NONE):
             options.setdefault("ssl_check_hostname", True)  # redis-py 5 would accept any host's certificate
         pool = redis.ConnectionPool(**options)

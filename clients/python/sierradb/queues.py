@@ -15,8 +15,8 @@ from .effects import Node, Operation, Wait
 class Queue:
     """A fair semaphore. It has waiters only while all its places are held."""
 
-    holders: set["Ticket"] = field(default_factory=set)
-    waiters: OrderedDict["Ticket", Future[None]] = field(default_factory=OrderedDict)
+    holders: set["Seat"] = field(default_factory=set)
+    waiters: OrderedDict["Seat", Future[None]] = field(default_factory=OrderedDict)
     admitted: int = 0  # counts the waiters that have got a place
 
 
@@ -29,7 +29,7 @@ class Queues:
         self.by_key: dict[Hashable, Queue] = {}
 
 
-class Ticket:
+class Seat:
     """Joins a queue. Its owner must call `leave`, whether it got a place or not."""
 
     __slots__ = "_key", "_queues", "queue"
@@ -47,11 +47,10 @@ class Ticket:
         """It has no place yet, and hasn't left."""
         return self in self.queue.waiters
 
-    def wait(self, until: float) -> Operation[bool]:
-        """False if it still waits at that time."""
+    def wait(self, until: float) -> Operation[None]:
+        """It may still wait at that time."""
         if admission := self.queue.waiters.get(self):
             yield Wait(admission, min(max(until - time.monotonic(), 0), threading.TIMEOUT_MAX))
-        return not self.waits()
 
     def leave(self) -> None:
         """The place goes straight to the first waiter, so no newcomer overtakes it."""

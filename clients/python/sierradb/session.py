@@ -3,18 +3,28 @@
 import math
 import os
 import random
+import re
 import ssl
 import time
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, Protocol
 
 from redis import exceptions
 
 from .effects import Command, Node, NotSentError, Operation, Send, Sleep
-from .errors import ConflictError, Error, RefusedError, UnavailableError, UnknownOutcomeError
+from .errors import (
+    ConflictError,
+    Error,
+    RefusedError,
+    RestoredError,
+    UnavailableError,
+    UnknownOutcomeError,
+    UnsupportedError,
+)
+from .hooks import Hooks
 from .model import to_bytes
 from .nodes import Nodes
-from .queues import Queues, Ticket
+from .queues import Queues, Seat
 
 PAUSE_S_MIN, PAUSE_S_MAX = 0.01, 0.5
 # No retry begins after a deadline. A try that is under way gets this share of the timeout more, to learn its outcome.
@@ -34,11 +44,17 @@ CODES = (
     (exceptions.DataError, "INVALIDARG"),
     ((exceptions.ConnectionError, exceptions.TimeoutError), "CONNECTION"),
 )
-NOT_DONE = {"LOADING", "READONLY", "TRYAGAIN", "CLUSTERDOWN"}
+NOT_DONE = {"LOADING", "READONLY", "TRYAGAIN", "CLUSTERDOWN", "UPGRADE"}
 PERHAPS_DONE = {"TIMEOUT", "WRITEERR", "CONNECTION"}
 # An earlier attempt with the same bytes must have got these, too.
 FINAL = {"WRONGVER", "INVALIDARG", "MAXSIZE", "EXISTS"}
 OTHER = {"NOTFOUND", "READERR", "DENIED", "NOGROUP", "BUSYGROUP", "CROSSSLOT"}
+# How a server before 0.5.0 refuses what is newer, and any server a user without the newer commands.
+UNSUPPORTED = re.compile(
+    r"unknown command|unexpected string '(STATE|AFTER)'|syntax error$|.* no permissions to run the 'e(commit|erase)'"
+)
+# After that, the older path is taken for so long.
+OLDER_S = 60.0
 TLS_MISTAKES = ssl.SSLCertVerificationError, FileNotFoundError, IsADirectoryError
 
 
@@ -49,6 +65,8 @@ def refusal_of(error: BaseException | None, node: Node) -> RefusedError:
     for kind, known in CODES:
         if isinstance(error, kind):
             return RefusedError(known, text, node.address)
+    if code == "RESTORED":
+        return RestoredError(code, rest, node.address)
     has_code = code in FINAL or code in PERHAPS_DONE or code in NOT_DONE or code in OTHER
     return RefusedError(code, rest, node.address) if has_code else RefusedError("ERR", text, node.address)
 
@@ -74,13 +92,22 @@ def pause(seconds: float, deadline: float) -> Sleep:
     return Sleep(max(min(seconds, deadline - time.monotonic()), 0))
 
 
+class Stop(Protocol):
+    """Ends one loop or wait, as a `threading.Event` or an `asyncio.Event` does."""
+
+    def is_set(self) -> bool:
+        """True: it is to end."""
+
+
 class Session:
     """What all operations of one client share."""
 
-    def __init__(self, nodes: Nodes, timeout_s: float) -> None:
+    def __init__(self, nodes: Nodes, timeout_s: float, hooks: Hooks | None = None) -> None:
         if not timeout_s >= 0:
             raise ValueError(f"the timeout must be a number of seconds, such as 30, not {timeout_s!r}")
         self.nodes, self.timeout_s = nodes, timeout_s
+        self.hooks = hooks or Hooks()
+        self._lacking: dict[str, float] = {}  # until when
         self.closings = 0  # counts the calls of `close`
         self._queues = Queues()
 
@@ -90,12 +117,20 @@ class Session:
             self._queues = Queues()
         return self._queues
 
-    def until_closed(self, *, follows: bool) -> Callable[[], bool]:
+    def offers(self, feature: str) -> bool:
+        """Unless the server has lately refused it."""
+        return feature not in self._lacking or time.monotonic() >= self._lacking[feature]
+
+    def note_lack(self, feature: str) -> None:
+        """See `offers`."""
+        self._lacking[feature] = time.monotonic() + OLDER_S
+
+    def until_closed(self, stop: Stop | None, *, follows: bool) -> Callable[[], bool]:
         """Tells a loop that begins now whether to go on. After `close`, nothing would end one that follows."""
         closings = self.closings
         if closings and follows:
             raise ValueError("the client is closed: use a new one, or pass follow=False")
-        return lambda: self.closings == closings
+        return lambda: self.closings == closings and not (stop and stop.is_set())
 
     def deadline(self) -> float:
         """For an operation that begins now."""
@@ -111,22 +146,28 @@ class Session:
         then: Callable[[list[Any]], Sequence[Command]] | None = None,
         is_pooled: bool = True,
         on_doubt: Callable[[], None] | None = None,
+        feature: str | None = None,
+        has_older_path: bool = True,
     ) -> Operation[list[Any]]:
         """After a temporary error, all commands are sent again. So each append needs an idempotency key.
 
         A `deadline` also ends a try that is under way. Without one, the timeout only ends the retries. A request that
         blocks isn't pooled: it counts for no limit of connections. `on_doubt` hears of each try without an outcome.
+
+        If the server lacks the `feature` that the commands use, UnsupportedError is raised, but never once they may
+        have taken effect. Unless the caller `has_older_path`, it waits for a cluster that is being upgraded.
         """
         until = deadline + min(GRACE * self.timeout_s, GRACE_S_MAX) if deadline and self.timeout_s else math.inf
         deadline = deadline or self.deadline()
         pause_s, is_in_doubt, untrusted = PAUSE_S_MIN, False, set()
         while True:
-            node, ticket = yield from self._find_place(stream, deadline, until, is_pooled=is_pooled)
+            node, seat = yield from self._find_place(stream, deadline, until, is_pooled=is_pooled)
+            begun, refusal = time.monotonic(), None
             try:
-                if (ticket and ticket.waits()) or time.monotonic() >= until:
-                    why = "all of max_connections are in use" if ticket and ticket.waits() else "no time was left"
+                if (seat and seat.waits()) or time.monotonic() >= until:
+                    why = "all of max_connections are in use" if seat and seat.waits() else "no time was left"
                     raise self._give_up(RefusedError("CONNECTION", why, node.address), is_in_doubt=is_in_doubt)
-                return check((yield Send(node, commands, then, until)))
+                replies = check((yield Send(node, commands, then, until)))
             except NotSentError as error:
                 refusal = refusal_of_unsent(error, node)
             except exceptions.RedisError as error:
@@ -135,11 +176,19 @@ class Session:
                 if on_doubt and refusal.code in PERHAPS_DONE:
                     on_doubt()
             finally:
-                if ticket:
-                    ticket.leave()
+                if seat:
+                    seat.leave()
+            name = str(commands[0][0]) if commands else ""
+            self.hooks.on_request(name, node.address, time.monotonic() - begun, refusal.code if refusal else None)
+            if refusal is None:
+                return replies
             if refusal.code == "WRONGVER":
                 raise ConflictError(refusal.text)
             is_temporary = refusal.code in NOT_DONE or refusal.code in PERHAPS_DONE
+            if feature and (UNSUPPORTED.match(refusal.text) or (refusal.code == "UPGRADE" and has_older_path)):
+                if not is_in_doubt:
+                    raise self._unsupported(feature, refusal)
+                is_temporary = True
             if refusal.code == "TLS":  # one node's certificate may have expired
                 untrusted.add(node)
                 is_temporary = not untrusted.issuperset(self.nodes.listed)
@@ -154,24 +203,30 @@ class Session:
 
     def _find_place(
         self, stream: str | None, deadline: float, until: float, *, is_pooled: bool
-    ) -> Operation[tuple[Node, Ticket | None]]:
-        """A node, and a place among its connections. The ticket still waits if the time has run out."""
+    ) -> Operation[tuple[Node, Seat | None]]:
+        """A node, and a place among its connections. The seat still waits if the time has run out."""
         node = yield from self.nodes.choose(stream, until)
         while is_pooled:
-            ticket = Ticket(self.queues(), node, node.options["max_connections"] or math.inf)
-            if not ticket.waits():
-                return node, ticket
+            seat = Seat(self.queues(), node, node.options["max_connections"] or math.inf)
+            if not seat.waits():
+                return node, seat
             try:
-                yield from ticket.wait(deadline if until < math.inf else max(deadline, time.monotonic() + QUEUE_S_MIN))
+                yield from seat.wait(deadline if until < math.inf else max(deadline, time.monotonic() + QUEUE_S_MIN))
                 # Those before it may have found that the node is silent.
                 awaited, node = node, (yield from self.nodes.choose(stream, until))
             except BaseException:
-                ticket.leave()
+                seat.leave()
                 raise
             if node is awaited:
-                return node, ticket
-            ticket.leave()
+                return node, seat
+            seat.leave()
         return node, None
+
+    def _unsupported(self, feature: str, refusal: RefusedError) -> UnsupportedError:
+        self.note_lack(feature)
+        if refusal.code == "NOPERM":
+            return UnsupportedError(*refusal.args)
+        return UnsupportedError("UPGRADE", f"this needs SierraDB 0.5.0 on all nodes: {refusal.text}", refusal.address)
 
     def _give_up(self, refusal: RefusedError, *, is_in_doubt: bool) -> Error:
         last = f"The last error, from {refusal.address}: {refusal.text}"

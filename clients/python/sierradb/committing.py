@@ -1,0 +1,169 @@
+"""One ECOMMIT: events with all their guards. Any copy of it is safe, so it is simply sent until it is answered."""
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+from uuid import UUID
+
+from . import older
+from .effects import Command, Operation
+from .errors import ConflictError, RefusedError, UnknownOutcomeError, UnsupportedError
+from .hooks import with_metadata
+from .keys import beside, key_of
+from .model import NewEvent, Query, Versions, Word
+from .reading import Cursor
+from .session import Session
+
+CONFLICT = re.compile(r"guard (\d+) (\w+) ?(\d*)")
+
+
+class Condition(NamedTuple):
+    """No event after this position may match. With a token, nothing of the query's key may have been erased."""
+
+    query: Query
+    after: int
+    token: bytes | None = None
+
+
+@dataclass(slots=True)
+class Commit:
+    """Without events, it only checks."""
+
+    events: Sequence[NewEvent] = ()
+    expected: Mapping[str, int | None] = field(default_factory=dict)
+    tokens: Mapping[str, bytes] = field(default_factory=dict)
+    conditions: Sequence[Condition] = ()
+    command: tuple[str, str] | None = None  # its scope and its id
+    ack: tuple[str, str, bytes] | None = None  # a group's key and name, and a ticket
+    key: str = field(default_factory=lambda: os.urandom(12).hex())
+    is_callers_key: bool = False
+    is_in_doubt: bool = False  # a copy of it is unanswered, and may still arrive
+
+    def send(self, session: Session, deadline: float | None) -> Operation[tuple[Versions, bool]]:
+        """Returns the versions, and whether the command is a repeat."""
+        guards = self._guards()
+        words: list[Word] = ["ECOMMIT", "REQUEST", self.key, *("COMPAT",) * self.is_callers_key]
+        if self.command:
+            words += "COMMAND", *self.command
+        for _, clause in guards:
+            words += clause
+        for event in self.events:
+            words += "EVENT", event.stream, event.type, *event.options()[1:]
+        try:
+            [reply] = yield from session.request(
+                [words],
+                self.events[0].stream if self.events else next(iter(self.tokens), None),
+                writes=bool(self.events),
+                deadline=deadline,
+                on_doubt=self._doubt,
+                feature="commits",
+                has_older_path=not self.command,
+            )
+        except ConflictError as error:
+            describe(error, [source for source, _ in guards])
+            raise
+        versions = Versions(reply[3])
+        versions.position = int(reply[5] or 0)
+        return versions, reply[1] == b"repeat"
+
+    def send_by_any_path(
+        self, session: Session, deadline: float | None, *, is_older: bool = False
+    ) -> Operation[Versions]:
+        """It has events, and no command."""
+        if not is_older and session.offers("commits"):
+            try:
+                return (yield from self.send(session, deadline))[0]
+            except UnsupportedError:
+                pass
+            except RefusedError as error:
+                raise older.refusal_as_before(error, self.events, self.expected) from None
+        more = [("XACK", *self.ack[:2], self.ack[2].partition(b"@")[0])] if self.ack else []
+        conditions = [(query, after) for query, after, _ in self.conditions]
+        return (
+            yield from older.append(
+                session, self.events, self.expected, conditions, key=self.key, more=more, deadline=deadline
+            )
+        )
+
+    def _doubt(self) -> None:
+        self.is_in_doubt = True
+
+    def _guards(self) -> list[tuple[Any, Command]]:
+        """Each with the stream or query that it is about."""
+        guards: list[tuple[Any, Command]] = [
+            (stream, ("EXPECT", stream, "empty" if version is None else version))
+            for stream, version in self.expected.items()
+        ]
+        guards += [(stream, ("INTACT", stream, token)) for stream, token in self.tokens.items()]
+        for query, after, token in self.conditions:
+            words = str(key_of(query.key)), "AFTER", after, *query.words()
+            guards.append((query, ("UNLESS", len(words), *words, *(("TOKEN", token) if token else ()))))
+        return [*guards, (self.ack[0], ("ACK", *self.ack))] if self.ack else guards
+
+
+def describe(error: ConflictError, sources: Sequence[Any]) -> None:
+    """Fills in its fields."""
+    if found := CONFLICT.match(str(error)):
+        error.source, error.kind, number = sources[int(found[1])], found[2], int(found[3]) if found[3] else None
+        error.version, error.position = (None, number) if error.kind == "position" else (number, None)
+        error.args = (f"{error.source!r}, {error}",)
+
+
+def check_conditions(events: Sequence[NewEvent], conditions: Sequence[Condition]) -> None:
+    """A query sees one partition key, so a forgotten hash tag would switch its rule off."""
+    for query, _, _ in conditions:
+        if events and not query.elsewhere and all(key_of(event.stream) != key_of(query.key) for event in events):
+            raise ValueError(
+                f"the query on {query.key!r} would never see an event of {events[0].stream!r}: append to "
+                f"{beside(query.key, 'NAME')!r}, or make the query with elsewhere=True"
+            )
+
+
+def append(
+    session: Session,
+    events: Sequence[NewEvent],
+    expected: Mapping[str, int | None],
+    unless: Query | None,
+    key: str | UUID | None,
+) -> Operation[Versions]:
+    """The application's own append, which it can repeat."""
+    if not events:
+        raise ValueError("an append needs at least one event")
+    if wrong := [event for event in events if not isinstance(event, NewEvent)]:
+        raise TypeError(f"expected a NewEvent, not a {type(wrong[0]).__name__}: pass several as append(*events)")
+    commit = Commit(events, expected, conditions=[Condition(unless, 0)] if unless else [])
+    check_conditions(events, commit.conditions)
+    if key:
+        commit.key, commit.is_callers_key = str(key) if isinstance(key, UUID) else key, True
+    else:
+        commit.events = with_metadata(events, session.hooks.metadata())
+    try:
+        return (yield from commit.send_by_any_path(session, session.deadline()))
+    except ConflictError as conflict:
+        conflict.is_final = not commit.is_in_doubt or is_lasting(conflict, expected)
+        raise
+    except UnknownOutcomeError as unknown:
+        unknown.key, unknown.events = commit.key, tuple(commit.events)
+        raise
+
+
+def is_lasting(conflict: ConflictError, expected: Mapping[str, int | None]) -> bool:
+    """Versions only rise, but a deletion can empty a stream or a query."""
+    wanted = expected[conflict.source] if conflict.kind == "version" else None
+    return wanted is not None and conflict.version is not None and conflict.version > wanted
+
+
+def cancel(session: Session, stream: str) -> Operation[bool]:
+    """Any append ends a schedule. The expected version decides between this one and the scheduled event."""
+    while True:
+        last = yield from Cursor(stream, backwards=True, limit=1).rest(session)
+        if not last or last[0].type != "$scheduled":
+            return False
+        try:
+            commit = Commit([NewEvent(stream, "ScheduleCancelled")], {stream: last[0].version})
+            yield from commit.send_by_any_path(session, None)
+        except ConflictError:
+            continue
+        return True

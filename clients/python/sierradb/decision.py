@@ -1,0 +1,158 @@
+"""What a function reads through its view, and the guards that follow from that."""
+
+from collections.abc import Hashable, Iterable, Sequence
+from typing import Any, NamedTuple
+
+from .committing import Commit, Condition, check_conditions
+from .contention import Contention
+from .effects import Operation
+from .errors import ConflictError, UnsupportedError
+from .model import Event, NewEvent, Query
+from .reading import Cursor
+from .session import Session
+
+# The erasures of a query with more streams are guarded by its partition key as a whole.
+GUARDED_STREAMS_MAX = 1000
+# A busy stream must not starve a function that stores nothing. After so many conflicts, its linearizable reads stand.
+CONFIRMATIONS_MAX = 5
+
+
+class Read(NamedTuple):
+    """`last` is as in Cursor. `state` is the newest, and `token` the oldest; the older path has neither."""
+
+    events: list[Event]
+    last: int | None
+    state: dict[bytes, Any]
+    token: bytes | None
+
+
+class Decision:
+    """Through all tries of one function. Its commit checks all that it has read, so its reads may be stale."""
+
+    def __init__(
+        self,
+        session: Session,
+        deadline: float | None = None,
+        contention: Contention | None = None,
+        *,
+        has_older_path: bool = True,
+    ) -> None:
+        """Only a command has a `contention`. A handler may act outside the store, so its reads are linearizable."""
+        self.session, self.deadline, self._contention = session, deadline, contention
+        self._has_older_path = has_older_path
+        self.is_older = has_older_path and not session.offers("commits")
+        self.conflicts = 0
+        self._earlier: dict[Hashable, Read] = {}
+        self._begin_try()
+
+    def _begin_try(self) -> None:
+        self.first: str | None = None
+        self.may_be_stale = False
+        self._versions: dict[str, int | None] = {}
+        self._tokens: dict[str, bytes] = {}
+        self._conditions: list[Condition] = []
+
+    def retry(self, conflict: ConflictError) -> None:
+        """The next try reads only what is new, unless something was erased."""
+        self.conflicts += 1
+        if conflict.kind == "erased":
+            self._earlier.clear()
+        self._begin_try()
+
+    def commit_of(self, events: Sequence[NewEvent]) -> Commit:
+        """With the guards of this try."""
+        check_conditions(events, self._conditions)
+        if events or self.conflicts < CONFIRMATIONS_MAX:
+            return Commit(events, self._versions, self._tokens, self._conditions)
+        return Commit()
+
+    def read(self, source: str | Query, after: int | None = None) -> Operation[list[Event]]:
+        """See View.read."""
+        if after is None or isinstance(source, Query):
+            return list((yield from self.read_guarded(source, after)).events)
+        # The event at `after` is read too. Unless it was trimmed, it must be there.
+        events, _, state, _ = yield from self.read_guarded(source, after - 1 if after else None)
+        if events and events[0].version == after:
+            return events[1:]
+        if state.get(b"start") != b"trimmed" or not events:
+            raise LookupError(f"{source} has no version {after}: read all of it instead")
+        if events[0].version != after + 1:
+            raise LookupError(f"{source} is trimmed below version {events[0].version}: it needs a newer snapshot")
+        return list(events)
+
+    def read_guarded(self, source: str | Query, after: int | None) -> Operation[Read]:
+        """If a stream is read twice, the first version counts."""
+        if isinstance(source, str) and source.startswith("$"):
+            raise ValueError(f"no append can be conditional on {source}: read a stream or a Query")
+        self.first = self.first or (source if isinstance(source, str) else source.key)
+        read = yield from self._read_in_turn(source, after)
+        if isinstance(source, Query):
+            streams = {event.stream for event in read.events}
+            is_wide = len(streams) + len(self._tokens) > GUARDED_STREAMS_MAX
+            self._conditions.append(Condition(source, read.last or 0, read.token if is_wide else None))
+            self._guard_erasures(() if is_wide else streams, read.token)
+            return read
+        if read.events or after is None:
+            self._versions.setdefault(source, read.events[-1].version if read.events else None)
+        elif read.state:  # it ends before `after`, though its state may be of a later moment
+            last = read.state[b"last"]
+            self._versions.setdefault(source, None if last is None else min(last, after))
+        self._guard_erasures([source], read.token)
+        return read
+
+    def _guard_erasures(self, streams: Iterable[str], token: bytes | None) -> None:
+        """The oldest token of each stream counts. Tokens begin with a number that rises."""
+        for stream in streams:
+            if token and (known := self._tokens.setdefault(stream, token)) is not token:
+                self._tokens[stream] = min(known, token, key=lambda one: int(one.partition(b"@")[0]))
+
+    def _read_in_turn(self, source: str | Query, after: int | None) -> Operation[Read]:
+        contention, name = self._contention, source if isinstance(source, str) else (source.key, *source.words())
+        if contention and contention.needs_turn(name):
+            yield from contention.take_turn(name)
+        while True:
+            read = self._earlier[name, after] = yield from self._read_on(
+                source, after, self._earlier.get((name, after))
+            )
+            if contention:
+                contention.note(name, read.events[-1].position if read.events else None)
+            if not (contention and contention.needs_turn(name) and (yield from contention.take_turn(name))):
+                return read
+
+    def _read_on(self, source: str | Query, after: int | None, earlier: Read | None) -> Operation[Read]:
+        """Behind an earlier read, if a token will tell whether that still holds."""
+        if self.is_older or not self._contention or self.conflicts >= CONFIRMATIONS_MAX:
+            earlier = None
+        is_fresh = self.is_older or self.conflicts > 0 or not self._contention or self._contention.has_turn()
+        cursor = Cursor(
+            source,
+            earlier.last if earlier else after,
+            linearizable=is_fresh,
+            deadline=self.deadline,
+            with_state=not self.is_older,
+            has_older_path=self._has_older_path,
+        )
+        try:
+            events = yield from cursor.rest(self.session)
+        except UnsupportedError:
+            if not self._has_older_path:
+                raise
+            self.is_older = True
+            return (yield from self._read_on(source, after, None))
+        self.may_be_stale |= not is_fresh
+        if not earlier:
+            return Read(events, cursor.last, cursor.state, cursor.state.get(b"token"))
+        first = cursor.state.get(b"first", 0)
+        return Read(
+            [one for one in earlier.events if one.version >= first] + events, cursor.last, cursor.state, earlier.token
+        )
+
+
+def as_list(decided: object) -> list[NewEvent]:
+    """A decision returns one event, several, or None."""
+    if isinstance(decided, NewEvent):
+        return [decided]
+    events: list[Any] = list(decided) if isinstance(decided, Iterable) else [] if decided is None else [decided]
+    if isinstance(decided, str | bytes) or not all(isinstance(one, NewEvent) for one in events):
+        raise TypeError(f"expected a NewEvent, a list of them or None, not {decided!r:.100}")
+    return events

@@ -1,0 +1,85 @@
+"""A group's settings, and the events that it delivers."""
+
+from typing import Any, NamedTuple
+
+from . import older
+from .effects import Operation
+from .errors import RefusedError
+from .model import Event, Group, to_bytes
+from .nodes import as_map
+from .reading import logger
+from .session import Session
+
+SETTINGS = b"lease", b"max-deliveries", b"backoff-first", b"backoff-max"
+
+
+class DeliveredEvent(Event):
+    """Of a plain Redis entry, a handler gets the fields `payload`, `metadata` and `tags` as the event's."""
+
+    __slots__ = "_deliveries", "_strings"
+
+    def __init__(self, row: list[Any], stream: str | None, strings: list[bytes] | None, deliveries: int = 0) -> None:
+        super().__init__(row, stream)
+        if strings is None and self.type == "$entry":
+            strings = super()._entry_strings()
+            row[3:6] = (as_map(strings).get(name, b"") for name in (b"payload", b"metadata", b"tags"))
+        self._strings, self._deliveries = strings or [], deliveries
+
+    def _entry_strings(self) -> list[bytes]:
+        return self._strings
+
+    @property
+    def deliveries(self) -> int:
+        """See Event."""
+        return self._deliveries
+
+
+class Delivery(NamedTuple):
+    """The server takes a ticket only while this delivery has the event. On the older path it is a bare id."""
+
+    ticket: bytes
+    event: Event
+
+    @property
+    def entry(self) -> bytes:
+        """Its id in the group."""
+        return self.ticket.partition(b"@")[0]
+
+    @property
+    def is_older(self) -> bool:
+        """See above."""
+        return self.entry == self.ticket
+
+
+def delivery_of(key: str, reply: list[Any]) -> Delivery:
+    """One element of XREADGROUP's reply, with FIELDS or without."""
+    if len(reply) == 2:
+        return Delivery(reply[0], DeliveredEvent(*older.delivered(key, *reply)))
+    return Delivery(reply[0], DeliveredEvent(reply[2], None if key.startswith("$") else key, None, reply[1]))
+
+
+def create(session: Session, group: Group) -> Operation[float]:
+    """Or else applies its settings, and logs what differs. Returns the lease in seconds."""
+    place, settings = (group.key, group.name), group.settings()
+    words = ("$" if group.skips_history else 0, "MKSTREAM", *(("ORDER", "STREAM") if group.order_by_stream else ()))
+    try:
+        yield from session.ask("XGROUP", "CREATE", *place, *words, *settings, *group.filter_words())
+    except RefusedError as error:
+        if error.code != "BUSYGROUP":
+            raise
+    else:
+        return group.lease.total_seconds()
+    found = as_map((yield from session.ask("XGROUP", "CONFIG", *place)))
+    if (found[b"order"] == b"stream") != group.order_by_stream:
+        logger.warning("%s on %s keeps its order: order_by_stream counts only for a new group", group.name, group.key)
+    if sorted(found[b"filter"]) != sorted(map(to_bytes, group.filter_words())):
+        logger.warning("%s on %s keeps its filter: another one needs a new group", group.name, group.key)
+    wanted = zip(SETTINGS, (word for word in settings if isinstance(word, int)), strict=True)
+    changes = [f"{name.decode()} from {found[name]} to {value}" for name, value in wanted if found[name] != value]
+    if group.applies_settings:  # also without changes: the reply is of one bucket only
+        yield from session.ask("XGROUP", "CONFIG", *place, *settings)
+    if group.applies_settings and changes:
+        logger.warning("%s on %s changes %s", group.name, group.key, ", ".join(changes))
+    return float(
+        found[b"lease"] / 1000 if found[b"lease"] and not group.applies_settings else group.lease.total_seconds()
+    )

@@ -1,0 +1,43 @@
+"""Where monitoring and tracing attach, and the metadata that follows an event to its effects."""
+
+import contextlib
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import replace
+from typing import Any
+
+from .model import Event, NewEvent
+
+
+class Hooks:
+    """Override what you need, and pass it as `Client(hooks=…)`. Each runs in the thread or task of its call."""
+
+    def metadata(self) -> Mapping[str, Any]:
+        """Is added to each new event, such as a `traceparent`. Not with the caller's `key`: a repeat would differ."""
+        return {}
+
+    def handling(self, event: Event) -> AbstractContextManager[object]:
+        """Encloses a handler and its commit."""
+        return contextlib.nullcontext()
+
+    def on_request(self, command: str, address: str, seconds: float, error: str | None) -> None:
+        """After each try, with the code of its error. It must not raise."""
+
+
+def with_metadata(events: Sequence[NewEvent], added: Mapping[str, Any]) -> Sequence[NewEvent]:
+    """An event's own names win. Metadata that is no dictionary stays as it is."""
+    if not added:
+        return events
+    return [
+        replace(event, metadata={**added, **(event.metadata or {})})
+        if isinstance(event.metadata, dict | None)
+        else event
+        for event in events
+    ]
+
+
+def caused_by(event: Event) -> dict[str, Any]:
+    """The metadata of its effects."""
+    own = event.meta
+    carried = {name: own[name] for name in ("correlation_id", "traceparent", "tracestate") if name in own}
+    return {"correlation_id": event.id, "causation_id": event.id} | carried

@@ -1,0 +1,120 @@
+"""The batches of a projection."""
+
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from . import older
+from .effects import Operation, Sleep
+from .errors import UnavailableError, UnsupportedError
+from .model import Batch, Erasure, Event, Word
+from .nodes import as_map
+from .reading import ALL_FIELDS, BLOCK_MS, PAGE_EVENTS, is_ordered, logger
+from .session import Session, Stop
+
+
+@dataclass(frozen=True, slots=True)
+class ProjectOptions:
+    """As in Client.project."""
+
+    follow: bool
+    erasures: bool
+    name: str | None
+    whole_transactions: bool
+    stop: Stop | None
+
+
+def erasures_in(record: Event) -> Iterator[Erasure]:
+    """Of one event of the deletion log. A trim erases nothing."""
+    if record.type in ("Erased", "Deleted"):
+        for done in json.loads(record.metadata)["streams"]:
+            if done.get("erased_below"):
+                yield Erasure(done["stream"], range(done["erased_below"]), record.position)
+            if done.get("erased"):
+                yield Erasure(done["stream"], done["erased"], record.position)
+
+
+def position_of(checkpoint: str) -> int:
+    """A full checkpoint is a position, an @, and the id of a history."""
+    return int(checkpoint.partition("@")[0])
+
+
+class Projection:
+    """It keeps the full checkpoint, also for a caller that stores only the position."""
+
+    def __init__(self, session: Session, key: str, after: int | str, options: ProjectOptions) -> None:
+        if not is_ordered(key):
+            raise ValueError(f"a projection reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not {key!r}")
+        self._key, self._after, self._checkpoint, self._options = key, after, str(after or 0), options
+        if not self._checkpoint.partition("@")[0].isdecimal():
+            raise ValueError(f'expected a batch\'s full_checkpoint, or "0" for the start, not {after!r:.100}')
+        self._session, self._goes_on = session, session.until_closed(options.stop, follows=options.follow)
+        self._is_caught_up = False
+
+    def next_batch(self) -> Operation[Batch | None]:
+        """None at the end. While it follows, it outlasts any outage."""
+        while self._goes_on() and (self._options.follow or not self._is_caught_up):
+            try:
+                batch = yield from self._read(PAGE_EVENTS, *(("BLOCK", BLOCK_MS) if self._is_caught_up else ()))
+            except UnavailableError as error:
+                if not self._options.follow:
+                    raise
+                logger.warning("the projection of %s waits: %s", self._key, error)
+                yield Sleep(BLOCK_MS / 1000)
+                continue
+            is_news = (batch.checkpoint, batch.is_caught_up) != (position_of(self._checkpoint), self._is_caught_up)
+            self._checkpoint, self._is_caught_up = batch.full_checkpoint, batch.is_caught_up
+            if is_news:
+                batch.after = self._after
+                self._after = batch.full_checkpoint if isinstance(self._after, str) else batch.checkpoint
+                return batch
+        if self._options.name and self._goes_on():
+            yield from self._read(0)  # tells the server that the last batch is done
+        return None
+
+    def _read(self, count: int, *block: Word) -> Operation[Batch]:
+        session, options = self._session, self._options
+        has_older_path = "@" not in self._checkpoint and not options.whole_transactions
+        if has_older_path and not session.offers("checkpoints"):
+            rows, end, has_more = yield from older.read_page(
+                session, self._key, int(self._checkpoint), block, erasures=options.erasures
+            )
+            return self._batch_of(rows, str(end), has_more=has_more)
+        words: list[Word] = [
+            "ESCAN",
+            self._key,
+            "-",
+            "+",
+            "AFTER",
+            self._checkpoint,
+            "COUNT",
+            count,
+            *block,
+            *ALL_FIELDS,
+        ]
+        words += ["DELETIONS"] * options.erasures + ["WHOLE"] * options.whole_transactions
+        words += ("READER", options.name) if options.name else ()
+        try:
+            deadline = None if block else session.deadline()
+            [reply] = yield from session.request(
+                [words], deadline=deadline, is_pooled=not block, feature="checkpoints", has_older_path=has_older_path
+            )
+        except UnsupportedError:
+            if not has_older_path:
+                raise
+            return (yield from self._read(count, *block))
+        page = as_map(reply)
+        return self._batch_of(
+            list(map(Event, page[b"events"])), page[b"checkpoint"].decode(), has_more=page[b"has_more"]
+        )
+
+    def _batch_of(self, rows: list[Event], checkpoint: str, *, has_more: bool) -> Batch:
+        items: list[Event | Erasure] = []
+        for row in rows:
+            if row._row[8] != b"$deletions":  # `stream` would derive a partition key
+                items.append(row)
+            elif self._options.erasures:
+                items += (erasure for erasure in erasures_in(row) if older.may_have(self._key, erasure.stream))
+        batch = Batch(items, position_of(checkpoint), not has_more)
+        batch.full_checkpoint = checkpoint
+        return batch

@@ -1,0 +1,128 @@
+"""For an application's tests: decisions without a server, and a node for one test."""
+
+import contextlib
+import os
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Any
+
+from .asynchronous import AsyncClient
+from .blocking import Client
+from .decision import Decision, Read, as_list
+from .effects import Call, Operation
+from .errors import UnavailableError
+from .keys import bare_name, key_of
+from .model import Event, NewEvent, Query
+from .nodes import Nodes
+from .session import Session
+
+START_S_MAX = 120.0
+# Its standard input ends with the test's process, however that ends.
+KEEPER = """
+exec 3<&0
+"$1" --dir "$2/data" --client-address "$3" 2>"$2/log" & node=$!
+(read -r _ <&3; kill $node) 2>/dev/null &
+wait $node; touch "$2/ended"; wait; rm -r "$2"
+"""
+
+
+class Decided(list[NewEvent]):
+    """What a function has returned."""
+
+    def then(self, *events: NewEvent) -> None:
+        """Asserts that it is these events."""
+        if self != list(events):
+            raise AssertionError(f"expected {list(events)}, but got {self}")
+
+
+class Given:
+    """A store in memory."""
+
+    def __init__(self, events: tuple[NewEvent, ...]) -> None:
+        self.events: list[Event] = []
+        lengths: Counter[str] = Counter()
+        for position, event in enumerate(events, 1):
+            self.events.append(Event.of(event, lengths[event.stream], position))
+            lengths[event.stream] += 1
+
+    def when(self, function: Callable[..., Any], *arguments: Any) -> Decided:
+        """Calls it with a view, as `decide` does. For a handler, pass its event too."""
+        return Client().run(self._decide(function, arguments))
+
+    async def when_async(self, function: Callable[..., Any], *arguments: Any) -> Decided:
+        """The same with an AsyncView."""
+        return await AsyncClient().run(self._decide(function, arguments))
+
+    def _decide(self, function: Callable[..., Any], arguments: tuple[Any, ...]) -> Operation[Decided]:
+        decision = GivenDecision(self.events)
+        return Decided(decision.commit_of(as_list((yield Call(function, decision, arguments)))).events)
+
+
+class GivenDecision(Decision):
+    """It sends nothing, and so has no snapshots."""
+
+    def __init__(self, events: list[Event]) -> None:
+        super().__init__(Session(Nodes(["redis://localhost"], {}, routes=False), 0))
+        self._events, self.is_older = events, True
+
+    def _read_in_turn(self, source: str | Query, after: int | None) -> Operation[Read]:
+        yield from ()
+        if isinstance(source, Query):
+            found = [one for one in self._events if matches(source, one) and one.position > (after or 0)]
+        else:
+            found = [one for one in self._events if one.stream == source and (after is None or one.version > after)]
+        return Read(found, None, {}, None)
+
+
+def matches(query: Query, event: Event) -> bool:
+    """As the server judges it."""
+    name = bare_name(event.stream)
+    return (
+        key_of(event.stream) == key_of(query.key)
+        and any(fnmatchcase(name, pattern.replace("[^", "[!")) for pattern in query.match or ["*"])
+        and any(
+            (not item.types or event.type in item.types) and set(item.tags) <= set(event.tags)
+            for item in (query, *query.others)
+        )
+    )
+
+
+def given(*events: NewEvent) -> Given:
+    """`given(…).when(function).then(…)` tests a decision."""
+    return Given(events)
+
+
+@contextlib.contextmanager
+def temporary_node(program: str = "sierradb", **settings: object) -> Iterator[str]:
+    """The URL of an empty node with one bucket, which allows erasure. `deletion_within_ms=1000` sets that key."""
+    if not shutil.which(program):
+        raise FileNotFoundError(f"{program} isn't on the PATH: pass the path of the server's program")
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    defaults = {"bucket_count": 1, "deletion_streams": "*", "segment_size_bytes": 8 << 20, "http_address": ""}
+    variables = {name: value for name, value in os.environ.items() if not name.startswith("SIERRADB_")}
+    variables |= {f"SIERRADB_{key.upper()}": str(value) for key, value in (defaults | settings).items()}
+    folder = Path(tempfile.mkdtemp(prefix="sierradb-"))
+    command = ["/bin/sh", "-c", KEEPER, "keeper", program, str(folder), address]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, env=variables, start_new_session=True):
+        await_node(f"redis://{address}", folder)
+        yield f"redis://{address}"
+
+
+def await_node(url: str, folder: Path) -> None:
+    """Raises with the node's log if it doesn't start."""
+    until = time.monotonic() + START_S_MAX
+    with Client(url) as db:
+        while time.monotonic() < until and not (folder / "ended").exists():
+            with contextlib.suppress(UnavailableError):
+                db.ping()
+                return
+            time.sleep(0.01)
+    raise UnavailableError(f"The node didn't start: {(folder / 'log').read_text(errors='replace')}")

@@ -1,0 +1,110 @@
+"""A library in another process, behind the interface of Python's blocking client."""
+
+import functools
+import itertools
+import json
+import os
+import queue
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+from driver_values import decode, decode_error, encode
+from sierradb import NewEvent, Park, RetryLater
+from support.timing import DEADLINE_S
+
+# A new library adds the command of its driver.
+DRIVERS = {mode: [sys.executable, Path(__file__).with_name("driver_python.py"), mode]
+           for mode in ("blocking", "asyncio")}
+
+
+class Driver:
+    def __init__(self, name):
+        self.process = subprocess.Popen(DRIVERS[name], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+                                        env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)})
+        self.inboxes, self.numbers, self.writing = {}, itertools.count(), threading.Lock()
+        threading.Thread(target=self.listen, daemon=True).start()
+
+    def listen(self):
+        for text in self.process.stdout:
+            line = json.loads(text, object_hook=decode)
+            self.inboxes[line["id"]].put(line)
+
+    def say(self, id, **line):
+        with self.writing:
+            self.inboxes.setdefault(id, queue.SimpleQueue())
+            print(json.dumps(encode({"id": id, **line})), file=self.process.stdin, flush=True)
+
+    def hear(self, id):
+        return self.inboxes[id].get(timeout=2 * DEADLINE_S)
+
+    def end(self):
+        self.process.kill()
+        self.process.wait()
+
+
+class RemoteView:
+    """One call of a function."""
+
+    def __init__(self, driver, id):
+        self.driver, self.id, self.last_error = driver, id, None
+
+    def ask(self, **request):
+        self.driver.say(self.id, **request)
+        if "error" in (line := self.driver.hear(self.id)):
+            self.last_error = decode_error(line)
+            raise self.last_error
+        return line["ok"]
+
+    def read(self, source, after=None):
+        return self.ask(read=[source, after])
+
+    def fold(self, source, every, schema=1):
+        return self.ask(fold=[source, every, schema])
+
+    def run(self, function, arguments, raised):
+        try:
+            decided = function(self, *arguments)
+            self.driver.say(self.id, decided=[decided] if isinstance(decided, NewEvent) else list(decided or ()))
+        except BaseException as error:
+            raised.append(error)
+            how = "again" if error is self.last_error else {Park: "park", RetryLater: "later"}.get(type(error), "own")
+            self.driver.say(self.id, fail=how, **{"with": getattr(error, "delay", str(error))})
+
+
+class RemoteClient:
+    def __init__(self, driver, *urls, **options):
+        self.driver, self.name, self.loops = driver, next(driver.numbers), []
+        self.call("connect", *urls, **options)
+
+    def begin(self, method, args, options):
+        id = next(self.driver.numbers)
+        self.driver.say(id, client=self.name, do=method, args=args, options=options)
+        self.loops += [id] * (method in ("project", "work"))
+        return id
+
+    def call(self, method, *args, **options):
+        id, raised = self.begin(method, args, options), []
+        while "call" in (line := self.driver.hear(id)):
+            view, function = RemoteView(self.driver, line["call"]), next(filter(callable, args))
+            threading.Thread(target=view.run, args=(function, line["args"], raised), daemon=True).start()
+        if "error" in line:
+            raise raised[-1] if line["error"] == "own" and raised else decode_error(line)
+        return line["ok"]
+
+    def iterate(self, method, *args, **options):
+        id = self.begin(method, args, options)
+        while True:
+            self.driver.say(id, next=1 if method == "project" else 1000)
+            if "error" in (line := self.driver.hear(id)):
+                raise decode_error(line)
+            if "ok" in line:
+                return
+            yield from line["items"]
+
+    def abort_last_loop(self):
+        self.driver.say(self.loops.pop(), abort=True)
+
+    def __getattr__(self, method):
+        return functools.partial(self.iterate if method in ("read", "project") else self.call, method)

@@ -1,0 +1,271 @@
+"""Guards, late requests, snapshots and what is stored. The numbers are those of clients/SCENARIOS.md."""
+
+import contextlib
+import json
+import re
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+import shop
+from driver import DRIVERS, RemoteClient
+from sierradb import ConflictError, NewEvent, Query, RefusedError, RestoredError, UnavailableError, UnknownOutcomeError
+from support.node import ROOT
+from support.timing import DEADLINE_S
+
+VECTORS = json.loads(Path(ROOT, "clients", "vectors.json").read_text(encoding="utf-8"))
+
+
+@pytest.fixture
+def proxied(connect, lossy):
+    """The proxy, and a client behind it. Each of its connections must ask for linearizable reads."""
+    proxy, url = lossy
+    yield proxy, connect(url, routes=False)
+    for session in proxy.sessions:
+        names = [name for name, *_ in session]
+        assert "ESCAN" not in names or ["ECONSISTENCY", b"LINEARIZABLE"] in session[:names.index("ESCAN")]
+
+
+@pytest.fixture(params=["stream", "query"])
+def source(request, name):
+    """It has what `rule` makes."""
+    return f"{name}-rules{{school}}" if request.param == "stream" else \
+        Query("school", tags=[name], match=[shop.SCHOOL], elsewhere=True)
+
+
+def rule(name, payload=None):
+    return NewEvent(f"{name}-rules{{school}}", "Changed", payload, tags=[name])
+
+
+def test_a_command_takes_two_round_trips_and_no_further_event(db, store, proxied, name):
+    """19."""
+    proxy, client = proxied
+    client.decide(shop.transfer(name, name, 0), "first", scope=name)
+    begin, proxy.commands = int(store.admin("EPOSITION")), []
+    outcome = client.decide(lambda view: NewEvent(name, "Paid", len(view.read(name))), "second", scope=name)
+    assert proxy.commands == ["ESCAN", "ECOMMIT"]
+    stored = store.admin("ESCAN", "$all", begin + 1, "+", "FIELDS", 1, "position")["events"]
+    assert stored == [[b"%d" % outcome.position]]
+    for other_version in lambda view: view.read(f"{name}-first") or NewEvent(name, "Other"), lambda view: None:
+        repeat = db.decide(other_version, "second", scope=name)
+        assert (repeat.is_repeat, repeat.position) == (True, outcome.position)
+
+
+@pytest.mark.parametrize("fault, calls", [("lose_reply_to", [0]), ("hold_back", [0, 1])])
+def test_what_was_read_changes_before_the_retry(db, proxied, name, source, fault, calls):
+    """2, 20."""
+    (proxy, client), seen = proxied, []
+    setattr(proxy, fault, "ECOMMIT")
+    proxy.before_break = lambda: db.append(rule(name))
+    client.decide(lambda view: seen.append(len(view.read(source))) or NewEvent(name, "Noted", seen[-1]))
+    assert (seen, [event.data for event in db.read(name)]) == (calls, calls[-1:])
+
+
+@pytest.mark.parametrize("has_id", [False, True])
+def test_a_delayed_copy_finds_its_guards_true_again(db, proxied, name, has_id):
+    """20."""
+    (proxy, client), query = proxied, Query("school", tags=[name], match=[shop.SCHOOL], elsewhere=True)
+    client.decide(lambda view: None, "warm", scope=name)
+    proxy.hold_back, proxy.before_break = "ECOMMIT", lambda: db.append(rule(name))
+    client.decide(lambda view: NewEvent(name, "Noted", len(view.read(query))),
+                  **{"command_id": "once", "scope": name} if has_id else {})
+    db.erase_tag(name)
+    proxy.deliver_late()
+    assert [event.data for event in db.read(name)] == [1]
+
+
+def test_a_conflict_behind_a_lost_request_is_final_only_if_it_lasts(db, proxied, name):
+    """20."""
+    proxy, client = proxied
+    proxy.before_break = lambda: db.append(NewEvent(name, "Other"))
+    for version, is_final in (None, False), (0, True):
+        proxy.hold_back = "ECOMMIT"
+        with pytest.raises(ConflictError) as raised:
+            client.append(NewEvent(name, "Own"), expected={name: version})
+        assert raised.value.is_final == is_final
+    assert (raised.value.kind, raised.value.source, raised.value.version) == ("version", name, 1)
+
+
+def test_a_late_erasure_leaves_newer_events(db, proxied, name):
+    """21."""
+    proxy, client = proxied
+    db.append(NewEvent(name, "Old"), NewEvent(name, "Old"))
+    proxy.hold_back = "EERASE"
+    assert [client.erase(stream).count for stream in (name, name + "-typo")] == [2, 0]
+    db.append(NewEvent(name, "New"))
+    proxy.deliver_late()
+    assert [event.type for event in db.read(name)] == ["New"]
+
+
+@pytest.mark.parametrize("appends_too", [False, True])
+def test_a_decision_undoes_no_erasure(db, name, source, appends_too):
+    """22. After a conflict of versions, only the oldest token shows the erasure."""
+    calls = []
+
+    def copy(view):
+        texts = [event.text for event in view.read(source) if not event.is_erased]
+        if not calls:
+            db.erase_tag(name)
+            db.append(*[rule(name, "new")] * appends_too, NewEvent(f"{name}-other", "E"))
+        calls.append(texts)
+        return NewEvent(name, "Copied", texts)
+
+    db.append(rule(name, "address"))
+    db.decide(copy)
+    assert [event.data for event in db.read(name)] == [["new"] * appends_too]
+
+
+def test_a_queue_under_the_same_key_is_no_conflict(db, name, source):
+    """22."""
+    queue, calls = f"{name}-queue{{school}}", []
+
+    def decide(view):
+        calls.append(view.read(source))
+        db.erase(queue, db.append(NewEvent(queue, "Job")) if len(calls) == 1 else [])
+        return rule(name)
+
+    db.append(rule(name))
+    assert (db.decide(decide).versions, len(calls)) == ([1], 1)
+
+
+@pytest.mark.parametrize("has_id", [False, True])
+@pytest.mark.parametrize("raises", [False, True])
+def test_a_stale_refusal_is_decided_again(db, name, source, raises, has_id):
+    """23."""
+    def decide(view):
+        if view.read(source):
+            return NewEvent(name, "Allowed")
+        db.append(rule(name))
+        if raises:
+            raise shop.Refusal
+        return None
+
+    assert db.decide(decide, **{"command_id": "id", "scope": name} if has_id else {}).versions == [0]
+
+
+def test_a_busy_stream_starves_no_reader_and_is_read_once(db, proxied, name):
+    """23."""
+    (proxy, client), seen = proxied, []
+    db.append(NewEvent(name, "E"))
+    client.decide(lambda view: seen.append(len(view.read(name))) or db.append(NewEvent(name, "E")) and None)
+    starts = [request[2] for session in proxy.sessions for request in session if request[0] == "ESCAN"]
+    assert (seen[:3], starts[:3]) == ([1, 2, 3], [b"-", b"1", b"2"])
+
+
+def test_a_read_goes_on_behind_a_trim_but_not_behind_a_deletion(db, name):
+    """24."""
+    def after(version):
+        found = []
+        with contextlib.suppress(LookupError):
+            db.decide(lambda view: found.append([event.version for event in view.read(name, version)]))
+        return found
+
+    db.append(*[NewEvent(name, "E")] * 3)
+    db.execute(["XTRIM", name, "MINID", 2])
+    assert list(map(after, range(4))) == [[], [[2]], [[]], []]
+    with pytest.raises(LookupError):
+        folded(db, name)
+    db.erase(name)
+    db.append(NewEvent(name, "E"))
+    assert after(2) == []
+
+
+def folded(db, stream, schema=1):
+    """The state, and how many events it took."""
+    found = []
+    db.decide(lambda view: found.append(view.fold(stream, 3, schema)))
+    return "".join(found[-1][0]), found[-1][1]
+
+
+def test_a_snapshot_is_only_a_cache(db, name):
+    """24."""
+    db.append(*(NewEvent(name, "E", letter, tags=[name + letter]) for letter in "abc"))
+    assert [folded(db, name), folded(db, name)] == [("abc", 3), ("abc", 0)]
+    db.append(NewEvent(name, "E", "d"))
+    assert [folded(db, name), folded(db, name, 2), folded(db, name, 2)] == [("abcd", 1), ("abcd", 4), ("abcd", 0)]
+    db.execute(["XDEL", name, "0-1"])
+    assert folded(db, name, 2) == ("bcd", 4)
+    [home] = {event.stream for event in db.read("$ce-folded") if event.stream.endswith(name)}
+    [newest] = db.read(home, backwards=True, limit=1)
+    db.append(NewEvent(home, "Snapshot", ["lost"], metadata=newest.meta | {"event_id": newest.id}))
+    assert folded(db, name, 2) == ("bcd", 4)
+    db.erase_tag(name + "b")
+    assert not list(db.read(home)) and folded(db, name, 2) == ("cd", 4)
+
+
+def test_the_vectors_have_the_server_s_codes():
+    classes = {}
+    for code, kind in re.findall(r'^ERR\(\w+, +"(\w+)", +(\w+)', Path(ROOT, "common", "err.def").read_text(), re.M)[1:]:
+        classes[code] = max(classes.get(code, kind), kind)  # NONE, RETRY, UNKNOWN
+    assert VECTORS["error_classes"] == classes
+
+
+@pytest.mark.parametrize("code, kind", VECTORS["error_classes"].items())
+def test_each_code_is_the_right_error(db, connect, lossy, proxied, name, code, kind):
+    """25."""
+    (proxy, patient), reply = proxied, f"-{code} 0 by the proxy\r\n".encode()
+    hasty, command = connect(lossy[1], timeout=0, routes=False, socket_timeout=DEADLINE_S), {"scope": name}
+    final = ConflictError if code == "WRONGVER" else RefusedError
+    proxy.replies["ECOMMIT"] = [reply]
+    with pytest.raises({"NONE": final, "RETRY": UnavailableError, "UNKNOWN": UnknownOutcomeError}[kind]):
+        hasty.decide(lambda view: NewEvent(name, "E"), "id", **command)
+    proxy.lose_reply_to, proxy.before_break = "ECOMMIT", lambda: proxy.replies.update(ECOMMIT=[reply])
+    of_any_copy = code in ("INVALIDARG", "MAXSIZE", "EXISTS", "WRONGVER")
+    with pytest.raises(final if of_any_copy else UnknownOutcomeError) if kind == "NONE" else contextlib.nullcontext():
+        patient.append(NewEvent(name, "E"))
+    assert len(list(db.read(name))) == 1
+
+
+def test_a_retry_through_an_older_node_takes_no_other_path(db, proxied, name):
+    """25."""
+    (proxy, client), unknown = proxied, b"-ERR unknown command 'ECOMMIT'\r\n"
+    proxy.lose_reply_to, proxy.before_break = "ECOMMIT", lambda: proxy.replies.update(ECOMMIT=[unknown] * 2)
+    assert client.append(NewEvent(name, "E"), expected={name: None}) == [0]
+    proxy.replies["ECOMMIT"] = [unknown]
+    with pytest.raises(RefusedError, match="^UPGRADE .*0.5.0"):
+        client.decide(lambda view: NewEvent(name, "E"), "id", scope=name)
+    assert not {"XADD", "EAPPEND"} & set(proxy.commands) and len(list(db.read(name))) == 1
+
+
+def test_two_projectors_and_a_checkpoint_of_another_store(db, name):
+    """26."""
+    key = f"$ce-{name}"
+    db.append(*[NewEvent(f"{name}-1", "E")] * 999)
+    end = db.append(NewEvent(f"{name}-1", "E"), NewEvent(f"{name}-2", "E")).position
+    batches = list(db.project(key, "0", follow=False, whole_transactions=True))
+    assert [len(batch.items) for batch in batches if batch.items] == [999, 2] and batches[-1].checkpoint >= end
+    assert [batch.after for batch in batches] == ["0", *(batch.full_checkpoint for batch in batches[:-1])]
+    with pytest.raises(RestoredError):
+        list(db.project(key, f"{end}@1", follow=False))
+
+
+def test_a_condition_on_another_key_is_refused(db, name):
+    """10."""
+    with pytest.raises(ValueError):
+        db.decide(lambda view: view.read(Query("school", tags=[name], match=[shop.SCHOOL])) or NewEvent(name, "E"))
+
+
+@pytest.mark.parametrize("second", DRIVERS)
+def test_another_library_repeats(db, drivers, store, name, second):
+    """29."""
+    event = NewEvent(name, "E", b"x", due=datetime(datetime.now(UTC).year + 2, 1, 1, tzinfo=UTC))
+    with contextlib.closing(RemoteClient(drivers(second), *store.urls(), timeout=DEADLINE_S)) as other:
+        for id in "a:b/c (1)*ä", "x" * 65:
+            assert [each.decide(lambda view: event, id, scope=name).is_repeat for each in (db, other)] == [False, True]
+            assert db.append(event, key=id, expected={f"{name}-other": None}) == other.append(event, key=id)
+        assert [folded(db, name), folded(other, name)] == [("xxxx", 4), ("xxxx", 0)]
+        assert {one.due for one in other.read(name)} == {event.due}
+
+
+@pytest.mark.parametrize("vector", VECTORS["streams"], ids=lambda vector: vector["partition_key"])
+def test_what_is_stored_is_in_the_vectors(db, store, vector):
+    """29. A second library repeats what the first has stored."""
+    stream = vector["stream"]
+    db.append(NewEvent(stream, "E", b"a"), NewEvent(stream, "E", b"b"), key=vector["id"])
+    db.decide(lambda view: NewEvent(stream, "E", b"c"), vector["id"], scope=stream)
+    assert [event.id for event in db.read(stream)] == [*vector["key_event_ids"], vector["command_event_id"]]
+    assert store.admin("ESCAN", stream, 0, 0)["events"][0]["partition_key"].decode() == vector["partition_key"]
+    folded(db, stream)
+    [snapshot] = db.read(vector["snapshot_stream"], backwards=True, limit=1)
+    assert (snapshot.type, snapshot.data) == (VECTORS["snapshot"]["type"], ["a", "b", "c"])
+    assert sorted(snapshot.meta) == VECTORS["snapshot"]["metadata"]
