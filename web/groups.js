@@ -2,7 +2,9 @@
 
 import {eventRow} from "./events.js";
 import {pairs, redisCli} from "./node.js";
-import {clockSeconds, copyable, count, decoded, fromNow, make, seconds, show, some, table, visible} from "./parts.js";
+import {copyable, count, decoded, make, seconds, show, some, table, visible} from "./parts.js";
+import {projections} from "./projections.js";
+import {nextSchedules, scheduled} from "./schedules.js";
 import {command, overview, PARKED, textOf, trouble} from "./workers.js";
 
 export const title = "Groups";
@@ -55,14 +57,15 @@ class List {
 
   async read() {
     const {groups, silent, schedules} = await overview();
+    const next = schedules ? await nextSchedules() : [];
     groups.sort((a, b) => !a.parked - !b.parked || byName(a.name, b.name) || byName(a.key, b.key));
     const more = () => {
       this.shown += GROUPS_STEP;
       this.look();
     };
     return () => show(this.main, make("h1", title), silent > 0 && incomplete(silent),
-             groups.length ? listed(groups, this.shown, more) : silent === 0 && nothing(),
-             schedules && scheduled(schedules));
+             groups.length ? listed(groups, this.shown, more) : silent === 0 && nothing(), projections(),
+             schedules && scheduled(schedules, next));
   }
 
   fail(error) {
@@ -101,12 +104,6 @@ const nothing = () => make("div.empty", make("h2", "There are no groups yet"),
   make("p", "A consumer group shares events among workers, and the server keeps its checkpoint:"),
   make("p.line", copyable(redisCli("XGROUP", "CREATE", "$ce-order", "billing", 0))));
 
-const scheduled = ({waiting, next_due_ms: due}) => make("section.schedules", make("h2", "Scheduled events"),
-  make("p",
-    `${some(waiting, "event waits", "events wait")}. The next is due ${fromNow(due)}, at ${clockSeconds(due)}. `,
-    make("a", {href: "#events/" + encodeURIComponent("$scheduled")}, "The latest schedules"),
-    " include those that have fired or were cancelled."));
-
 // --- one group ---
 
 class Detail {
@@ -131,9 +128,10 @@ class Detail {
     const {key, name} = this, right = "%R~" + key;
     const [consumers, held, all] = await Promise.all([
       command(right, "XINFO", "CONSUMERS", key, name),
-      command(right, "XPENDING", key, name, "-", "+", PARKED_MAX, PARKED), overview().catch(() => null)
+      command(right, "XPENDING", key, name, "REASONS", "-", "+", PARKED_MAX, PARKED), overview().catch(() => null)
     ]);
-    const items = await Promise.all(held.map(async ([id, , , tries]) => [id, await this.item(id, tries)]));
+    const items =
+      await Promise.all(held.map(async ([id, , , tries, why]) => [id, await this.item(id, tries, textOf(why))]));
     const group = all?.groups.find(group => group.key === key && group.name === name);
     const waiting = group?.delayed ? await this.readDelayed(right) : [];
     return () => {
@@ -182,15 +180,16 @@ class Detail {
     this.items = items;
   }
 
-  async item(id, tries) {
-    if (this.items.has(id)) return this.items.get(id);
+  async item(id, tries, reason) {
+    if (this.items.get(id)?.dataset.reason === reason) return this.items.get(id);
     const {key, name} = this, event = await eventOf(key, id).catch(() => null);
     const again = () => this.act("XNACK", key, name, "SILENT", "IDS", 1, id);
     const skip = () =>
       confirm(`Skip the event ${id}? This group will never receive it.`) && this.act("XACK", key, name, id);
     const button = (text, onclick) =>
       make("button.quiet", {type: "button", "aria-label": `${text}: ${id}`, onclick}, text);
-    return make("div.parked", event && eventRow(event, true),
+    return make("div.parked", {"data-reason": reason}, event && eventRow(event, true),
+      reason && make("p.reason.wrong", visible(reason)),
       make("p.act", make("span.dim", make("code", id), ` was delivered ${tries === 1 ? "once" : some(tries, "time")}`),
         button("Retry", again), button("Skip", skip)));
   }

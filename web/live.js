@@ -5,7 +5,7 @@
 import {brief, eventRow, words} from "./events.js";
 import {ask, follow, glob, pairs, run, sierradb} from "./node.js";
 import {clockSeconds, count, decoded, make, show, some, typedTags, visible} from "./parts.js";
-import {progress, ScanOfAll, Search} from "./search.js";
+import {Find, OrderedScan, progress} from "./search.js";
 
 export const title = "Live";
 // So many stored events come first.
@@ -175,7 +175,7 @@ class Earlier {
     };
     const args = [...filter, ...wanted, "COUNT", EARLIER], takePage = page => page.forEach(take);
     this.search =
-      this.isOrdered ? new ScanOfAll(args, takePage, () => {}) : new Search(["EFIND", ...args], takePage, () => {});
+      this.isOrdered ? new OrderedScan(["$all", ...args], takePage, () => {}) : new Find(args, takePage, () => {});
     this.search.go(() => this.ids.size === EARLIER);
   }
 

@@ -65,9 +65,9 @@ export function processor(process) {
   return Math.max(0, used(after) - used(before)) / (after.at - before.at);
 }
 
-export function facts() {
+export function facts(isCluster) {
   const value = name => newest(name)[0]?.[1], slowest = times("append_seconds").findLast(t => t != null), found = [];
-  if (slowest != null) found.push(["Append latency, p99", seconds(slowest)]);
+  if (slowest != null && !isCluster) found.push(["Append latency, p99", seconds(slowest)]);
   if (value("disk_size_bytes"))
     found.push([
       "Disk free",

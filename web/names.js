@@ -3,7 +3,7 @@
 import {ENTRY, eventRow} from "./events.js";
 import {sierradb} from "./node.js";
 import {ago, bytes, clockSeconds, count, make, show, some, table, visible} from "./parts.js";
-import {progress, Search} from "./search.js";
+import {Find, progress, Search} from "./search.js";
 
 export const title = "Events";
 const ROWS = 200, EVENTS = 50;
@@ -59,11 +59,11 @@ function openAll(main) {
 }
 
 // Events that a search finds, some at a time: {element, search, found()}. text: is marked in them.
-export function eventList(args, changed, text) {
+export function eventList(args, changed, text, Kind = Find) {
   const rows = make("div.events"), more = make("button.quiet", {type: "button", hidden: true}, "Older events");
   const found = () => rows.childElementCount;
-  const search = new Search(
-    ["EFIND", ...args, "COUNT", EVENTS], page => rows.append(...page.map(e => eventRow(e, true, text))), () => {
+  const search =
+    new Kind([...args, "COUNT", EVENTS], page => rows.append(...page.map(e => eventRow(e, true, text))), () => {
       more.hidden = search.done || search.running || search.stopped || search.error !== null;
       changed();
     });

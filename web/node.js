@@ -149,7 +149,7 @@ export function follow(command, onEvents, onState, onPlaces) {
 
 // --- the node, once a second ---
 
-const COUNTERS = ["events", "events_read", "events_pushed", "commands"];
+const COUNTERS = ["events", "events_read", "events_pushed", "commands", "cluster_appended_per_ks", "cluster_read_per_ks", "cluster_pushed_per_ks"];
 
 export const netd = () => node.status?.processes.find(p => p.kind === "netd");
 export const buckets = () => node.status?.processes.filter(p => p.kind === "bucket") ?? [];

@@ -5,6 +5,7 @@ import {holds} from "./holds.js";
 import {facts} from "./metrics.js";
 import {buckets, isStuck, netd, node, rates, redisCli, run, sierradb, verdict} from "./node.js";
 import {bytes, chart, copyable, count, make, rate, seconds, show, some} from "./parts.js";
+import {projectionFacts} from "./projections.js";
 
 export const title = "Overview";
 export const shell = () => sierradb("status");
@@ -49,19 +50,23 @@ function list(problems) {
 
 // --- programs append, the buckets store, programs read and follow ---
 
+const isCluster = () => node.cluster?.node_count > 1;
+const traffic = (counter, gauge) => isCluster() ? node.samples.map(sample => (sample[gauge] == null ? null : sample[gauge] / 1000)) : rates(counter);
+
 function flow() {
-  const appended = rates("events"), read = rates("events_read"), pushed = rates("events_pushed");
+  const appended = traffic("events", "cluster_appended_per_ks"), read = traffic("events_read", "cluster_read_per_ks");
+  const pushed = traffic("events_pushed", "cluster_pushed_per_ks");
   const subscriptions = netd()?.stats?.subscriptions ?? 0;
   const counted = buckets().filter(b => b.events != null).length, part = counted < buckets().length;
-  // Other nodes have their own clients, and may have other buckets.
-  const here = node.cluster?.node_count > 1 ? " on this node" : "";
+  const here = isCluster() ? " on this node" : "";  // others may have other buckets
+  const unit = "events per second" + (isCluster() ? ", on all nodes" : "");
   return make("section.flow", {"aria-label": "How events flow"},
-    station("in", "Appends", appended, "events per second" + here), pipe("a", appended.at(-1)),
+    station("in", "Appends", appended, unit), pipe("a", appended.at(-1)),
     make("div.station.store", make("h2", "Stored"), make("p.big", count(stored())),
       make("p.dim", `events in ${part ? counted + " of " : ""}${some(buckets().length, "bucket")}${here}`), columns()),
-    pipe("b", read.at(-1)), pipe("c", pushed.at(-1)), station("out", "Reads", read, "events per second" + here),
+    pipe("b", read.at(-1)), pipe("c", pushed.at(-1)), station("out", "Reads", read, unit),
     station("out", "Subscribers", pushed,
-      (subscriptions ? `events per second, ${some(subscriptions, "subscription")}` : "no subscriptions") + here));
+      isCluster() ? unit : subscriptions ? `${unit}, ${some(subscriptions, "subscription")}` : "no subscriptions"));
 }
 
 const station = (where, what, values, unit) => make("div.station." + where, make("h2", what),
@@ -86,10 +91,15 @@ const scheduled = () => node.schedules ?
   [["Scheduled events", make("a", {href: "#groups"}, `${count(node.schedules.waiting)} waiting`)]] :
   [];
 
+function latency() {
+  const us = isCluster() && netd()?.stats?.cluster_append_p99_us;
+  return us ? [["Commit latency, p99, all nodes", seconds(us / 1e6)]] : [];
+}
+
 const small = () => make("dl.facts", [
   ["Node", `${node.status.node}, ${node.status.client_address}`], ["Version", node.status.version],
-  ["Clients", count(netd()?.stats?.clients ?? 0)], ["Memory", bytes(node.samples.at(-1)?.memory ?? 0)], ...facts(),
-  ...archiveFacts(), ...scheduled()
+  ["Clients", count(netd()?.stats?.clients ?? 0)], ["Memory", bytes(node.samples.at(-1)?.memory ?? 0)], ...latency(), ...facts(isCluster()),
+  ...archiveFacts(), ...projectionFacts(), ...scheduled()
 ].map(([name, value]) => make("div", make("dt", name), make("dd", value))));
 
 const first = () => make("section.first", make("h2", "Append your first event"),

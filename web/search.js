@@ -64,14 +64,21 @@ export class Search {
   }
 }
 
-// The events of $all, newest first. Its cursor is the position to go on at.
-export class ScanOfAll extends Search {
+export class Find extends Search {
   constructor(args, take, changed) {
+    super(["EFIND", ...args], take, changed);
+  }
+}
+
+// The events of $all or a part of it, newest first. Its cursor is the position to go on at.
+export class OrderedScan extends Search {
+  constructor([key, ...args], take, changed) {
     super(["ESCAN", ...args], take, changed);
+    this.key = key;
   }
 
   async fetch() {
-    const reply = pairs(await run(this.name, "$all", this.cursor === "0" ? "+" : this.cursor, "-", ...this.args));
+    const reply = pairs(await run(this.name, this.key, this.cursor === "0" ? "+" : this.cursor, "-", ...this.args));
     return {cursor: reply.has_more ? reply.next : "0", found: reply.events.map(pairs)};
   }
 }

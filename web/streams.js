@@ -1,6 +1,7 @@
 // The streams that changed last, and beside them the one that is chosen.
 
 import {redisCli, run, sierradb} from "./node.js";
+import {isOrdered, orderedLinks, readOrdered} from "./ordered.js";
 import {ago, copyable, make, show, some, visible} from "./parts.js";
 import {anyCase, namesLike, progress, Search, withLengths} from "./search.js";
 import {EVENTS, read} from "./stream.js";
@@ -11,7 +12,7 @@ const NAMES = 100;
 const LOOKS_MAX = 10000;  // names that one SCAN looks at
 
 // names: by name, in the order in which they were found. rows: so many are shown. all: how many there are.
-let typed = "", names = new Map(), rows = 0, all, search, list, detail, shown;
+let typed = "", names = new Map(), rows = 0, all, search, keys, list, detail, shown, closeOrdered;
 
 export const shell = stream => stream ? redisCli("ESCAN", stream, "+", "-", "COUNT", EVENTS) :
                                         sierradb("streams", ...(typed ? [namesLike(typed)] : []), "--latest");
@@ -34,14 +35,16 @@ export function open(main, stream) {
     }, 200);
   };
   const deletions = make("a.deletions", {href: "#deletions"}, "Deleted and trimmed streams");
+  keys = make("div.ordered");
   list = make("div.names");
   detail = make("section.detail");
-  main.append(make("h1.hidden", title), make("div.finder", find, list, deletions), detail);
+  main.append(make("h1.hidden", title), make("div.finder", find, keys, list, deletions), detail);
   begin();
   move(main, stream);
   return () => {
     clearTimeout(timer);
     search.close();
+    closeOrdered?.();
   };
 }
 
@@ -50,7 +53,9 @@ export function move(main, stream) {
   main.classList.toggle("one", Boolean(stream));
   draw();
   list.querySelector("[aria-current]")?.scrollIntoView({block: "nearest"});
-  if (stream) read(detail, stream, () => shown === stream, written);
+  closeOrdered?.();
+  if (isOrdered(stream)) closeOrdered = readOrdered(detail, stream);
+  else if (stream) read(detail, stream, () => shown === stream, written);
   return true;
 }
 
@@ -113,6 +118,7 @@ function draw() {
   const how = !isLong && progress([search], "streams can be listed");
   const isMore = !how && !isLong && (names.size > rows || (!search.done && names.size < all));
   const none = typed ? "No stream has such a name." : "There are no streams yet.";
+  show(keys, names.size > 0 && orderedLinks([...names.keys()].slice(0, rows), shown));
   show(list, [...names.values()].slice(0, rows).map(row => streamRow(row, row.stream === shown)), how,
     isMore && make("button.quiet", {type: "button", onclick: more}, "More"),
     !how && names.size === 0 && make("p.empty", {role: "status"}, none));

@@ -2,6 +2,7 @@
 web_pages = custom_target('web-pages',
   input: files('../web/index.html', '../web/style.css', '../web/icon.svg', '../web/app.js', '../web/parts.js',
     '../web/archive.js', '../web/deletions.js', '../web/groups.js', '../web/holds.js', '../web/workers.js',
+    '../web/ordered.js', '../web/projections.js', '../web/schedules.js',
     '../web/node.js', '../web/now.js', '../web/cluster.js', '../web/streams.js', '../web/live.js',
     '../web/figures.js', '../web/metrics.js', '../web/events.js',
     '../web/charts.js', '../web/find.js', '../web/json.js', '../web/names.js', '../web/search.js', '../web/stream.js',

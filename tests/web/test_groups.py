@@ -53,7 +53,7 @@ def shop(start: Callable[..., Node]) -> Iterator[Node]:
 
 
 def rows(page: Any) -> list[list[str]]:
-    return [row.split() for row in page.locator("tbody tr").all_inner_texts()]
+    return [row.split() for row in page.locator("tbody tr:not(section *)").all_inner_texts()]
 
 
 @pytest.mark.parametrize("scheme, width", [("light", 1280), ("dark", 1280), ("light", 390)])

@@ -145,6 +145,8 @@ def test_looking_does_not_turn_positions_on(start: Callable[..., Console], open_
         append(client)
         page.wait_for_selector("text=10 shown of 10 since")
         page.wait_for_selector(r"text=/ \d+ others skipped\./")
+        go(page, "streams/$all")
+        page.wait_for_selector("text=no global order yet")
         assert client.ok("HELLO", 3)[b"positions"] == b"off"
     assert node.data_format() == data_format
 

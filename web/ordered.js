@@ -1,0 +1,41 @@
+// The events of many streams in their global order: $all, or a category, a type or a tag.
+
+import {eventList} from "./names.js";
+import {ask} from "./node.js";
+import {make, show, visible} from "./parts.js";
+import {OrderedScan, progress} from "./search.js";
+
+const CATEGORIES_MAX = 8;
+const OFF = "This store has no global order yet. The command EPOSITION turns it on.";
+const KINDS = {
+  ce: "of this category",
+  et: "of this type",
+  tag: "with this tag"
+};
+
+export const isOrdered = key => /^\$(all$|(ce|et|tag)-.)/s.test(key);
+
+// Links to $all, and to the categories of these streams.
+export function orderedLinks(streams, current) {
+  const categories = streams.map(name => name.replace(/^\{[-0-9a-f]{36}\}/, "").match(/^([^$][^-:]*)[-:]/)?.[1]);
+  const chosen = [...new Set(categories.filter(Boolean))].slice(0, CATEGORIES_MAX).sort();
+  const link = key =>
+    make("a", {href: "#streams/" + encodeURIComponent(key), "aria-current": key === current && "true"}, visible(key));
+  return ["$all", ...chosen.map(name => "$ce-" + name)].map(link);
+}
+
+// Fills `place`; returns what ends that.
+export function readOrdered(place, key) {
+  const how = make("div"), which = KINDS[key.slice(1, key.indexOf("-"))] ?? "of all streams";
+  const changed = () => show(how, progress([list.search], "events can be read"),
+    list.search.done && list.found() === 0 && make("p.empty", {role: "status"}, "There are no such events."));
+  const list = eventList([key], changed, undefined, OrderedScan);
+  place.replaceChildren(make("header", make("a.back", {href: "#streams"}, "All streams"), make("h2", visible(key)),
+                          make("p.dim", `The events ${which}, newest first`)),
+    how, list.element);
+  // A read would turn positions on, and so end an upgraded store's way back.
+  ask("/api/positions")
+    .then(({on}) => (on ? list.go() : show(how, make("p.empty", OFF))),
+      error => show(how, make("p.wrong", {role: "alert"}, error.message)));
+  return () => list.search.close();
+}

@@ -1,0 +1,28 @@
+// The readers that have given a name, at any node.
+
+import {node} from "./node.js";
+import {decoded, make, seconds, table, visible} from "./parts.js";
+
+const LATE_MS = 60000;
+const ACTIVE_MS = 10000;  // one that has caught up asks every few seconds
+
+const readers = () => node.status?.readers ?? [];
+const lag = ms => (ms > 0 ? seconds(ms / 1000) : "none");
+
+function row({name, checkpoint, lag_ms, idle_ms}) {
+  const sign = make(Math.max(lag_ms, idle_ms) > LATE_MS ? "span.sign.soon" : "span.sign.good");
+  return [
+    make("span.who", sign, make("span", visible(decoded(name)))), lag(lag_ms),
+    idle_ms < ACTIVE_MS ? "just now" : seconds(idle_ms / 1000) + " ago", make("code", checkpoint)
+  ];
+}
+
+export const projections = () => readers().length > 0 &&
+  make("section.projections", make("h2", "Projections"),
+    make("p.dim", "They keep their own checkpoints. Each is listed until a day after its last read."),
+    table("Projections", ["Projection", "Lag#", "Last seen#", "Checkpoint#"],
+      [...readers()].sort((a, b) => a.name.localeCompare(b.name)).map(row)));
+
+export const projectionFacts = () => readers().length === 0 ?
+  [] :
+  [["Projection lag", make("a", {href: "#groups"}, lag(Math.max(...readers().map(one => one.lag_ms))))]];
