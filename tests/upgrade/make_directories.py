@@ -378,6 +378,27 @@ def timed(build: str, port: int, folder: str) -> None:
         maker.pack("timed", answers, schedules=2)
 
 
+def commanded(build: str, port: int, folder: str) -> None:
+    """Format 15: commands in sealed segments and in the newest one, some of them erased schedules, and a lineage."""
+    config = SMALL | {"bucket.count": 1, "segment.compression": False, "deletion.streams": "*"}
+    with Maker(build, port, folder, config=config | {"deletion.within_ms": 1000}) as maker:
+        node, questions = maker.cluster.nodes[0], []
+        with node.client() as client:
+            for place in "sealed", "newest":
+                maker.store([["XADD", "filler", "*", "payload", "." * 20_000]] for _ in range(8))
+                for name, more in ("paid", ["EVENT", "bank", "Got", "5"]), ("erased", ["DELAY", "3600000"]):
+                    clauses = ["COMMAND", f"{name}-{place}", "1", "EVENT", f"{name}-{place}", "Paid", "5", *more]
+                    questions += [["ECOMMIT", "REQUEST", f"{place} {click}", *clauses] for click in range(2)]
+                    client.ok(*questions[-2])
+                client.ok("EERASE", f"erased-{place}", "VERSIONS", 0)
+                page = client.ok("ESCAN", "$all", "-", "+", "AFTER", 0, "COUNT", 1)
+            questions.append(["ESCAN", "$et-Paid", "-", "+", "AFTER", page["checkpoint"].decode(), "COUNT", "1"])
+            wait_gone(node)
+            answers = [*maker.answers(), *((words, ask(client, words)) for words in questions)]
+        node.kill()
+        maker.pack("commanded", answers)
+
+
 def vaults(build: str, port: int, folder: str) -> None:
     """A plain and an encrypted archive, each with the node that wrote it: entries of all kinds, a transaction over two
     keys, tags, a group and a schedule, in objects of sealed segments and of the newest one."""
@@ -428,5 +449,5 @@ def placement(node: ClusterNode) -> list[list[list[object]]]:
 
 def make(build: str, port: int, folder: str) -> None:
     for kind in (single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned, transactions, tagged,
-                 merged, timed, vaults):
+                 merged, timed, commanded, vaults):
         kind(build, port, folder)

@@ -1,5 +1,5 @@
 """A release's folder has a program that uses its Python client (program.py), that client (client.zip), and what the
-program printed then (program.txt). It prints the same against today's server, with either client."""
+program printed then (program.txt). It prints the same with either server and either client."""
 
 import difflib
 import os
@@ -56,6 +56,10 @@ def with_todays_client(release: Release, build: str, port: int, result: Result) 
 
 def with_its_client(release: Release, build: str, port: int, result: Result) -> None:
     compare(release, HERE / release.version / "client.zip", build, port, result)
+
+
+def with_its_server(release: Release, _: str, port: int, result: Result) -> None:
+    compare(release, ROOT / CLIENT, release.build(), port, result)
 
 
 def record(source: str, build: str, port: int, folder: str) -> None:

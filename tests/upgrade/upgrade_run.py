@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 
 import access
 import archiving
+import commits
 import directories
 import formats
 import growth
@@ -29,12 +30,13 @@ from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PARTS = ["interface", "directories", "programs", "access", "rolling", "formats", "positions", "growth", "zones",
-         "transactions", "tags", "runs", "workers", "archive", "mixed"]
+         "transactions", "tags", "runs", "workers", "commits", "archive", "mixed"]
 QUICK_PARTS = PARTS[:3]
 # The quick run opens these, and one directory of each other format.
 QUICK_DIRECTORIES = ["0.4.0/merged", "0.4.0/timed", "0.4.0/archive-plain", "0.4.0/archive-encrypted"]
 BEFORE_ORDER = BEFORE_ZONES = BEFORE_TRANSACTIONS = BEFORE_TAGS = BY_VERSION["0.2.0"]
 BEFORE_RUNS = BEFORE_WORKERS = BY_VERSION["0.3.0"]
+BEFORE_COMMITS = BY_VERSION["0.4.0"]
 # Its name, the release that it must build, and what it does.
 Case = tuple[str, Release | None, Callable[[], None]]
 
@@ -66,6 +68,8 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             for release in filter(programs.has_program, RELEASES):
                 yield case(f"{release.version}/program", None, programs.with_todays_client, release)
                 yield case(f"{release.version}/client", None, programs.with_its_client, release)
+                if not options.quick:
+                    yield case(f"{release.version}/server", release, programs.with_its_server, release)
         case "access":
             yield from (case(f"{each.version}/access", each, access.check, each) for each in RELEASES)
         case "rolling":
@@ -93,6 +97,8 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             yield case("0.4.0/leftovers-downgrade", BY_VERSION["0.4.0"], leftovers.downgrade, BY_VERSION["0.4.0"])
         case "workers":
             yield case(f"{BEFORE_WORKERS.version}/workers", BEFORE_WORKERS, workers.run, BEFORE_WORKERS)
+        case "commits":
+            yield case(f"{BEFORE_COMMITS.version}/commits", BEFORE_COMMITS, commits.run, BEFORE_COMMITS)
         case "archive":
             yield from (case(f"{each.version}/archive", each, archiving.run, each, options.seed) for each in RELEASES)
         case "mixed":
