@@ -28,10 +28,11 @@ ROOMS = {
     "netd/commands": "netd/services.h netd/clients netd/users netd/subscriptions netd/cluster netd/order"
                      " netd/transactions netd/routing netd/resp bucketd/core/planted.h"
                      " netd/commands/args netd/commands/exec/exec.h netd/commands/groups/work.h"
-                     " netd/commands/order/ordered.h",
+                     " netd/commands/order/ordered.h netd/commands/commit/commit.h",
     "netd/commands/args": "netd/commands/args.h netd/order netd/resp/entry.h",
     "netd/commands/groups": "netd/commands netd/commands/args netd/resp bucketd/core/planted.h",
     "netd/commands/exec": "netd/commands netd/commands/args netd/commands/groups/acks.h bucketd/core/planted.h",
+    "netd/commands/commit": "netd/commands netd/commands/args netd/commands/exec/exec.h bucketd/core/planted.h",
     "netd/commands/order": "netd/commands netd/commands/args netd/order",
     "netd": "netd/commands netd/clients netd/subscriptions netd/cluster netd/order netd/routing netd/peers netd/resp"
             " netd/transactions netd/env",

@@ -14,6 +14,7 @@ ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path.insert(0, os.path.dirname(HERE))
 
 import failover  # noqa: E402
+import retries  # noqa: E402
 from support.node import Node, first_port  # noqa: E402
 from support.timing import DEADLINE_S  # noqa: E402
 
@@ -159,6 +160,8 @@ def main():
         with Node(os.path.join(folder, "all"), port, {**files, "deletion.streams": "*-deleted"}) as node:
             for name, (command, environment) in (programs | (FRAMEWORKS if programs is PROGRAMS else {})).items():
                 results.append(attempt(name, lambda: run_program(node, name, command, environment)))
+            for name in retries.installed() if programs is PROGRAMS else []:
+                results.append(attempt(f"{name}, ECOMMIT with its own retries", lambda: retries.run(node, name)))
             for name in [name for name in programs if name not in WITHOUT_TLS]:
                 command, environment = programs[name]
                 environment = {**environment, "CA": files["network.tls_cert_file"]}
