@@ -61,6 +61,7 @@ nav:
   - Reference:
       - Commands: reference/commands.md
       - Redis compatibility: reference/redis.md
+      - Commits and checkpoints: reference/commits.md
       - Subscriptions: reference/subscriptions.md
       - Command line: reference/command-line.md
       - Configuration: reference/configuration.md

@@ -1,7 +1,7 @@
 """All customers and accounts in tables of SQLite, for questions that no single stream answers: a projection.
 
 It reads `$all`, where a customer comes before the accounts that were opened for them. So the foreign key holds, live
-and in every rebuild. The checkpoint is one position, stored in the same transaction as the rows: each event counts
+and in every rebuild. The checkpoint is one string, stored in the same transaction as the rows: each event counts
 exactly once, whenever this program ends. For other tables, change `TABLES` and `apply`, and add one to `FORM`: the file
 is then rebuilt from all events."""
 
@@ -13,13 +13,13 @@ import sierradb
 from account import Event
 from store import event_of
 
-FORM = 2
+FORM = 3
 TABLES = f"""
     BEGIN;
     DROP TABLE IF EXISTS accounts;
     DROP TABLE IF EXISTS customers;
     DROP TABLE IF EXISTS checkpoint;
-    CREATE TABLE checkpoint AS SELECT 0 AS position;
+    CREATE TABLE checkpoint AS SELECT '0' AS position;
     CREATE TABLE customers (stream TEXT PRIMARY KEY, name TEXT);
     CREATE TABLE accounts (stream TEXT PRIMARY KEY, customer TEXT REFERENCES customers, owner TEXT,
                            cents INTEGER DEFAULT 0, open INTEGER, version INTEGER);
@@ -38,16 +38,20 @@ class Overview:
 
     def update(self) -> None:
         """Afterwards the tables have every event that was acknowledged before the call."""
-        while not self.catch_up():
-            pass
+        while True:
+            try:
+                if self.catch_up():
+                    return
+            except sierradb.RestoredError:  # the tables have events that the store has lost
+                self.sql.executescript(TABLES)
 
     def catch_up(self) -> bool:
         """False: another process has moved the checkpoint meanwhile, so the next batch would count twice."""
         (checkpoint,) = self.sql.execute("SELECT position FROM checkpoint").fetchone()
-        for batch in self.db.project("$all", checkpoint, follow=False):
+        for batch in self.db.project("$all", checkpoint, follow=False, name="overview"):
             with self.sql:
                 move = "UPDATE checkpoint SET position = ? WHERE position = ?"
-                if not self.sql.execute(move, (batch.checkpoint, batch.after)).rowcount:
+                if not self.sql.execute(move, (batch.full_checkpoint, batch.after)).rowcount:
                     return False
                 for item in batch.items:
                     self.take(item)

@@ -3,19 +3,18 @@ it."""
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Sequence
-from dataclasses import asdict
 
 import sierradb
 from account import EVENT_FORM, STATE_FORM, Account, Event, Refused, apply, as_today
 from sierradb import NewEvent
 
 SNAPSHOT_EVERY = 100
+SNAPSHOTS = sierradb.Snapshots(Account, every=SNAPSHOT_EVERY, schema=STATE_FORM)
 
 
 def event_of(stored: sierradb.Event) -> Event:
-    return as_today(stored.type, stored.data or {}, json.loads(stored.metadata or "{}").get("form", 1))
+    return as_today(stored.type, stored.data or {}, stored.meta.get("form", 1))
 
 
 class Customers:
@@ -44,27 +43,10 @@ class Accounts:
     def get(self, stream: str) -> Account:
         found: list[Account] = []
         self.db.decide(lambda view: found.append(self.load(view, stream)))
-        return found[0]
+        return found[-1]
 
     def load(self, view: sierradb.View, stream: str) -> Account:
-        account, version = self.snapshot(stream)
-        try:
-            events = view.read(stream, after=version)
-        except LookupError:  # the snapshot is of an account that was deleted
-            account, events = Account(), view.read(stream)
-        for event in events:
-            account = apply(account, event_of(event))
-        if len(events) >= SNAPSHOT_EVERY:
-            state = {"form": STATE_FORM, "version": events[-1].version + 1, "account": asdict(account)}
-            self.db.append(NewEvent(f"snapshot-{stream}", "Snapshot", state))
-        return account
-
-    def snapshot(self, stream: str) -> tuple[Account, int | None]:
-        """With the version of its last event. A snapshot only saves time: without one, all events are read."""
-        for newest in self.db.read(f"snapshot-{stream}", backwards=True, limit=1):
-            if newest.data and newest.data["form"] == STATE_FORM:
-                return Account(**newest.data["account"]), newest.data["version"] - 1
-        return Account(), None
+        return view.fold(stream, Account(), lambda account, stored: apply(account, event_of(stored)), SNAPSHOTS)
 
     def handle(self, stream: str, cause: str, command: Callable[[Account], Event]) -> None:
         """Carries out a command once, however often it is called with the same cause: the number of a payment, the id
@@ -82,4 +64,4 @@ class Accounts:
             return [NewEvent(stream, event.name, event.data, metadata={"form": EVENT_FORM})
                     for stream, event in zip(streams, events, strict=True)]
 
-        self.db.decide(decide, command_id=cause)
+        self.db.decide(decide, command_id=cause, scope=streams[0])

@@ -1,5 +1,5 @@
 """The rules need no server. The other tests use the one at ACCOUNTS_URL, and accounts that nobody else has.
-Those about erasure need `account-*` and `customer-*` in its `deletion.streams`."""
+Those about erasure need `account-*`, `customer-*` and `folded-*` in its `deletion.streams`."""
 
 from __future__ import annotations
 
@@ -139,8 +139,9 @@ def test_snapshots_change_nothing(db: Client, stream: str) -> None:
         accounts.handle(stream, f"payment {number}", lambda account: deposit(account, 1))
     expected = Account(is_open=True, cents=SNAPSHOT_EVERY)
     assert accounts.get(stream) == expected
-    assert accounts.snapshot(stream)[1] == SNAPSHOT_EVERY - 1
-    db.append(NewEvent(f"snapshot-{stream}", "Snapshot", '{"form": 0, "of": "an older program"}'))
+    [snapshot] = (one for one in db.read("$ce-folded") if one.stream.endswith(stream))
+    assert snapshot.data == {"is_open": True, "cents": SNAPSHOT_EVERY - 1}
+    db.append(NewEvent(snapshot.stream, "Snapshot", {"of": "an older program"}, metadata={"schema_version": 0}))
     assert accounts.get(stream) == expected
 
 
@@ -163,10 +164,10 @@ def test_overviews_that_overlap_count_each_event_once(db: Client, stream: str, t
     first.update()
     db.append(NewEvent(stream, "Deposited", '{"euros": 1}'))
 
-    def overtaken(key: str, after: int, follow: bool) -> object:
+    def overtaken(key: str, after: str, follow: bool, name: str) -> object:
         monkeypatch.undo()
         second.update()
-        return db.project(key, after, follow=follow)
+        return db.project(key, after, follow=follow, name=name)
 
     monkeypatch.setattr(db, "project", overtaken)
     assert rows(first)[stream][1] == 100
@@ -204,6 +205,13 @@ def test_tables_of_an_earlier_form_are_rebuilt(db: Client, stream: str, tmp_path
     sqlite3.connect(path).executescript("CREATE TABLE accounts (stream TEXT PRIMARY KEY, owner TEXT)")
     db.append(NewEvent(stream, "Opened", '{"owner": "Ann"}'))
     assert rows(Overview(db, path))[stream] == ("Ann", 0)
+
+
+def test_tables_from_another_store_are_rebuilt(db: Client, tmp_path: Path) -> None:
+    stream, overview = opened_with(db, 5), Overview(db, str(tmp_path / "overview.db"))
+    overview.update()
+    overview.sql.executescript(f"UPDATE accounts SET cents = 9; UPDATE checkpoint SET position = '{2**60}@1'")
+    assert rows(overview)[stream] == ("Ann", 5)
 
 
 @pytest.fixture

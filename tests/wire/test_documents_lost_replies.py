@@ -17,8 +17,7 @@ from support.page import Page
 from support.proxy import Proxy
 from support.timing import DEADLINE_S
 
-APPEND = re.compile(r"xadd|em?append", re.IGNORECASE)
-RANDOM_ID = re.compile(rb"^command-[0-9a-f-]{36}")  # of the example application
+APPEND = re.compile(r"xadd|em?append|ecommit", re.IGNORECASE)
 LOSSES_MAX = 12  # in each example: some append hundreds of times
 # These retry by themselves. A program in another language stops at the error.
 RETRYING = {"python"}
@@ -34,15 +33,14 @@ def is_played(snippet):
 def appends(snippet):
     """At port 9090. `sierradb -d DIR` finds the node itself, and has tests of its own below."""
     lines = [line for line in snippet.body.splitlines() if "sierradb " not in line]
-    uses_library = snippet.place.startswith("docs/guides/") and "NewEvent(" in snippet.body
+    uses_library = "guides/" in snippet.place and "NewEvent(" in snippet.body and ":9090" in snippet.body
     return is_played(snippet) and (uses_library or any(APPEND.search(line) or "bank.py" in line for line in lines))
 
 
 def events_of(node):
     with node.client() as client:
         pages = client.pipeline(("EPSCAN", partition, "-", "+", "COUNT", 10000) for partition in range(32))
-    return sorted((RANDOM_ID.sub(b"command-", event["stream_id"]),
-                   event["stream_version"], event["event_name"], event["payload"],
+    return sorted((event["stream_id"], event["stream_version"], event["event_name"], event["payload"],
                    event.get("tags")) for page in pages for event in resp.scan(page)[1]
                   if not event["stream_id"].startswith(b"$deletions"))
 
