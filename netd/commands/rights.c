@@ -298,8 +298,10 @@ static bool keys_commit(struct args *args, struct keys *keys)
     bool parsed = args_commit_head(args, &parser);
     if (parsed && parser.command_id.len > 0)
         ask_key(keys, &parser.scope);
-    while (parsed && args->left > 0 && !keys->denied &&
-           (parsed = args_commit_clause(args, &parser, &clause))) {
+    while (parsed && args->left > 0 && !keys->denied) {
+        parsed = args_commit_clause(args, &parser, &clause);
+        if (!parsed)
+            break;
         const bool writes = clause.kind == CLAUSE_EVENT || clause.kind == CLAUSE_ACK;
         keys->right = writes ? KEY_WRITE : clause.kind == CLAUSE_UNLESS ? KEY_READ : 0;
         ask_key(keys, &clause.key);

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from support.command_line import sierradb
 from support.commits import commit, event, in_each_bucket, request
+from support.loopback import LoopbackCluster, Ports
 from support.node import wait_for
 from support.resp import Error
 
@@ -106,6 +107,18 @@ def test_a_named_reader_is_shown(node, client, name):
     client.pipeline([("ESCAN", f"$ce-{name}", "-", "+", "READER", number) for number in range(200)])
     wait_for("it has made room", lambda: not shown(), every=0.2)
     assert len(node.status()["readers"]) == 128
+
+
+@pytest.mark.slow
+def test_each_node_shows_the_most_readers_with_the_longest_names(tmp_path_factory, next_port):
+    with LoopbackCluster(tmp_path_factory.mktemp("c"), Ports(*(next_port() for _ in Ports._fields))) as cluster:
+        cluster.start()
+        with cluster.nodes[1].client() as client:
+            for number in range(128):
+                client.ok("ESCAN", "$all", "-", "+", "AFTER", 0, "READER", f"{number:=>64}")
+        for node in cluster.nodes:
+            wait_for("it has all", lambda node=node: len(node.status()["readers"]) == 128, every=0.2)
+            assert sierradb(node, "metrics").stdout.count("sierradb_reader_idle_seconds{") == 128 and node.sees(3)
 
 
 def test_mistakes_are_named(client):

@@ -52,6 +52,7 @@ def total(now, name):
 
 def check_text(node, missing=()):
     """promtool has nothing to say against it, and every metric has a value but for the missing ones."""
+    node.cli("-d", node.dir, "run", "ESCAN", "$all", "-", "+", "READER", "balances")
     text = printed(node)
     promtool("check", "metrics", text=text)
     names = {re.sub(r"_(bucket|sum|count)$", "", name) if METRICS.get(name) is None else name
