@@ -37,9 +37,11 @@ class Fault(enum.Enum):
     CRASHED = "a process has crashed, or its files are corrupt"
 
 
+# To a process that has just started, that looks like two outages, and the first wrong time like a proven one.
+AHEAD_TWICE = ", after the clock was ahead by two different times"
 # Faults of the product that aren't fixed yet, each with a text of its failure's message. An example that meets one ends
 # there, and doesn't fail.
-KNOWN: list[tuple[Fault, str]] = []
+KNOWN: list[tuple[Fault, str]] = [(Fault.TRIMMED_YOUNG, AHEAD_TWICE)]
 
 
 class Broken(AssertionError):

@@ -24,7 +24,8 @@ from .broken import Fault, expect
 from .model import MAX_DELIVERIES, PARTITIONS, RULES
 
 Command = Sequence[object]
-NOT_STORED = ("TRYAGAIN", "LOADING", "CLUSTERDOWN", "READONLY")
+HEARTBEATS_S = 0.5
+NOT_STORED = ("TRYAGAIN", "UPGRADE", "LOADING", "CLUSTERDOWN", "READONLY")
 SETTINGS = {
     "partition.count": PARTITIONS, "segment.size_bytes": "128KiB", "http.address": "",
     "deletion.streams": "*", "deletion.rules": " ".join(RULES), "deletion.within_ms": 100,
@@ -55,6 +56,7 @@ class Store:
     def __init__(self, site: Site, config: dict[str, object], has_archive: bool) -> None:
         self.site, self.folder = site, site.folder / "example"
         self.archive = self.folder / "archive" if has_archive else None
+        self.errors_ahead_s: set[float] = set()
         self.config = {**SETTINGS, **config, **({"archive.url": self.archive} if has_archive else {})}
         shutil.rmtree(self.folder, ignore_errors=True)
         self.folder.mkdir()
@@ -103,6 +105,9 @@ class Store:
 
     def let_pass(self, seconds: float) -> None:
         self.note("time passes", seconds)
+        if self.is_cluster:  # until the next heartbeat, a leader lets the others' earlier clocks run on
+            self.clock_changes += [Moment(change.true_s, change.clock_ms + math.ceil(seconds * 1000))
+                                   for change in self.clock_changes if change.true_s >= self.now_s() - HEARTBEATS_S]
         self.passed_s += seconds
         for clocks in self.site.clocks:
             clocks.advance(seconds)
@@ -112,6 +117,7 @@ class Store:
         before = self.moment()
         self.site.happened["wrong clocks"] += error_s != 0
         self.clock_was_wrong |= error_s != 0
+        self.errors_ahead_s |= {error_s} if error_s > 0 else set()
         for clocks in self.site.clocks[:1] if only_first else self.site.clocks:
             clocks.set(wall_s=self.passed_s + error_s)
         now_s = self.now_s()

@@ -40,8 +40,11 @@ def configure(world: World, name: Name, settings: dict[str, Sequence[object]]) -
 
 def rewind(world: World, name: Name, start: Event | str) -> None:
     if ask(world, name, "XGROUP", "SETID", *name, start_of(Selection(name[0]), start)):
-        observe_all(world)
         group = world.model.groups[name]
+        earlier = group.finished
+        begin(world, group, start)
+        group.finished |= earlier  # a trim may have come before the request, or after it
+        observe_all(world)
         begin(world, group, start)
         group.rewound = set(world.model.stream(name[0]).events) if group.of.is_stream else set()
 

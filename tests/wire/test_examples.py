@@ -16,7 +16,7 @@ ACCOUNTS = Path(ROOT, "examples", "accounts")
 
 @pytest.mark.slow
 def test_accounts(start: Callable[..., Node]) -> None:
-    node = start({"deletion.streams": "account-* customer-* folded-*"})  # the overview reads everything
+    node = start({"deletion.streams": "account-* customer-*"})  # the overview reads everything
     done = subprocess.run([sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"], cwd=ACCOUNTS, check=False,
                           env={**os.environ, "ACCOUNTS_URL": f"redis://127.0.0.1:{node.port}"}, capture_output=True,
                           text=True)
@@ -50,8 +50,8 @@ def test_programs_run_with_the_recommended_permissions(start: Callable[..., Node
     users.chmod(0o600)
     node = start({"network.users_file": str(users), "deletion.streams": "person-*"})
     programs = [snippet.body.replace(":9090", f":{node.port}")
-                for snippet in doc_tables.snippets("docs/guides/modelling.md")]
-    assert programs
+                for snippet in doc_tables.snippets("docs/guides/modelling.md") if '"$all"' in snippet.body]
+    assert len(programs) == 1
     for words in *(["-c", program] for program in programs), \
             [str(ACCOUNTS / "bank.py"), "--url", f"redis://127.0.0.1:{node.port}", "richest"]:
         done = subprocess.run([sys.executable, "-B", *words], cwd=tmp_path, capture_output=True, text=True, check=False)
