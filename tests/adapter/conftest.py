@@ -17,6 +17,11 @@ def pytest_addoption(parser):
     parser.addoption("--nodes", type=int, default=1, help="how many nodes the shared store has")
 
 
+def pytest_collection_modifyitems(items):
+    """The library's tests come last: they leave no empty partition for the adapter's."""
+    items.sort(key=lambda item: item.path.name.startswith(("test_library", "test_python")))
+
+
 @pytest.fixture(scope="session")
 def store(request, tmp_path_factory):
     with Store(tmp_path_factory.mktemp("store"), request.config.getoption("nodes"), first_port(9140)) as made:

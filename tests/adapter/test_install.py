@@ -82,7 +82,7 @@ def test_the_client_library_installs_beside_it(store, tmp_path, source):
         wanted.append(wanted[0].replace("adapters/", "clients/"))
     run(tmp_path, sys.executable, "-m", "venv", "--without-pip", "venv")
     run(tmp_path, sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile", *wanted)
-    run(tmp_path, python, "-c", LIBRARY_PROGRAM, f"installed-{source}", *store.urls())
+    run(tmp_path, python, "-c", LIBRARY_PROGRAM, f"s-installed-{source}", *store.urls())
 
 
 @pytest.mark.parametrize("version", ["5.3.0", "6.4.0"])

@@ -15,7 +15,7 @@ import pytest
 from support.archive import QUICK, marks_of, name_of, objects, wait_archived
 from support.folder_s3 import URL, Answer, Asked, FolderServer, refusal
 from support.marks import Marks, on_disk, wait_gone
-from support.node import Node, StartError, wait_for
+from support.node import Node, StartError, process_alive, process_children, wait_for
 from support.ordered import Stored, append, read_all
 from support.timing import DEADLINE_S
 
@@ -192,7 +192,9 @@ def test_a_killed_restore_resumes_inside_a_segment(source: Source, server: Folde
             try:
                 wait_for("the entries before that object are written", has_all_before, every=0.05)
             finally:
+                fetchers = process_children(process.pid)
                 process.send_signal(signal.SIGKILL)
+                wait_for("they have ended too", lambda pids=fetchers: not any(map(process_alive, pids)))
                 released.set()
     server.behaviour = server.answer
     target.restore()

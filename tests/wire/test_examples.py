@@ -16,7 +16,7 @@ ACCOUNTS = Path(ROOT, "examples", "accounts")
 
 @pytest.mark.slow
 def test_accounts(start: Callable[..., Node]) -> None:
-    node = start({"deletion.streams": "account-* customer-*"})  # the overview reads everything
+    node = start({"deletion.streams": "account-* customer-* folded-*"})  # the overview reads everything
     done = subprocess.run([sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"], cwd=ACCOUNTS, check=False,
                           env={**os.environ, "ACCOUNTS_URL": f"redis://127.0.0.1:{node.port}"}, capture_output=True,
                           text=True)

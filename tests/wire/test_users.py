@@ -143,6 +143,10 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
         "EAPPEND": ["S x", "S x PARTITION_KEY K", "{K}S x"],
         "XADD": ["S * a b", "S 5-1 a b", "{K}S * a b", "S NOMKSTREAM * event_name x"],
         "EMAPPEND": ["K S x", "K order-1 x S y", "K {K}S x"],
+        "ECOMMIT": ["REQUEST r EVENT S x p", "REQUEST r EVENT order-1 x p", "REQUEST r EXPECT S empty",
+                    "REQUEST r COMMAND S c", "REQUEST r UNLESS 1 K", "REQUEST r ACK S g 0-1@1"],
+        "EERASE": ["S THROUGH 0", "{K}S VERSIONS 0", "order-1 THROUGH 0"],
+        "ESCHEDULES": [""],
         "EGET": ["E"],
         "ESCAN": ["S - +", "S - + PARTITION_KEY K", "{K}S - +", "S + - COUNT 5", "S - + FIELDS 1 payload"],
         "EPSCAN": ["P - +", "K - +", "P + -", "P - + MATCH order-*", "P - + MATCH order-* MATCH S",
@@ -204,7 +208,7 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
         ways["XRANGE"].append(f"{key} - +")
         ways["XREVRANGE"].append(f"{key} + -")
         ways["XREAD"].append(f"STREAMS {key} 0")
-        ways["ESCAN"].append(f"{key} - +")
+        ways["ESCAN"] += f"{key} - +", f"{key} - + AFTER 0 DELETIONS"
         ways["ESUB"].append(f"{key} FROM 0")
     values = {"S": secret, "K": UUID, "E": event}
     return {name: [re.sub(r"(?<![A-Z_a-z-])[SKE](?![A-Z_a-z])|(?<=})S\b", lambda m: values[m[0]], way) for way in list_]
