@@ -37,7 +37,7 @@ nav:
       - Tutorial: start/tutorial.md
       - Concepts and glossary: start/concepts.md
   - Guides:
-      - The Python client: guides/python.md
+      - The Python client: guides/libraries.md
       - Redis clients and frameworks: guides/clients.md
       - Connecting and retries: guides/connecting.md
       - Modelling: guides/modelling.md

@@ -27,7 +27,7 @@ def users_line(tenant):
 
 def shop_lines():
     """`shop` has its application's keys, and what the guide adds. The others have more, or are from before 0.5.0."""
-    guide = Path(ROOT, "docs", "guides", "python.md").read_text(encoding="utf-8").partition("\n## Permissions\n")[2]
+    guide = Path(ROOT, "docs", "guides", "libraries.md").read_text(encoding="utf-8").partition("\n## Permissions\n")[2]
     added = " ".join(pattern for pattern in re.findall(r"`(\S*~\S+)`", guide)
                      if not re.search("partition|command", pattern))
     own = "~*t" + "[0-9a-f]" * 12 + "* ~*{school} ~? ~s-* ~account-* ~person-* ~order-* ~routed-* ~$ce-* ~$et-* ~$tag-*"
