@@ -1,0 +1,141 @@
+// One ECOMMIT: events with all their guards. Any copy of it is safe, so it is simply sent until it is answered.
+
+import { randomUUID } from "node:crypto";
+import { ConflictError, UnknownOutcomeError } from "./errors.js";
+import type { Metadata, NewEvent } from "./events.js";
+import { keyOf } from "./keys.js";
+import type { CallOptions } from "./options.js";
+import { type Query, queryWords, type Source } from "./query.js";
+import { lastEvent } from "./reading.js";
+import { asPosition, type Word } from "./resp.js";
+import type { RequestOptions, Session } from "./session.js";
+
+export interface AppendOptions extends CallOptions {
+  /** The last version of each stream. */
+  expected?: Readonly<Record<string, number | "empty">>;
+  /** No stored event may match it. */
+  unless?: Query;
+  /** With the same key, the same append is stored once, whoever repeats it. */
+  key?: string;
+  /** Added to that of each event. */
+  metadata?: Metadata;
+}
+
+export interface Appended {
+  versions: number[];
+  /** A read model has the events once its batch has reached this position. */
+  position: bigint;
+}
+
+export interface Guard {
+  source: Source;
+  clause: Word[];
+}
+
+export const guards = {
+  expect: (stream: string, last: number | "empty"): Guard => ({ source: stream, clause: ["EXPECT", stream, last] }),
+  intact: (stream: string, token: string): Guard => ({ source: stream, clause: ["INTACT", stream, token] }),
+  unless(query: Query, after: bigint, token?: string): Guard {
+    const words = [keyOf(query.key), "AFTER", after, ...queryWords(query)];
+    return { source: query, clause: ["UNLESS", words.length, ...words, ...(token ? ["TOKEN", token] : [])] };
+  },
+};
+
+/** Without events, it only checks its guards. */
+export interface Commit {
+  events?: readonly NewEvent[];
+  guards: readonly Guard[];
+  metadata?: Metadata;
+  command?: { scope: string; id: string };
+  key?: string;
+  isCallersKey?: boolean;
+}
+
+export async function commit(
+  session: Session,
+  request: Commit,
+  options: RequestOptions,
+): Promise<Appended & { isRepeat: boolean }> {
+  const { events = [], guards, command } = request;
+  checkQueries(events, guards);
+  const words: [string, ...Word[]] = ["ECOMMIT", "REQUEST", request.key ?? randomUUID()];
+  if (request.isCallersKey) words.push("COMPAT");
+  if (command) words.push("COMMAND", command.scope, command.id);
+  for (const guard of guards) words.push(...guard.clause);
+  for (const event of events) words.push(...session.codec.encode(event, request.metadata));
+  const near = events[0]?.stream ?? guards[0]?.source;
+  const stream = typeof near === "object" ? near.key : near;
+  const writes = events.length > 0;
+  let isInDoubt = false;
+  const onDoubt = () => {
+    isInDoubt = writes;
+  };
+  try {
+    const [reply] = await session.request([words], { stream, writes, onDoubt, ...options });
+    const [, outcome, , versions, , position] = reply as [Buffer, Buffer, Buffer, number[], Buffer, Buffer | null];
+    return { versions, position: asPosition(position), isRepeat: outcome.toString() === "repeat" };
+  } catch (error) {
+    if (error instanceof ConflictError) describe(error, guards, isInDoubt);
+    throw error;
+  }
+}
+
+/** A query sees one partition key, so a forgotten hash tag would switch its rule off. */
+export function checkQueries(events: readonly NewEvent[], guards: readonly Guard[]): void {
+  for (const { source } of guards) {
+    if (typeof source === "string" || source.elsewhere || !events[0]) continue;
+    const key = keyOf(source.key);
+    if (events.some((event) => keyOf(event.stream) === key)) continue;
+    throw new TypeError(
+      `the query on '${source.key}' would never see an event of '${events[0].stream}': ` +
+        "give both the same hash tag, as in 'name{tag}', or give the query elsewhere: true",
+    );
+  }
+}
+
+function describe(conflict: ConflictError, guards: readonly Guard[], isInDoubt: boolean): void {
+  const [, index, kind, number] = /^guard (\d+) (\w+) ?(\d*)/.exec(conflict.message) ?? [];
+  const guard = guards[Number(index)];
+  conflict.kind = kind as ConflictError["kind"];
+  conflict.source = guard?.source;
+  if (number && kind === "position") conflict.position = BigInt(number);
+  if (number && kind === "version") conflict.version = Number(number);
+  // Versions only rise, but a deletion can empty a stream or a query.
+  conflict.isFinal = !isInDoubt || Number(conflict.version) > Number(guard?.clause[2]);
+  if (guard) conflict.message = `${JSON.stringify(guard.source)}, ${conflict.message}`;
+}
+
+export async function append(session: Session, events: NewEvent[], options: AppendOptions): Promise<Appended> {
+  const { expected = {}, unless, key = randomUUID(), signal } = options;
+  if (!events.length) throw new TypeError("an append needs at least one event");
+  if (!key) throw new TypeError("an append's key must not be empty");
+  if (typeof expected !== "object" || Symbol.iterator in expected) {
+    throw new TypeError('expected must be an object such as { "order-17": 3 }');
+  }
+  const all = Object.entries(expected).map(([stream, last]) => guards.expect(stream, last));
+  if (unless) all.push(guards.unless(unless, 0n));
+  const isCallersKey = key === options.key;
+  const metadata = { ...(!isCallersKey && session.hooks.metadata?.()), ...options.metadata };
+  try {
+    const request = { events, guards: all, key, isCallersKey, metadata };
+    const { versions, position } = await commit(session, request, { deadline: session.deadline(), signal });
+    return { versions, position };
+  } catch (error) {
+    if (error instanceof UnknownOutcomeError) error.retry = { key, metadata };
+    throw error;
+  }
+}
+
+/** Any append ends a schedule. The expected version decides between this one and the scheduled event. */
+export async function cancel(session: Session, stream: string, signal?: AbortSignal): Promise<boolean> {
+  for (;;) {
+    const last = await lastEvent(session, stream, { signal });
+    if (last?.type !== "$scheduled") return false;
+    try {
+      await append(session, [{ stream, type: "ScheduleCancelled" }], { expected: { [stream]: last.version }, signal });
+      return true;
+    } catch (error) {
+      if (!(error instanceof ConflictError)) throw error;
+    }
+  }
+}

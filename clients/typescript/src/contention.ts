@@ -1,0 +1,80 @@
+// The commands of one client take turns on a stream or a query that has made one of them fail.
+//
+// 1. A command that is tried again finds out what has changed: a source has other events than in its last try.
+// 2. It marks that source as contended, waits for its turn there, and keeps both until it ends.
+// 3. While a source is marked, new commands wait for their turn too, before they read it.
+//
+// Turns only save tries, since the server checks each commit. A command therefore takes at most one, and stops waiting
+// if its queue stands still, as it does for a command within a command.
+
+import { now, Semaphore } from "./waiting.js";
+
+/** A client's contended sources. A queue exists while it has users. */
+export interface Turns {
+  queues: Map<string, Queue>;
+  timeoutMs: number;
+}
+
+interface Queue {
+  marks: number;
+  users: number;
+  turn: Semaphore;
+}
+
+/** One command's part in that, through all its tries. */
+export class Contention {
+  /** Another command of this client has just appended, perhaps through another node. */
+  hasQueued = false;
+  readonly #seen = new Map<string, Buffer | undefined>();
+  readonly #cleanups: (() => unknown)[] = [];
+  #hasMarked = false;
+  #hasEnded = false;
+
+  constructor(private readonly turns: Turns) {}
+
+  /** Takes the position of the last event of each read. */
+  note(source: string, last: Buffer | undefined): void {
+    if (!this.#seen.has(source)) this.#seen.set(source, last);
+    else if (String(this.#seen.get(source)) !== String(last) && !this.#hasMarked) {
+      const queue = this.#join(source);
+      this.#hasMarked = true;
+      queue.marks++;
+      this.#atEnd(() => queue.marks--);
+    }
+  }
+
+  needsTurn(source: string): boolean {
+    return !this.hasQueued && Boolean(this.turns.queues.get(source)?.marks);
+  }
+
+  /** Resolves to true if it had to wait, so that what it has read of the source is outdated. */
+  async takeTurn(source: string, deadline = Infinity, signal?: AbortSignal): Promise<boolean> {
+    const { turn } = this.#join(source);
+    const begun = now();
+    const until = () => Math.min(Math.max(begun, turn.movedAt) + this.turns.timeoutMs, deadline);
+    this.hasQueued = true;
+    const wasFree = turn.tryAcquire();
+    if (wasFree || (await turn.acquire(until, signal))) this.#atEnd(() => turn.release());
+    return !wasFree;
+  }
+
+  end(): void {
+    this.#hasEnded = true;
+    for (const cleanup of this.#cleanups.splice(0)) cleanup();
+  }
+
+  #join(source: string): Queue {
+    const { queues } = this.turns;
+    const queue = queues.get(source) ?? { marks: 0, users: 0, turn: new Semaphore(1) };
+    queues.set(source, queue);
+    queue.users++;
+    this.#atEnd(() => --queue.users || queues.delete(source));
+    return queue;
+  }
+
+  /** A read that nobody awaits may outlive its command. */
+  #atEnd(cleanup: () => unknown): void {
+    this.#cleanups.push(cleanup);
+    if (this.#hasEnded) this.end();
+  }
+}

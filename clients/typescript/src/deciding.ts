@@ -1,0 +1,92 @@
+// The loop of read, decide and commit.
+
+import { randomUUID } from "node:crypto";
+import { type Appended, commit } from "./committing.js";
+import { Contention, type Turns } from "./contention.js";
+import { ConflictError, SierraError, UnavailableError, UnknownOutcomeError } from "./errors.js";
+import { asEvents, type EventType, type NewEvent } from "./events.js";
+import { Loader } from "./loading.js";
+import type { CallOptions } from "./options.js";
+import type { Session } from "./session.js";
+import { type Decided, GuardedView, type View } from "./view.js";
+import { now, sleepUntil, unlessAborted } from "./waiting.js";
+
+const PAUSE_MS_MAX = 50;
+
+export type Decider<E extends EventType = EventType> = (view: View<E>) => Decided<E> | Promise<Decided<E>>;
+
+export interface DecideOptions extends CallOptions {
+  /** Makes it take effect once, however often it is submitted. The id is unique within the stream `scope`. */
+  command?: { scope: string; id: string };
+}
+
+/** A repeat has neither events nor versions, and the position at which its command was recorded. */
+export interface Outcome<E extends EventType = EventType> extends Appended {
+  events: NewEvent<E>[];
+  isRepeat: boolean;
+}
+
+export async function decide(
+  session: Session,
+  turns: Turns,
+  decider: Decider,
+  options: DecideOptions,
+): Promise<Outcome> {
+  const { command, signal } = options;
+  if (command !== undefined && ![command.scope, command.id].every((text) => text && typeof text === "string")) {
+    throw new TypeError("a command needs two strings: an id, and as its scope the stream within which that is unique");
+  }
+  const limits = { deadline: session.deadline(), signal };
+  const contention = new Contention(turns);
+  const loader = new Loader(session, limits, contention);
+  // The key of an unanswered try. Without a command, later tries keep it, which stops its delayed copy.
+  let doubtfulKey: string | undefined;
+  try {
+    for (let pauseMs = 1; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
+      const view = new GuardedView(loader, session.codec);
+      const { events, refusal } = await call(decider, view, limits);
+      const guards = events.length || loader.confirms ? view.guards() : [];
+      const key = (!command && events.length > 0 && doubtfulKey) || randomUUID();
+      let stored = { versions: [] as number[], position: 0n, isRepeat: false };
+      try {
+        // A repeated command may well decide otherwise, so even a refusal asks for its id.
+        if (events.length || guards.length || command) {
+          stored = await commit(
+            session,
+            { events, guards, command, key, metadata: session.hooks.metadata?.() },
+            limits,
+          );
+        }
+      } catch (error) {
+        if (!(error instanceof ConflictError)) throw error;
+        if (!error.isFinal) doubtfulKey = key;
+        await sleepUntil(Math.min(now() + Math.random() * pauseMs, limits.deadline), signal);
+        if (events.length && now() >= limits.deadline) throw error;
+        loader.retry(error);
+        continue;
+      }
+      if (refusal && !stored.isRepeat) throw refusal.error;
+      return { events: stored.isRepeat ? [] : events, ...stored };
+    }
+  } catch (cause) {
+    if (!doubtfulKey || !(cause instanceof SierraError || signal?.aborted)) throw cause;
+    throw new UnknownOutcomeError("A delayed copy of an earlier try may have taken effect", { cause });
+  } finally {
+    contention.end();
+  }
+}
+
+/** The function's own error is a refusal, which counts only once its reads are confirmed. */
+async function call(
+  decider: Decider,
+  view: View,
+  { deadline, signal }: CallOptions & { deadline: number },
+): Promise<{ events: NewEvent[]; refusal?: { error: unknown } }> {
+  signal?.throwIfAborted();
+  try {
+    return { events: asEvents(await unlessAborted(decider(view), signal)) };
+  } catch (error) {
+    if (error instanceof UnavailableError && now() >= deadline) throw error;
+    return { events: [], refusal: { error } };
+  }
+}

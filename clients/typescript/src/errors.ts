@@ -1,0 +1,70 @@
+import type { Metadata } from "./events.js";
+import type { Source } from "./query.js";
+
+/** Each subclass says what has become of an append. */
+export class SierraError extends Error {}
+
+/** A stream isn't at the expected version, or a condition has a match. Nothing was stored. */
+export class ConflictError extends SierraError {
+  override name = "ConflictError";
+  kind?: "version" | "position" | "erased" | "ticket";
+  source?: Source;
+  /** The stream's last version, unless it is empty. */
+  version?: number;
+  /** The position of an event that matches the query. */
+  position?: bigint;
+  /** False: a copy of the request is unanswered, and is stored if it finds its guards true again. */
+  isFinal = true;
+}
+
+/** No node could serve the request before the deadline. Nothing was stored, so try again later. */
+export class UnavailableError extends SierraError {
+  override name = "UnavailableError";
+}
+
+/** The request may have taken effect. Repeat it with the same key or command. */
+export class UnknownOutcomeError extends SierraError {
+  override name = "UnknownOutcomeError";
+  /** Add these options to repeat an `append`: its key, and the metadata that hooks have added. */
+  retry?: { key: string; metadata: Metadata };
+}
+
+/** The server has refused the request for a reason that a retry won't change. Nothing was stored. */
+export class RefusedError extends SierraError {
+  override name = "RefusedError";
+
+  constructor(
+    readonly code: string,
+    readonly text: string,
+    readonly address: string,
+  ) {
+    super(`${code} ${text}`);
+  }
+}
+
+/** The store was restored or replaced, and lacks events that the projection has seen. */
+export class RestoredError extends RefusedError {
+  override name = "RestoredError";
+  /** Rebuild the read model from a state at or before this position. 0 is the start. */
+  readonly position = BigInt(/^\d*/.exec(this.text)?.[0] ?? 0);
+}
+
+/** A stream no longer has the events that a read or a fold needs. */
+export class MissingEventsError extends SierraError {
+  override name = "MissingEventsError";
+}
+
+/** A handler throws this to get its event again after a delay. That counts as no failure. */
+export class RetryLater extends Error {
+  override name = "RetryLater";
+
+  constructor(readonly delayMs: number) {
+    super(`in ${delayMs} ms`);
+    if (!Number.isFinite(delayMs)) throw new RangeError(`expected a delay in milliseconds, not ${delayMs}`);
+  }
+}
+
+/** A handler throws this to park its event at once. Operators see the message as the reason. */
+export class Park extends Error {
+  override name = "Park";
+}

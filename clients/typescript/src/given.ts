@@ -1,0 +1,80 @@
+import { checkQueries } from "./committing.js";
+import type { Decider } from "./deciding.js";
+import { asEvents, Codec, type EventType, type NewEvent, type RecordedEvent, type Row, serialize } from "./events.js";
+import { bareName, keyOf } from "./keys.js";
+import { filtersOf, joinTags, type Query, type Source } from "./query.js";
+import { GuardedView } from "./view.js";
+
+export interface Given<E extends EventType = EventType> {
+  /** The events as if they had been stored in 1970. Pass one to a handler. */
+  events: RecordedEvent<E>[];
+  /** Calls the function as `decide` does, and returns its events. */
+  when(decider: Decider<E>): Promise<NewEvent<E>[]>;
+}
+
+/** Tests a decision without a server: `deepEqual(await given(placed).when(ship), [shipped])`. */
+export function given<E extends EventType = EventType>(...history: NoInfer<NewEvent<E>>[]): Given<E> {
+  const codec = new Codec();
+  const lengths = new Map<string, number>();
+  const stored = asEvents(history).map((event, index) => {
+    const version = lengths.get(event.stream) ?? 0;
+    lengths.set(event.stream, version + 1);
+    const row = rowOf(event, codec, version, index + 1);
+    return { row, event: codec.decode(row, event.stream) };
+  });
+  const load = async (source: Source, after = -1n) => {
+    const found = stored.filter(({ event }) =>
+      typeof source === "string"
+        ? event.stream === source && event.version > after
+        : matches(source, event) && event.position > after,
+    );
+    return { rows: found.map(({ row }) => row), state: {} };
+  };
+  return {
+    events: stored.map(({ event }) => event as RecordedEvent<E>),
+    async when(decider) {
+      const view = new GuardedView({ load }, codec);
+      const events = asEvents(await (decider as Decider)(view));
+      checkQueries(events, view.guards());
+      for (const event of events) codec.encode(event); // throws for what couldn't be stored
+      return events as NewEvent<E>[];
+    },
+  };
+}
+
+function rowOf(event: NewEvent, codec: Codec, version: number, position: number): Row {
+  const { stream, type, data, tags = [], due } = event;
+  return [
+    version,
+    Buffer.from(`${position}`),
+    Buffer.from(due ? "$scheduled" : type),
+    Buffer.from(serialize(data)),
+    Buffer.from(codec.metadataOf(event)),
+    Buffer.from(joinTags(tags)),
+    Buffer.from(keyOf(`${position}`)),
+    0,
+    !due ? null : "afterMs" in due ? due.afterMs : +due,
+    Buffer.from(stream),
+  ];
+}
+
+function matches(query: Query, event: RecordedEvent): boolean {
+  const anyOf = <T>(list: readonly T[] = [], test: (item: T) => boolean) => !list.length || list.some(test);
+  return (
+    keyOf(event.stream) === keyOf(query.key) &&
+    anyOf(query.match, (pattern) => regExpOf(pattern).test(bareName(event.stream))) &&
+    anyOf(
+      filtersOf(query),
+      ({ types, tags = [] }) =>
+        anyOf(types, (type) => type === event.type) && tags.every((tag) => event.tags.includes(tag)),
+    )
+  );
+}
+
+function regExpOf(glob: string): RegExp {
+  const source = glob.replace(/\[[^\]]+\]|\\?./gs, (part) => {
+    if (part.length > 2) return part;
+    return part === "*" ? ".*" : part === "?" ? "." : part.slice(-1).replace(/\W/, "\\$&");
+  });
+  return new RegExp(`^${source}$`, "s");
+}

@@ -1,0 +1,57 @@
+import { type Filter, queryWords } from "./query.js";
+import { asMap } from "./resp.js";
+import { hasCode, type Session } from "./session.js";
+
+/** A consumer group, which its workers create. Its filter, its order and its start count only at that time. */
+export interface Group extends Filter {
+  /** A stream, or a key such as `$et-OrderPlaced`. */
+  key: string;
+  name: string;
+  /** 30 s. */
+  leaseMs?: number;
+  /** The pause after an event's first failure: 1 s. It doubles up to `backoffMaxMs`, 5 minutes. */
+  backoffMs?: number;
+  backoffMaxMs?: number;
+  /** An event is parked after so many: 20. */
+  maxDeliveries?: number;
+  /** False: the settings of a group that exists stay, as an operator may have changed them. */
+  appliesSettings?: boolean;
+  /** Keeps the order of each stream, and not that of each partition key. */
+  orderByStream?: boolean;
+  skipsHistory?: boolean;
+  /** Patterns for the names of streams. */
+  match?: readonly string[];
+}
+
+/** Creates the group, or else applies its settings and logs what differs. Returns its lease. */
+export async function setUp(session: Session, group: Group, stop: AbortSignal): Promise<number> {
+  const { key, name, leaseMs = 30_000, backoffMs = 1000, maxDeliveries = 20, orderByStream = false } = group;
+  const backoffMaxMs = Math.max(backoffMs, group.backoffMaxMs ?? 300_000);
+  const settings = ["LEASE", leaseMs, "MAXDELIVERIES", maxDeliveries, "BACKOFF", backoffMs, backoffMaxMs];
+  const start = [group.skipsHistory ? "$" : 0, "MKSTREAM", ...(orderByStream ? ["ORDER", "STREAM"] : [])];
+  const filter = queryWords(group);
+  try {
+    await session.ask(["XGROUP", "CREATE", key, name, ...start, ...settings, ...filter], { stop });
+    return leaseMs;
+  } catch (error) {
+    if (!hasCode(error, "BUSYGROUP")) throw error;
+  }
+  const found = asMap<Record<string, unknown>>(await session.ask(["XGROUP", "CONFIG", key, name], { stop }));
+  const warn = (text: string) => session.logger.warn(`${name} on ${key} ${text}`);
+  const sorted = (words: unknown) => (words as unknown[]).map(String).sort().join();
+  if ((`${found.order}` === "stream") !== orderByStream) warn("keeps its order: another one needs a new group");
+  if (sorted(found.filter) !== sorted(filter)) warn("keeps its filter: another one needs a new group");
+  if (group.appliesSettings === false) return Number(found.lease) || leaseMs;
+  // Also if nothing differs, because that reply is of one bucket only.
+  await session.ask(["XGROUP", "CONFIG", key, name, ...settings], { stop });
+  const wanted = {
+    lease: leaseMs,
+    "max-deliveries": maxDeliveries,
+    "backoff-first": backoffMs,
+    "backoff-max": backoffMaxMs,
+  };
+  for (const [setting, value] of Object.entries(wanted)) {
+    if (found[setting] !== value) warn(`changes ${setting} from ${found[setting]} to ${value}`);
+  }
+  return leaseMs;
+}

@@ -1,0 +1,33 @@
+// Partition keys, as the server derives them from the names of streams.
+
+import { createHash } from "node:crypto";
+
+const NAMESPACE = Buffer.from("219bd637e27953e99e2beabe5d9120cc", "hex");
+const EXPLICIT = /^\{([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})\}(?=.)/is;
+const HASH_TAG = /^[^{]*\{([^}]+)\}/;
+const NAME_BYTES_MAX = 255;
+
+/** The UUID in `{UUID}name`, or else a version 5 UUID of the hash tag or the whole name. */
+export function keyOf(stream: string): string {
+  const explicit = EXPLICIT.exec(stream)?.[1];
+  if (explicit) return explicit.toLowerCase();
+  const hashed = HASH_TAG.exec(stream)?.[1] ?? stream;
+  const hex = createHash("sha1").update(NAMESPACE).update(hashed).digest("hex");
+  const variant = "89ab"[Number.parseInt(hex.charAt(16), 16) & 3];
+  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-5${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20, 32)}`;
+}
+
+export function partitionOf(stream: string, partitionCount: number): number {
+  return Number((BigInt(`0x${keyOf(stream).replaceAll("-", "")}`) >> 46n) & 0xffffn) % partitionCount;
+}
+
+/** Removes an explicit partition key. */
+export function bareName(stream: string): string {
+  return stream.replace(EXPLICIT, "");
+}
+
+/** Snapshots share their stream's partition key, so an erasure's receipt covers both. A very long name has none. */
+export function snapshotStreamOf(stream: string): string | undefined {
+  const name = `folded-${bareName(stream)}`;
+  return Buffer.byteLength(name) > NAME_BYTES_MAX ? undefined : `{${keyOf(stream)}}${name}`;
+}

@@ -1,0 +1,58 @@
+import type { ConnectionOptions } from "node:tls";
+import type { EventType, Metadata, RecordedEvent, Upcasters } from "./events.js";
+
+export interface ClientOptions<E extends EventType = EventType> {
+  /** Bounds the retries of a request, and `append`, `decide` and each page as a whole. 30 s; 0 allows one try. */
+  timeoutMs?: number;
+  /** After this much silence, a request goes to the next node. 5 s. */
+  socketTimeoutMs?: number;
+  /** 2 s. */
+  connectTimeoutMs?: number;
+  /** Commands that conflict take turns. They stop waiting if their queue stands still for this long. 1 s. */
+  turnTimeoutMs?: number;
+  /** For each node: 64. Projections and workers add their own. */
+  maxConnections?: number;
+  /** False: requests go to a listed node, and not straight to their bucket's leader. */
+  routes?: boolean;
+  /** Shown by `CLIENT LIST`. */
+  clientName?: string;
+  /** For `rediss://` URLs. */
+  tls?: ConnectionOptions;
+  upcasters?: Upcasters<E>;
+  hooks?: Hooks;
+  /** Hears of outages and failed handlers. `console` by default. */
+  logger?: Logger;
+}
+
+export interface CallOptions {
+  /** Ends the call with the signal's reason, or with an UnknownOutcomeError if a write is under way. */
+  signal?: AbortSignal;
+}
+
+/** Where monitoring and tracing attach. Each hook runs in the asynchronous context of its call. */
+export interface Hooks {
+  /** Added to each new event, such as a `traceparent`. Not called with the caller's `key`: a repeat would differ. */
+  metadata?(): Metadata;
+  /** Encloses a handler and its commit. It must return what `next` returns. */
+  handling?<T>(event: RecordedEvent, next: () => Promise<T>): Promise<T>;
+  /** Called after each try. */
+  onRequest?(request: RequestInfo): void;
+}
+
+export interface RequestInfo {
+  command: string;
+  address: string;
+  durationMs: number;
+  /** The error's code, if the try has failed. */
+  error?: string;
+}
+
+export interface Logger {
+  warn(message: string): void;
+  error(message: string): void;
+}
+
+export function atLeast(least: number, name: string, value: number): number {
+  if (typeof value === "number" && value >= least) return value;
+  throw new RangeError(`${name} must be a number of at least ${least}, not ${value}`);
+}

@@ -1,0 +1,54 @@
+import type { Word } from "./resp.js";
+
+/** Matches the events that have one of the types and all of the tags. */
+export interface Filter {
+  types?: readonly string[];
+  tags?: readonly string[];
+}
+
+/** The matching events of one partition key. */
+export interface Query extends Filter {
+  /** Any stream with that partition key. */
+  key: string;
+  /** Events that match one of these count too. */
+  or?: readonly Filter[];
+  /** Patterns for the names of streams. */
+  match?: readonly string[];
+  /** Allows a key that none of the appended events has, although the query then never sees them. */
+  elsewhere?: boolean;
+}
+
+export type Source = string | Query;
+
+/** Such a key has the events of many streams, in the global order. */
+export function isOrdered(key: string): boolean {
+  return /^\$(all$|ce-|et-|tag-)/.test(key);
+}
+
+/** An event must match one of them, unless there are none. */
+export function filtersOf(query: Query): readonly Filter[] {
+  const filters = [...(query.types || query.tags ? [query] : []), ...(query.or ?? [])];
+  return filters.every(({ types, tags }) => types?.length || tags?.length) ? filters : [];
+}
+
+export function queryWords(query: Query): Word[] {
+  const alternatives = filtersOf(query).flatMap(({ types, tags }) => [
+    "OR",
+    ...(types?.length ? ["EVENT", types.length, ...listOf("types", types)] : []),
+    ...(tags?.length ? ["TAGS", joinTags(tags)] : []),
+  ]);
+  return [...listOf("match", query.match ?? []).flatMap((pattern) => ["MATCH", pattern]), ...alternatives.slice(1)];
+}
+
+export function joinTags(tags: readonly string[]): string {
+  for (const tag of listOf("tags", tags)) {
+    if (!tag || tag.includes(",")) throw new TypeError(`a tag must not be empty or have a comma, so encode '${tag}'`);
+  }
+  return tags.join();
+}
+
+/** A string from untyped code would be taken for a list of its letters. */
+function listOf(name: string, list: readonly string[]): readonly string[] {
+  if (!Array.isArray(list)) throw new TypeError(`${name} must be an array of strings`);
+  return list;
+}

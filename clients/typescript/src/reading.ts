@@ -1,0 +1,125 @@
+import { ALL_FIELDS, type RecordedEvent, type Row, STREAM_FIELDS } from "./events.js";
+import { keyOf } from "./keys.js";
+import { atLeast, type CallOptions } from "./options.js";
+import { isOrdered, queryWords, type Source } from "./query.js";
+import { asMap, asPosition, type Command } from "./resp.js";
+import type { Limits, Session } from "./session.js";
+
+export const PAGE_EVENTS = 1000;
+/** Well below a socket's timeout. It is also how long a worker may take to stop. */
+export const BLOCK_MS = 500;
+
+export interface ReadOptions extends CallOptions {
+  /** A version for a stream, and otherwise a position. It is exclusive in either direction. */
+  after?: number | bigint;
+  backwards?: boolean;
+  limit?: number;
+  /** False: the read may lack the newest events, but needs no quorum. */
+  linearizable?: boolean;
+}
+
+/** What the option STATE adds to a page. A query gets only the token. */
+export interface State {
+  first?: number;
+  last?: number | null;
+  start?: Buffer;
+  token?: Buffer;
+}
+
+export interface Page extends State {
+  has_more: number;
+  events: Row[];
+  position?: Buffer | null;
+  next?: Buffer | null;
+  checkpoint?: Buffer;
+}
+
+/** A read on its way. Without a deadline, each page has its own. */
+export class Cursor {
+  /** The version or position up to which it has all events; backwards, down to which. */
+  last?: bigint;
+  hasMore: boolean;
+  /** From the first page. */
+  state?: State;
+  #left: number;
+
+  constructor(
+    private readonly session: Session,
+    private readonly source: Source,
+    private readonly options: ReadOptions & Limits & { withState?: boolean },
+  ) {
+    const { after, limit, backwards } = options;
+    if (typeof source === "string" && source.startsWith("$") && !isOrdered(source)) {
+      throw new TypeError(`expected a stream, $all, $ce-NAME, $et-TYPE, $tag-TAG or a query, not '${source}'`);
+    }
+    this.last = after === undefined ? undefined : exactly(after);
+    this.#left = atLeast(0, "limit", limit ?? Infinity);
+    this.hasMore = this.#left > 0 && !(backwards && this.last === 0n);
+  }
+
+  /** A page may be empty although more follows. */
+  async page(): Promise<Row[]> {
+    const { session, source } = this;
+    const { backwards, linearizable = true, withState, signal, deadline = session.deadline() } = this.options;
+    const commands: Command[] =
+      linearizable || withState
+        ? [this.#command()]
+        : [["ECONSISTENCY", "NODE"], this.#command(), ["ECONSISTENCY", "LINEARIZABLE"]];
+    const stream = typeof source === "string" ? source : source.key;
+    const replies = await session.request(commands, { stream, deadline, signal });
+    const page = asMap<Page>(replies[1] ?? replies[0]);
+    const lastRow = page.events.at(-1);
+    if (typeof source !== "string") this.last = asPosition(page.position);
+    else if (!source.startsWith("$")) this.last = lastRow ? BigInt(lastRow[0]) : this.last;
+    else if (page.next) this.last = asPosition(page.next) + (backwards ? 1n : -1n);
+    this.state ??= page;
+    this.#left -= page.events.length;
+    this.hasMore = Boolean(page.has_more) && this.#left > 0;
+    return page.events;
+  }
+
+  #command(): Command {
+    const { source, last } = this;
+    const { backwards, linearizable, withState } = this.options;
+    const state = !withState ? [] : linearizable ? ["STATE"] : ["STATE", "CONSISTENCY", "NODE"];
+    const count = Math.min(this.#left, PAGE_EVENTS);
+    if (typeof source !== "string") {
+      const bound = backwards ? ["BEFORE", last || "+"] : ["AFTER", last ?? 0];
+      return ["EQUERY", keyOf(source.key), ...state, ...bound, "COUNT", count, ...ALL_FIELDS, ...queryWords(source)];
+    }
+    const range = backwards ? [last === undefined ? "+" : last - 1n, "-"] : [last === undefined ? "-" : last + 1n, "+"];
+    return [
+      "ESCAN",
+      source,
+      ...range,
+      ...state,
+      "COUNT",
+      count,
+      ...(source.startsWith("$") ? ALL_FIELDS : STREAM_FIELDS),
+    ];
+  }
+}
+
+export async function* read(
+  session: Session,
+  source: Source,
+  options: ReadOptions & Limits,
+): AsyncGenerator<RecordedEvent, void> {
+  const cursor = new Cursor(session, source, options);
+  while (cursor.hasMore) {
+    for (const row of await cursor.page()) {
+      options.signal?.throwIfAborted();
+      yield session.codec.decode(row, source);
+    }
+  }
+}
+
+export async function lastEvent(session: Session, stream: string, limits: Limits): Promise<RecordedEvent | undefined> {
+  return (await read(session, stream, { ...limits, backwards: true, limit: 1 }).next()).value ?? undefined;
+}
+
+/** A position that has been a double is rounded, so a read from it would skip or repeat events. */
+export function exactly(after: number | bigint): bigint {
+  if (after >= 0 && (typeof after === "bigint" || Number.isSafeInteger(after))) return BigInt(after);
+  throw new RangeError(`after must be a version, or a position as a bigint, not ${after}`);
+}

@@ -1,0 +1,117 @@
+// Which node gets a request: a listed one, or its bucket's leader. Any node is correct; the leader saves a hop.
+//
+// A leader's announced address may lead elsewhere from here, even to another store. So a node is used as a leader only
+// after it has named the boot id that the listed nodes have for that leader.
+
+import type { Failure } from "./connection.js";
+import type { Endpoint } from "./endpoint.js";
+import { partitionOf } from "./keys.js";
+import { Node } from "./node.js";
+import { asMap } from "./resp.js";
+import { now } from "./waiting.js";
+
+const TABLE_MS = 5000;
+const AVOID_MS_MIN = 5000;
+const AVOID_MS_MAX = 600_000;
+
+/** The reply to ELEADER. */
+interface Table {
+  partitions: number;
+  leaders: Leader[];
+  node: number;
+  boots: number[];
+}
+
+interface Leader {
+  node: number | null;
+  host: Buffer | null;
+  port: number | null;
+}
+
+export class Router {
+  readonly listed: Node[];
+  current: Node;
+  readonly #announced = new Map<string, Node>();
+  readonly #byBoot = new Map<number, Node>();
+  readonly #avoided = new Map<Node, { until: number; ms: number }>();
+  #table?: Table;
+  #tableUntil = 0;
+
+  constructor(
+    endpoints: Endpoint[],
+    private readonly routes: boolean,
+    private readonly closed: AbortSignal,
+  ) {
+    this.listed = endpoints.map((endpoint) => new Node(endpoint, closed));
+    if (!this.listed[0]) throw new TypeError("expected the URL of at least one node, such as redis://localhost:9090");
+    this.current = this.listed[0];
+    closed.addEventListener("abort", () => {
+      for (const node of [...this.listed, ...this.#announced.values()]) node.closeIdle();
+    });
+  }
+
+  async choose(stream: string | undefined, until: number, signal?: AbortSignal): Promise<Node> {
+    if (!stream || !this.routes || stream.startsWith("$")) return this.current;
+    if (now() >= this.#tableUntil) {
+      this.#tableUntil = now() + TABLE_MS;
+      this.#table = await this.#ask(this.current, until, signal);
+    }
+    const table = this.#table;
+    if (!table || table.boots.length < 2) return this.current;
+    const leader = table.leaders[partitionOf(stream, table.partitions) % table.leaders.length];
+    const boot = table.boots[leader?.node ?? -1];
+    if (!leader || !boot) return this.current;
+    if (!this.#byBoot.has(boot)) await this.#search(table, leader, boot, until, signal);
+    return this.#byBoot.get(boot) ?? this.current;
+  }
+
+  /** Sends the next request to another node. */
+  onFailure(node: Node): void {
+    if (node === this.current) this.current = this.listed[(this.listed.indexOf(node) + 1) % this.listed.length] ?? node;
+    for (const [boot, known] of this.#byBoot) if (known === node) this.#byBoot.delete(boot);
+    this.#avoid(node);
+  }
+
+  /** Returns false if the node is avoided already. */
+  #avoid(node: Node): boolean {
+    const last = this.#avoided.get(node) ?? { until: 0, ms: 0 };
+    if (now() < last.until) return false;
+    const ms = Math.min(Math.max(2 * last.ms, AVOID_MS_MIN), AVOID_MS_MAX);
+    this.#avoided.set(node, { until: now() + ms, ms });
+    return true;
+  }
+
+  async #search({ boots }: Table, leader: Leader, boot: number, until: number, signal?: AbortSignal): Promise<void> {
+    for (const known of this.#byBoot.keys()) if (!boots.includes(known)) this.#byBoot.delete(known);
+    for (const node of [...this.listed, ...this.#announcedBy(leader)]) {
+      // It is avoided while it is asked, so that other calls don't wait for it as well.
+      if ([...this.#byBoot.values()].includes(node) || !this.#avoid(node)) continue;
+      const table = await this.#ask(node, until, signal);
+      const own = table?.boots[table.node];
+      if (own && boots.includes(own)) this.#avoided.delete(node);
+      if (own === boot || signal?.aborted) return;
+    }
+  }
+
+  #announcedBy({ host, port }: Leader): Node[] {
+    if (!host || !port) return [];
+    const endpoint = { ...this.current.endpoint, host: host.toString(), port };
+    const node = this.#announced.get(`${host}:${port}`) ?? new Node(endpoint, this.closed);
+    this.#announced.set(node.address, node);
+    return [node];
+  }
+
+  /** Takes half of the time at most: a silent node must leave some for the request itself. */
+  async #ask(node: Node, until: number, signal?: AbortSignal): Promise<Table | undefined> {
+    try {
+      const table = asMap<Table>((await node.send([["ELEADER"]], (now() + until) / 2, signal))[0]);
+      const boot = table.boots?.[table.node];
+      if (!boot) return undefined;
+      if (this.listed.includes(node) || this.#table?.boots.includes(boot)) this.#byBoot.set(boot, node);
+      return { ...table, leaders: table.leaders.map(asMap<Leader>) };
+    } catch (error) {
+      if ((error as Failure).code === "CONNECTION" && !signal?.aborted) this.onFailure(node);
+      return undefined;
+    }
+  }
+}

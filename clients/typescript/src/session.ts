@@ -1,0 +1,206 @@
+// Sends a request until its outcome is known, to whichever node.
+
+import { inspect } from "node:util";
+import { checkRedisClient, Failure } from "./connection.js";
+import { parseEndpoint } from "./endpoint.js";
+import { ConflictError, RefusedError, RestoredError, UnavailableError, UnknownOutcomeError } from "./errors.js";
+import { Codec } from "./events.js";
+import type { Node } from "./node.js";
+import { atLeast, type CallOptions, type ClientOptions, type Hooks, type Logger } from "./options.js";
+import type { Command } from "./resp.js";
+import { Router } from "./router.js";
+import { now, onAbort, sleepUntil } from "./waiting.js";
+
+const PAUSE_MS_MIN = 10;
+const PAUSE_MS_MAX = 500;
+// No retry begins after a deadline. A try that is under way gets this share of the timeout more, to learn its outcome.
+const GRACE = 0.05;
+const GRACE_MS_MAX = 1000;
+// A request whose tries have no deadline waits at least so long for a connection.
+const QUEUE_MS_MIN = 5000;
+const NOT_DONE = ["LOADING", "READONLY", "TRYAGAIN", "CLUSTERDOWN", "UPGRADE"];
+const PERHAPS_DONE = ["TIMEOUT", "WRITEERR", "CONNECTION"];
+const TEMPORARY = [...NOT_DONE, ...PERHAPS_DONE];
+// An earlier copy of the request must have got these, too.
+const FINAL = ["INVALIDARG", "MAXSIZE", "EXISTS"];
+const OLDER_SERVER = /^(unknown command|unexpected string '(STATE|AFTER|stream_name)'|syntax error$)/;
+
+export interface Limits extends CallOptions {
+  /** Also ends a try that is under way. Without it, the timeout only ends the retries. */
+  deadline?: number;
+}
+
+export interface RequestOptions extends Limits {
+  /** Selects the leader. */
+  stream?: string;
+  writes?: boolean;
+  /** It takes none of `maxConnections`, because it blocks or renews a lease. */
+  isUnpooled?: boolean;
+  /** The application has written the commands, so an unknown one is no sign of an older server. */
+  isRaw?: boolean;
+  /** Ends the retries, but no try that is under way. */
+  stop?: AbortSignal;
+  /** Hears of each try without an outcome. */
+  onDoubt?(): void;
+}
+
+/** What all calls of one client share. */
+export class Session {
+  readonly codec: Codec;
+  readonly hooks: Hooks;
+  readonly logger: Logger;
+  readonly #timeoutMs: number;
+  readonly #router: Router;
+  readonly #closed = new AbortController();
+
+  constructor(urls: readonly string[], options: ClientOptions) {
+    checkRedisClient();
+    const endpoints = urls.flatMap((text) => text.match(/\S+/g) ?? []).map((url) => parseEndpoint(url, options));
+    this.#router = new Router(endpoints, options.routes ?? true, this.#closed.signal);
+    this.#timeoutMs = atLeast(0, "timeoutMs", options.timeoutMs ?? 30_000);
+    this.codec = new Codec(options.upcasters);
+    this.hooks = options.hooks ?? {};
+    this.logger = options.logger ?? console;
+  }
+
+  /** Returns the deadline of a call that begins now. */
+  deadline(): number {
+    return now() + this.#timeoutMs;
+  }
+
+  close(): void {
+    this.#closed.abort();
+  }
+
+  /** The result is aborted by the caller's signal and by `close`. The loop must abort it when it ends. */
+  beginLoop(follows: boolean, signal?: AbortSignal): AbortController {
+    const closed = this.#closed.signal;
+    if (closed.aborted && follows) throw new TypeError("the client is closed: use a new one, or pass follow: false");
+    const loop = new AbortController();
+    for (const cause of closed.aborted ? [signal] : [signal, closed]) {
+      const stopListening = onAbort(cause, () => loop.abort());
+      onAbort(loop.signal, stopListening);
+    }
+    return loop;
+  }
+
+  async ask<T>(command: Command, options: RequestOptions): Promise<T> {
+    return (await this.request([command], options))[0] as T;
+  }
+
+  /** After a temporary error, all commands are sent again. */
+  async request(commands: readonly Command[], options: RequestOptions): Promise<unknown[]> {
+    const { signal, stop, deadline = this.deadline() } = options;
+    const until =
+      options.deadline && this.#timeoutMs ? deadline + Math.min(GRACE * this.#timeoutMs, GRACE_MS_MAX) : Infinity;
+    const untrusted: Node[] = [];
+    let isInDoubt = false;
+    signal?.throwIfAborted();
+    for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
+      const [node, result] = await this.#tryOnce(commands, options, deadline, until);
+      if (!(result instanceof Failure)) return result;
+      if (result.code === "WRONGVER") throw new ConflictError(result.message);
+      if (result.wasSent && PERHAPS_DONE.includes(result.code)) {
+        isInDoubt = Boolean(options.writes);
+        options.onDoubt?.();
+      }
+      let refusal = refusalOf(result, node);
+      let isTemporary = TEMPORARY.includes(refusal.code);
+      if (!options.isRaw && OLDER_SERVER.test(refusal.text)) {
+        refusal = new RefusedError("UPGRADE", `this needs SierraDB 0.5.0 on all nodes: ${refusal.text}`, node.address);
+        isTemporary = isInDoubt;
+      } else if (refusal.code === "TLS") {
+        untrusted.push(node); // a single node's certificate may have expired
+        isTemporary = this.#router.listed.some((listed) => !untrusted.includes(listed));
+      }
+      if (!isTemporary && (!isInDoubt || FINAL.includes(refusal.code))) throw refusal;
+      if (!signal?.aborted) this.#router.onFailure(node);
+      if (isTemporary)
+        await sleepUntil(Math.min(now() + (pauseMs * (1 + Math.random())) / 2, deadline), signal ?? stop);
+      if (!isTemporary || signal?.aborted || stop?.aborted || now() >= deadline)
+        this.#giveUp(refusal, isInDoubt, signal);
+    }
+  }
+
+  /** The first listed node that replies gets the next requests. */
+  async ping(signal?: AbortSignal): Promise<void> {
+    const refusals: RefusedError[] = [];
+    signal?.throwIfAborted();
+    for (const node of this.#router.listed) {
+      try {
+        await node.send([["PING"]], Infinity, signal);
+        this.#router.current = node;
+        return;
+      } catch (error) {
+        signal?.throwIfAborted();
+        const refusal = refusalOf(error as Failure, node);
+        if (refusal.code !== "TLS" && !TEMPORARY.includes(refusal.code)) throw refusal;
+        refusals.push(refusal);
+      }
+    }
+    if (refusals.every(({ code }) => code === "TLS")) throw refusals[0];
+    const places = refusals.map(({ address, text }) => `${address} (${text})`);
+    throw new UnavailableError(`Can't reach SierraDB at ${places.join(" or ")}`);
+  }
+
+  async #tryOnce(
+    commands: readonly Command[],
+    { stream, signal, isUnpooled }: RequestOptions,
+    deadline: number,
+    until: number,
+  ): Promise<[Node, unknown[] | Failure]> {
+    let node = await this.#router.choose(stream, until, signal);
+    while (!isUnpooled && !node.places.tryAcquire()) {
+      const awaited = node;
+      const end = until < Infinity ? deadline : Math.max(deadline, now() + QUEUE_MS_MIN);
+      if (!(await awaited.places.acquire(() => end, signal))) {
+        return [node, new Failure("CONNECTION", "all of maxConnections are in use")];
+      }
+      node = await this.#router.choose(stream, until, signal); // the calls before it may have found that node silent
+      if (node === awaited) break;
+      awaited.places.release();
+    }
+    const begun = now();
+    let result: unknown[] | Failure;
+    try {
+      if (begun >= until || signal?.aborted) return [node, new Failure("CONNECTION", "no time was left")];
+      result = await node.send(commands, until, signal);
+    } catch (error) {
+      if (!(error instanceof Failure)) throw error;
+      result = error;
+    } finally {
+      if (!isUnpooled) node.places.release();
+    }
+    this.#report(commands[0]?.[0] ?? "", node, begun, result instanceof Failure ? result.code : undefined);
+    return [node, result];
+  }
+
+  /** An error of the hook must not hide that the request is stored. */
+  #report(command: string, { address }: Node, begun: number, error?: string): void {
+    try {
+      this.hooks.onRequest?.({ command, address, durationMs: now() - begun, error });
+    } catch (thrown) {
+      this.logger.error(`the hook onRequest has failed: ${inspect(thrown)}`);
+    }
+  }
+
+  #giveUp(refusal: RefusedError, isInDoubt: boolean, signal?: AbortSignal): never {
+    const last = signal?.aborted ? "It was aborted" : `The last error, from ${refusal.address}: ${refusal.text}`;
+    const cause = signal?.reason ?? refusal;
+    if (isInDoubt) throw new UnknownOutcomeError(`The request may have taken effect. ${last}`, { cause });
+    signal?.throwIfAborted();
+    throw new UnavailableError(`SierraDB was unavailable for ${this.#timeoutMs / 1000} s. ${last}`, { cause });
+  }
+}
+
+export function isOutage(error: unknown): error is UnavailableError | UnknownOutcomeError {
+  return error instanceof UnavailableError || error instanceof UnknownOutcomeError;
+}
+
+export function hasCode(error: unknown, code: string): boolean {
+  return error instanceof RefusedError && error.code === code;
+}
+
+function refusalOf({ code, message }: Failure, node: Node): RefusedError {
+  return new (code === "RESTORED" ? RestoredError : RefusedError)(code, message, node.address);
+}

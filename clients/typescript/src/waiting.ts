@@ -1,0 +1,89 @@
+// Times are those of `performance.now()`.
+
+import { setMaxListeners } from "node:events";
+
+const TIMER_MS_MAX = 2 ** 31 - 1;
+
+export const now = (): number => performance.now();
+
+/** Calls `expire` once the signal is aborted or `until`, which may move on, has come. Returns what cancels that. */
+export function alarm(until: () => number, signal: AbortSignal | undefined, expire: () => void): () => void {
+  let timer: NodeJS.Timeout | undefined;
+  const left = () => (signal?.aborted ? 0 : Math.min(Math.max(Math.ceil(until() - now()), 0), TIMER_MS_MAX));
+  const arm = () => {
+    clearTimeout(timer);
+    timer = setTimeout(() => {
+      if (left() > 0) return arm();
+      stopListening();
+      expire();
+    }, left());
+  };
+  const stopListening = onAbort(signal, arm);
+  arm();
+  return () => {
+    clearTimeout(timer);
+    stopListening();
+  };
+}
+
+/** An abort ends it early, without an error. */
+export function sleepUntil(until: number, signal?: AbortSignal): Promise<void> {
+  return new Promise((resolve) => alarm(() => until, signal, resolve));
+}
+
+/** Stops waiting for the application's code, which may ignore the signal. */
+export function unlessAborted<T>(result: T | Promise<T>, signal?: AbortSignal): T | Promise<T> {
+  if (!signal) return result;
+  return new Promise((resolve, reject) => {
+    const cancel = onAbort(signal, () => reject(signal.reason));
+    Promise.resolve(result).then(resolve, reject).finally(cancel);
+  });
+}
+
+/** Returns what removes the listener. */
+export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
+  if (signal?.aborted) listener();
+  if (signal) setMaxListeners(0, signal); // many calls may share it
+  signal?.addEventListener("abort", listener);
+  return () => signal?.removeEventListener("abort", listener);
+}
+
+/** A fair semaphore: a place goes straight to the first waiter. */
+export class Semaphore {
+  readonly #waiters = new Set<() => void>();
+  #free: number;
+  /** When a waiter last got a place. */
+  movedAt = 0;
+
+  constructor(places: number) {
+    this.#free = places;
+  }
+
+  tryAcquire(): boolean {
+    if (this.#free < 1) return false;
+    this.#free--;
+    return true;
+  }
+
+  /** Resolves to false if the time has run out, or the signal is aborted. */
+  async acquire(until: () => number, signal?: AbortSignal): Promise<boolean> {
+    if (this.tryAcquire()) return true;
+    return new Promise((resolve) => {
+      const leave = (isAdmitted = true) => {
+        cancel();
+        this.#waiters.delete(leave);
+        resolve(isAdmitted);
+      };
+      const cancel = alarm(until, signal, () => leave(false));
+      this.#waiters.add(leave);
+    });
+  }
+
+  release(): void {
+    const [admit] = this.#waiters;
+    if (admit) {
+      this.movedAt = now();
+      admit();
+    } else this.#free++;
+  }
+}

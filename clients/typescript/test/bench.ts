@@ -1,0 +1,91 @@
+// For tests/bench/library. Reads lines of "library|plain cycles|replay|memory NUMBER", and prints a figure for each.
+
+import { randomInt, randomUUID } from "node:crypto";
+import { createInterface } from "node:readline";
+import { Redis } from "ioredis";
+import { ALL_FIELDS, type Row, STREAM_FIELDS } from "../src/events.js";
+import { Client } from "../src/index.js";
+
+const [url = "", streams, cycles] = process.argv.slice(2);
+const data = { text: "x".repeat(189) };
+const db = new Client<{ type: "Added"; data: typeof data }>(url);
+// As usual with ioredis, all callers share one connection.
+const redis = new Redis(url, { protocol: 2 });
+const sizeOf = (row: Row) => (row[2].toString() === "Added" ? JSON.parse(row[3].toString()).text.length : 0);
+
+const library = {
+  cycle: (stream: string) =>
+    db.decide(async (view) => {
+      const events = await view.read(stream);
+      const size = events.reduce((sum, event) => sum + (event.type === "Added" ? event.data.text.length : 0), 0);
+      return size ? { stream, type: "Added", data } : Promise.reject(new Error(`${stream} is empty`));
+    }),
+  async replay() {
+    let size = 0;
+    for await (const event of db.read("$all")) if (event.type === "Added") size += event.data.text.length;
+    return size;
+  },
+};
+
+const plain = {
+  async cycle(stream: string): Promise<unknown> {
+    const page = await redis.callBuffer(
+      "ESCAN",
+      stream,
+      "-",
+      "+",
+      "STATE",
+      "CONSISTENCY",
+      "NODE",
+      "COUNT",
+      1000,
+      ...STREAM_FIELDS,
+    );
+    const [token, , rows] = (page as unknown[]).slice(-3) as [Buffer, Buffer, Row[]];
+    if (!rows.reduce((sum, row) => sum + sizeOf(row), 0)) throw new Error(`${stream} is empty`);
+    const guards = ["EXPECT", stream, rows.length - 1, "INTACT", stream, token.toString()];
+    return redis
+      .callBuffer("ECOMMIT", "REQUEST", randomUUID(), ...guards, "EVENT", stream, "Added", JSON.stringify(data))
+      .catch((error) => (error.message.startsWith("WRONGVER") ? plain.cycle(stream) : Promise.reject(error)));
+  },
+  async replay() {
+    let size = 0;
+    for (let [hasMore, start] = [1, "-"]; hasMore; ) {
+      const page = (await redis.callBuffer("ESCAN", "$all", start, "+", "COUNT", 1000, ...ALL_FIELDS)) as unknown[];
+      [hasMore, start] = [Number(page[1]), `${page[3]}`];
+      for (const row of page[5] as Row[]) size += sizeOf(row);
+    }
+    return size;
+  },
+};
+
+async function liveBytesAfter(events: number) {
+  for await (const _ of db.read("$all")) {
+    if (--events > 0) continue;
+    gc?.();
+    gc?.(); // the first one frees buffers in the background
+    return process.memoryUsage().heapUsed + process.memoryUsage().external;
+  }
+}
+
+async function measure(side: typeof plain, work: string, number: number) {
+  if (work === "memory") return liveBytesAfter(number);
+  const begun = performance.now();
+  let count = 0;
+  const caller = async () => {
+    while (count < Number(cycles)) {
+      count++;
+      await side.cycle(`order-${randomInt(Number(streams))}`);
+    }
+  };
+  if (work === "replay") count = (await side.replay()) / data.text.length;
+  else await Promise.all(Array.from({ length: number }, caller));
+  return (1000 * count) / (performance.now() - begun);
+}
+
+createInterface(process.stdin)
+  .on("close", () => redis.disconnect())
+  .on("line", async (line) => {
+    const [side, work = "", number] = line.split(" ");
+    console.log(await measure(side === "library" ? library : plain, work, Number(number)));
+  });

@@ -1,0 +1,228 @@
+// What only this library has: its types, signals and helpers. The rest is in the conformance suite.
+
+import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
+import { getEventListeners, once } from "node:events";
+import { type AddressInfo, connect, createServer } from "node:net";
+import { after, before, describe, it } from "node:test";
+import { Client, type Fold, type NewEvent, type Query, UnknownOutcomeError, type View } from "../src/index.js";
+import { given, type TemporaryNode, temporaryNode } from "../src/testing.js";
+
+type Account = { type: "Paid"; data: { cents: number } } | { type: "Closed" };
+
+const paid = (stream: string, cents = 1): NewEvent<Account> => ({ stream, type: "Paid", data: { cents } });
+const balance: Fold<number, Account> = {
+  initialState: () => 0,
+  evolve: (sum, event) => sum + (event.type === "Paid" ? event.data.cents : 0),
+};
+const program = process.env.SIERRADB_TEST_PROGRAM;
+
+async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const found = [];
+  for await (const item of items) found.push(item);
+  return found;
+}
+
+describe("a client", () => {
+  let node: TemporaryNode;
+  let db: Client<Account>;
+  let untyped: Client;
+  const options = { timeoutMs: 120_000 };
+  before(async () => {
+    node = await temporaryNode({ program });
+    [db, untyped] = [new Client(node.url, options), new Client(node.url, options)];
+  });
+  after(() => node.stop());
+
+  it("folds typed events beside unknown, binary and erased ones", async () => {
+    await db.append([paid("typed", 1), paid("typed", 2), { stream: "typed", type: "Closed" }]);
+    // @ts-expect-error: a wrong payload
+    await db.append({ stream: "wrong", type: "Paid", data: { cents: "1" } });
+    await untyped.append({ stream: "typed", type: "Other", data: Uint8Array.of(0x7b, 0xff) });
+    await db.erase("typed", { versions: [0] });
+    await db.decide(async (view) => paid("typed", 10 * (await view.fold("typed", balance))));
+    const data = (await all(untyped.read("typed"))).map((event) => ({ ...event }).data);
+    deepEqual(data, [undefined, { cents: 2 }, undefined, Buffer.of(0x7b, 0xff), { cents: 20 }]);
+  });
+
+  it("upcasts, and refuses only the data of a newer schema", async () => {
+    const upcasters = { Paid: [({ euros }: { euros: number }) => ({ cents: 100 * euros })] };
+    using newer = new Client<Account>(node.url, { ...options, upcasters });
+    await untyped.append({ stream: "schemas", type: "Paid", data: { euros: 1 } });
+    await newer.append(paid("schemas", 5));
+    await newer.decide(async (view) => equal(await view.fold("schemas", balance), 105));
+    const [, second] = await all(untyped.read("schemas"));
+    throws(() => second?.data, /schema version 2: upgrade/);
+    await untyped.append({ stream: "copied", type: "Other", data: 1, metadata: second?.metadata });
+    equal((await all(untyped.read("copied")))[0]?.data, 1);
+  });
+
+  it("gives each try events of its own", async () => {
+    await db.append(paid("changed"));
+    await db.decide(async (view) => {
+      const [first, second] = await view.read("changed");
+      ok(first?.type === "Paid");
+      equal(first.data.cents++, 1);
+      if (!second) await db.append(paid("changed"));
+    });
+  });
+
+  it("names mistakes, and stores nothing", async () => {
+    const event = paid("mistakes");
+    await db.append(event);
+    const dates = { initialState: () => new Date(), evolve: () => new Date(), snapshots: { schema: 1, every: 1 } };
+    const mistakes: [() => unknown, RegExp][] = [
+      [() => db.append([]), /at least one event/],
+      [() => db.append(paid("mistakes", Number.NaN)), /can't hold NaN in 'cents'/],
+      [() => untyped.append({ ...event, data: [new Map([[1, 2]])] }), /can't hold/],
+      [() => db.append({ ...event, tags: ["a,b"] }), /a comma/],
+      [() => db.append({ ...event, due: 1000 as never }), /afterMs/],
+      [() => db.append(event, { expectedVersion: 7 } as never), /got 'expectedVersion'/],
+      [() => db.append(event, { expected: new Map() as never }), /expected must be/],
+      [() => db.decide(() => event, "id" as never), /options command/],
+      [() => db.decide(() => event, { command: { id: "1" } as never }), /two strings/],
+      [() => db.decide(() => [Promise.resolve(event)] as never), /await missing/],
+      [() => db.decide(async (view) => void (await view.read("$all"))), /conditional on/],
+      [() => db.decide(async (view) => void (await view.fold("mistakes", dates))), /dump and load/],
+      [() => db.erase("mistakes", [7] as never), /options versions/],
+      [() => db.erase("mistakes", { versions: undefined }), /versions is undefined/],
+      [() => db.erase("mistakes", { versions: "10" as never }), /a version must be/],
+      [() => db.read("$all", { after: 2 ** 60 }).next(), /as a bigint/],
+      [() => db.project("$all", { after: 1n as never }).next(), /a string/],
+      [() => db.work({ key: "mistakes", name: "g" }, () => {}, { concurrency: 0 }), /concurrency/],
+      [() => new Client("redis://ann:se#cret@localhost"), /^(?!.*cret).*Percent-encode/],
+      [() => new Client(node.url, { tls: {} }), /rediss/],
+      [() => temporaryNode({ program: "no-such-program" }), /no-such-program/],
+    ];
+    for (const [mistake, text] of mistakes) await rejects(async () => mistake(), text);
+    deepEqual(
+      (await all(db.read("mistakes"))).map(({ type }) => type),
+      ["Paid"],
+    );
+  });
+
+  it("leaves neither a reply nor a place behind an aborted call", async () => {
+    using narrow = new Client<Account>(node.url, { ...options, maxConnections: 1 });
+    await narrow.append([paid("own-0", 0), paid("own-1", 1)]);
+    const { signal: lasting } = new AbortController();
+    for (let round = 0; round < 30; round++) {
+      const stop = new AbortController();
+      const calls = [0, 1, 2].map(() =>
+        all(narrow.read("own-0", { signal: stop.signal })).catch((error) => equal(error, "stop")),
+      );
+      await new Promise(setImmediate);
+      stop.abort("stop");
+      await narrow.decide(async (view) => equal(await view.fold("own-1", balance), 1), { signal: lasting });
+      await Promise.all(calls);
+    }
+    equal(getEventListeners(lasting, "abort").length, 0);
+    const signal = AbortSignal.timeout(50);
+    await Promise.all([
+      rejects(
+        narrow.decide(() => new Promise(() => {}), { signal }),
+        { name: "TimeoutError" },
+      ),
+      rejects(narrow.execute([["XREAD", "BLOCK", 0, "STREAMS", "none", 0]], { signal, writes: false }), {
+        name: "TimeoutError",
+      }),
+    ]);
+    await rejects(narrow.append(paid("own-1"), { signal }), { name: "TimeoutError" });
+    equal((await all(narrow.read("own-1"))).length, 1);
+  });
+
+  it("reports an aborted append as unknown, and can repeat it", async () => {
+    const stop = new AbortController();
+    const proxy = createServer((near) => {
+      const far = connect(Number(new URL(node.url).port), "127.0.0.1");
+      near.pipe(far).on("data", (reply) => (reply.includes("committed") ? stop.abort() : near.write(reply)));
+    }).listen(0, "127.0.0.1");
+    await once(proxy.unref(), "listening");
+    const hooks = { metadata: () => ({ trace: Math.random() }) };
+    using lossy = new Client(`redis://127.0.0.1:${(proxy.address() as AddressInfo).port}`, { ...options, hooks });
+    const error = await lossy.append(paid("aborted"), { signal: stop.signal }).catch((thrown) => thrown);
+    ok(error instanceof UnknownOutcomeError);
+    deepEqual((await db.append(paid("aborted"), error.retry)).versions, [0]);
+  });
+
+  it("ends a projection and a worker by a signal, also in an outage", async () => {
+    const broken = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+    await once(broken.unref(), "listening");
+    for (const url of [node.url, `redis://127.0.0.1:${(broken.address() as AddressInfo).port}`]) {
+      using own = new Client(url, { timeoutMs: Infinity });
+      const signal = AbortSignal.timeout(100);
+      const [batches] = await Promise.all([
+        all(own.project("$ce-none", { signal })),
+        own.work({ key: "$ce-none", name: "g" }, () => {}, { signal }),
+      ]);
+      deepEqual([batches.flatMap(({ items }) => items), getEventListeners(signal, "abort")], [[], []]);
+    }
+  });
+
+  it("calls its hooks and its logger", async () => {
+    const seen: string[] = [];
+    const note = (text: string) => void seen.push(text);
+    using hooked = new Client(node.url, {
+      ...options,
+      logger: { warn: note, error: note },
+      hooks: {
+        metadata: () => ({ trace: "hook" }),
+        handling: (event, next) => next().finally(() => note(`handled ${event.version}`)),
+        onRequest: ({ command }) => ok(command !== "ECOMMIT", "a broken hook"),
+      },
+    });
+    await hooked.append([paid("hooked"), { ...paid("hooked"), metadata: { trace: "own" } }]);
+    await hooked.append(paid("hooked"), { key: "k" });
+    deepEqual(
+      (await all(db.read("hooked"))).map(({ metadata }) => metadata.trace),
+      ["hook", "own", undefined],
+    );
+    const group = { key: "hooked", name: "g", maxDeliveries: 1 };
+    await hooked.work(group, (_, event) => (event.version ? undefined : new Promise(() => {})), {
+      follow: false,
+      handlerTimeoutMs: 10,
+    });
+    match(seen.join(), /a broken hook.*handled 0.*failed on version 0 of hooked.*took over 10 ms.*handled 2/s);
+  });
+
+  it("guards a query of many streams against erasures", async () => {
+    await db.append(Array.from({ length: 1001 }, (_, number) => paid(`${number}{wide}`)));
+    const { events } = await db.decide(async (view) => {
+      const sum = await view.fold({ key: "wide" }, balance);
+      if (sum === 1001) await db.erase("7{wide}", { versions: [0] });
+      return paid("wide", sum);
+    });
+    deepEqual(events, [paid("wide", 1000)]);
+  });
+
+  it("decides without a server as with one", async () => {
+    const history: NewEvent<Account>[] = [
+      { ...paid("a.1{given}"), tags: ["x", "y"] },
+      { stream: "a.1{given}", type: "Closed", tags: ["x"] },
+      { ...paid("ab2{given}"), due: { afterMs: 3_600_000 } },
+      { ...paid("apart"), tags: ["x", "y"] },
+    ];
+    const filters: Partial<Query>[] = [
+      {},
+      { tags: ["x", "y"] },
+      { or: [{ types: ["Closed"] }, { tags: ["y"] }] },
+      { match: ["a.*"] },
+      { match: ["a?[^1]*"] },
+    ];
+    const decide = async (view: View<Account>) => {
+      const reads = [
+        view.read("a.1{given}", { after: 0 }),
+        ...filters.map((filter) => view.read({ key: "given", ...filter })),
+      ];
+      const found = await Promise.all(reads);
+      deepEqual(
+        found.map(({ length }) => length),
+        [1, 3, 1, 2, 2, 1],
+      );
+      return {
+        ...paid("given"),
+        metadata: { seen: found.flat().map(({ stream, type, version }) => [stream, type, version]) },
+      };
+    };
+    await db.append(history);
+    deepEqual(await given<Account>(...history).when(decide), (await db.decide(decide)).events);
+  });
+});

@@ -1,0 +1,214 @@
+// The library's driver for the conformance suite (clients/SCENARIOS.md). It asserts nothing.
+
+import { createInterface } from "node:readline";
+import * as sierradb from "../src/index.js";
+
+// biome-ignore lint/suspicious/noExplicitAny: the suite's lines are untyped JSON
+type Json = any;
+
+const ERRORS = [
+  ["conflict", sierradb.ConflictError],
+  ["unavailable", sierradb.UnavailableError],
+  ["unknown", sierradb.UnknownOutcomeError],
+  ["restored", sierradb.RestoredError],
+  ["refused", sierradb.RefusedError],
+  ["missing", sierradb.MissingEventsError],
+  ["invalid", TypeError],
+  ["invalid", RangeError],
+] as const;
+const clients = new Map<number, sierradb.Client>();
+const calls = new Map<unknown, Call>();
+let numbers = 0;
+
+/** The lines with one id. */
+class Call {
+  readonly stop = new AbortController();
+  readonly #lines: Json[] = [];
+  #wake = () => {};
+
+  constructor(readonly id: unknown) {
+    calls.set(id, this);
+  }
+
+  put(line: Json) {
+    if (line.abort) this.stop.abort();
+    this.#lines.push(line);
+    this.#wake();
+  }
+
+  async hear() {
+    if (!this.#lines.length) await new Promise<void>((resolve) => (this.#wake = resolve));
+    return this.#lines.shift();
+  }
+
+  say(line: object) {
+    console.log(JSON.stringify({ id: this.id, ...line }, encode));
+  }
+
+  fail(thrown: Json) {
+    const { code, text, kind, source, version, position, isFinal, retry } = thrown;
+    const [error = "own"] = ERRORS.find(([, known]) => thrown instanceof known) ?? [];
+    const fields = { code, text, kind, source, version, position, is_final: isFinal, key: retry?.key };
+    this.say({ error, message: thrown.stack, ...(thrown instanceof sierradb.SierraError && fields) });
+  }
+
+  async iterate<T>(iterator: AsyncIterator<T>, convert: (item: T) => unknown) {
+    for (;;) {
+      const { next = 0 } = await this.hear();
+      const items = [];
+      while (items.length < next) {
+        const { done, value } = await iterator.next();
+        if (done) break;
+        items.push(convert(value));
+      }
+      if (!items.length) return;
+      this.say({ items });
+    }
+  }
+
+  async callBack(view: sierradb.View, ...args: unknown[]) {
+    const own = new Call(`${this.id}.${numbers++}`);
+    this.say({ call: own.id, args });
+    let line = await own.hear();
+    let lastError: unknown;
+    for (; line.read || line.fold; line = await own.hear()) {
+      try {
+        own.say({ ok: await (line.read ? read(view, line.read) : fold(view, line.fold)) });
+      } catch (error) {
+        lastError = error;
+        own.fail(error);
+      }
+    }
+    calls.delete(own.id);
+    if (line.decided) return line.decided;
+    if (line.fail === "later") throw new sierradb.RetryLater(line.with.afterMs);
+    throw line.fail === "again" ? lastError : new (line.fail === "park" ? sierradb.Park : Error)(line.with);
+  }
+}
+
+async function read(view: sierradb.View, [source, after]: Json) {
+  return (await view.read(source, { after: after ?? undefined })).map((event) => eventOf(event));
+}
+
+async function fold(view: sierradb.View, [source, every, schema]: Json) {
+  let count = 0;
+  const evolve = (state: string[], event: sierradb.RecordedEvent) => {
+    count++;
+    return [...state, `${event.payload}`];
+  };
+  return [await view.fold(source, { initialState: () => [], evolve, snapshots: { every, schema } }), count];
+}
+
+function encode(this: Json, name: string, value: unknown) {
+  const original = this[name];
+  if (Buffer.isBuffer(original)) return { $: "bytes", value: original.toString("hex") };
+  if (original instanceof Date) return { $: "datetime", value: +original };
+  return typeof value === "bigint" ? { $: "long", value: `${value}` } : value;
+}
+
+function decode(_: string, it: Json) {
+  switch (it?.$) {
+    case "bytes":
+      return Buffer.from(it.value, "hex");
+    case "long":
+      return BigInt(it.value);
+    case "datetime":
+      return new Date(it.value);
+    case "timedelta":
+      return { afterMs: it.value };
+    case "NewEvent":
+      return { ...it, data: it.payload, metadata: it.metadata ?? undefined, due: it.due ?? undefined };
+    case "Query":
+      return { key: it.key, types: it.types, tags: it.tags, match: it.match, elsewhere: it.elsewhere, or: it.others };
+    case "Group":
+      return {
+        ...camelCase(it),
+        leaseMs: it.lease.afterMs,
+        backoffMs: it.backoff.afterMs,
+        backoffMaxMs: it.backoff_max.afterMs,
+      };
+    default:
+      return it;
+  }
+}
+
+/** Also turns timeouts into milliseconds. */
+function camelCase(options: Json): Json {
+  const entries = Object.entries<Json>(options).map(([name, value]) => {
+    const own = name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
+    return name.endsWith("timeout") ? [`${own}Ms`, 1000 * (value ?? Infinity)] : [own, value ?? undefined];
+  });
+  return Object.fromEntries(entries);
+}
+
+function eventOf(event: sierradb.RecordedEvent, deliveries = 0) {
+  const { stream, version, position, type, payload, rawMetadata: metadata, tags, id, due = null, fields = {} } = event;
+  const rest = { timestamp: +event.timestamp, due, fields, deliveries };
+  return { $: "Event", stream, version, position, type, payload, metadata, tags, id, ...rest };
+}
+
+function itemOf(item: sierradb.RecordedEvent | sierradb.Erasure) {
+  if (item.kind === "event") return eventOf(item);
+  const versions = [...Array(item.below).keys(), ...item.versions];
+  return { $: "Erasure", stream: item.stream, position: item.position, versions };
+}
+
+function versionsOf({ versions, position }: sierradb.Appended) {
+  return { $: "Versions", value: versions, position };
+}
+
+async function run(call: Call, request: Json): Promise<unknown> {
+  const { args } = request;
+  const options = { ...camelCase(request.options), signal: call.stop.signal };
+  const db = clients.get(request.client) as sierradb.Client;
+  switch (request.do) {
+    case "connect":
+      return void clients.set(request.client, new sierradb.Client(args, options));
+    case "read":
+      return call.iterate(db.read(args[0], { after: args[1] ?? undefined, ...options }), eventOf);
+    case "append":
+      for (const stream in options.expected) options.expected[stream] ??= "empty";
+      return versionsOf(await db.append(args, options));
+    case "decide": {
+      const id = args[1] ?? options.commandId;
+      const outcome = await db.decide((view) => call.callBack(view), { command: id && { id, scope: options.scope } });
+      const events = outcome.events.map(({ stream, type, data }) => ({ $: "NewEvent", stream, type, payload: data }));
+      return { $: "Outcome", events, versions: versionsOf(outcome), is_repeat: outcome.isRepeat };
+    }
+    case "project":
+      return call.iterate(db.project(args[0], { after: `${args[1] ?? 0}`, ...options }), (batch) => ({
+        $: "Batch",
+        items: batch.items.map(itemOf),
+        after: typeof args[1] === "string" ? batch.after : BigInt(batch.after.replace(/@.*/, "")),
+        checkpoint: batch.position,
+        full_checkpoint: batch.checkpoint,
+        is_caught_up: batch.isCaughtUp,
+      }));
+    case "work":
+      return db.work(args[0], (view, event, { count }) => call.callBack(view, eventOf(event, count)), options);
+    case "erase":
+      return { $: "Erased", ...(await db.erase(args[0], args[1] && { versions: args[1].value ?? args[1] })) };
+    case "erase_tag":
+      return (await db.eraseTag(args[0])).map(({ stream }) => stream).sort();
+    case "wait_until_gone":
+      return db.waitUntilGone(args, options);
+    case "execute":
+      return db.execute(args, options);
+    default:
+      return db[request.do as "cancel" | "ping" | "close"](args[0]);
+  }
+}
+
+createInterface(process.stdin)
+  .on("close", () => process.exit())
+  .on("line", async (text) => {
+    const line = JSON.parse(text, decode);
+    if (!line.do) return calls.get(line.id)?.put(line);
+    const call = new Call(line.id);
+    try {
+      call.say({ ok: (await run(call, line)) ?? null });
+    } catch (error) {
+      call.fail(error);
+    }
+    calls.delete(call.id);
+  });
