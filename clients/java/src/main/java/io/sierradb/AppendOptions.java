@@ -1,0 +1,53 @@
+package io.sierradb;
+
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+
+/** The guards and the key of one append. Each setter changes this object, and returns it. */
+public final class AppendOptions {
+  final Map<String, Long> expected = new LinkedHashMap<>();
+  final List<Query> unless = new ArrayList<>();
+  Map<String, ?> added = Map.of();
+  private String key;
+
+  public AppendOptions() {}
+
+  public AppendOptions expect(String stream, long lastVersion) {
+    expected.put(stream, Checks.atLeast(0, "a version", lastVersion));
+    return this;
+  }
+
+  public AppendOptions expectEmpty(String stream) {
+    expected.put(stream, Guard.EMPTY);
+    return this;
+  }
+
+  /** No stored event may match the query. */
+  public AppendOptions unless(Query query) {
+    unless.add(query);
+    return this;
+  }
+
+  /** With the same key, the same append is stored once, whoever repeats it. */
+  public AppendOptions key(String key) {
+    Checks.atLeast(1, "a key's length", key.length());
+    this.key = key;
+    return this;
+  }
+
+  public Optional<String> key() {
+    return Optional.ofNullable(key);
+  }
+
+  AppendOptions forRetry(String usedKey, Map<String, ?> metadata) {
+    var retry = new AppendOptions().key(usedKey);
+    retry.expected.putAll(expected);
+    retry.unless.addAll(unless);
+    retry.added = new HashMap<>(metadata);
+    return retry;
+  }
+}

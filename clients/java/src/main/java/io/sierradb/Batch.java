@@ -1,0 +1,29 @@
+package io.sierradb;
+
+import java.util.List;
+
+/**
+ * A projection's next items. Apply them in order, and store the checkpoint in the same transaction.
+ * Do so only if the stored one is still {@code after}: otherwise another instance has applied some
+ * of them.
+ */
+public record Batch<E>(List<Item<E>> items, String after, String checkpoint, boolean isCaughtUp) {
+  public sealed interface Item<E> permits Event, Erasure {
+    String stream();
+
+    /** Returns its place in the global order. */
+    long position();
+  }
+
+  /**
+   * These versions of a stream, and all below {@code below}, have lost their content. A read model
+   * must drop what it took from them.
+   */
+  public record Erasure<E>(String stream, long below, List<Long> versions, long position)
+      implements Item<E> {}
+
+  /** Returns the checkpoint's position, to compare with that of an append. */
+  public long position() {
+    return Reply.leadingNumber(checkpoint);
+  }
+}

@@ -1,0 +1,152 @@
+package io.sierradb;
+
+import java.time.Duration;
+import java.util.Collection;
+import java.util.List;
+import java.util.Objects;
+import java.util.stream.Stream;
+
+/**
+ * A client of one store, whose events are of the type {@code E}. It is thread-safe, and retries
+ * each request on the next node. A program needs only one.
+ *
+ * <p>An interrupt ends a call with a {@link java.util.concurrent.CancellationException}, or with an
+ * {@link UnknownOutcomeException} if a write is under way. The thread stays interrupted.
+ */
+public final class Client<E> implements AutoCloseable {
+  private final Session session;
+  private final Contention.Turns turns;
+  private final Codec<E> codec;
+
+  Client(Session session, Contention.Turns turns, Codec<E> codec) {
+    this.session = session;
+    this.turns = turns;
+    this.codec = Objects.requireNonNull(codec, "codec");
+  }
+
+  /**
+   * Takes {@code redis://user:password@host:9090}, or {@code rediss://...} for TLS. A string may
+   * have several URLs, with spaces.
+   */
+  public static ClientBuilder builder(String... urls) {
+    return new ClientBuilder(urls);
+  }
+
+  /** Returns this client for other events. Closing either closes both. */
+  public <T> Client<T> withCodec(Codec<T> other) {
+    return new Client<>(session, turns, other);
+  }
+
+  /** Reads a stream, {@code $all}, {@code $ce-NAME}, {@code $et-TYPE} or {@code $tag-TAG}. */
+  public EventReader<E> read(String source) {
+    return new EventReader<>(session, Source.of(source), codec);
+  }
+
+  public EventReader<E> read(Query query) {
+    return new EventReader<>(session, Source.of(query), codec);
+  }
+
+  public Outcome<E> append(NewEvent<? extends E> event) {
+    return append(List.of(event));
+  }
+
+  /** Stores all events or none, whatever their streams. */
+  public Outcome<E> append(List<? extends NewEvent<? extends E>> events) {
+    return append(events, new AppendOptions());
+  }
+
+  public Outcome<E> append(List<? extends NewEvent<? extends E>> events, AppendOptions options) {
+    return Commit.append(session, codec, events, options);
+  }
+
+  /**
+   * Appends what the function returns. After a conflict it is called again, but never after a lost
+   * reply.
+   */
+  public <X extends Exception> Outcome<E> decide(Decider<E, X> decider) throws X {
+    return submit(null, decider);
+  }
+
+  /** Does the same, but takes effect once, however often and from wherever it is submitted. */
+  public <X extends Exception> Outcome<E> decide(CommandId command, Decider<E, X> decider)
+      throws X {
+    return submit(Objects.requireNonNull(command, "command"), decider);
+  }
+
+  /** Follows {@code $all} or a key like it from a stored checkpoint. "0" is the start. */
+  public Projection<E> project(String key, String checkpoint) {
+    return new Projection<>(session, codec, key, checkpoint);
+  }
+
+  /**
+   * Once it is run, the worker calls the handler for the group's events, as {@code decide} does.
+   */
+  public Worker<E> worker(Group group, Handler<E> handler) {
+    return new Worker<>(session, codec, group, handler);
+  }
+
+  /** Cancels the stream's schedule. Returns false if there is none, as when its event has come. */
+  public boolean cancel(String stream) {
+    return Commit.cancel(session, stream);
+  }
+
+  /** Erases the stream and its snapshots. */
+  public Erased erase(String stream) {
+    return new Eraser(session).erase(stream);
+  }
+
+  /** Erases the content of these events, and the stream's snapshots. */
+  public Erased erase(String stream, Collection<Long> versions) {
+    return new Eraser(session).erase(stream, versions);
+  }
+
+  /** Erases all events with this tag, and the snapshots of their streams. */
+  public List<Erased> eraseTag(String tag) {
+    return new Eraser(session).eraseTag(tag);
+  }
+
+  /**
+   * Waits until erased content is on no disk and in no archive, which may take days. Returns false
+   * if the time has run out.
+   */
+  public boolean waitUntilGone(Collection<Erased> erased, Duration timeout) {
+    return new Eraser(session).waitUntilGone(erased, timeout);
+  }
+
+  /** Does the same without a receipt, for all that has been erased in the stream's partition. */
+  public boolean waitUntilGone(String stream, Duration timeout) {
+    return waitUntilGone(List.of(new Eraser(session).lastErasureNear(stream)), timeout);
+  }
+
+  /**
+   * Sends any commands as one pipeline. They must be safe to send again. Their replies are byte
+   * arrays, longs, lists and null.
+   */
+  public List<Object> execute(List<?>... commands) {
+    List<Words> all = Stream.of(commands).map(Words::new).toList();
+    Checks.atLeast(
+        1,
+        "a command's length",
+        all.stream().mapToInt(words -> words.bytes.size()).min().orElse(0));
+    boolean blocks = all.stream().flatMap(Words::texts).anyMatch("BLOCK"::equalsIgnoreCase);
+    return new Request(session, all).raw().writes(true).pooled(!blocks).sendAll();
+  }
+
+  /** Tries each listed node once, so that a program with a wrong address fails at its start. */
+  public void ping() {
+    session.ping();
+  }
+
+  /** Also ends projections and workers. A connection that is in use is closed after its reply. */
+  @Override
+  public void close() {
+    session.router.close();
+  }
+
+  private <X extends Exception> Outcome<E> submit(CommandId command, Decider<E, X> decider)
+      throws X {
+    try (var contention = new Contention(turns)) {
+      return new Decision<>(session, codec, command, contention).run(decider);
+    }
+  }
+}

@@ -1,0 +1,13 @@
+package io.sierradb;
+
+/**
+ * Names what a user has asked for. The id is unique within the stream {@code scope}, whose
+ * partition key one of the new events must have.
+ */
+public record CommandId(String scope, String id) {
+  public CommandId {
+    if (scope.isEmpty() || id.isEmpty()) {
+      throw new IllegalArgumentException("a command's scope and id must not be empty");
+    }
+  }
+}

@@ -1,0 +1,137 @@
+package io.sierradb;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.UUID;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/**
+ * One ECOMMIT: events with all their guards. Without events, it only checks. Any copy of it is
+ * safe, so it is simply sent until it is answered.
+ */
+final class Commit<E> {
+  private static final Pattern CONFLICT =
+      Pattern.compile("guard (\\d+) (version|position|erased|ticket) ?(\\d+)?");
+
+  String key = UUID.randomUUID().toString();
+  CommandId command;
+
+  private final List<NewEvent<? extends E>> events;
+  private final List<Guard> guards;
+  private final Words clauses = new Words();
+  private boolean isCallersKey;
+
+  Commit(
+      Codec<E> codec,
+      List<? extends NewEvent<? extends E>> events,
+      List<Guard> guards,
+      Map<String, ?> added) {
+    this.events = List.copyOf(events);
+    this.guards = guards;
+    for (Guard guard : guards) {
+      guard.checkSees(events);
+      clauses.add(guard.clause());
+    }
+    for (NewEvent<? extends E> event : events) {
+      Payload payload = codec.encode(event.data());
+      Metadata metadata = event.metadata().withDefaults(added);
+      // The user of raw payloads may state the schema version in the metadata.
+      if (!(event.data() instanceof Payload) || payload.schemaVersion() > 1) {
+        metadata = metadata.withSchemaVersion(payload.schemaVersion());
+      }
+      clauses.add("EVENT", event.stream(), payload.type(), payload.bytes());
+      clauses.addIf(!metadata.equals(Metadata.NONE), "METADATA", metadata.bytes());
+      clauses.addIf(!event.tags().isEmpty(), "TAGS", String.join(",", event.tags()));
+      if (event.due() != null) {
+        clauses.add("DUE", event.due().toEpochMilli());
+      }
+      if (event.delay() != null) {
+        clauses.add("DELAY", event.delay().toMillis());
+      }
+    }
+  }
+
+  /** The application's own append, which it can repeat. */
+  static <E> Outcome<E> append(
+      Session session,
+      Codec<E> codec,
+      List<? extends NewEvent<? extends E>> events,
+      AppendOptions options) {
+    Checks.atLeast(1, "the number of events", events.size());
+    var guards = new ArrayList<Guard>();
+    options.expected.forEach((stream, version) -> guards.add(Guard.expect(stream, version)));
+    options.unless.forEach(query -> guards.add(Guard.unless(query, 0, null)));
+    Map<String, ?> added = options.key().isPresent() ? options.added : session.hooks.metadata();
+    var commit = new Commit<>(codec, events, guards, added);
+    commit.isCallersKey = options.key().isPresent();
+    commit.key = options.key().orElse(commit.key);
+    try {
+      return commit.send(session, session.deadline());
+    } catch (UnknownOutcomeException e) {
+      throw new UnknownOutcomeException(
+          e.getMessage(), e.getCause(), options.forRetry(commit.key, added));
+    }
+  }
+
+  /** Any append ends a schedule. The expected version decides between the two. */
+  static boolean cancel(Session session, String stream) {
+    var cancelled = NewEvent.of(stream, new Payload("ScheduleCancelled", new byte[0]));
+    while (true) {
+      var schedule =
+          Cursor.lastEvent(session, stream, Time.NEVER)
+              .filter(last -> last.type().equals("$scheduled"));
+      try {
+        schedule.ifPresent(
+            last ->
+                append(
+                    session,
+                    Codec.RAW,
+                    List.of(cancelled),
+                    new AppendOptions().expect(stream, last.version())));
+        return schedule.isPresent();
+      } catch (ConflictException e) {
+        Session.LOG.debug("{} has gone on before its schedule was cancelled", stream);
+      }
+    }
+  }
+
+  Outcome<E> send(Session session, long deadline) {
+    if (clauses.bytes.isEmpty() && command == null) {
+      return new Outcome<>(events, List.of(), 0, false);
+    }
+    var head = new Words("ECOMMIT", "REQUEST", key).addIf(isCallersKey, "COMPAT");
+    if (command != null) {
+      head.add("COMMAND", command.scope(), command.id());
+    }
+    boolean writes = !events.isEmpty();
+    String near =
+        writes ? events.get(0).stream() : guards.isEmpty() ? null : guards.get(0).source().key();
+    Request request = session.request(head, clauses).about(near).writes(writes).by(deadline);
+    try {
+      Reply reply = request.send();
+      boolean isRepeat = reply.get("outcome").text().equals("repeat");
+      List<Long> versions = reply.get("versions").list(Reply::number);
+      return new Outcome<>(
+          isRepeat ? List.of() : events, versions, reply.get("position").number(), isRepeat);
+    } catch (RefusedException e) {
+      e.throwUnless("WRONGVER");
+      throw conflictOf(e.text(), writes && request.hasLostReply());
+    }
+  }
+
+  private ConflictException conflictOf(String text, boolean isInDoubt) {
+    Matcher found = CONFLICT.matcher(text);
+    if (!found.lookingAt()) {
+      return new ConflictException(text, ConflictException.Kind.OTHER, null, -1, !isInDoubt);
+    }
+    Guard guard = guards.get(Integer.parseInt(found.group(1)));
+    var kind = ConflictException.Kind.valueOf(found.group(2).toUpperCase(Locale.ROOT));
+    long number = found.group(3) == null ? -1 : Long.parseLong(found.group(3));
+    // Versions only rise, but a deletion can empty a stream or a query.
+    boolean lasts = guard.version() != Guard.EMPTY && number > guard.version();
+    return new ConflictException(text, kind, guard.source(), number, lasts || !isInDoubt);
+  }
+}

@@ -1,0 +1,59 @@
+package io.sierradb;
+
+import java.util.Optional;
+import java.util.OptionalLong;
+
+/** A stream isn't at the expected version, or a condition has a match. Nothing was stored. */
+public final class ConflictException extends SierraException {
+  private static final long serialVersionUID = 1;
+
+  /** Why a guard has failed. */
+  public enum Kind {
+    VERSION,
+    POSITION,
+    ERASED,
+    TICKET,
+    OTHER
+  }
+
+  private final Kind kind;
+  private final transient Source source;
+  private final long number;
+  private final boolean isFinal;
+
+  ConflictException(String text, Kind kind, Source source, long number, boolean isFinal) {
+    super(source == null ? text : source + ", " + text, null);
+    this.kind = kind;
+    this.source = source;
+    this.number = number;
+    this.isFinal = isFinal;
+  }
+
+  public Kind kind() {
+    return kind;
+  }
+
+  /** Returns the guard's stream, or the key of its query. */
+  public Optional<String> source() {
+    return Optional.ofNullable(source).map(Source::key);
+  }
+
+  public Optional<Query> query() {
+    return Optional.ofNullable(source).map(Source::query);
+  }
+
+  /** Returns the stream's last version, unless it is empty. */
+  public OptionalLong version() {
+    return kind == Kind.VERSION && number >= 0 ? OptionalLong.of(number) : OptionalLong.empty();
+  }
+
+  /** Returns the position of an event that matches the query. */
+  public OptionalLong position() {
+    return kind == Kind.POSITION && number >= 0 ? OptionalLong.of(number) : OptionalLong.empty();
+  }
+
+  /** If not, a copy of the request is unanswered, and is stored if its guards hold again. */
+  public boolean isFinal() {
+    return isFinal;
+  }
+}

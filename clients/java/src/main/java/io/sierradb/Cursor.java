@@ -1,0 +1,110 @@
+package io.sierradb;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+
+/** A read on its way. */
+final class Cursor<E> {
+  static final int PAGE_EVENTS = 1000;
+
+  /** Well below a socket's timeout. It is also how long a loop may take to stop. */
+  static final int BLOCK_MS = 500;
+
+  static final long START = -1;
+
+  /** The version or position up to which it has all events; backwards, down to which. */
+  long last = START;
+
+  long left = Long.MAX_VALUE;
+
+  /** With NEVER, each page has its own. */
+  long deadline = Time.NEVER;
+
+  boolean isBackwards;
+  boolean isLinearizable = true;
+  boolean withState;
+
+  /** The first page, if it is read with STATE. */
+  Reply state;
+
+  private final Session session;
+  private final Source source;
+  private final Codec<E> codec;
+  private boolean hasEnded;
+
+  Cursor(Session session, Source source, Codec<E> codec) {
+    this.session = session;
+    this.source = source;
+    this.codec = codec;
+  }
+
+  static Optional<Event<Payload>> lastEvent(Session session, String stream, long deadline) {
+    var cursor = new Cursor<>(session, Source.of(stream), Codec.RAW);
+    cursor.isBackwards = true;
+    cursor.left = 1;
+    cursor.deadline = deadline;
+    return cursor.rest().stream().findFirst();
+  }
+
+  boolean hasMore() {
+    return !hasEnded && left > 0 && !(isBackwards && last == 0);
+  }
+
+  /** A page may be empty although more follows. */
+  List<Event<E>> page() {
+    List<Words> commands =
+        isLinearizable || withState
+            ? List.of(command())
+            : List.of(
+                new Words("ECONSISTENCY", "NODE"),
+                command(),
+                new Words("ECONSISTENCY", "LINEARIZABLE"));
+    var request = new Request(session, commands).about(source.key());
+    var page =
+        new Reply(
+            request.by(Math.min(deadline, session.deadline())).sendAll().get(commands.size() / 2));
+    List<Event<E>> events =
+        page.get("events").list(row -> new Event<>(row, source.key(), codec, 0));
+    if (source.isQuery()) {
+      last = page.get("position").number();
+    } else if (!source.isStream()) {
+      page.get("next").optional().ifPresent(next -> last = next.number() + (isBackwards ? 1 : -1));
+    } else if (!events.isEmpty()) {
+      last = events.get(events.size() - 1).version();
+    }
+    if (withState && state == null) {
+      state = page;
+    }
+    left -= events.size();
+    hasEnded = page.get("has_more").number() == 0;
+    return events;
+  }
+
+  List<Event<E>> rest() {
+    var events = new ArrayList<Event<E>>();
+    while (hasMore()) {
+      events.addAll(page());
+    }
+    return events;
+  }
+
+  private Words command() {
+    var options =
+        new Words()
+            .addIf(withState, "STATE")
+            .addIf(withState && !isLinearizable, "CONSISTENCY", "NODE");
+    options.add("COUNT", Math.min(left, PAGE_EVENTS));
+    options.add(source.isStream() ? Event.STREAM_FIELDS : Event.ALL_FIELDS);
+    if (source.isQuery()) {
+      var bound =
+          isBackwards
+              ? new Words("BEFORE", last == START ? "+" : last)
+              : new Words("AFTER", Math.max(last, 0));
+      return new Words("EQUERY", Keys.keyOf(source.key()), options, bound, source.query().words());
+    }
+    return isBackwards
+        ? new Words("ESCAN", source.key(), last == START ? "+" : last - 1, "-", options)
+        : new Words("ESCAN", source.key(), last == START ? "-" : last + 1, "+", options);
+  }
+}

@@ -1,0 +1,195 @@
+package io.sierradb;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.OutputStream;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.net.Socket;
+import java.net.SocketException;
+import java.net.SocketImpl;
+import java.net.StandardSocketOptions;
+import java.nio.ByteBuffer;
+import java.nio.channels.SelectionKey;
+import java.nio.channels.Selector;
+import java.nio.channels.SocketChannel;
+import java.nio.channels.UnsupportedAddressTypeException;
+import java.util.Arrays;
+import java.util.Iterator;
+import java.util.List;
+
+/**
+ * A socket whose reads and writes end at a deadline, after a silence, and on an interrupt. A plain
+ * one has only a timeout for each read. It implements what Jedis and TLS use.
+ */
+final class DeadlineSocket extends Socket {
+  // A channel copies all that it is offered into a buffer, which it keeps for the thread.
+  private static final int WRITE_BYTES_MAX = 128 << 10;
+
+  private final ByteBuffer probe = ByteBuffer.allocate(1);
+  private SocketChannel channel;
+  private Selector selector;
+  private InetSocketAddress address;
+  private long until;
+  private long silenceMs;
+  // Saves a read that would find nothing.
+  private boolean hasJustWritten;
+
+  DeadlineSocket() throws SocketException {
+    super((SocketImpl) null);
+  }
+
+  void limit(long until, long silenceMs) {
+    this.until = until;
+    this.silenceMs = silenceMs;
+  }
+
+  /** Tries the host's addresses in turn, as for a localhost that is also ::1. */
+  void open(String host, int port) throws IOException {
+    Iterator<InetAddress> addresses = List.of(InetAddress.getAllByName(host)).iterator();
+    while (true) {
+      try {
+        open(new InetSocketAddress(addresses.next(), port));
+        return;
+      } catch (IOException e) {
+        close();
+        if (!addresses.hasNext()) {
+          throw e;
+        }
+      }
+    }
+  }
+
+  private void open(InetSocketAddress target) throws IOException {
+    address = target;
+    selector = Selector.open();
+    channel = SocketChannel.open();
+    channel.setOption(StandardSocketOptions.TCP_NODELAY, true).configureBlocking(false);
+    try {
+      channel.connect(address);
+    } catch (UnsupportedAddressTypeException e) {
+      throw new IOException("this JVM can't reach " + address, e);
+    }
+    while (!channel.finishConnect()) {
+      await(SelectionKey.OP_CONNECT);
+    }
+  }
+
+  /** Between requests, anything that arrives means that the server has closed the connection. */
+  boolean isQuiet() {
+    try {
+      return channel.read(probe.clear()) == 0;
+    } catch (IOException e) {
+      return false;
+    }
+  }
+
+  @Override
+  public InputStream getInputStream() {
+    return new InputStream() {
+      @Override
+      public int read() throws IOException {
+        var one = new byte[1];
+        return read(one) < 0 ? -1 : one[0] & 0xff;
+      }
+
+      @Override
+      public int read(byte[] bytes, int offset, int length) throws IOException {
+        var buffer = ByteBuffer.wrap(bytes, offset, length);
+        int count = hasJustWritten ? 0 : channel.read(buffer);
+        hasJustWritten = false;
+        for (; count == 0 && length > 0; count = channel.read(buffer)) {
+          await(SelectionKey.OP_READ);
+        }
+        return count;
+      }
+    };
+  }
+
+  @Override
+  public OutputStream getOutputStream() {
+    return new OutputStream() {
+      @Override
+      public void write(int one) throws IOException {
+        write(new byte[] {(byte) one});
+      }
+
+      @Override
+      public void write(byte[] bytes, int offset, int length) throws IOException {
+        for (int done = 0; done < length; ) {
+          int count =
+              channel.write(
+                  ByteBuffer.wrap(bytes, offset + done, Math.min(length - done, WRITE_BYTES_MAX)));
+          if (count == 0) {
+            await(SelectionKey.OP_WRITE);
+          }
+          done += count;
+        }
+        hasJustWritten = true;
+      }
+    };
+  }
+
+  private void await(int operation) throws IOException {
+    channel.register(selector, operation);
+    long end = Math.min(until, Time.now() + silenceMs);
+    for (long left = end - Time.now(); left > 0 && !Time.isInterrupted(); left = end - Time.now()) {
+      if (selector.select(key -> {}, left) > 0) {
+        return;
+      }
+    }
+    close();
+    throw new SocketException("no reply in time");
+  }
+
+  @Override
+  public void close() {
+    for (var part : Arrays.asList(selector, channel)) {
+      try {
+        if (part != null) {
+          part.close();
+        }
+      } catch (IOException e) {
+        Session.LOG.debug("can't close the connection to {}", address, e);
+      }
+    }
+  }
+
+  @Override
+  public boolean isClosed() {
+    return !channel.isOpen();
+  }
+
+  @Override
+  public boolean isConnected() {
+    return true;
+  }
+
+  @Override
+  public boolean isBound() {
+    return true;
+  }
+
+  @Override
+  public InetAddress getInetAddress() {
+    return address.getAddress();
+  }
+
+  @Override
+  public int getPort() {
+    return address.getPort();
+  }
+
+  @Override
+  public int getSoTimeout() {
+    return 0;
+  }
+
+  @Override
+  public void setSoTimeout(int ignored) {}
+
+  @Override
+  public int getSoLinger() {
+    return -1;
+  }
+}

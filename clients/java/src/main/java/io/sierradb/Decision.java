@@ -1,0 +1,95 @@
+package io.sierradb;
+
+import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.ThreadLocalRandom;
+
+/** The loop of read, decide and commit. All its tries share one deadline. */
+final class Decision<E> {
+  private static final long PAUSE_MS_MAX = 50;
+
+  private final Session session;
+  private final Codec<E> codec;
+  private final CommandId command;
+  private final long deadline;
+  private final StoreLoader<E> loader;
+  private long pauseMs = 1;
+  // The key of an unanswered try. Without a command, later tries keep it, which stops its copy.
+  private String doubtfulKey;
+
+  Decision(Session session, Codec<E> codec, CommandId command, Contention contention) {
+    this.session = session;
+    this.codec = codec;
+    this.command = command;
+    deadline = session.deadline();
+    loader = new StoreLoader<>(session, codec, deadline, contention);
+  }
+
+  <X extends Exception> Outcome<E> run(Decider<E, X> decider) throws X {
+    try {
+      while (true) {
+        Optional<Outcome<E>> outcome = tryOnce(decider);
+        if (outcome.isPresent()) {
+          return outcome.get();
+        }
+      }
+    } catch (SierraException | CancellationException e) {
+      if (doubtfulKey == null) {
+        throw e;
+      }
+      throw new UnknownOutcomeException(
+          "A delayed copy of an earlier try may have taken effect", e, null);
+    }
+  }
+
+  /**
+   * The function's exception is a refusal, which counts only once its reads are confirmed. A
+   * repeated command may well decide otherwise, so even a refusal asks for its id.
+   */
+  private <X extends Exception> Optional<Outcome<E>> tryOnce(Decider<E, X> decider) throws X {
+    var view = new View<>(loader);
+    List<? extends NewEvent<? extends E>> events;
+    Time.throwIfInterrupted();
+    try {
+      events = decider.decide(view);
+    } catch (Exception refusal) {
+      if (refusal instanceof InterruptedException
+          || (refusal instanceof UnavailableException && Time.now() >= deadline)) {
+        throw refusal;
+      }
+      Optional<Outcome<E>> outcome = commit(view, List.of());
+      if (outcome.isPresent() && !outcome.get().isRepeat()) {
+        throw refusal;
+      }
+      return outcome;
+    }
+    return commit(view, Objects.requireNonNull(events, "for no events, return List.of()"));
+  }
+
+  /** Returns nothing after a conflict. */
+  private Optional<Outcome<E>> commit(View<E> view, List<? extends NewEvent<? extends E>> events) {
+    boolean writes = !events.isEmpty();
+    List<Guard> guards = writes || loader.confirms() ? view.guards() : List.of();
+    var commit = new Commit<>(codec, events, guards, session.hooks.metadata());
+    commit.command = command;
+    if (writes && command == null && doubtfulKey != null) {
+      commit.key = doubtfulKey;
+    }
+    try {
+      return Optional.of(commit.send(session, deadline));
+    } catch (ConflictException conflict) {
+      if (!conflict.isFinal()) {
+        doubtfulKey = commit.key;
+      }
+      Time.sleep(ThreadLocalRandom.current().nextLong(pauseMs + 1), deadline);
+      if (writes && Time.now() >= deadline) {
+        throw conflict;
+      }
+      pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX);
+      loader.retry(conflict);
+      return Optional.empty();
+    }
+  }
+}

@@ -1,0 +1,119 @@
+package io.sierradb;
+
+import java.time.Duration;
+import java.util.Collection;
+import java.util.List;
+import java.util.Optional;
+import java.util.Set;
+import java.util.TreeMap;
+import java.util.TreeSet;
+import java.util.stream.Collectors;
+
+/** Erases events, and waits until their content has left all disks. */
+record Eraser(Session session) {
+  /** The types of the deletion log that erase content. A trim doesn't. */
+  static final Set<String> ERASURES = Set.of("Erased", "Deleted");
+
+  private static final long POLL_MS_MIN = 50;
+  private static final long POLL_MS_MAX = 10_000;
+
+  Erased erase(String stream) {
+    return withSnapshots(eraseBelow(stream, nextVersion(stream)));
+  }
+
+  /** Names only events that are there now, so that a late copy of a request takes no newer one. */
+  Erased erase(String stream, Collection<Long> versions) {
+    List<Long> chosen = List.copyOf(new TreeSet<>(versions).headSet(nextVersion(stream)));
+    var done = new Erased(stream, 0, 0);
+    for (int at = 0; at < chosen.size(); at += Cursor.PAGE_EVENTS) {
+      done =
+          send(
+              done,
+              "VERSIONS",
+              chosen.subList(at, Math.min(at + Cursor.PAGE_EVENTS, chosen.size())));
+    }
+    return withSnapshots(done);
+  }
+
+  List<Erased> eraseTag(String tag) {
+    var done = new TreeMap<String, Erased>();
+    for (var cursor = new Cursor<>(session, Source.of("$tag-" + tag), Codec.RAW);
+        cursor.hasMore(); ) {
+      for (var events :
+          cursor.page().stream().collect(Collectors.groupingBy(Event::stream)).values()) {
+        Erased more = erase(events.get(0).stream(), events.stream().map(Event::version).toList());
+        done.merge(more.stream(), more, (one, other) -> one.plus(other.count(), other.receipt()));
+      }
+    }
+    return List.copyOf(done.values());
+  }
+
+  boolean waitUntilGone(Collection<Erased> erased, Duration timeout) {
+    long until = Time.now() + Checks.millis(0, "timeout", timeout);
+    long pauseMs = POLL_MS_MIN;
+    for (Erased one : erased) {
+      while (session.request("EERASED", one.stream()).send().get("entry").number()
+          < one.receipt()) {
+        if (Time.now() >= until) {
+          return false;
+        }
+        Time.sleep(pauseMs, until);
+        pauseMs = Math.min(pauseMs * 3 / 2, POLL_MS_MAX);
+      }
+    }
+    return true;
+  }
+
+  /** Finds the last erasure of the stream's partition in its deletion log. */
+  Erased lastErasureNear(String stream) {
+    String log =
+        "$deletions-" + session.request("EERASED", stream).send().get("partition").number();
+    String end = "+";
+    List<Reply> entries;
+    do {
+      entries = session.request("XREVRANGE", log, end, "-", "COUNT", 100).send().list();
+      for (Reply entry : entries) {
+        if (ERASURES.contains(entry.at(1).get("event_name").text())) {
+          Object receipt =
+              Metadata.ofBytes(entry.at(1).get("metadata").bytes()).asMap().get("entry");
+          return new Erased(stream, 0, Long.parseLong(receipt.toString()));
+        }
+        end = "(" + entry.at(0).text();
+      }
+    } while (!entries.isEmpty());
+    return new Erased(stream, 0, 0);
+  }
+
+  /** The snapshots go last, since no new one can then have the erased content. */
+  private Erased withSnapshots(Erased done) {
+    Optional<String> home = Keys.snapshotStreamOf(done.stream());
+    long end = 0;
+    try {
+      end = home.map(this::nextVersion).orElse(0L);
+    } catch (RefusedException e) {
+      e.throwUnless("NOPERM"); // an application without snapshots needs no permission for them
+    }
+    return end == 0 ? done : done.plus(0, eraseBelow(home.orElseThrow(), end).receipt());
+  }
+
+  private Erased eraseBelow(String stream, long end) {
+    var nothing = new Erased(stream, 0, 0);
+    return end == 0 ? nothing : send(nothing, "THROUGH", end - 1);
+  }
+
+  private Erased send(Erased done, String form, Object versions) {
+    Request request = session.request("EERASE", done.stream(), form, versions);
+    Reply reply = request.about(done.stream()).writes(true).send();
+    return done.plus(reply.get("erased").number(), reply.get("receipt").number());
+  }
+
+  /** Trimmed events count. */
+  private long nextVersion(String stream) {
+    if (!Source.of(stream).isStream()) {
+      throw new IllegalArgumentException("only a stream can be erased, not " + stream);
+    }
+    Reply state =
+        session.request("ESCAN", stream, "+", "-", "STATE", "COUNT", 0).about(stream).send();
+    return state.get("last").numberOr(state.get("first").number() - 1) + 1;
+  }
+}

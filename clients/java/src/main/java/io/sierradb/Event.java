@@ -1,0 +1,143 @@
+package io.sierradb;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.nio.ByteBuffer;
+import java.time.Instant;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.UUID;
+
+/** A stored event. Its fields are decoded when they are asked for. */
+public final class Event<E> implements Batch.Item<E> {
+  private static final List<String> FIELDS =
+      List.of(
+          "stream_version position event_name payload metadata tags event_id timestamp due"
+              .split(" "));
+  static final Words STREAM_FIELDS = new Words("FIELDS", FIELDS.size(), FIELDS);
+  static final Words ALL_FIELDS = new Words("FIELDS", FIELDS.size() + 1, FIELDS, "stream_name");
+
+  private final Reply row;
+  private final String source;
+  private final Codec<E> codec;
+  private final int deliveries;
+
+  /** The rows of a single stream don't name it. */
+  Event(Reply row, String source, Codec<E> codec, int deliveries) {
+    this.row = row;
+    this.source = source;
+    this.codec = codec;
+    this.deliveries = deliveries;
+  }
+
+  @Override
+  public String stream() {
+    return row.size() > FIELDS.size() ? row.at(FIELDS.size()).text() : source;
+  }
+
+  /** Counts the events of its stream from 0. */
+  public long version() {
+    return row.at(0).number();
+  }
+
+  @Override
+  public long position() {
+    return row.at(1).number();
+  }
+
+  /** Is {@code $erased} for an erased event, and {@code $scheduled} for a schedule. */
+  public String type() {
+    return row.at(2).text();
+  }
+
+  /** Is empty if the codec doesn't know the type. */
+  public Optional<E> data() {
+    return codec.decode(payload());
+  }
+
+  /** Is empty unless the data is of this class. */
+  public <T extends E> Optional<T> data(Class<T> kind) {
+    return data().filter(kind::isInstance).map(kind::cast);
+  }
+
+  public Payload payload() {
+    return new Payload(type(), metadata().schemaVersion(), row.at(3).bytes());
+  }
+
+  public Metadata metadata() {
+    return new Metadata(row.at(4).bytes(), true);
+  }
+
+  public List<String> tags() {
+    String joined = row.at(5).text();
+    return joined.isEmpty() ? List.of() : List.of(joined.split(","));
+  }
+
+  public UUID id() {
+    return UUID.fromString(row.at(6).text());
+  }
+
+  public Instant timestamp() {
+    return Instant.ofEpochMilli(row.at(7).number());
+  }
+
+  /** Returns a schedule's time. */
+  public Optional<Instant> due() {
+    return row.at(8).optional().map(time -> Instant.ofEpochMilli(time.number()));
+  }
+
+  /** Returns how often a group has delivered it, this time included. Outside a handler, 0. */
+  public int deliveries() {
+    return deliveries;
+  }
+
+  public boolean isErased() {
+    return type().equals("$erased");
+  }
+
+  /** Returns those of an {@code $entry}, which a Redis client has appended without a type. */
+  public Map<String, byte[]> fields() {
+    var fields = new LinkedHashMap<String, byte[]>();
+    if (type().equals("$entry")) {
+      // Its payload is a RESP array of names and values.
+      var resp = ByteBuffer.wrap(row.at(3).bytes());
+      for (int left = nextLength(resp); left > 0; left -= 2) {
+        fields.put(new String(nextString(resp), UTF_8), nextString(resp));
+      }
+    }
+    return fields;
+  }
+
+  private static byte[] nextString(ByteBuffer resp) {
+    var bytes = new byte[Math.min(nextLength(resp), resp.remaining())];
+    resp.get(bytes).position(resp.position() + "\r\n".length());
+    return bytes;
+  }
+
+  private static int nextLength(ByteBuffer resp) {
+    int length = 0;
+    for (byte next = resp.get(); next != '\n'; next = resp.get()) {
+      length = Character.isDigit(next) ? 10 * length + next - '0' : length;
+    }
+    return length;
+  }
+
+  @Override
+  public boolean equals(Object other) {
+    return other instanceof Event<?> that
+        && id().equals(that.id())
+        && payload().equals(that.payload());
+  }
+
+  @Override
+  public int hashCode() {
+    return id().hashCode();
+  }
+
+  @Override
+  public String toString() {
+    return type() + " at version " + version() + " of " + stream();
+  }
+}

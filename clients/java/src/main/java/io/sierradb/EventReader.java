@@ -1,0 +1,70 @@
+package io.sierradb;
+
+import java.util.Iterator;
+import java.util.List;
+import java.util.Optional;
+import java.util.Spliterator;
+import java.util.Spliterators;
+import java.util.function.Supplier;
+import java.util.stream.Stream;
+import java.util.stream.StreamSupport;
+
+/** Each iteration reads anew, page by page. Each setter changes this object, and returns it. */
+public final class EventReader<E> implements Iterable<Event<E>> {
+  private final Supplier<Cursor<E>> newCursor;
+  private long after = Cursor.START;
+  private long limit = Long.MAX_VALUE;
+  private boolean isBackwards;
+  private boolean isLinearizable = true;
+
+  EventReader(Session session, Source source, Codec<E> codec) {
+    if (!source.isStream() && !source.isQuery() && !source.isOrdered()) {
+      throw new IllegalArgumentException(
+          "expected a stream, $all, $ce-NAME, $et-TYPE or $tag-TAG, not " + source);
+    }
+    newCursor = () -> new Cursor<>(session, source, codec);
+  }
+
+  /**
+   * Takes a version for a stream, and otherwise a position. It is exclusive in either direction.
+   */
+  public EventReader<E> after(long place) {
+    after = Checks.atLeast(0, "after", place);
+    return this;
+  }
+
+  public EventReader<E> backwards() {
+    isBackwards = true;
+    return this;
+  }
+
+  public EventReader<E> limit(long count) {
+    limit = Checks.atLeast(0, "limit", count);
+    return this;
+  }
+
+  /** If false, the read may lack the newest events, but needs no quorum. */
+  public EventReader<E> linearizable(boolean isLinearizable) {
+    this.isLinearizable = isLinearizable;
+    return this;
+  }
+
+  @Override
+  public Iterator<Event<E>> iterator() {
+    Cursor<E> cursor = newCursor.get();
+    cursor.last = after;
+    cursor.left = limit;
+    cursor.isBackwards = isBackwards;
+    cursor.isLinearizable = isLinearizable;
+    return new Pages<>(() -> cursor.hasMore() ? Optional.of(cursor.page()) : Optional.empty());
+  }
+
+  public Stream<Event<E>> stream() {
+    return StreamSupport.stream(
+        Spliterators.spliteratorUnknownSize(iterator(), Spliterator.ORDERED), false);
+  }
+
+  public List<Event<E>> toList() {
+    return stream().toList();
+  }
+}

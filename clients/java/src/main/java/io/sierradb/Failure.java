@@ -1,0 +1,48 @@
+package io.sierradb;
+
+import java.util.Set;
+import java.util.regex.Pattern;
+
+/** A try that has failed: with the server's code, or CONNECTION, or TLS. */
+final class Failure extends Exception {
+  private static final long serialVersionUID = 1;
+  private static final Set<String> NOT_DONE =
+      Set.of("LOADING", "READONLY", "TRYAGAIN", "CLUSTERDOWN", "UPGRADE");
+  private static final Set<String> PERHAPS_DONE = Set.of("TIMEOUT", "WRITEERR", "CONNECTION");
+  private static final Set<String> FINAL = Set.of("WRONGVER", "INVALIDARG", "MAXSIZE", "EXISTS");
+  private static final Pattern OLDER_SERVER =
+      Pattern.compile(
+          "unknown command|unexpected string '(STATE|AFTER|stream_name)'|syntax error$");
+
+  final String code;
+  private final boolean wasSent;
+
+  Failure(String code, String text, boolean wasSent) {
+    super(text, null, false, false);
+    this.code = code;
+    this.wasSent = wasSent;
+  }
+
+  boolean isTemporary() {
+    return NOT_DONE.contains(code) || PERHAPS_DONE.contains(code);
+  }
+
+  boolean mayBeDone() {
+    return wasSent && PERHAPS_DONE.contains(code);
+  }
+
+  /** An earlier copy of the request must have got this error, too. */
+  boolean isFinal() {
+    return FINAL.contains(code) && !isOfOlderServer();
+  }
+
+  boolean isOfOlderServer() {
+    return OLDER_SERVER.matcher(getMessage()).lookingAt();
+  }
+
+  RefusedException asRefusal(Node node) {
+    return code.equals("RESTORED")
+        ? new RestoredException(getMessage(), node.address)
+        : new RefusedException(code, getMessage(), node.address);
+  }
+}

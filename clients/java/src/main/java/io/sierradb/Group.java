@@ -1,0 +1,115 @@
+package io.sierradb;
+
+import java.time.Duration;
+import java.util.Objects;
+import java.util.Set;
+import java.util.function.Function;
+
+/**
+ * A consumer group, which its workers create. Its filter, its order and its start count only at
+ * that time. Each setter changes this object, and returns it.
+ */
+public final class Group {
+  final String key;
+  final String name;
+  private long leaseMs = 30_000;
+  private long backoffMs = 1000;
+  private long backoffMaxMs = 300_000;
+  private long maxDeliveries = 20;
+  private boolean appliesSettings = true;
+  private boolean ordersByStream;
+  private boolean skipsHistory;
+  private Words filter = new Words();
+
+  /** The key is a stream, or one such as {@code $et-OrderPlaced}. */
+  public Group(String key, String name) {
+    this.key = Objects.requireNonNull(key);
+    this.name = Objects.requireNonNull(name);
+  }
+
+  /** The default is 30 s. */
+  public Group lease(Duration time) {
+    leaseMs = Checks.millis(1, "lease", time);
+    return this;
+  }
+
+  /** The pause after an event's failures doubles, by default from 1 s up to 5 minutes. */
+  public Group backoff(Duration first, Duration max) {
+    backoffMs = Checks.millis(0, "backoff", first);
+    backoffMaxMs = Checks.millis(backoffMs, "the longest backoff", max);
+    return this;
+  }
+
+  /** An event is parked after so many. The default is 20. */
+  public Group maxDeliveries(int count) {
+    maxDeliveries = count;
+    return this;
+  }
+
+  /** If false, the settings of a group that exists stay, as an operator may have changed them. */
+  public Group appliesSettings(boolean applies) {
+    appliesSettings = applies;
+    return this;
+  }
+
+  /** If true, it keeps the order of each stream, and not that of each partition key. */
+  public Group orderByStream(boolean byStream) {
+    ordersByStream = byStream;
+    return this;
+  }
+
+  public Group skipsHistory(boolean skips) {
+    skipsHistory = skips;
+    return this;
+  }
+
+  /** The patterns are for the names of streams. */
+  public Group filter(Filter filter, String... patterns) {
+    this.filter = Query.of(key, filter).matching(patterns).words();
+    return this;
+  }
+
+  @Override
+  public String toString() {
+    return name + " on " + key;
+  }
+
+  /** Creates it, or else applies its settings and logs what differs. Returns its lease. */
+  long setUp(Function<Words, Reply> ask) {
+    var settings =
+        new Words(
+            "LEASE", leaseMs, "MAXDELIVERIES", maxDeliveries, "BACKOFF", backoffMs, backoffMaxMs);
+    try {
+      var create = new Words("XGROUP", "CREATE", key, name, skipsHistory ? "$" : 0, "MKSTREAM");
+      ask.apply(create.addIf(ordersByStream, "ORDER", "STREAM").add(settings, filter));
+      return leaseMs;
+    } catch (RefusedException e) {
+      e.throwUnless("BUSYGROUP");
+    }
+    Reply found = ask.apply(new Words("XGROUP", "CONFIG", key, name));
+    if (found.get("order").text().equals("stream") != ordersByStream) {
+      Session.LOG.warn("{} keeps its order: another one needs a new group", this);
+    }
+    if (!Set.copyOf(found.get("filter").list(Reply::text))
+        .equals(Set.copyOf(filter.texts().toList()))) {
+      Session.LOG.warn("{} keeps its filter: another one needs a new group", this);
+    }
+    if (!appliesSettings) {
+      return found.get("lease").number() > 0 ? found.get("lease").number() : leaseMs;
+    }
+    // Also if nothing differs, because that reply is of one bucket only.
+    ask.apply(new Words("XGROUP", "CONFIG", key, name, settings));
+    logChange(found, "lease", leaseMs);
+    logChange(found, "max-deliveries", maxDeliveries);
+    logChange(found, "backoff-first", backoffMs);
+    logChange(found, "backoff-max", backoffMaxMs);
+    return leaseMs;
+  }
+
+  private void logChange(Reply found, String setting, long value) {
+    long before = found.get(setting).number();
+    if (before != value) {
+      Session.LOG.warn("{} changes {} from {} to {}", this, setting, before, value);
+    }
+  }
+}

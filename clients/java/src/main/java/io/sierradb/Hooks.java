@@ -1,0 +1,24 @@
+package io.sierradb;
+
+import java.time.Duration;
+import java.util.Map;
+import java.util.concurrent.Callable;
+
+/** Where monitoring and tracing attach. Each hook runs in the thread of its call. */
+public interface Hooks {
+  /**
+   * Returns what is added to each new event, such as a {@code traceparent}. An append with the
+   * caller's key gets nothing, since a repeat would differ.
+   */
+  default Map<String, ?> metadata() {
+    return Map.of();
+  }
+
+  /** Encloses a handler and its commit. */
+  default <T> T handling(Event<?> event, Callable<T> next) throws Exception {
+    return next.call();
+  }
+
+  /** Is called after each try. The error's code is null after a success. */
+  default void onRequest(String command, String address, Duration time, String errorCode) {}
+}

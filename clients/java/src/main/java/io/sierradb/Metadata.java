@@ -1,0 +1,135 @@
+package io.sierradb;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.google.gson.Gson;
+import com.google.gson.GsonBuilder;
+import com.google.gson.JsonParseException;
+import com.google.gson.Strictness;
+import com.google.gson.ToNumberPolicy;
+import com.google.gson.reflect.TypeToken;
+import java.math.BigDecimal;
+import java.time.temporal.TemporalAccessor;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.TreeMap;
+
+/** An event's metadata: usually a JSON object, but any bytes can be stored. It is immutable. */
+public final class Metadata {
+  public static final Metadata NONE = new Metadata(new byte[0], true);
+
+  private static final TypeToken<Map<String, Object>> OBJECT = new TypeToken<>() {};
+  private static final Gson JSON =
+      new GsonBuilder()
+          .serializeNulls()
+          .disableHtmlEscaping()
+          .setStrictness(Strictness.STRICT)
+          .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
+          .create();
+
+  private final byte[] bytes;
+  private final boolean isExtensible;
+
+  Metadata(byte[] bytes, boolean isExtensible) {
+    this.bytes = bytes;
+    this.isExtensible = isExtensible;
+  }
+
+  /** Takes strings, numbers, booleans, UUIDs, times, enums, and lists and maps of them. */
+  public static Metadata of(Map<String, ?> values) {
+    return values.isEmpty() ? NONE : new Metadata(JSON.toJson(plain(values)).getBytes(UTF_8), true);
+  }
+
+  /** Hooks add nothing to these bytes. */
+  public static Metadata ofBytes(byte[] bytes) {
+    return new Metadata(bytes.clone(), false);
+  }
+
+  public byte[] bytes() {
+    return bytes.clone();
+  }
+
+  /** Is empty unless the bytes are a JSON object. Its numbers are longs and doubles. */
+  public Map<String, Object> asMap() {
+    return parse().orElse(Map.of());
+  }
+
+  /** Its own names win. */
+  Metadata withDefaults(Map<String, ?> added) {
+    if (added.isEmpty() || !isExtensible) {
+      return this;
+    }
+    var merged = new HashMap<String, Object>(added);
+    Optional<Map<String, Object>> own = parse();
+    own.ifPresent(merged::putAll);
+    return own.isPresent() ? of(merged) : this;
+  }
+
+  /** Is 0 if it isn't a number. */
+  int schemaVersion() {
+    return asMap().getOrDefault("schema_version", 1) instanceof Number number
+        ? number.intValue()
+        : 0;
+  }
+
+  /** Metadata that is copied from another event must not bring that event's schema version. */
+  Metadata withSchemaVersion(int version) {
+    if (version == schemaVersion()) {
+      return this;
+    }
+    var values =
+        new HashMap<>(
+            parse()
+                .orElseThrow(
+                    () ->
+                        new IllegalArgumentException(
+                            "an event with a schema version needs a JSON object as its metadata")));
+    values.put("schema_version", version);
+    return of(values);
+  }
+
+  private Optional<Map<String, Object>> parse() {
+    if (bytes.length == 0) {
+      return Optional.of(Map.of());
+    }
+    try {
+      String text = toString().strip();
+      return text.startsWith("{") ? Optional.of(JSON.fromJson(text, OBJECT)) : Optional.empty();
+    } catch (JsonParseException e) {
+      return Optional.empty();
+    }
+  }
+
+  /** Sorts names: a repeat needs the same bytes, and {@code Map.of} has no fixed order. */
+  private static Object plain(Object value) {
+    if (value instanceof Map<?, ?> map) {
+      var sorted = new TreeMap<String, Object>();
+      map.forEach((name, item) -> sorted.put(name.toString(), plain(item)));
+      return sorted;
+    }
+    if (value instanceof List<?> list) {
+      return list.stream().map(Metadata::plain).toList();
+    }
+    return value instanceof TemporalAccessor || value instanceof BigDecimal
+        ? value.toString()
+        : value;
+  }
+
+  @Override
+  public boolean equals(Object other) {
+    return other instanceof Metadata that && Arrays.equals(bytes, that.bytes);
+  }
+
+  @Override
+  public int hashCode() {
+    return Arrays.hashCode(bytes);
+  }
+
+  @Override
+  public String toString() {
+    return new String(bytes, UTF_8);
+  }
+}

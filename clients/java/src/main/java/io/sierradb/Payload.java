@@ -1,0 +1,30 @@
+package io.sierradb;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.util.Arrays;
+import java.util.Objects;
+
+/** An event's content as it is stored. The first schema version is 1. */
+public record Payload(String type, int schemaVersion, byte[] bytes) {
+  public Payload(String type, byte[] bytes) {
+    this(type, 1, bytes);
+  }
+
+  public String text() {
+    return new String(bytes, UTF_8);
+  }
+
+  @Override
+  public boolean equals(Object other) {
+    return other instanceof Payload that
+        && type.equals(that.type)
+        && schemaVersion == that.schemaVersion
+        && Arrays.equals(bytes, that.bytes);
+  }
+
+  @Override
+  public int hashCode() {
+    return Objects.hash(type, schemaVersion, Arrays.hashCode(bytes));
+  }
+}

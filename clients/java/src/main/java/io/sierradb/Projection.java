@@ -1,0 +1,163 @@
+package io.sierradb;
+
+import java.util.ArrayList;
+import java.util.Iterator;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.function.BooleanSupplier;
+
+/**
+ * The batches of an ordered key, for one thread. It follows the key through any outage. It throws a
+ * {@link RestoredException} if the store no longer has all that lies before its checkpoint. Each
+ * setter changes this object, and returns it.
+ */
+public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
+  private final Session session;
+  private final Codec<E> codec;
+  private final String key;
+  private final String start;
+  private boolean follows = true;
+  private boolean hasErasures = true;
+  private boolean isWhole;
+  private String name;
+  private volatile boolean isClosed;
+
+  Projection(Session session, Codec<E> codec, String key, String checkpoint) {
+    if (!Source.of(key).isOrdered()) {
+      throw new IllegalArgumentException(
+          "a projection reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not " + key);
+    }
+    if (checkpoint == null || !checkpoint.matches("\\d+(@.+)?")) {
+      throw new IllegalArgumentException(
+          "expected a batch's checkpoint, or \"0\" for the start, not " + checkpoint);
+    }
+    this.session = session;
+    this.codec = codec;
+    this.key = key;
+    start = checkpoint;
+  }
+
+  /** If false, it ends once it has caught up, and throws in an outage. */
+  public Projection<E> follow(boolean follows) {
+    this.follows = follows;
+    return this;
+  }
+
+  /** If false, it leaves erasures out. */
+  public Projection<E> erasures(boolean hasErasures) {
+    this.hasErasures = hasErasures;
+    return this;
+  }
+
+  /** If true, it ends batches between transactions. */
+  public Projection<E> wholeTransactions(boolean isWhole) {
+    this.isWhole = isWhole;
+    return this;
+  }
+
+  /** Operators see its lag under this name. */
+  public Projection<E> name(String name) {
+    this.name = name;
+    return this;
+  }
+
+  @Override
+  public Iterator<Batch<E>> iterator() {
+    return new Pages<>(new Run()::next);
+  }
+
+  /** Ends the iteration, from any thread. */
+  @Override
+  public void close() {
+    isClosed = true;
+  }
+
+  private final class Run {
+    private final BooleanSupplier isClientClosed = session.beginLoop(follows);
+    private Batch<E> last = new Batch<>(List.of(), start, start, false);
+    private String checkpoint = start;
+
+    /** The list is empty if there is no news. */
+    Optional<List<Batch<E>>> next() {
+      if (isStopped()) {
+        return Optional.empty();
+      }
+      if (!follows && last.isCaughtUp()) {
+        if (name != null) {
+          scan(0, false); // tells the server that the last batch is done
+        }
+        return Optional.empty();
+      }
+      return Optional.of(
+          scan(Cursor.PAGE_EVENTS, last.isCaughtUp()).map(this::newsOf).orElse(List.of()));
+    }
+
+    private boolean isStopped() {
+      return isClosed || isClientClosed.getAsBoolean();
+    }
+
+    /** Returns nothing in an outage. */
+    private Optional<Reply> scan(int count, boolean blocks) {
+      var words = new Words("ESCAN", key, "-", "+", "AFTER", checkpoint, "COUNT", count);
+      words.addIf(blocks, "BLOCK", Cursor.BLOCK_MS).add(Event.ALL_FIELDS);
+      words.addIf(hasErasures, "DELETIONS").addIf(isWhole, "WHOLE");
+      words.addIf(name != null, "READER", name);
+      Request request = session.request(words).pooled(!blocks).unless(this::isStopped);
+      try {
+        return Optional.of(request.by(blocks ? Time.NEVER : session.deadline()).send());
+      } catch (UnavailableException e) {
+        if (!isStopped()) {
+          if (!follows) {
+            throw e;
+          }
+          Session.LOG.warn("the projection of {} waits: {}", key, e.getMessage());
+          Time.sleep(Cursor.BLOCK_MS, Time.NEVER);
+        }
+        return Optional.empty();
+      }
+    }
+
+    private List<Batch<E>> newsOf(Reply page) {
+      var items = new ArrayList<Batch.Item<E>>();
+      for (Event<E> event : page.get("events").list(row -> new Event<>(row, key, codec, 0))) {
+        if (!event.stream().equals("$deletions")) {
+          items.add(event);
+        } else if (hasErasures && Eraser.ERASURES.contains(event.type())) {
+          items.addAll(erasuresIn(event));
+        }
+      }
+      checkpoint = page.get("checkpoint").text();
+      var batch =
+          new Batch<>(items, last.checkpoint(), checkpoint, page.get("has_more").number() == 0);
+      if (batch.position() == last.position() && batch.isCaughtUp() == last.isCaughtUp()) {
+        return List.of();
+      }
+      last = batch;
+      return List.of(batch);
+    }
+  }
+
+  private List<Batch.Erasure<E>> erasuresIn(Event<E> deletion) {
+    var erasures = new ArrayList<Batch.Erasure<E>>();
+    for (Object entry : (List<?>) deletion.metadata().asMap().get("streams")) {
+      var done = (Map<?, ?>) entry;
+      var stream = (String) done.get("stream");
+      long below = done.get("erased_below") instanceof Long number ? number : 0;
+      List<Long> versions =
+          done.get("erased") instanceof List<?> list
+              ? list.stream().map(Long.class::cast).toList()
+              : List.of();
+      if ((below > 0 || !versions.isEmpty()) && mayHave(stream)) {
+        erasures.add(new Batch.Erasure<>(stream, below, versions, deletion.position()));
+      }
+    }
+    return erasures;
+  }
+
+  /** Nothing tells the type or the tags that an erased event had, but its category is known. */
+  private boolean mayHave(String stream) {
+    String named = "$ce-" + Keys.bareName(stream);
+    return !key.startsWith("$ce-") || named.startsWith(key + "-") || named.startsWith(key + ":");
+  }
+}

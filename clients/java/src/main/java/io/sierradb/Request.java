@@ -1,0 +1,185 @@
+package io.sierradb;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.BooleanSupplier;
+
+/** Commands that are sent, to whichever node, until their outcome is known. */
+final class Request {
+  private static final long PAUSE_MS_MIN = 10;
+  private static final long PAUSE_MS_MAX = 500;
+  // No retry begins after a deadline. A try that is under way gets this share of the timeout more,
+  // to learn its outcome.
+  private static final long GRACE_PERCENT = 5;
+  private static final long GRACE_MS_MAX = 1000;
+  // A request whose tries have no deadline waits at least so long for a connection.
+  private static final long QUEUE_MS_MIN = 5000;
+
+  private final Session session;
+  private final Router router;
+  private final List<Words> commands;
+  private final List<Node> untrusted = new ArrayList<>();
+  private String stream;
+  private boolean writes;
+  private boolean isPooled = true;
+  private boolean isRaw;
+  private BooleanSupplier isStopped = () -> false;
+  private long deadline;
+  private long until = Time.NEVER;
+  private Node node;
+  private boolean hasLostReply;
+
+  Request(Session session, List<Words> commands) {
+    this.session = session;
+    this.commands = commands;
+    router = session.router;
+    deadline = session.deadline();
+  }
+
+  /** Selects the leader. */
+  Request about(String stream) {
+    this.stream = stream;
+    return this;
+  }
+
+  Request writes(boolean writes) {
+    this.writes = writes;
+    return this;
+  }
+
+  /**
+   * A deadline also ends a try that is under way. With NEVER, the timeout ends only the retries.
+   */
+  Request by(long time) {
+    if (time != Time.NEVER && session.timeoutMs > 0) {
+      deadline = time;
+      until = time + Math.min(session.timeoutMs * GRACE_PERCENT / 100, GRACE_MS_MAX);
+    }
+    return this;
+  }
+
+  /** A request that blocks, or renews a lease, takes none of a node's places. */
+  Request pooled(boolean isPooled) {
+    this.isPooled = isPooled;
+    return this;
+  }
+
+  /** The application has written the commands, so an unknown one is no sign of an older server. */
+  Request raw() {
+    isRaw = true;
+    return this;
+  }
+
+  /** Ends the retries, but no try that is under way. */
+  Request unless(BooleanSupplier isStopped) {
+    this.isStopped = isStopped;
+    return this;
+  }
+
+  /** A copy of it is unanswered, and may still arrive. */
+  boolean hasLostReply() {
+    return hasLostReply;
+  }
+
+  Reply send() {
+    return new Reply(sendAll().get(0));
+  }
+
+  List<Object> sendAll() {
+    for (long pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
+      try {
+        return tryOnce();
+      } catch (Failure failure) {
+        hasLostReply |= failure.mayBeDone();
+        RefusedException refusal = throwUnlessTemporary(failure);
+        router.onFailure(node);
+        Time.sleep(ThreadLocalRandom.current().nextLong(pauseMs / 2, pauseMs), deadline);
+        if (Time.now() >= deadline || Time.isInterrupted() || isStopped.getAsBoolean()) {
+          throw giveUp(refusal);
+        }
+      }
+    }
+  }
+
+  private List<Object> tryOnce() throws Failure {
+    takePlace();
+    long begun = System.nanoTime();
+    String error = null;
+    try {
+      if (Time.now() >= until || Time.isInterrupted()) {
+        throw new Failure("CONNECTION", "no time was left", false);
+      }
+      return node.send(commands, until);
+    } catch (Failure failure) {
+      error = failure.code;
+      throw failure;
+    } finally {
+      if (isPooled) {
+        node.places.release();
+      }
+      report(Duration.ofNanos(System.nanoTime() - begun), error);
+    }
+  }
+
+  private void takePlace() throws Failure {
+    node = router.choose(stream, until);
+    while (isPooled && !node.places.tryAcquire()) {
+      Node awaited = node;
+      long end = until < Time.NEVER ? deadline : Math.max(deadline, Time.now() + QUEUE_MS_MIN);
+      if (!awaited.places.acquire(() -> end)) {
+        throw new Failure("CONNECTION", "all of maxConnections are in use", false);
+      }
+      node = router.choose(stream, until); // the calls before it may have found that node silent
+      if (node == awaited) {
+        return;
+      }
+      awaited.places.release();
+    }
+  }
+
+  /** An exception of the hook must not hide that the request is stored. */
+  private void report(Duration time, String error) {
+    try {
+      session.hooks.onRequest(commands.get(0).name(), node.address, time, error);
+    } catch (RuntimeException e) {
+      Session.LOG.error("the hook onRequest has failed", e);
+    }
+  }
+
+  private RefusedException throwUnlessTemporary(Failure failure) {
+    RefusedException refusal = failure.asRefusal(node);
+    boolean isTemporary = failure.isTemporary();
+    if (failure.isOfOlderServer() && !isRaw) {
+      String text = "this needs SierraDB 0.5.0 on all nodes: " + refusal.text();
+      refusal = new RefusedException("UPGRADE", text, node.address);
+      isTemporary = isInDoubt();
+    } else if (failure.code.equals("TLS")) {
+      untrusted.add(node); // a single node's certificate may have expired
+      isTemporary = !untrusted.containsAll(router.listed);
+    }
+    if (isTemporary) {
+      return refusal;
+    }
+    throw isInDoubt() && !failure.isFinal() ? giveUp(refusal) : refusal;
+  }
+
+  private boolean isInDoubt() {
+    return writes && hasLostReply;
+  }
+
+  private SierraException giveUp(RefusedException refusal) {
+    String last =
+        Time.isInterrupted()
+            ? "The thread was interrupted"
+            : "The last error, from " + refusal.address() + ": " + refusal.text();
+    if (isInDoubt()) {
+      return new UnknownOutcomeException(
+          "The request may have taken effect. " + last, refusal, null);
+    }
+    Time.throwIfInterrupted();
+    return new UnavailableException(
+        "SierraDB was unavailable for " + session.timeoutMs + " ms. " + last, refusal);
+  }
+}

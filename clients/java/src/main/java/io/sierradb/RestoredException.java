@@ -1,0 +1,15 @@
+package io.sierradb;
+
+/** The store was restored or replaced, and lacks events that the projection has seen. */
+public final class RestoredException extends RefusedException {
+  private static final long serialVersionUID = 1;
+
+  RestoredException(String text, String address) {
+    super("RESTORED", text, address);
+  }
+
+  /** Rebuild the read model from a state at or before this position. 0 is the start. */
+  public long position() {
+    return Long.parseLong(text().split(" ")[0]);
+  }
+}

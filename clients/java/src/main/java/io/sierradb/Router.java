@@ -1,0 +1,153 @@
+package io.sierradb;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+
+/**
+ * Chooses the node for a request: a listed one, or its bucket's leader. Any node is correct, so
+ * threads may race here.
+ *
+ * <p>A leader's announced address may lead elsewhere from here, even to another store. So a node is
+ * used as a leader only after it has named the boot id that the listed nodes have for that leader.
+ */
+final class Router {
+  private static final long TABLE_MS = 5000;
+  private static final long AVOID_MS_MIN = 5000;
+  private static final long AVOID_MS_MAX = 600_000;
+
+  /** The reply to ELEADER. It is empty if the node doesn't tell. */
+  private record Table(long partitions, List<Reply> leaders, List<Long> boots, long ownBoot) {
+    static Table of(Reply reply) {
+      Reply boots = reply.get("boots");
+      return new Table(
+          reply.get("partitions").number(),
+          reply.get("leaders").list(),
+          boots.list(Reply::number),
+          boots.at((int) reply.get("node").number()).number());
+    }
+
+    boolean has(long boot) {
+      return boot != 0 && boots.contains(boot);
+    }
+  }
+
+  private record Avoidance(long until, long ms) {}
+
+  final List<Node> listed;
+  volatile Node current;
+  private final boolean routes;
+  private final Map<String, Node> announced = new ConcurrentHashMap<>();
+  private final Map<Long, Node> byBoot = new ConcurrentHashMap<>();
+  private final Map<Node, Avoidance> avoided = new ConcurrentHashMap<>();
+  private volatile Table table = Table.of(Reply.NULL);
+  private volatile long tableUntil;
+  private volatile boolean isClosed;
+
+  Router(ClientBuilder options) {
+    listed =
+        options.urls.stream()
+            .map(url -> new Node(Endpoint.parse(url, options), this::isClosed))
+            .toList();
+    current = listed.get(0);
+    routes = options.routes;
+  }
+
+  Node choose(String stream, long until) {
+    if (stream == null || !routes || stream.startsWith("$")) {
+      return current;
+    }
+    if (Time.now() >= tableUntil) {
+      tableUntil = Time.now() + TABLE_MS;
+      table = ask(current, until);
+    }
+    Table known = table;
+    if (known.boots.size() < 2) {
+      return current;
+    }
+    Reply leader =
+        known.leaders.get(Keys.partitionOf(stream, known.partitions) % known.leaders.size());
+    long boot =
+        leader
+            .get("node")
+            .optional()
+            .map(index -> known.boots.get((int) index.number()))
+            .orElse(0L);
+    if (boot != 0 && !byBoot.containsKey(boot)) {
+      search(known, leader, boot, until);
+    }
+    return byBoot.getOrDefault(boot, current);
+  }
+
+  /** Sends the next request to another node, unless the failure is the caller's interrupt. */
+  synchronized void onFailure(Node node) {
+    if (Time.isInterrupted()) {
+      return;
+    }
+    if (node == current) {
+      current = listed.get((listed.indexOf(node) + 1) % listed.size());
+    }
+    byBoot.values().removeIf(node::equals);
+    avoid(node);
+  }
+
+  boolean isClosed() {
+    return isClosed;
+  }
+
+  void close() {
+    isClosed = true;
+    listed.forEach(Node::closeIdle);
+    announced.values().forEach(Node::closeIdle);
+  }
+
+  /** Returns false if the node is avoided already. */
+  private synchronized boolean avoid(Node node) {
+    Avoidance last = avoided.getOrDefault(node, new Avoidance(0, 0));
+    if (Time.now() < last.until) {
+      return false;
+    }
+    long ms = Math.min(Math.max(2 * last.ms, AVOID_MS_MIN), AVOID_MS_MAX);
+    avoided.put(node, new Avoidance(Time.now() + ms, ms));
+    return true;
+  }
+
+  private void search(Table known, Reply leader, long boot, long until) {
+    var candidates = new ArrayList<>(listed);
+    Endpoint place =
+        current.endpoint.at(leader.get("host").text(), (int) leader.get("port").number());
+    if (!place.host().isEmpty() && place.port() != 0) {
+      candidates.add(
+          announced.computeIfAbsent(place.toString(), address -> new Node(place, this::isClosed)));
+    }
+    byBoot.keySet().retainAll(known.boots);
+    for (Node node : candidates) {
+      if (byBoot.containsKey(boot) || Time.isInterrupted()) {
+        return;
+      }
+      // It is avoided while it is asked, so that other threads don't wait for it as well.
+      if (!byBoot.containsValue(node) && avoid(node) && known.has(ask(node, until).ownBoot)) {
+        avoided.remove(node);
+      }
+    }
+  }
+
+  /** Takes half of the time at most: a silent node must leave some for the request itself. */
+  private Table ask(Node node, long until) {
+    try {
+      Table told =
+          Table.of(
+              new Reply(node.send(List.of(new Words("ELEADER")), (Time.now() + until) / 2).get(0)));
+      if ((listed.contains(node) ? told : table).has(told.ownBoot)) {
+        byBoot.put(told.ownBoot, node);
+      }
+      return told;
+    } catch (Failure e) {
+      if (e.code.equals("CONNECTION")) {
+        onFailure(node);
+      }
+      return Table.of(Reply.NULL);
+    }
+  }
+}

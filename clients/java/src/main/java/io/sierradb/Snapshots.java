@@ -1,0 +1,25 @@
+package io.sierradb;
+
+import java.util.function.Function;
+
+/**
+ * How a fold's state is cached. The state needs {@code equals}, as a record has.
+ *
+ * @param schema a number or a name, which must change whenever the state or its fold changes
+ * @param every after how many events a snapshot is stored
+ * @param dump turns the state into JSON
+ */
+public record Snapshots<S>(
+    Object schema, int every, Function<S, byte[]> dump, Function<byte[], S> load) {
+  public Snapshots {
+    Checks.atLeast(1, "every", every);
+    schema =
+        schema instanceof Integer || schema instanceof Long
+            ? (Object) ((Number) schema).longValue()
+            : schema.toString();
+  }
+
+  public Snapshots<S> every(int events) {
+    return new Snapshots<>(schema, events, dump, load);
+  }
+}

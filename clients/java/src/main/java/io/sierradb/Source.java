@@ -1,0 +1,29 @@
+package io.sierradb;
+
+/** What is read: a stream, an ordered key such as {@code $all}, or a query on a key. */
+record Source(String key, Query query) {
+  static Source of(String key) {
+    return new Source(key, null);
+  }
+
+  static Source of(Query query) {
+    return new Source(query.key(), query);
+  }
+
+  boolean isQuery() {
+    return query != null;
+  }
+
+  boolean isStream() {
+    return query == null && !key.startsWith("$");
+  }
+
+  boolean isOrdered() {
+    return query == null && key.matches("(?s)\\$(all|(ce|et|tag)-.*)");
+  }
+
+  @Override
+  public String toString() {
+    return isQuery() ? query.toString() : key;
+  }
+}

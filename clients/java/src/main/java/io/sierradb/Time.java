@@ -1,0 +1,45 @@
+package io.sierradb;
+
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
+
+/** Monotonic milliseconds. An interrupt ends any wait, and stays set for the caller to see. */
+final class Time {
+  static final long NEVER = Long.MAX_VALUE / 2;
+  private static final long ORIGIN = System.nanoTime();
+
+  private Time() {}
+
+  static long now() {
+    return (System.nanoTime() - ORIGIN) / 1_000_000;
+  }
+
+  /** May wake early. Returns false without waiting at that time, or after an interrupt. */
+  static boolean parkUntil(long until) {
+    long left = until - now();
+    if (left <= 0 || isInterrupted()) {
+      return false;
+    }
+    LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(left));
+    return true;
+  }
+
+  static void sleep(long ms, long deadline) {
+    try {
+      Thread.sleep(Math.max(Math.min(ms, deadline - now()), 0));
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+    }
+  }
+
+  static boolean isInterrupted() {
+    return Thread.currentThread().isInterrupted();
+  }
+
+  static void throwIfInterrupted() {
+    if (isInterrupted()) {
+      throw new CancellationException("the thread was interrupted");
+    }
+  }
+}

@@ -1,0 +1,48 @@
+package io.sierradb;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.net.Socket;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.GeneralSecurityException;
+import java.security.KeyStore;
+import java.security.cert.CertificateException;
+import java.security.cert.CertificateFactory;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLParameters;
+import javax.net.ssl.SSLSocket;
+import javax.net.ssl.TrustManagerFactory;
+
+/** Whom a connection trusts: the certificates in a PEM file, or else a context, or else the JVM. */
+record Tls(SSLContext context, String caFile) {
+  Socket handshake(Socket plain, String host, int port)
+      throws IOException, GeneralSecurityException {
+    SSLContext chosen =
+        caFile != null ? readCaFile() : context != null ? context : SSLContext.getDefault();
+    var socket = (SSLSocket) chosen.getSocketFactory().createSocket(plain, host, port, false);
+    SSLParameters parameters = socket.getSSLParameters();
+    parameters.setEndpointIdentificationAlgorithm("HTTPS");
+    socket.setSSLParameters(parameters);
+    socket.startHandshake();
+    return socket;
+  }
+
+  /** The file is read for each connection, so a renewed one counts. */
+  private SSLContext readCaFile() throws GeneralSecurityException {
+    var trusted = KeyStore.getInstance(KeyStore.getDefaultType());
+    try (InputStream file = Files.newInputStream(Path.of(caFile))) {
+      trusted.load(null, null);
+      for (var certificate : CertificateFactory.getInstance("X.509").generateCertificates(file)) {
+        trusted.setCertificateEntry("ca" + trusted.size(), certificate);
+      }
+    } catch (IOException e) {
+      throw new CertificateException(e);
+    }
+    var factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+    factory.init(trusted);
+    var made = SSLContext.getInstance("TLS");
+    made.init(null, factory.getTrustManagers(), null);
+    return made;
+  }
+}

@@ -1,0 +1,10 @@
+package io.sierradb;
+
+/** No node could serve the request before the deadline. Nothing was stored, so try again later. */
+public final class UnavailableException extends SierraException {
+  private static final long serialVersionUID = 1;
+
+  UnavailableException(String message, Throwable cause) {
+    super(message, cause);
+  }
+}

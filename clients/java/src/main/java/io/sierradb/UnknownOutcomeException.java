@@ -1,0 +1,20 @@
+package io.sierradb;
+
+import java.util.Optional;
+
+/** The request may have taken effect. Repeat it with the same key or command id. */
+public final class UnknownOutcomeException extends SierraException {
+  private static final long serialVersionUID = 1;
+
+  private final transient AppendOptions retry;
+
+  UnknownOutcomeException(String message, Throwable cause, AppendOptions retry) {
+    super(message, cause);
+    this.retry = retry;
+  }
+
+  /** Returns the options that repeat an append, with its key and the metadata from hooks. */
+  public Optional<AppendOptions> retry() {
+    return Optional.ofNullable(retry);
+  }
+}

@@ -1,0 +1,131 @@
+package io.sierradb;
+
+import io.sierradb.Loader.Read;
+import java.util.ArrayList;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReentrantLock;
+
+/** What a decision reads through. Its events are appended only if none of that has changed. */
+public final class View<E> {
+  // The erasures of a query with more streams are guarded by its partition key as a whole.
+  private static final int GUARDED_STREAMS_MAX = 1000;
+
+  private final Loader<E> loader;
+  // Reads from several threads must lose no guard.
+  private final Lock lock = new ReentrantLock();
+  private final Map<String, Long> versions = new LinkedHashMap<>();
+  private final Map<String, String> tokens = new LinkedHashMap<>();
+  private final List<Guard> conditions = new ArrayList<>();
+
+  View(Loader<E> loader) {
+    this.loader = loader;
+  }
+
+  public List<Event<E>> read(String stream) {
+    return List.copyOf(load(Source.of(stream), Cursor.START).events());
+  }
+
+  /** Throws a {@link MissingEventsException} if the stream doesn't go on from that version. */
+  public List<Event<E>> read(String stream, long afterVersion) {
+    // The event of that version is read too. Unless it was trimmed, it must be there.
+    Read<E> read = load(Source.of(stream), Checks.atLeast(0, "a version", afterVersion) - 1);
+    long first = read.events().isEmpty() ? Guard.EMPTY : read.events().get(0).version();
+    if (first != afterVersion && !(first == afterVersion + 1 && read.isTrimmed())) {
+      throw new MissingEventsException(
+          stream + " has no version " + afterVersion + ": read all of it, or after a newer one");
+    }
+    return List.copyOf((first == afterVersion ? read.withoutFirstEvent() : read).events());
+  }
+
+  public List<Event<E>> read(Query query) {
+    return read(query, 0);
+  }
+
+  public List<Event<E>> read(Query query, long afterPosition) {
+    return List.copyOf(load(Source.of(query), afterPosition).events());
+  }
+
+  /** Throws a {@link MissingEventsException} if the stream is trimmed. */
+  public <S> S fold(String stream, Fold<S, E> fold) {
+    return fold.apply(fold.initial().get(), whole(stream, load(Source.of(stream), Cursor.START)));
+  }
+
+  /** Begins at the newest snapshot that still holds, and stores a new one if that is due. */
+  public <S> S fold(String stream, Fold<S, E> fold, Snapshots<S> snapshots) {
+    var source = Source.of(stream);
+    Optional<SnapshotCache<S, E>> cache = loader.cacheOf(stream, snapshots);
+    var start =
+        cache
+            .flatMap(found -> found.resume(version -> load(source, version - 1)))
+            .orElseGet(
+                () -> new SnapshotCache.Start<>(fold.initial().get(), load(source, Cursor.START)));
+    S state = fold.apply(start.state(), whole(stream, start.rest()));
+    cache.ifPresent(found -> found.offer(state, start.rest()));
+    return state;
+  }
+
+  /** A query has no snapshots, since an erasure wouldn't find them. */
+  public <S> S fold(Query query, Fold<S, E> fold) {
+    return fold.apply(fold.initial().get(), read(query));
+  }
+
+  List<Guard> guards() {
+    var guards = new ArrayList<Guard>();
+    versions.forEach((stream, version) -> guards.add(Guard.expect(stream, version)));
+    tokens.forEach((stream, token) -> guards.add(Guard.intact(stream, token)));
+    guards.addAll(conditions);
+    return guards;
+  }
+
+  private List<Event<E>> whole(String stream, Read<E> read) {
+    if (read.isTrimmed()) {
+      throw new MissingEventsException(
+          stream + " is trimmed, so its state can't be folded from its events");
+    }
+    return read.events();
+  }
+
+  private Read<E> load(Source source, long after) {
+    if (!source.isStream() && !source.isQuery()) {
+      throw new IllegalArgumentException(
+          "no append can be conditional on " + source + ": read a stream or a query");
+    }
+    lock.lock();
+    try {
+      Read<E> read = loader.load(source, after);
+      if (source.isQuery()) {
+        guardQuery(source.query(), read);
+      } else {
+        guardStream(source.key(), after, read);
+      }
+      return read;
+    } finally {
+      lock.unlock();
+    }
+  }
+
+  private void guardStream(String stream, long after, Read<E> read) {
+    // Without events, it ends at or before `after`, although its state may be of a later moment.
+    long end = Math.min(read.state().get("last").numberOr(Guard.EMPTY), after);
+    // If two reads of a stream differ, the older one makes the commit fail.
+    versions.merge(stream, read.lastEvent().map(Event::version).orElse(end), Math::min);
+    tokens.merge(stream, read.token(), View::older);
+  }
+
+  private void guardQuery(Query query, Read<E> read) {
+    List<String> streams = read.events().stream().map(Event::stream).distinct().toList();
+    boolean isWide = streams.size() + tokens.size() > GUARDED_STREAMS_MAX;
+    conditions.add(Guard.unless(query, read.last(), isWide ? read.token() : null));
+    if (!isWide) {
+      streams.forEach(stream -> tokens.merge(stream, read.token(), View::older));
+    }
+  }
+
+  private static String older(String token, String other) {
+    return Reply.leadingNumber(other) < Reply.leadingNumber(token) ? other : token;
+  }
+}

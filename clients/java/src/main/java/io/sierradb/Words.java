@@ -1,0 +1,45 @@
+package io.sierradb;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.stream.Stream;
+
+/** A command, or a part of one. Lists and other parts are spliced in. */
+final class Words {
+  final List<byte[]> bytes = new ArrayList<>();
+
+  Words(Object... words) {
+    add(words);
+  }
+
+  Words add(Object... words) {
+    for (Object word : words) {
+      if (word instanceof String text) {
+        bytes.add(text.getBytes(UTF_8));
+      } else if (word instanceof byte[] raw) {
+        bytes.add(raw);
+      } else if (word instanceof Words part) {
+        bytes.addAll(part.bytes);
+      } else if (word instanceof List<?> list) {
+        add(list.toArray());
+      } else {
+        add(word.toString());
+      }
+    }
+    return this;
+  }
+
+  Words addIf(boolean condition, Object... words) {
+    return condition ? add(words) : this;
+  }
+
+  String name() {
+    return new String(bytes.get(0), UTF_8);
+  }
+
+  Stream<String> texts() {
+    return bytes.stream().map(word -> new String(word, UTF_8));
+  }
+}

@@ -1,0 +1,109 @@
+package io.sierradb.testing;
+
+import io.sierradb.Client;
+import io.sierradb.Codec;
+import io.sierradb.RefusedException;
+import io.sierradb.UnavailableException;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+
+/**
+ * An empty node with one bucket, which allows erasure. Its program is the system property {@code
+ * sierradb.program}, or else {@code sierradb} in the PATH.
+ */
+public final class TemporaryNode implements AutoCloseable {
+  private static final Duration START_MAX = Duration.ofMinutes(2);
+  private static final Map<String, ?> DEFAULTS =
+      Map.of(
+          "bucket.count",
+          1,
+          "deletion.streams",
+          "*",
+          "segment.size_bytes",
+          8 << 20,
+          "http.address",
+          "");
+  // Its standard input ends with the JVM, however that ends.
+  private static final String KEEPER =
+      """
+      trap '' HUP INT; exec 3<&0
+      "$1" --dir "$2/data" --client-address "$3" >"$2/log" 2>&1 & node=$!
+      (read -r _ <&3; kill $node) 2>/dev/null &
+      wait $node; touch "$2/ended"; wait; rm -r "$2"
+      """;
+
+  private final Process keeper;
+  private final String url;
+
+  private TemporaryNode(Process keeper, String url) {
+    this.keeper = keeper;
+    this.url = url;
+  }
+
+  /** Takes configuration keys, such as {@code deletion.within_ms}. */
+  public static TemporaryNode start(Map<String, ?> settings)
+      throws IOException, InterruptedException {
+    String address;
+    try (var free = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"))) {
+      address = "127.0.0.1:" + free.getLocalPort();
+    }
+    Path folder = Files.createTempDirectory("sierradb-");
+    String program = System.getProperty("sierradb.program", "sierradb");
+    var builder =
+        new ProcessBuilder("/bin/sh", "-c", KEEPER, "keeper", program, folder.toString(), address);
+    Map<String, String> variables = builder.environment();
+    variables.keySet().removeIf(name -> name.startsWith("SIERRADB_"));
+    for (Map<String, ?> layer : List.of(DEFAULTS, settings)) {
+      layer.forEach(
+          (key, value) ->
+              variables.put(
+                  "SIERRADB_" + key.replace('.', '_').toUpperCase(Locale.ROOT), value.toString()));
+    }
+    var node = new TemporaryNode(builder.start(), "redis://" + address);
+    try {
+      node.awaitStart(folder);
+      return node;
+    } catch (IOException | InterruptedException | RuntimeException e) {
+      node.close();
+      throw e;
+    }
+  }
+
+  public String url() {
+    return url;
+  }
+
+  /** Also removes its data. The end of the JVM does both, too. */
+  @Override
+  public void close() throws IOException {
+    keeper.getOutputStream().close();
+    keeper.onExit().join();
+  }
+
+  private void awaitStart(Path folder) throws IOException, InterruptedException {
+    long begun = System.nanoTime();
+    try (var db = Client.builder(url).build(Codec.RAW)) {
+      while (System.nanoTime() - begun < START_MAX.toNanos()
+          && !Files.exists(folder.resolve("ended"))) {
+        try {
+          db.ping();
+          return;
+        } catch (RefusedException e) {
+          return; // the settings ask for a login
+        } catch (UnavailableException e) {
+          Thread.sleep(10);
+        }
+      }
+    }
+    throw new IOException(
+        "The node didn't start. Check sierradb.program and the settings: "
+            + Files.readString(folder.resolve("log")));
+  }
+}
