@@ -6,7 +6,7 @@ import uuid
 from urllib.parse import urlsplit
 
 import pytest
-from driver import DRIVERS, Driver, RemoteClient
+from driver import TESTED, Driver, RemoteClient
 from store import Store
 from support.node import first_port
 from support.proxy import Proxy
@@ -15,6 +15,7 @@ from support.timing import DEADLINE_S
 
 def pytest_addoption(parser):
     parser.addoption("--nodes", type=int, default=1, help="how many nodes the shared store has")
+    parser.addoption("--tls", action="store_true", help="the conformance suite uses TLS")
 
 
 def pytest_collection_modifyitems(items):
@@ -24,15 +25,17 @@ def pytest_collection_modifyitems(items):
 
 @pytest.fixture(scope="session")
 def store(request, tmp_path_factory):
-    with Store(tmp_path_factory.mktemp("store"), request.config.getoption("nodes"), first_port(9140)) as made:
+    option = request.config.option
+    with Store(tmp_path_factory.mktemp("store"), option.nodes, first_port(9140), option.tls) as made:
         made.start()
         yield made
 
 
 @pytest.fixture
-def own_store(tmp_path_factory):
+def own_store(request, tmp_path_factory):
     """own_store(node_count), for a test that kills nodes."""
-    return lambda node_count: Store(tmp_path_factory.mktemp("store"), node_count, first_port(9140) + 50)
+    return lambda node_count, tls=request.config.option.tls: \
+        Store(tmp_path_factory.mktemp("store"), node_count, first_port(9140) + 50, tls)
 
 
 @pytest.fixture
@@ -66,7 +69,7 @@ def drivers():
         driver.end()
 
 
-@pytest.fixture(params=[pytest.param(name, marks=[pytest.mark.slow] * (name == "asyncio")) for name in DRIVERS])
+@pytest.fixture(params=[pytest.param(name, marks=[pytest.mark.slow] * (name == "asyncio")) for name in TESTED])
 def library(request, drivers):
     """Makes a client. test_python*.py replace it by Python's clients in their own process."""
     return functools.partial(RemoteClient, drivers(request.param))
@@ -99,5 +102,5 @@ def name():
 def lossy(store):
     """A proxy, and the URL that leads through it."""
     node = store.nodes[0]
-    with Proxy(node.port, target_host=node.listen) as proxy:
-        yield proxy, f"redis://shop:password@127.0.0.1:{proxy.port}"
+    with Proxy(node.port, target_host=node.listen, certificate=store.certificate) as proxy:
+        yield proxy, store.url("127.0.0.1", proxy.port)

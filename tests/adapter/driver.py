@@ -12,17 +12,31 @@ from pathlib import Path
 
 from driver_values import decode, decode_error, encode
 from sierradb import NewEvent, Park, RetryLater
+from support.node import ROOT
 from support.timing import DEADLINE_S
 
-# A new library adds the command of its driver.
-DRIVERS = {mode: [sys.executable, Path(__file__).with_name("driver_python.py"), mode]
-           for mode in ("blocking", "asyncio")}
+# `plants` names a changed copy.
+CLIENTS = Path(os.environ.get("SIERRADB_TEST_CLIENTS") or Path(ROOT, "clients"))
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
+        "-cp", ":".join(f"{CLIENTS}/java/target/{part}" for part in ("classes", "test-classes", "dependency/*"))]
+# A new library adds the command of its driver. tests/libraries/run builds those that aren't Python's.
+DRIVERS = {
+    **{mode: [sys.executable, Path(__file__).with_name("driver_python.py"), mode] for mode in ("blocking", "asyncio")},
+    "typescript": ["node", CLIENTS / "typescript/dist/test/driver.js"],
+    "java": [*JAVA, "io.sierradb.suite.Driver"],
+}
+TESTED = os.environ.get("SIERRADB_TEST_LIBRARIES", "blocking asyncio").split()
+
+
+def environment():
+    return os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
 
 
 class Driver:
     def __init__(self, name):
-        self.process = subprocess.Popen(DRIVERS[name], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
-                                        env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)})
+        self.name = name
+        self.process = subprocess.Popen(DRIVERS[name], stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8",
+                                        env=environment())
         self.inboxes, self.numbers, self.writing = {}, itertools.count(), threading.Lock()
         threading.Thread(target=self.listen, daemon=True).start()
 
@@ -30,6 +44,8 @@ class Driver:
         for text in self.process.stdout:
             line = json.loads(text, object_hook=decode)
             self.inboxes[line["id"]].put(line)
+        for inbox in list(self.inboxes.values()):
+            inbox.put({"error": "own", "message": "the driver has ended"})
 
     def say(self, id, **line):
         with self.writing:

@@ -1,11 +1,12 @@
-"""An application of the client library: transfers, enrolments, a read model and a worker. `shop.py ROLE PATH URL...`
-runs one of the last two, and prints a line whenever it has done something."""
+"""An application of the client library: transfers, enrolments, a read model and a worker.
+`shop.py LIBRARY ROLE PATH URL...` runs one of the last two, and prints a line whenever it has done something."""
 
 import sqlite3
 import sys
 from datetime import timedelta
 
-from sierradb import Client, Erasure, Group, NewEvent, Query
+from driver import Driver, RemoteClient
+from sierradb import Erasure, Group, NewEvent, Query
 
 PLACES = 3
 SCHOOL = "*{school}"
@@ -78,5 +79,5 @@ def welcome(view, event):
 WELCOME = Group("$et-Moved", "welcome", **QUICK)
 
 if __name__ == "__main__":
-    client = Client(*sys.argv[3:], timeout=120)
-    project(client, sys.argv[2], True) if sys.argv[1] == "project" else client.work(WELCOME, welcome)
+    client = RemoteClient(Driver(sys.argv[1]), *sys.argv[4:], timeout=120)
+    project(client, sys.argv[3], True) if sys.argv[2] == "project" else client.work(WELCOME, welcome)

@@ -5,6 +5,7 @@ import uuid
 from pathlib import Path
 
 from sierradb.keys import NAMESPACE
+from support.certificate import Certificate
 from support.loopback import LoopbackCluster, Ports
 from support.node import ROOT, Node, port_free
 
@@ -31,13 +32,13 @@ def shop_lines():
     added = " ".join(pattern for pattern in re.findall(r"`(\S*~\S+)`", guide)
                      if not re.search("partition|command", pattern))
     own = "~*t" + "[0-9a-f]" * 12 + "* ~*{school} ~? ~s-* ~account-* ~person-* ~order-* ~routed-* ~$ce-* ~$et-* ~$tag-*"
-    commands = "+@all -@admin -@dangerous"
+    commands = re.search(r"the commands `(.*?)`", guide)[1]
     return (f"user shop on >password {own} {added} {commands}\n"
             f"user wide on >password ~* {commands}\nuser older on >password ~* {commands} -ecommit -eerase\n")
 
 
 class Store:
-    def __init__(self, folder, node_count, port):
+    def __init__(self, folder, node_count, port, tls=False):
         users = folder / "users"
         users.touch(0o600)
         users.write_text("".join(users_line(f"t{number}") for number in range(TENANTS))
@@ -46,6 +47,9 @@ class Store:
         config = {"partition.count": 256, "bucket.count": 2, "network.users_file": users, "deletion.streams": "*",
                   "network.password": LoopbackCluster.PASSWORD, "append.strict_versioning": True,
                   "deletion.rules": "snapshot-trimmed*=1 tracking-*=1"}
+        hosts = ",".join(f"IP:127.0.0.{last}" for last in (1, 11, 12, 13))
+        self.certificate = Certificate(folder / "tls", hosts) if tls else None
+        config |= self.certificate.config if tls else {}
         self.config = config
         self.tenants = (f"t{number}" for number in range(TENANTS))
         free = (each for each in range(port, port + 30) if port_free(each))
@@ -82,7 +86,11 @@ class Store:
 
     def urls(self, user="shop"):
         """For the client library."""
-        return [f"redis://{user}:password@{node.listen}:{node.port}" for node in self.nodes]
+        return [self.url(node.listen, node.port, user) for node in self.nodes]
+
+    def url(self, host, port, user="shop"):
+        place = f"{user}:password@{host}:{port}"
+        return f"rediss://{place}?ssl_ca_certs={self.certificate.cert}" if self.certificate else f"redis://{place}"
 
     def environment(self, application="Application"):
         """The variables of a new tenant. That application's partition is empty, so its notifications count from 1."""

@@ -129,6 +129,15 @@ def test_a_refusal_after_a_lost_reply_leaves_the_outcome_unknown(db, connect, lo
     assert db.append(NewEvent(name, "E"), key=raised.value.key) == [0]
 
 
+def test_a_failed_pipeline_leaves_no_watch(connect, name):
+    """9."""
+    db, other = connect(routes=False), connect()
+    with pytest.raises(RefusedError):
+        db.execute(["WATCH", name], ["ECLUSTER"])
+    other.append(NewEvent(name, "E"))
+    assert db.execute(["MULTI"], ["XADD", name, "IDMP", "", "k", "*", "event_name", "E"], ["EXEC"])[-1] == [b"1-1"]
+
+
 def test_the_first_of_two_reads_is_the_guard(db, name):
     def count(view):
         if not (events := view.read(name)):
@@ -273,7 +282,7 @@ def test_erased_content_is_gone_when_the_wait_ends(connect, own_store, request, 
 @pytest.mark.slow
 def test_tls(connect, own_store, tmp_path):
     certificate = Certificate(tmp_path)
-    with own_store(1) as store:
+    with own_store(1, tls=False) as store:
         store.nodes[0].config |= certificate.config
         store.nodes[0].start(wait=False)
         url = store.urls()[0].replace("redis://", "rediss://").replace("127.0.0.1", "localhost")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import shop
-from driver import DRIVERS, RemoteClient
+from driver import TESTED, RemoteClient
 from sierradb import ConflictError, NewEvent, Query, RefusedError, RestoredError, UnavailableError, UnknownOutcomeError
 from support.node import ROOT
 from support.timing import DEADLINE_S
@@ -235,6 +235,7 @@ def test_two_projectors_and_a_checkpoint_of_another_store(db, name):
     batches = list(db.project(key, "0", follow=False, whole_transactions=True))
     assert [len(batch.items) for batch in batches if batch.items] == [999, 2] and batches[-1].checkpoint >= end
     assert [batch.after for batch in batches] == ["0", *(batch.full_checkpoint for batch in batches[:-1])]
+    assert "@" in batches[-1].full_checkpoint
     with pytest.raises(RestoredError):
         list(db.project(key, f"{end}@1", follow=False))
 
@@ -245,16 +246,25 @@ def test_a_condition_on_another_key_is_refused(db, name):
         db.decide(lambda view: view.read(Query("school", tags=[name], match=[shop.SCHOOL])) or NewEvent(name, "E"))
 
 
-@pytest.mark.parametrize("second", DRIVERS)
+@pytest.mark.parametrize("second", sorted({"blocking", *TESTED}))
 def test_another_library_repeats(db, drivers, store, name, second):
     """29."""
     event = NewEvent(name, "E", b"x", due=datetime(datetime.now(UTC).year + 2, 1, 1, tzinfo=UTC))
     with contextlib.closing(RemoteClient(drivers(second), *store.urls(), timeout=DEADLINE_S)) as other:
         for id in "a:b/c (1)*ä", "x" * 65:
             assert [each.decide(lambda view: event, id, scope=name).is_repeat for each in (db, other)] == [False, True]
+            assert [each.decide(lambda view: NewEvent(f"{name}-2", "E"), id, scope=f"{name}-2").is_repeat
+                    for each in (other, db)] == [False, True]
             assert db.append(event, key=id, expected={f"{name}-other": None}) == other.append(event, key=id)
         assert [folded(db, name), folded(other, name)] == [("xxxx", 4), ("xxxx", 0)]
         assert {one.due for one in other.read(name)} == {event.due}
+        metadata = {"ä<\n": [1, 2**53, 0.5, None, True, {"😀": ""}], "nothing": None}
+        for number, (writer, reader) in enumerate([(db, other), (other, db)]):
+            stream = f"{name}-ä{number}"
+            writer.append(*[NewEvent(stream, "Ä", '"😀', metadata=metadata, tags=["ä"])] * 3)
+            assert [folded(writer, stream), folded(reader, stream)] == [('"😀' * 3, 3), ('"😀' * 3, 0)]
+            assert list(reader.read(stream)) == list(writer.read(stream))
+            assert json.dumps(next(reader.read(stream)).meta, sort_keys=True) == json.dumps(metadata, sort_keys=True)
 
 
 @pytest.mark.parametrize("vector", VECTORS["streams"], ids=lambda vector: vector["partition_key"])

@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import shop
+from driver import environment
 from sierradb import NewEvent, RestoredError, UnavailableError, UnknownOutcomeError
 from support.command_line import sierradb
 from support.node import wait_for
@@ -120,9 +121,10 @@ def test_a_projection_and_a_worker_are_killed_again_and_again(connect, nodes, tm
     for round_ in range(12):
         with contextlib.ExitStack() as stack:
             for role in "project", "work":
-                words = [sys.executable, shop.__file__, role, path, *nodes.urls()]
-                process = stack.enter_context(subprocess.Popen(words, stdout=subprocess.PIPE))
-                stack.callback(process.kill)
+                words = [sys.executable, shop.__file__, db.driver.name, role, path, *nodes.urls()]
+                process = stack.enter_context(subprocess.Popen(words, stdout=subprocess.PIPE, process_group=0,
+                                                               env=environment()))
+                stack.callback(os.killpg, process.pid, signal.SIGKILL)
                 while not select.select([process.stdout], [], [], 0.02)[0]:
                     db.append(NewEvent(f"person-{count % 5}", "Moved", f"street {count % 5}"))
                     count += 1

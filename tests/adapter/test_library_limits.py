@@ -84,12 +84,13 @@ def test_a_burst_waits_for_a_bounded_number_of_connections(connect, store, name)
     assert sorted(versions) == [[version] for version in range(1000)]
     listed = str(store.admin("CLIENT", "LIST"))
     assert 1 < listed.count(f"name={name}") <= 64 and "lib-name=sierradb-" in listed
+    assert listed.count("tls=1") > 1 or not store.certificate
 
 
 def test_waiting_calls_avoid_the_node_that_was_silent(connect, store, name):
     """15."""
     with broken_node("silent") as (url, accepted), ThreadPoolExecutor(20) as threads:
-        db = connect(f"{url}?socket_timeout=0.3", f"{store.urls()[0]}?socket_timeout={DEADLINE_S}", routes=False,
+        db = connect(f"{url}?socket_timeout=0.3", store.urls()[0], socket_timeout=DEADLINE_S, routes=False,
                      max_connections=2)
         assert len({version for [version] in threads.map(db.append, [NewEvent(name, "E")] * 20)}) == 20
         assert len(accepted) <= 2

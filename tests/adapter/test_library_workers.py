@@ -1,13 +1,13 @@
 """Which events a worker of the client library holds. The numbers are those of clients/SCENARIOS.md."""
 
-import asyncio
+import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 import pytest
-from sierradb import AsyncClient, Client, Group, NewEvent, Park, RetryLater
-from support.node import wait_for
+from sierradb import Client, Group, NewEvent, Park, RetryLater
+from support.node import freeze, wait_for
 from support.timing import DEADLINE_S
 
 HOUR, BRIEF = timedelta(hours=1), timedelta(seconds=0.3)
@@ -50,27 +50,11 @@ def test_a_handler_that_hangs_holds_only_its_own_event(db, other, name):
         job.result()
 
 
-@pytest.mark.parametrize("how", ["cancelled", "interrupted"])
-def test_a_worker_that_is_stopped_gives_its_events_back(store, other, monkeypatch, key, how):
+def test_a_worker_that_is_stopped_ends_its_event_and_gives_the_others_back(db, other, key):
     """17."""
-    monkeypatch.setattr("sierradb.working.GIVE_BACK_S", DEADLINE_S)
-    group, done = Group(key, "g", lease=HOUR, backoff=timedelta(milliseconds=1)), []
-
-    def interrupt(view, event):
-        raise KeyboardInterrupt
-
-    async def cancel(view, event):
-        asyncio.current_task().cancel()
-        await asyncio.Event().wait()
-
-    async def work():
-        async with AsyncClient(*store.urls()) as db:
-            await db.work(group, cancel)
-
-    with pytest.raises(asyncio.CancelledError if how == "cancelled" else KeyboardInterrupt):
-        asyncio.run(work()) if how == "cancelled" else other.work(group, interrupt)
-    assert [row[1::2] for row in other.execute(["XPENDING", key, "g", "-", "+", 9])[0]] == [[b"", 1]]
-    wait_for("all are handled", lambda: sorted(handle_all(other, group, done)) == JOBS)
+    group = Group(key, "g", lease=HOUR)
+    db.work(group, lambda view, event: db.abort_last_loop())
+    assert handle_all(other, group, []) == JOBS[1:] and reasons(other, key) == []
 
 
 def test_the_events_of_a_lost_reply_come_first(connect, other, lossy, name, key):
@@ -81,32 +65,29 @@ def test_the_events_of_a_lost_reply_come_first(connect, other, lossy, name, key)
 
 
 @pytest.mark.parametrize("fails", [False, True])
-def test_a_paused_worker_leaves_what_another_has_got(store, other, name, fails):
-    """18. Its handler blocks the event loop, and so its renewals."""
+def test_a_paused_worker_leaves_what_another_has_got(db, other, name, fails):
+    """18."""
     seen = []
 
-    def taken():
-        return len(other.execute(["XPENDING", name, "g", "-", "+", 9, "other"])[0])
-
     def take_expired():
-        other.execute(["XAUTOCLAIM", name, "g", "other", int(BRIEF.total_seconds() * 1000), 0])
-        return taken() == len(JOBS)
+        other.execute(["XAUTOCLAIM", name, "g", "other", int(BRIEF.total_seconds() * 1000), 0],
+                      ["XREADGROUP", "GROUP", "g", "other", "STREAMS", name, ">"])
+        return len(reasons(other, name, "other")) == len(JOBS)
 
-    async def pause(view, event):
+    def pause(view, event):
         seen.append(event.data)
-        if seen == [0]:
+        freeze(db.driver.process.pid)
+        try:
             wait_for("the lease has expired", take_expired, every=0.05)
             other.execute(["XGROUP", "CONFIG", name, "g", "LEASE", 3_600_000])
-        await view.read("s-nothing")  # the overdue renewal begins
+        finally:
+            db.driver.process.send_signal(signal.SIGCONT)
+        view.read("s-nothing")  # the overdue renewal begins
         if fails:
             raise ConnectionError("the provider is down")
 
-    async def work():
-        async with AsyncClient(*store.urls(), timeout=DEADLINE_S) as db:
-            await db.work(Group(name, "g", lease=BRIEF), pause, follow=False)
-
-    asyncio.run(work())
-    assert (seen, taken()) == ([0], len(JOBS))
+    db.work(Group(name, "g", lease=BRIEF), pause, follow=False)
+    assert (seen, len(reasons(other, name, "other"))) == ([0], len(JOBS))
 
 
 @pytest.mark.parametrize("source", ["{}-1", "$ce-{}"])

@@ -165,6 +165,34 @@ def test_a_forked_process_does_not_wait_for_its_parent_s_calls(lossy, name):
     assert (db.append(NewEvent(name, "E")), statuses) == ([0], [0])
 
 
+@pytest.mark.parametrize("prefix", ["", "$et-"])
+@pytest.mark.parametrize("how", ["cancelled", "interrupted"])
+def test_a_worker_that_is_interrupted_gives_its_events_back(store, monkeypatch, name, prefix, how):
+    """17."""
+    monkeypatch.setattr("sierradb.working.GIVE_BACK_S", DEADLINE_S)
+    key, other = prefix + name, Client(*store.urls(), timeout=DEADLINE_S)
+    other.append(*(NewEvent(name, name, number) for number in range(5)))
+    group, done = Group(key, "g", lease=timedelta(hours=1), backoff=timedelta(milliseconds=1)), []
+
+    def interrupt(view, event):
+        raise KeyboardInterrupt
+
+    async def cancel(view, event):
+        asyncio.current_task().cancel()
+        await asyncio.Event().wait()
+
+    async def work():
+        async with AsyncClient(*store.urls()) as db:
+            await db.work(group, cancel)
+
+    with pytest.raises(asyncio.CancelledError if how == "cancelled" else KeyboardInterrupt):
+        asyncio.run(work()) if how == "cancelled" else other.work(group, interrupt)
+    assert [row[1::2] for row in other.execute(["XPENDING", key, "g", "-", "+", 9])[0]] == [[b"", 1]]
+    wait_for("all are handled", lambda: other.work(group, lambda view, event: done.append(event.data), follow=False)
+             or sorted(done) == list(range(5)))
+    other.close()
+
+
 def test_one_client_serves_several_event_loops(store, name):
     db = AsyncClient(*store.urls(), timeout=DEADLINE_S)
     assert [asyncio.run(db.append(NewEvent(name, "E"))) for _ in range(3)] == [[0], [1], [2]]

@@ -11,14 +11,15 @@ from support.resp import Client
 class Certificate:
     """The files of a certificate and its key, made as docs/operate/security.md says."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, hosts: str = "DNS:localhost") -> None:
+        self.hosts = hosts
         folder.mkdir(exist_ok=True)
         self.cert, self.key = folder / "server.crt", folder / "server.key"
         self.renew()
 
     def make(self, cert: Path, key: Path, days: int) -> None:
         subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-                        "-days", str(days), "-subj", "/CN=sierradb", "-addext", "subjectAltName=DNS:localhost",
+                        "-days", str(days), "-subj", "/CN=sierradb", "-addext", f"subjectAltName={self.hosts}",
                         "-addext", "keyUsage=critical,digitalSignature,keyCertSign", "-keyout", key, "-out", cert],
                        check=True, capture_output=True)
 
@@ -34,6 +35,11 @@ class Certificate:
 
     def context(self) -> ssl.SSLContext:
         return ssl.create_default_context(cafile=str(self.cert))
+
+    def server_context(self) -> ssl.SSLContext:
+        context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+        context.load_cert_chain(self.cert, self.key)
+        return context
 
 
 class Secure(Client):

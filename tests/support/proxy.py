@@ -15,7 +15,8 @@ class Proxy:
     """`commands` has the name of each command that was sent. To lose a reply, it lets the node execute the request, and
     then breaks the connection."""
 
-    def __init__(self, target_port, port=0, target_host="127.0.0.1"):
+    def __init__(self, target_port, port=0, target_host="127.0.0.1", certificate=None):
+        self.tls = certificate and certificate.server_context()  # towards the clients
         self.target = target_host, target_port
         self.listener = socket.create_server(("127.0.0.1", port))
         self.port = self.listener.getsockname()[1]
@@ -37,7 +38,9 @@ class Proxy:
                 threading.Thread(target=self.serve, args=(self.listener.accept()[0],), daemon=True).start()
 
     def serve(self, near):
-        with near, contextlib.suppress(OSError, EOFError), socket.create_connection(self.target) as far:
+        with contextlib.suppress(OSError, EOFError), \
+                (self.tls.wrap_socket(near, server_side=True) if self.tls else near) as near, \
+                socket.create_connection(self.target) as far:
             for sock in near, far:
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             requests, replies, unanswered, transaction = Parser(), Parser(), 0, []
