@@ -39,7 +39,7 @@ def difference(old: Any, new: Any, where: str = "") -> str:
 
 
 def corrected(words: list[str], old: Any, new: Any) -> Any:
-    """The old answer without what docs/operate/upgrading.md lists as wrong: the lag of a group of a category or an
+    """The old answer without what CHANGELOG.md lists as wrong: the lag of a group of a category or an
     event type counted other events, too."""
     if words[:2] != ["XINFO", "GROUPS"] or not words[2].startswith(("$ce-", "$et-")) or len(old) != len(new):
         return old

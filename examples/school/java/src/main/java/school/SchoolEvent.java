@@ -1,0 +1,39 @@
+package school;
+
+sealed interface SchoolEvent {
+  /** Returns what it adds to a wallet. */
+  default int change() {
+    return 0;
+  }
+
+  record Deposited(int amount) implements SchoolEvent {
+    @Override
+    public int change() {
+      return amount;
+    }
+  }
+
+  record Received(int amount) implements SchoolEvent {
+    @Override
+    public int change() {
+      return amount;
+    }
+  }
+
+  record Paid(int amount) implements SchoolEvent {
+    @Override
+    public int change() {
+      return -amount;
+    }
+  }
+
+  record Enrolled(String student, String course) implements SchoolEvent {}
+
+  record Expired(String student, String course) implements SchoolEvent {}
+
+  record FeeOverdue(String student, String course) implements SchoolEvent {}
+
+  record FeePaid() implements SchoolEvent {}
+
+  record Registered(String email) implements SchoolEvent {}
+}

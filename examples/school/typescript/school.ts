@@ -1,0 +1,70 @@
+// The events and the rules. Each function only reads and returns, so `given` can test it without a server.
+
+import type { Fold, Handler, NewEvent, View } from "sierradb";
+
+export type School =
+  | { type: "Deposited" | "Received" | "Paid"; data: { amount: number } }
+  | { type: "Enrolled" | "Expired" | "FeeOverdue"; data: Place }
+  | { type: "FeePaid" }
+  | { type: "Registered"; data: { email: string } };
+
+type Place = { student: string; course: string };
+type Events = Promise<NewEvent<School>[]>;
+
+const PLACES = 2;
+const FEE = 20;
+
+export class Refused extends Error {}
+
+export const balance: Fold<number, School> = {
+  initialState: () => 0,
+  evolve(sum, event) {
+    switch (event.type) {
+      case "Deposited":
+      case "Received":
+        return sum + event.data.amount;
+      case "Paid":
+        return sum - event.data.amount;
+      default:
+        return sum;
+    }
+  },
+};
+
+export async function pay(view: View<School>, student: string, amount: number): Promise<NewEvent<School>> {
+  if ((await view.fold(`wallet-${student}`, balance)) < amount) throw new Refused(`${student} can't pay ${amount}`);
+  return { stream: `wallet-${student}`, type: "Paid", data: { amount } };
+}
+
+export async function transfer(view: View<School>, source: string, target: string, amount: number): Events {
+  return [await pay(view, source, amount), { stream: `wallet-${target}`, type: "Received", data: { amount } }];
+}
+
+export async function enrol(view: View<School>, place: Place, payWithinMs = 3 * 86_400_000): Events {
+  const events = await view.read({ key: "school", tags: [`course:${place.course}`] });
+  const taken = events.reduce((count, { type }) => count + (type === "Enrolled" ? 1 : -1), 0);
+  if (taken >= PLACES) throw new Refused(`${place.course} is full`);
+  return [
+    placeEvent("Enrolled", place),
+    { stream: deadlineOf(place), type: "FeeOverdue", data: place, due: { afterMs: payWithinMs } },
+  ];
+}
+
+/** Any event in the deadline's stream cancels its schedule. */
+export async function payFee(view: View<School>, place: Place): Events {
+  const stream = deadlineOf(place);
+  if ((await view.read(stream)).at(-1)?.type !== "$scheduled") throw new Refused("it is paid, or too late");
+  return [await pay(view, place.student, FEE), { stream, type: "FeePaid" }];
+}
+
+export const freePlace: Handler<School> = (_, event) =>
+  event.type === "FeeOverdue" ? placeEvent("Expired", event.data) : [];
+
+/** The hash tag puts all places under the partition key that the query reads. */
+function placeEvent(type: "Enrolled" | "Expired", data: Place): NewEvent<School> {
+  return { stream: `place-${data.student}-${data.course}{school}`, type, data, tags: [`course:${data.course}`] };
+}
+
+function deadlineOf({ student, course }: Place): string {
+  return `deadline-${student}-${course}`;
+}
