@@ -24,6 +24,7 @@ def parser() -> argparse.ArgumentParser:
     modes = made.add_mutually_exclusive_group()
     modes.add_argument("--full", action="store_true", help="all tests, not only the short run")
     modes.add_argument("--goals", action="store_true", help=argparse.SUPPRESS)  # tests/bench/goals
+    modes.add_argument("--libraries", action="store_true", help=argparse.SUPPRESS)  # tests/libraries/run
     made.add_argument("--changed", nargs="?", const="HEAD", metavar="REV",
                       help="only the steps that the changes since REV touch, committed or not (default: HEAD)")
     made.add_argument("--only", action="append", metavar="STEP",
@@ -58,7 +59,8 @@ def choose(every: list[Step], options: argparse.Namespace) -> list[Step]:
 
 def main() -> int:
     options = parser().parse_args()
-    every = steps.goals() if options.goals else steps.full() if options.full else steps.short()
+    every = steps.goals() if options.goals else steps.full() if options.full else \
+        steps.libraries() if options.libraries else steps.short()
     port = PORT_FIRST
     for step in every:
         step.port, port = port, port + step.ports
@@ -77,7 +79,8 @@ def main() -> int:
         Lanes(chosen, options.lanes if options.lanes > 1 else usable_cpus(), options.lanes == 1).run()
     except KeyboardInterrupt:
         return 130
-    return 0 if results.summarise(chosen, time.monotonic() - begin, not (options.full or options.goals)) else 1
+    is_short, names = not (options.full or options.goals), "libraries.txt" if options.libraries else "tests.txt"
+    return 0 if results.summarise(chosen, time.monotonic() - begin, is_short, names) else 1
 
 
 if __name__ == "__main__":

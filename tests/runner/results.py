@@ -77,13 +77,13 @@ def counts(step: Step) -> str:
     return ", ".join([f"{step.passed} {step.kind.value} passed", *numbers])
 
 
-def summarise(steps: list[Step], seconds: float, is_short: bool) -> bool:
+def summarise(steps: list[Step], seconds: float, is_short: bool, file_name: str) -> bool:
     """Prints the table, and writes the name of each test into a file. True: nothing has failed. Only the short run
     forgives a rerun."""
     if not is_short:
         for step in steps:
             fail_reruns(step)
-    with open(os.path.join(LOGS, "tests.txt"), "w", encoding="utf-8") as file:
+    with open(os.path.join(LOGS, file_name), "w", encoding="utf-8") as file:
         file.writelines(f"{test.outcome}\t{step.name}\t{test.name}\n" for step in steps for test in step.tests)
     print(f"\n{'step':24} {'seconds':>7} {'CPU':>6}  result")
     for step in steps:

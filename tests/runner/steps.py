@@ -12,6 +12,7 @@ WAITING, BACKGROUND, PARALLEL = Load.WAITING, Load.BACKGROUND, Load.PARALLEL
 BUILDS = {ASAN: "asan", RELEASE: "release"}
 PYTEST = "--color=no -rpfEs --no-fold-skipped --durations=15"
 WIRE_WORKERS = 3
+LANGUAGES = "typescript", "java"
 TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
 
 
@@ -44,6 +45,15 @@ def short() -> list[Step]:
     ]
 
 
+def libraries() -> list[Step]:
+    """The quick tests for TypeScript and Java: see tests/libraries/run."""
+    return [
+        *preparations(ASAN),
+        library_tests(ASAN, "libraries-node", "conformance -m 'not slow'"),
+        *library_builds(ASAN),
+    ]
+
+
 def full() -> list[Step]:
     """All tests. Real processes and fuzzers get a new seed each time, which their logs name."""
     seed = f"--seed {random.SystemRandom().randrange(1, 2**31)}"
@@ -72,6 +82,12 @@ def full() -> list[Step]:
         adapter("adapter-node", RELEASE),
         on(RELEASE, "adapter-plants", SCENARIOS, "tests/adapter/plants", load=WAITING),
         adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'"),
+        *library_builds(RELEASE),
+        library_tests(RELEASE, "libraries-node", "conformance"),
+        library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'"),
+        library_tests(RELEASE, "libraries-together", "tests/libraries"),
+        *(on(RELEASE, f"libraries-plants-{language}", SCENARIOS, f"tests/adapter/plants {language}",
+             needs=(f"build-{language}",), load=WAITING) for language in LANGUAGES),
         large_clusters(f"{seed} --port {{port}}"),
         on(RELEASE, "crash-netds", SCENARIOS, "tests/crash/netds restart"),
         on(RELEASE, "cluster-2", SCENARIOS, f"{cluster} 2/2", selection=[], load=WAITING, minutes=120),
@@ -172,6 +188,19 @@ def large_clusters(options: str) -> Step:
 
 def adapter(name: str, build: str, options: str = "") -> Step:
     return on(build, name, CASES, f"tests/adapter/run {PYTEST} {options}".rstrip(), selection=[])
+
+
+def library_builds(build: str) -> list[Step]:
+    """With their linters and their own tests."""
+    return [step for name in LANGUAGES for step in (
+        Step(f"build-{name}", CHECK, f"tests/libraries/build {name}", needs=("install-packages",)),
+        Step(f"libraries-lint-{name}", CHECK, f"tests/libraries/build {name} --lint", needs=(f"build-{name}",)),
+        on(build, f"libraries-{name}", CASES, f"tests/libraries/own {name}", needs=(f"build-{name}",)))]
+
+
+def library_tests(build: str, name: str, options: str) -> Step:
+    return on(build, name, CASES, f"tests/libraries/check {options} {PYTEST}",
+              needs=tuple(f"build-{language}" for language in LANGUAGES))
 
 
 def unit(name: str, build: str, quick: bool = False) -> Step:
