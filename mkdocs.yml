@@ -39,6 +39,7 @@ nav:
   - Guides:
       - The Python client: guides/libraries.md
       - Redis clients and frameworks: guides/clients.md
+      - Go: guides/go.md
       - Connecting and retries: guides/connecting.md
       - Modelling: guides/modelling.md
       - Transactions: guides/transactions.md
