@@ -8,7 +8,6 @@ import contextlib
 import os
 import re
 import select
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -17,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from installed import BUILT, ENVIRONMENTS, OLDER_JS, need
 from support.loopback import LoopbackCluster, Member, Ports
 from support.node import wait_for
 from support.resp import Client, Closed
@@ -24,7 +24,6 @@ from support.timing import DEADLINE_S, Goal, seconds_for
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
-BUILT = ROOT / "build" / "clients"
 BALANCER = "127.0.0.10"
 EVENTS = 20
 # Until a silent node is noticed, heartbeat.timeout_ms may pass, and some of the client's timeouts.
@@ -35,7 +34,6 @@ class Library(NamedTuple):
     heading: str  # in the page
     command: list[str]  # {} is the program's file
     environment: dict[str, str] = {}  # noqa: RUF012
-    probe: list[str] = []  # noqa: RUF012; succeeds if the library is installed, where `run` can't install it
     appender: str = ""  # its file in appenders/, if that isn't named after the language
 
 
@@ -44,13 +42,12 @@ LIBRARIES = {
     "redis-py 5": Library("redis-py", ["/usr/bin/python3", "{}"], {"PYTHONPATH": str(BUILT / "redis-5")}),
     "redis-py, newest": Library("redis-py", [sys.executable, "{}"]),
     "ruby-redis": Library("redis-rb", ["ruby", "{}"]),
-    "ioredis": Library("ioredis", ["node", "{}"], {"NODE_PATH": str(BUILT / "npm" / "node_modules")},
-                       probe=["node", "-e", "require('ioredis')"]),
-    "go-redis": Library("go-redis", ["go", "run", "{}"], probe=["go", "list", "github.com/redis/go-redis/v9"]),
-    "Jedis": Library("Jedis", ["java", "{}"], probe=["javap", "redis.clients.jedis.JedisSentineled"]),
-    "node-redis": Library("node-redis", ["node", "{}"], probe=["node", "-e", "require('redis').createSentinel.name"],
-                          appender="node-redis"),
-    "Lettuce": Library("Lettuce", ["java", "{}"], probe=["javap", "io.lettuce.core.RedisClient"], appender="lettuce"),
+    "ioredis 5": Library("ioredis", ["node", "{}"], OLDER_JS),
+    "ioredis": Library("ioredis", ["node", "{}"], ENVIRONMENTS["js"]),
+    "go-redis": Library("go-redis", ["go", "run", "{}"], ENVIRONMENTS["go"]),
+    "Jedis": Library("Jedis", ["java", "{}"], ENVIRONMENTS["java"]),
+    "node-redis": Library("node-redis", ["node", "{}"], ENVIRONMENTS["js"], appender="node-redis"),
+    "Lettuce": Library("Lettuce", ["java", "{}"], ENVIRONMENTS["java"], appender="lettuce"),
     "HAProxy": Library("HAProxy", [sys.executable, "{}"]),
 }
 CARGO = ["cargo", "run", "--quiet", "--manifest-path", str(HERE / "rust" / "Cargo.toml"), "--example", "failover"]
@@ -138,6 +135,7 @@ def balancer(cluster: LoopbackCluster, folder: Path) -> Iterator[None]:
 def appender(library: Library, cluster: LoopbackCluster, folder: Path) -> Iterator[subprocess.Popen[str]]:
     with contextlib.ExitStack() as stack:
         language, lines = printed_lines(library.heading, cluster)
+        need(language)
         if language == "haproxy":
             stack.enter_context(balancer(cluster, folder))
             language = "python"
@@ -187,9 +185,10 @@ def go_on(name: str, library: Library, fault: str, cluster: LoopbackCluster, fol
             assert stored == [f"Token{version}" for version in range(2 * EVENTS)], stored
 
 
-def keep_the_guard(library: Library, cluster: LoopbackCluster, folder: Path) -> None:
+def keep_the_guard(name: str, library: Library, cluster: LoopbackCluster, folder: Path) -> None:
     """The watched stream changes, and the node freezes before it has read MULTI. On a new connection, the transaction
     would have no watch."""
+    stream = re.sub(r"\W+", "-", f"{name} watched")
     cluster.start()
     with appender(library._replace(appender="ioredis-watch"), cluster, folder) as process:
 
@@ -202,16 +201,16 @@ def keep_the_guard(library: Library, cluster: LoopbackCluster, folder: Path) -> 
             with node.client() as client:
                 return b"cmd=watch" in client.ok("CLIENT", "LIST").lower()
 
-        assert tell("watched") == "OK"
+        assert tell(stream) == "OK"
         lost = next(filter(has_the_watch, cluster.nodes))
         with next(node for node in cluster.nodes if node is not lost).client() as client:
-            client.ok("XADD", "watched", "*", "event_name", "Changed")
+            client.ok("XADD", stream, "*", "event_name", "Changed")
             with lost.frozen():
                 assert (outcome := tell("append")) == "failed", outcome
                 process.stdin.close()
                 process.wait(DEADLINE_S)
             client.ok("ECONSISTENCY", "LINEARIZABLE")
-            assert wait_for("a length", lambda: isinstance(it := client.cmd("XLEN", "watched"), int) and it) == 1
+            assert wait_for("a length", lambda: isinstance(it := client.cmd("XLEN", stream), int) and it) == 1
 
 
 def read_without_majority(cluster: LoopbackCluster, folder: Path) -> None:
@@ -226,25 +225,15 @@ def read_without_majority(cluster: LoopbackCluster, folder: Path) -> None:
         wait_for("a read", lambda: balancer_reads(cluster, "kept") == 1, every=0.1)
 
 
-def is_installed(library: Library) -> bool:
-    if not library.probe:
-        return True
-    probe = partial(subprocess.run, env=os.environ | library.environment, capture_output=True, check=False)
-    return shutil.which(library.probe[0]) is not None and probe(library.probe).returncode == 0
-
-
 def trials(libraries: dict[str, Library], port: int) -> Iterator[tuple[str, Callable[[], None]]]:
     """Each with its name. They need four ports from this one on."""
     config = {"network.password": "secret"}
     with tempfile.TemporaryDirectory() as path, \
             LoopbackCluster(Path(path), Ports(*range(port, port + 4)), config=config) as cluster:
         for name, library in libraries.items():
-            if not is_installed(library):
-                print(f"not run: failover of {name}, which isn't installed", flush=True)
-                continue
             for fault in FAULTS:
                 yield f"{name}, node {fault}", partial(go_on, name, library, fault, cluster, Path(path))
-            if name == "ioredis":
-                yield f"{name} resends no transaction", partial(keep_the_guard, library, cluster, Path(path))
+            if library.heading == "ioredis":
+                yield f"{name} resends no transaction", partial(keep_the_guard, name, library, cluster, Path(path))
         if "HAProxy" in libraries:
             yield "HAProxy, reads without a majority", partial(read_without_majority, cluster, Path(path))

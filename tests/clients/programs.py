@@ -8,17 +8,20 @@ import subprocess
 import sys
 import tempfile
 import time
+from functools import partial
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path.insert(0, os.path.dirname(HERE))
 
 import failover  # noqa: E402
+import go_page  # noqa: E402
 import retries  # noqa: E402
+import snippets  # noqa: E402
+from installed import BUILT, Missing  # noqa: E402
 from support.node import Node, first_port  # noqa: E402
 from support.timing import DEADLINE_S  # noqa: E402
 
-BUILT = os.path.join(ROOT, "build", "clients")
 OLD = {"PYTHONPATH": os.path.join(BUILT, "redis-5")}
 OTHERS = {"PYTHONPATH": os.path.join(BUILT, "others")}
 DEBIAN = "/usr/bin/python3"
@@ -100,8 +103,8 @@ def follow(node, python, environment):
 
 
 def run_page():
-    """docs/guides/clients.md, and the TLS clients of docs/operate/security.md. Here all their languages are installed,
-    but those whose libraries Debian doesn't have."""
+    """docs/guides/clients.md, and the TLS clients of docs/operate/security.md. These use Debian's libraries;
+    Java and Go are left to snippets.py."""
     done = subprocess.run([sys.executable, "-m", "pytest", "-qs", "-k", "clients or security",
                            "tests/wire/test_documents.py"], cwd=ROOT, capture_output=True, text=True,
                           timeout=5 * DEADLINE_S, check=False)
@@ -126,11 +129,25 @@ def attempt(name, what):
     started = time.monotonic()
     try:
         what()
+    except Missing as why:
+        print(f"SKIPPED {name} - {why}", flush=True)
+        return "skipped"
     except (AssertionError, OSError, subprocess.SubprocessError, TimeoutError) as error:
         print(f"FAILED {name} - {type(error).__name__}: {error}", flush=True)
-        return False
+        return "failed"
     print(f"PASSED {name} - {time.monotonic() - started:.1f} s", flush=True)
-    return True
+    return "passed"
+
+
+def attempt_all(*groups):
+    return [attempt(name, trial) for trials in groups for name, trial in trials]
+
+
+def finish(results):
+    """Prints the last line, and returns the exit code."""
+    passed, failed, skipped = map(results.count, ("passed", "failed", "skipped"))
+    print(f"{passed} passed, {failed} failed" + (f", {skipped} skipped" if skipped else ""), flush=True)
+    return 1 if failed or not results else 0
 
 
 def only_failover(names):
@@ -138,14 +155,14 @@ def only_failover(names):
     if unknown := [name for name in names if name not in libraries]:
         sys.exit(f"unknown library {unknown[0]!r}: expected some of {list(libraries)}")
     chosen = {name: libraries[name] for name in names} or failover.LIBRARIES
-    results = [attempt(name, trial) for name, trial in failover.trials(chosen, first_port(9180))]
-    print(f"{sum(results)} passed, {len(results) - sum(results)} failed", flush=True)
-    return 0 if results and all(results) else 1
+    return finish(attempt_all(failover.trials(chosen, first_port(9180))))
 
 
 def main():
     if sys.argv[1:2] == ["--failover"]:
         return only_failover(sys.argv[2:])
+    if sys.argv[1:] == ["--examples"]:
+        return finish(attempt_all(snippets.trials(), go_page.trials(first_port(9180))))
     is_rust, is_quick = "--rust" in sys.argv[1:], "--quick" in sys.argv[1:]
     programs = RUST if is_rust else {name: PROGRAMS[name] for name in QUICK} if is_quick else PROGRAMS
     followers = {} if is_rust else {"newest": FOLLOWERS["newest"]} if is_quick else FOLLOWERS
@@ -159,25 +176,26 @@ def main():
         files = make_certificate(folder)
         with Node(os.path.join(folder, "all"), port, {**files, "deletion.streams": "*-deleted"}) as node:
             for name, (command, environment) in (programs | (FRAMEWORKS if programs is PROGRAMS else {})).items():
-                results.append(attempt(name, lambda: run_program(node, name, command, environment)))
-            for name in retries.installed() if programs is PROGRAMS else []:
-                results.append(attempt(f"{name}, ECOMMIT with its own retries", lambda: retries.run(node, name)))
+                results.append(attempt(name, partial(run_program, node, name, command, environment)))
+            for name in retries.SENDERS if programs is PROGRAMS else []:
+                results.append(attempt(f"{name}, ECOMMIT with its own retries", partial(retries.run, node, name)))
             for name in [name for name in programs if name not in WITHOUT_TLS]:
                 command, environment = programs[name]
                 environment = {**environment, "CA": files["network.tls_cert_file"]}
-                results.append(attempt(f"{name}, TLS", lambda: run_program(node, name + "-tls", command, environment)))
+                results.append(attempt(f"{name}, TLS",
+                                       partial(run_program, node, name + "-tls", command, environment)))
         for version, (python, environment) in followers.items():
             port += 1
             with Node(os.path.join(folder, version), port) as node:
                 results.append(attempt(f"README's follower, redis-py {version}",
-                                       lambda: follow(node, python, environment)))
+                                       partial(follow, node, python, environment)))
         if programs is PROGRAMS:
             results.append(attempt("programs of docs/guides/clients.md", run_page))
+            results += attempt_all(snippets.trials(), go_page.trials(port + 1))
     if not is_quick:
         libraries = failover.RUST if is_rust else failover.LIBRARIES
-        results += [attempt(name, trial) for name, trial in failover.trials(libraries, port + 1)]
-    print(f"{sum(results)} passed, {len(results) - sum(results)} failed", flush=True)
-    return 0 if all(results) else 1
+        results += attempt_all(failover.trials(libraries, port + 1))
+    return finish(results)
 
 
 if __name__ == "__main__":

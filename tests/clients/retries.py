@@ -7,9 +7,10 @@ import select
 import subprocess
 import sys
 
-import failover
+import installed
 from support.commits import commit, event, request, state
 from support.proxy import Proxy
+from support.resp import Map
 from support.timing import DEADLINE_S
 
 # Each sends the command of each line, and prints its outcome or its error's code.
@@ -28,12 +29,11 @@ db.on("error", () => {});
 require("readline").createInterface(process.stdin).on("close", () => db.disconnect()).on("line", line =>
   db.call(...JSON.parse(line)).then(reply => reply[1], error => error.message.split(" ")[0]).then(console.log));
 """
-SENDERS = {"redis-py": [sys.executable, "-c", PYTHON], "ioredis": ["node", "-e", NODE]}
-IOREDIS = failover.BUILT / "npm" / "node_modules" / "ioredis"
-
-
-def installed():
-    return [name for name in SENDERS if name != "ioredis" or IOREDIS.exists()]
+SENDERS = {  # name: (language, command, environment)
+    "redis-py": ("python", [sys.executable, "-c", PYTHON], {}),
+    "ioredis 5": ("js", ["node", "-e", NODE], installed.OLDER_JS),
+    "ioredis": ("js", ["node", "-e", NODE], installed.ENVIRONMENTS["js"]),
+}
 
 
 def try_one(client, proxy, sender, name, fault, meanwhile):
@@ -60,13 +60,18 @@ def try_one(client, proxy, sender, name, fault, meanwhile):
     assert told == ("committed" if was_first else "repeat" if rivals else "WRONGVER"), f"{name}: {told}"
     assert rivals in ([], ["repeat" if was_first else [0, 0]]), f"{name}: the other click got {rivals}"
     if fault == "hold_back":
-        assert told.encode() in proxy.deliver_late(), f"{name}: the delayed copy has another outcome"
+        late = proxy.deliver_late()
+        if isinstance(late, Map):  # the library has chosen RESP3
+            late = late["outcome"]
+        assert told.encode() in late, f"{name}: the delayed copy has another outcome: {late}"
     assert client.ok("XLEN", payer) == client.ok("XLEN", payee) == (told != "WRONGVER"), name
 
 
 def run(node, library):
+    language, command, environment = SENDERS[library]
+    installed.need(language)
     with node.client() as client, Proxy(node.port) as proxy, subprocess.Popen(
-            [*SENDERS[library], str(proxy.port)], env=os.environ | {"NODE_PATH": str(IOREDIS.parent)},
+            [*command, str(proxy.port)], env=os.environ | environment,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as sender:
         for case in itertools.product(["hold_back", "lose_reply_to"], ["nothing", "append", "erasure", "tag", "click"]):
-            try_one(client, proxy, sender, "-".join([library, *case]), *case)
+            try_one(client, proxy, sender, "-".join([*library.split(), *case]), *case)
