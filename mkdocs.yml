@@ -37,7 +37,7 @@ nav:
       - Tutorial: start/tutorial.md
       - Concepts and glossary: start/concepts.md
   - Guides:
-      - The Python client: guides/libraries.md
+      - Client libraries: guides/libraries.md
       - Redis clients and frameworks: guides/clients.md
       - Go: guides/go.md
       - Connecting and retries: guides/connecting.md

@@ -26,7 +26,7 @@ PYTHON = {
 TYPESCRIPT = {
     "a new key on a retry": ("session", "options.onDoubt?.();",
                              'options.onDoubt?.(); if (commands[0][0] === "ECOMMIT") commands[0][2] += "x";'),
-    "a new key behind a conflict": ("deciding", "&& doubtfulKey)", "&& false)"),
+    "a new key behind a conflict": ("deciding", "&& doubtful?.key)", "&& false)"),
     "no guard of a version": ("view", "of this.#versions)", "of [])"),
     "no guard against erasures": ("view", "of this.#tokens)", "of [])"),
     "no guard of a query": ("view", "all.concat(this.#conditions)", "all"),
@@ -52,7 +52,7 @@ TYPESCRIPT = {
 JAVA = {
     "a new key on a retry": ("Request", "router.onFailure(node);",
                              'if (commands.get(0).name().equals("ECOMMIT")) commands.get(0).bytes.get(2)[0]++;'),
-    "a new key behind a conflict": ("Decision", "commit.key = doubtfulKey;", ""),
+    "a new key behind a conflict": ("Decision", "commit.key = doubtful.key;", ""),
     "no guard of a version": ("View", "guards.add(Guard.expect(stream, version))", "{}"),
     "no guard against erasures": ("View", "guards.add(Guard.intact(stream, token))", "{}"),
     "no guard of a query": ("View", "guards.addAll(conditions);", ""),

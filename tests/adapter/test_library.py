@@ -133,7 +133,7 @@ def test_a_failed_pipeline_leaves_no_watch(connect, name):
     """9."""
     db, other = connect(routes=False), connect()
     with pytest.raises(RefusedError):
-        db.execute(["WATCH", name], ["ECLUSTER"])
+        db.execute(["WATCH", name], ["EXEC"])
     other.append(NewEvent(name, "E"))
     assert db.execute(["MULTI"], ["XADD", name, "IDMP", "", "k", "*", "event_name", "E"], ["EXEC"])[-1] == [b"1-1"]
 

@@ -10,6 +10,7 @@ import pytest
 import shop
 from driver import TESTED, RemoteClient
 from sierradb import ConflictError, NewEvent, Query, RefusedError, RestoredError, UnavailableError, UnknownOutcomeError
+from sierradb.folding import snapshots_of
 from support.node import ROOT
 from support.timing import DEADLINE_S
 
@@ -72,6 +73,25 @@ def test_a_delayed_copy_finds_its_guards_true_again(db, proxied, name, has_id):
     db.erase_tag(name)
     proxy.deliver_late()
     assert [event.data for event in db.read(name)] == [1]
+
+
+@pytest.mark.parametrize("arrives", [False, True])
+def test_a_function_refuses_behind_its_own_delayed_copy(db, proxied, name, arrives):
+    """20."""
+    (proxy, client), query = proxied, Query("school", tags=[name], match=[shop.SCHOOL], elsewhere=True)
+    proxy.hold_back, proxy.before_break = "ECOMMIT", lambda: db.append(rule(name))
+
+    def pay(view):
+        if proxy.held and arrives:
+            db.erase_tag(name)
+            proxy.deliver_late()
+        if view.read(query) or view.read(name):
+            raise shop.Refusal
+        return NewEvent(name, "Paid")
+
+    with contextlib.nullcontext() if arrives else pytest.raises(shop.Refusal):
+        assert client.decide(pay).versions == [0]
+    assert len(list(db.read(name))) == arrives
 
 
 def test_a_conflict_behind_a_lost_request_is_final_only_if_it_lasts(db, proxied, name):
@@ -191,6 +211,27 @@ def test_a_snapshot_is_only_a_cache(db, name):
     assert folded(db, name, 2) == ("bcd", 4)
     db.erase_tag(name + "b")
     assert not list(db.read(home)) and folded(db, name, 2) == ("cd", 4)
+
+
+def test_an_erasure_by_tag_that_breaks_off_can_be_repeated(db, connect, lossy, name):
+    """24. Erased events have no tags, so they don't lead to their snapshots again."""
+    proxy, url = lossy
+    db.append(*[NewEvent(name, "E", "address", tags=[name])] * 3)
+    folded(db, name)
+    proxy.lose_reply_to = "EERASE"
+    with pytest.raises(UnknownOutcomeError):
+        connect(url, timeout=0, routes=False, socket_timeout=DEADLINE_S).erase_tag(name)
+    db.erase_tag(name)
+    assert not any(event.payload for stream in (name, snapshots_of(name)) for event in db.read(stream))
+
+
+@pytest.mark.parametrize("code", ["MAXSIZE", "WRITEERR"])
+def test_a_snapshot_that_is_not_stored_holds_up_no_command(db, proxied, name, code):
+    """24."""
+    proxy, client = proxied
+    db.append(*[NewEvent(name, "E", "a")] * 3)
+    proxy.replies["ECOMMIT"] = [f"-{code} by the proxy\r\n".encode()]
+    assert folded(client, name) == ("aaa", 3) and not list(db.read(snapshots_of(name)))
 
 
 def test_the_vectors_have_the_server_s_codes():

@@ -39,6 +39,7 @@ class Commit:
     ack: tuple[str, str, bytes] | None = None  # a group's key and name, and a ticket
     key: str = field(default_factory=lambda: os.urandom(12).hex())
     is_callers_key: bool = False
+    retries: bool = True
     is_in_doubt: bool = False  # a copy of it is unanswered, and may still arrive
 
     def send(self, session: Session, deadline: float | None) -> Operation[tuple[Versions, bool]]:
@@ -60,6 +61,7 @@ class Commit:
                 on_doubt=self._doubt,
                 feature="commits",
                 has_older_path=not self.command,
+                retries=self.retries,
             )
         except ConflictError as error:
             describe(error, [source for source, _ in guards])

@@ -63,7 +63,7 @@ class Submission:
     def __init__(self, decision: Decision, command_id: str | None, scope: str | None) -> None:
         self._decision, self._session = decision, decision.session
         self._id, self._scope = command_id, scope
-        self._doubtful_key: str | None = None
+        self._doubtful: Commit | None = None  # a try without an id, of which a copy is unanswered
         self.was_unconfirmed = False  # the last try would have stored nothing
 
     def try_once(self, function: Callable[..., Any]) -> Operation[Outcome | ConflictError]:
@@ -87,6 +87,8 @@ class Submission:
         except ConflictError as conflict:
             is_repeat = conflict.source == marker if self._scope else (yield from self._is_marked(marker))
             return Outcome([], [], is_repeat=True) if is_repeat else conflict
+        if not events and self._doubtful and (late := (yield from self._resend(self._doubtful))):
+            return late
         if refusal is not None and not outcome.is_repeat:
             raise refusal
         return outcome if outcome.is_repeat else Outcome(events, outcome.versions)
@@ -109,7 +111,7 @@ class Submission:
 
     def _store(self, commit: Commit, marker: str | None) -> Operation[Outcome]:
         """Without an id, the tries after a lost reply keep its key, which stops a delayed copy."""
-        count, doubtful_key = len(commit.events), self._doubtful_key
+        count, doubtful_key = len(commit.events), self._doubtful.key if self._doubtful else None
         if marker:
             commit.events = [*commit.events, NewEvent(marker, "CommandHandled")]
             commit.expected = {**commit.expected, marker: None}
@@ -124,9 +126,18 @@ class Submission:
             raise
         finally:
             if commit.is_in_doubt and not marker:
-                self._doubtful_key = commit.key
+                self._doubtful = commit
         del versions[count:]
         return Outcome([], versions)
+
+    def _resend(self, doubtful: Commit) -> Operation[Outcome | None]:
+        """The function may have refused only because it has seen the events of its own delayed copy."""
+        try:
+            return Outcome(list(doubtful.events), *(yield from doubtful.send(self._session, self._decision.deadline)))
+        except ConflictError:
+            return None
+        except (RefusedError, UnavailableError) as error:
+            raise UnknownOutcomeError("A delayed copy of an earlier try may have taken effect") from error
 
     def _confirm(self, commit: Commit, marker: str | None) -> Operation[Outcome]:
         decision = self._decision

@@ -27,9 +27,15 @@ def erase(session: Session, stream: str, versions: Iterable[int] | None) -> Oper
         done = yield from erase_page(session, stream, page)
         count += done.count
         receipts.append(done.receipt)
-    if (home := snapshots_of(stream)) and (yield from next_version(session, home)):
-        receipts.append((yield from erase_page(session, home, None)).receipt)
+    receipts.append((yield from erase_snapshots(session, stream)))
     return Erased(stream, count, None if None in receipts else max(filter(None, receipts), default=0))
+
+
+def erase_snapshots(session: Session, stream: str) -> Operation[int | None]:
+    """Returns the receipt."""
+    if (home := snapshots_of(stream)) and (yield from next_version(session, home)):
+        return (yield from erase_page(session, home, None)).receipt
+    return 0
 
 
 def erase_page(session: Session, stream: str, versions: list[int] | None) -> Operation[Erased]:
@@ -67,6 +73,7 @@ def erase_tag(session: Session, tag: str) -> Operation[list[str]]:
         for event in (yield from cursor.page(session)):
             found[event.stream].append(event.version)
         for stream, versions in found.items():
+            yield from erase_snapshots(session, stream)  # also beforehand: a repeat wouldn't find the stream again
             yield from erase(session, stream, versions)
         streams |= found.keys()
     return sorted(streams)

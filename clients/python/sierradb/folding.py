@@ -12,10 +12,10 @@ from .codec import from_plain, to_plain
 from .committing import Commit
 from .decision import Decision, Read
 from .effects import Operation, T
-from .errors import ConflictError, UnavailableError, UnknownOutcomeError, UnsupportedError
+from .errors import ConflictError, RefusedError, UnavailableError, UnknownOutcomeError, UnsupportedError
 from .keys import bare_name, is_too_long, key_of
 from .model import Event, NewEvent, Query
-from .reading import Cursor
+from .reading import Cursor, logger
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ def resume(decision: Decision, stream: str, home: str, snapshots: Snapshots) -> 
 
 
 def store(decision: Decision, home: str, snapshots: Snapshots, state: object, read: Read) -> Operation[None]:
-    """Unless something that it was made of is erased by now."""
+    """Unless something that it was made of is erased by now. It gets one try, so it holds up no command."""
     last, payload = read.events[-1], json.dumps(snapshots.dump(state), separators=(",", ":"), allow_nan=False)
     if snapshots.load(snapshots.state_type, json.loads(payload)) != state:
         raise TypeError(f"the state of {last.stream} would come back from JSON as another one: check its state_type")
@@ -82,6 +82,12 @@ def store(decision: Decision, home: str, snapshots: Snapshots, state: object, re
         "event_id": last.id,
         "token": read.token.decode(),
     }
-    commit = Commit([NewEvent(home, "Snapshot", payload, metadata=made)], tokens={last.stream: read.token})
-    with contextlib.suppress(ConflictError, UnavailableError, UnknownOutcomeError, UnsupportedError):
-        yield from commit.send(decision.session, decision.deadline)
+    snapshot = NewEvent(home, "Snapshot", payload, metadata=made)
+    commit = Commit([snapshot], tokens={last.stream: read.token}, retries=False)
+    try:
+        with contextlib.suppress(ConflictError, UnavailableError, UnknownOutcomeError, UnsupportedError):
+            yield from commit.send(decision.session, decision.deadline)
+    except RefusedError as error:
+        if error.code != "MAXSIZE":
+            raise
+        logger.warning("the state of %s is too large for a snapshot: %s", last.stream, error)

@@ -148,6 +148,7 @@ class Session:
         on_doubt: Callable[[], None] | None = None,
         feature: str | None = None,
         has_older_path: bool = True,
+        retries: bool = True,
     ) -> Operation[list[Any]]:
         """After a temporary error, all commands are sent again. So each append needs an idempotency key.
 
@@ -197,7 +198,7 @@ class Session:
             self.nodes.on_failure(node)
             if is_temporary:
                 yield pause(random.uniform(pause_s / 2, pause_s), deadline)
-            if not is_temporary or time.monotonic() >= deadline:
+            if not is_temporary or not retries or time.monotonic() >= deadline:
                 raise self._give_up(refusal, is_in_doubt=is_in_doubt)
             pause_s = min(2 * pause_s, PAUSE_S_MAX)
 

@@ -1,14 +1,15 @@
+import { atLeast, known } from "./checks.js";
 import { type Appended, type AppendOptions, append, cancel } from "./committing.js";
 import type { Turns } from "./contention.js";
 import { type DecideOptions, type Decider, decide, type Outcome } from "./deciding.js";
 import { type Erased, type EraseOptions, erase, eraseTag, type WaitOptions, waitUntilGone } from "./erasing.js";
 import { asEvents, type EventType, type NewEvent, type RecordedEvent } from "./events.js";
 import type { Group } from "./groups.js";
-import { atLeast, type CallOptions, type ClientOptions } from "./options.js";
+import type { CallOptions, ClientOptions } from "./options.js";
 import { type Batch, type ProjectOptions, project } from "./projecting.js";
 import type { Source } from "./query.js";
 import { type ReadOptions, read } from "./reading.js";
-import type { Command } from "./resp.js";
+import { type Command, checkStateless } from "./resp.js";
 import { Session } from "./session.js";
 import { type Handler, type WorkOptions, work } from "./working.js";
 
@@ -34,12 +35,21 @@ export class Client<E extends EventType = EventType> {
 
   /** Stores all events or none, whatever their streams. */
   async append(events: NewEvent<E> | readonly NewEvent<E>[], options: AppendOptions = {}): Promise<Appended> {
-    return append(this.#session, asEvents(events), known(options, ["expected", "unless", "key", "metadata"]));
+    return append(
+      this.#session,
+      asEvents(events),
+      known("options", options, ["expected", "unless", "key", "metadata", "signal"]),
+    );
   }
 
   /** Appends what the function returns. After a conflict it is called again, but never after a lost reply. */
   async decide(decider: Decider<E>, options: DecideOptions = {}): Promise<Outcome<E>> {
-    return (await decide(this.#session, this.#turns, decider as Decider, known(options, ["command"]))) as Outcome<E>;
+    return (await decide(
+      this.#session,
+      this.#turns,
+      decider as Decider,
+      known("options", options, ["command", "signal"]),
+    )) as Outcome<E>;
   }
 
   /**
@@ -47,7 +57,7 @@ export class Client<E extends EventType = EventType> {
    * longer has all that lies before the checkpoint.
    */
   project(key: string, options: ProjectOptions = {}): AsyncIterableIterator<Batch<E>> {
-    known(options, ["after", "follow", "erasures", "name", "wholeTransactions"]);
+    known("options", options, ["after", "follow", "erasures", "name", "wholeTransactions", "signal"]);
     return project(this.#session, key, options) as AsyncIterableIterator<Batch<E>>;
   }
 
@@ -63,7 +73,7 @@ export class Client<E extends EventType = EventType> {
 
   /** Erases a stream, or the content of some of its events, and its snapshots. */
   async erase(stream: string, options: EraseOptions = {}): Promise<Erased> {
-    return erase(this.#session, stream, known(options, ["versions"]));
+    return erase(this.#session, stream, known("options", options, ["versions", "signal"]));
   }
 
   /** Erases all events with this tag, and the snapshots of their streams. */
@@ -82,6 +92,7 @@ export class Client<E extends EventType = EventType> {
     options: CallOptions & { stream?: string; writes?: boolean } = {},
   ): Promise<unknown[]> {
     if (!commands.every(Array.isArray)) throw new TypeError('expected an array of commands, such as [["PING"]]');
+    checkStateless(commands);
     const isUnpooled = commands.some((words) => words.some((word) => /^block$/i.test(`${word}`)));
     return this.#session.request(commands, { ...options, writes: options.writes ?? true, isUnpooled, isRaw: true });
   }
@@ -99,14 +110,4 @@ export class Client<E extends EventType = EventType> {
   [Symbol.dispose](): void {
     this.close();
   }
-}
-
-/** In untyped code, a misspelt option would drop a guard, replay all events, or erase a whole stream. */
-function known<T extends CallOptions>(options: T, names: (keyof T)[]): T {
-  const isObject = typeof options === "object" && !(Symbol.iterator in options);
-  const wrong = isObject
-    ? Object.keys(options).find((name) => name !== "signal" && !names.includes(name as keyof T))
-    : options;
-  if (wrong === undefined) return options;
-  throw new TypeError(`expected an object with the options ${names.join(", ")} or signal, but got '${wrong}'`);
 }

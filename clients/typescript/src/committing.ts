@@ -1,6 +1,7 @@
 // One ECOMMIT: events with all their guards. Any copy of it is safe, so it is simply sent until it is answered.
 
 import { randomUUID } from "node:crypto";
+import { isRecord } from "./checks.js";
 import { ConflictError, UnknownOutcomeError } from "./errors.js";
 import type { Metadata, NewEvent } from "./events.js";
 import { keyOf } from "./keys.js";
@@ -9,6 +10,9 @@ import { type Query, queryWords, type Source } from "./query.js";
 import { lastEvent } from "./reading.js";
 import { asPosition, type Word } from "./resp.js";
 import type { RequestOptions, Session } from "./session.js";
+
+// Beyond this, the server closes the connection, which would look like a lost reply.
+const WORDS_MAX = 2 ** 20;
 
 export interface AppendOptions extends CallOptions {
   /** The last version of each stream. */
@@ -63,6 +67,7 @@ export async function commit(
   if (command) words.push("COMMAND", command.scope, command.id);
   for (const guard of guards) words.push(...guard.clause);
   for (const event of events) words.push(...session.codec.encode(event, request.metadata));
+  if (words.length > WORDS_MAX) throw new RangeError(`${events.length} events are too many for one transaction`);
   const near = events[0]?.stream ?? guards[0]?.source;
   const stream = typeof near === "object" ? near.key : near;
   const writes = events.length > 0;
@@ -109,7 +114,7 @@ export async function append(session: Session, events: NewEvent[], options: Appe
   const { expected = {}, unless, key = randomUUID(), signal } = options;
   if (!events.length) throw new TypeError("an append needs at least one event");
   if (!key) throw new TypeError("an append's key must not be empty");
-  if (typeof expected !== "object" || Symbol.iterator in expected) {
+  if (!isRecord(expected)) {
     throw new TypeError('expected must be an object such as { "order-17": 3 }');
   }
   const all = Object.entries(expected).map(([stream, last]) => guards.expect(stream, last));

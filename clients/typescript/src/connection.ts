@@ -9,6 +9,8 @@ import type { Command } from "./resp.js";
 import { alarm, now } from "./waiting.js";
 
 const VERSION = "0.1.0";
+// A socket doesn't tell how far a large write has come, so it gets the time of a slow link.
+const UPLOAD_BYTES_PER_MS = 1000;
 
 /** A try that has failed: with the server's code, or CONNECTION, or TLS. */
 export class Failure extends Error {
@@ -81,7 +83,8 @@ export class Connection {
   /** Rejects with a Failure for the first error. */
   send(commands: readonly Command[], until: number, signal?: AbortSignal): Promise<unknown[]> {
     const replies = Promise.all(commands.map((command) => this.#call(command)));
-    return this.#bounded(replies, until, this.#endpoint.socketTimeoutMs, signal);
+    const uploadMs = this.#redis.stream.writableLength / UPLOAD_BYTES_PER_MS;
+    return this.#bounded(replies, until, this.#endpoint.socketTimeoutMs + uploadMs, signal);
   }
 
   close(): void {

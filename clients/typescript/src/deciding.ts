@@ -1,13 +1,13 @@
 // The loop of read, decide and commit.
 
 import { randomUUID } from "node:crypto";
-import { type Appended, commit } from "./committing.js";
+import { type Appended, type Commit, commit } from "./committing.js";
 import { Contention, type Turns } from "./contention.js";
 import { ConflictError, SierraError, UnavailableError, UnknownOutcomeError } from "./errors.js";
 import { asEvents, type EventType, type NewEvent } from "./events.js";
 import { Loader } from "./loading.js";
 import type { CallOptions } from "./options.js";
-import type { Session } from "./session.js";
+import type { Limits, Session } from "./session.js";
 import { type Decided, GuardedView, type View } from "./view.js";
 import { now, sleepUntil, unlessAborted } from "./waiting.js";
 
@@ -26,6 +26,8 @@ export interface Outcome<E extends EventType = EventType> extends Appended {
   isRepeat: boolean;
 }
 
+type Try = Commit & { events: NewEvent[] };
+
 export async function decide(
   session: Session,
   turns: Turns,
@@ -39,40 +41,47 @@ export async function decide(
   const limits = { deadline: session.deadline(), signal };
   const contention = new Contention(turns);
   const loader = new Loader(session, limits, contention);
-  // The key of an unanswered try. Without a command, later tries keep it, which stops its delayed copy.
-  let doubtfulKey: string | undefined;
+  // A try of which a copy is unanswered. Without a command, later tries keep its key, which stops that copy.
+  let doubtful: Try | undefined;
   try {
     for (let pauseMs = 1; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
       const view = new GuardedView(loader, session.codec);
       const { events, refusal } = await call(decider, view, limits);
-      const guards = events.length || loader.confirms ? view.guards() : [];
-      const key = (!command && events.length > 0 && doubtfulKey) || randomUUID();
-      let stored = { versions: [] as number[], position: 0n, isRepeat: false };
-      try {
-        // A repeated command may well decide otherwise, so even a refusal asks for its id.
-        if (events.length || guards.length || command) {
-          stored = await commit(
-            session,
-            { events, guards, command, key, metadata: session.hooks.metadata?.() },
-            limits,
-          );
-        }
-      } catch (error) {
-        if (!(error instanceof ConflictError)) throw error;
-        if (!error.isFinal) doubtfulKey = key;
-        await sleepUntil(Math.min(now() + Math.random() * pauseMs, limits.deadline), signal);
-        if (events.length && now() >= limits.deadline) throw error;
-        loader.retry(error);
-        continue;
+      const writes = events.length > 0;
+      const guards = writes || loader.confirms ? view.guards() : [];
+      const key = (writes && !command && doubtful?.key) || randomUUID();
+      const request = { events, guards, command, key, metadata: session.hooks.metadata?.() };
+      const result = await send(session, request, limits);
+      if (!(result instanceof ConflictError)) {
+        // The function may have refused only because it has seen the events of its own delayed copy.
+        const late = !writes && !command && doubtful && (await send(session, doubtful, limits));
+        if (late && !(late instanceof ConflictError)) return late;
+        if (refusal && !result.isRepeat) throw refusal.error;
+        return result;
       }
-      if (refusal && !stored.isRepeat) throw refusal.error;
-      return { events: stored.isRepeat ? [] : events, ...stored };
+      if (!result.isFinal) doubtful = request;
+      await sleepUntil(Math.min(now() + Math.random() * pauseMs, limits.deadline), signal);
+      if (writes && now() >= limits.deadline) throw result;
+      loader.retry(result);
     }
   } catch (cause) {
-    if (!doubtfulKey || !(cause instanceof SierraError || signal?.aborted)) throw cause;
+    if (!doubtful || !(cause instanceof SierraError || signal?.aborted)) throw cause;
     throw new UnknownOutcomeError("A delayed copy of an earlier try may have taken effect", { cause });
   } finally {
     contention.end();
+  }
+}
+
+/** A repeated command may well decide otherwise, so even a refusal asks for its id. */
+async function send(session: Session, request: Try, limits: Limits): Promise<Outcome | ConflictError> {
+  const { events, guards, command } = request;
+  if (!events.length && !guards.length && !command) return { events, versions: [], position: 0n, isRepeat: false };
+  try {
+    const { versions, position, isRepeat } = await commit(session, request, limits);
+    return { events: isRepeat ? [] : events, versions, position, isRepeat };
+  } catch (error) {
+    if (error instanceof ConflictError) return error;
+    throw error;
   }
 }
 

@@ -1,5 +1,6 @@
 import type { ConnectionOptions } from "node:tls";
-import { atLeast, type ClientOptions } from "./options.js";
+import { atLeast } from "./checks.js";
+import type { ClientOptions } from "./options.js";
 
 /** How to reach one node. */
 export interface Endpoint {

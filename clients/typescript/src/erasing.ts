@@ -1,10 +1,11 @@
 // Erasure, and waiting until its content has left all disks.
 
+import { atLeast } from "./checks.js";
 import { snapshotStreamOf } from "./keys.js";
-import { atLeast, type CallOptions } from "./options.js";
+import type { CallOptions } from "./options.js";
 import { Cursor, PAGE_EVENTS, type State } from "./reading.js";
 import { asMap, type Word } from "./resp.js";
-import { hasCode, type Session } from "./session.js";
+import type { Session } from "./session.js";
 import { now, sleepUntil } from "./waiting.js";
 
 const POLL_MS_MIN = 50;
@@ -27,21 +28,25 @@ export interface Erased {
   receipt: number;
 }
 
-/** The snapshots go last, since no new one can then have the erased content. */
+/**
+ * The snapshots go first, since a repeat by tag wouldn't find the stream again. They also go last, when no new one can
+ * have the erased content.
+ */
 export async function erase(session: Session, stream: string, options: EraseOptions): Promise<Erased> {
   const { signal } = options;
   if ("versions" in options && !options.versions) {
     throw new TypeError(`versions is ${options.versions}: leave it out to erase all of ${stream}`);
   }
-  const erased = await eraseBelow(session, stream, await nextVersion(session, stream, signal), options);
+  const end = await nextVersion(session, stream, signal);
+  await eraseSnapshots(session, stream, signal);
+  const erased = await eraseBelow(session, stream, end, options);
+  return { ...erased, receipt: Math.max(erased.receipt, await eraseSnapshots(session, stream, signal)) };
+}
+
+/** Returns the receipt. */
+async function eraseSnapshots(session: Session, stream: string, signal?: AbortSignal): Promise<number> {
   const home = snapshotStreamOf(stream);
-  if (!home) return erased;
-  // The user of an application without snapshots needs no permission for them.
-  const end = await nextVersion(session, home, signal).catch((error) =>
-    hasCode(error, "NOPERM") ? 0 : Promise.reject(error),
-  );
-  const { receipt } = await eraseBelow(session, home, end, { signal });
-  return { ...erased, receipt: Math.max(erased.receipt, receipt) };
+  return home ? (await eraseBelow(session, home, await nextVersion(session, home, signal), { signal })).receipt : 0;
 }
 
 /** Names only events that are there now, so that a late copy of a request takes no newer one. */

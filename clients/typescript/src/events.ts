@@ -1,5 +1,7 @@
 // Events as applications see them, and as the server takes and returns them.
 
+import { types } from "node:util";
+import { isRecord, known } from "./checks.js";
 import { joinTags } from "./query.js";
 import { asPosition, type Word } from "./resp.js";
 
@@ -15,7 +17,9 @@ export interface SystemEvent {
   data?: unknown;
 }
 
-export type Metadata = Record<string, unknown>;
+// biome-ignore lint/suspicious/noExplicitAny: as from JSON.parse. With `unknown`, no interface would be Metadata
+export type Json = any;
+export type Metadata = Record<string, Json>;
 
 export type NewEvent<E extends EventType = EventType> = E & {
   stream: string;
@@ -25,7 +29,7 @@ export type NewEvent<E extends EventType = EventType> = E & {
   due?: Date | { afterMs: number };
 };
 
-/** A stored event. If its payload isn't JSON, `data` has the bytes. */
+/** A stored event. `data` is its payload as JSON, so a Date has become a string. Read binary data from `payload`. */
 export type RecordedEvent<E extends EventType = EventType> = (E | SystemEvent) & {
   kind: "event";
   stream: string;
@@ -46,7 +50,7 @@ export type RecordedEvent<E extends EventType = EventType> = (E | SystemEvent) &
 };
 
 /** For each type, the functions that turn the data of schema version 1 into that of 2, of 2 into 3, and so on. */
-export type Upcasters<E extends EventType = EventType> = { [T in E["type"]]?: readonly ((data: never) => unknown)[] };
+export type Upcasters<E extends EventType = EventType> = { [T in E["type"]]?: readonly ((data: Json) => unknown)[] };
 
 export type Row = [
   version: number,
@@ -74,6 +78,7 @@ const FIELDS = [
 ];
 export const STREAM_FIELDS = ["FIELDS", FIELDS.length, ...FIELDS];
 export const ALL_FIELDS = ["FIELDS", FIELDS.length + 1, ...FIELDS, "stream_name"];
+const NEW_FIELDS = ["stream", "type", "data", "metadata", "tags", "due"];
 // A failed JSON.parse is slow, so most other payloads are told by their beginning.
 const JSON_START = /^\s*(?:[-[{"\d]|true|false|null)/;
 
@@ -105,6 +110,7 @@ export class Codec {
       if (upcasts) throw new TypeError(`${type} has a schema version, so its metadata must be an object`);
       return serialize(metadata);
     }
+    if (metadata && !isRecord(metadata)) throw new TypeError(`the metadata of ${type} must be an object or bytes`);
     const merged = { ...added, ...metadata };
     // Metadata that is copied from another event must not bring its schema version. That of bytes is the caller's.
     if (upcasts) merged.schema_version = upcasts + 1;
@@ -139,13 +145,14 @@ export class Codec {
   /** A failure is thrown when `data` is used, so that it stops no reader that ignores this type. */
   #upcast(event: RecordedEvent): void {
     const upcasters = this.#upcasters.get(event.type) ?? [];
-    const version = Number(event.metadata.schema_version ?? 1);
+    const stated = event.metadata.schema_version ?? 1;
+    const version = Number(stated);
     if (version === upcasters.length + 1 || event.type.startsWith("$")) return;
     try {
       if (!upcasters[version - 1]) {
-        throw new RangeError(`${event.type} in ${event.stream} has the schema version ${version}: upgrade this reader`);
+        throw new RangeError(`${event.type} in ${event.stream} has the schema version ${stated}: upgrade this reader`);
       }
-      for (const upcast of upcasters.slice(version - 1)) event.data = upcast(event.data as never);
+      for (const upcast of upcasters.slice(version - 1)) event.data = upcast(event.data);
     } catch (error) {
       Object.defineProperty(event, "data", {
         get() {
@@ -159,22 +166,30 @@ export class Codec {
 /** Takes one event, several, or none. */
 export function asEvents(given: unknown): NewEvent[] {
   const events: NewEvent[] = Array.isArray(given) ? given : given === undefined || given === null ? [] : [given];
-  if (events.every((event) => typeof event?.stream === "string" && typeof event.type === "string")) return events;
-  throw new TypeError("expected an event with a stream and a type, or an array of them. Is an await missing?");
+  for (const event of events) {
+    if (typeof event?.stream !== "string" || typeof event.type !== "string") {
+      throw new TypeError("expected an event with a stream and a type, or an array of them. Is an await missing?");
+    }
+    if (!("rawMetadata" in event)) known("an event", event, NEW_FIELDS); // a copy of a recorded one has more
+  }
+  return events;
 }
 
 export function serialize(value: unknown): string | Buffer {
   if (value === undefined) return "";
   if (ArrayBuffer.isView(value)) return Buffer.copyBytesFrom(value as Uint8Array);
-  const json = JSON.stringify(value);
-  return json.includes("null") || json.includes("{}") ? JSON.stringify(value, refuseLosses) : json;
+  const json = JSON.stringify(value) ?? "null";
+  // A replacer is slow, so it runs only where something may have been lost.
+  return /null|\{(\}|"0":)/.test(json) ? JSON.stringify(value, refuseLosses) : json;
 }
 
-/** JSON.stringify would silently store these as null or {}. */
-function refuseLosses(name: string, value: unknown): unknown {
+/** JSON.stringify would silently store NaN and an invalid Date as null, and a Map as {}. */
+function refuseLosses(this: Json, name: string, value: unknown): unknown {
   const isLost =
-    typeof value === "number" ? !Number.isFinite(value) : [Map, Set, Promise].some((kind) => value instanceof kind);
-  if (isLost) throw new TypeError(`JSON can't hold ${value}${name && ` in '${name}'`}: convert it first`);
+    typeof value === "number" || types.isDate(this[name])
+      ? !Number.isFinite(+this[name])
+      : Object(value) === value && !isRecord(value) && !Array.isArray(value);
+  if (isLost) throw new TypeError(`JSON can't hold the value of '${name || "data"}': convert it first`);
   return value;
 }
 

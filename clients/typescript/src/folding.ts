@@ -1,11 +1,11 @@
 import { isDeepStrictEqual } from "node:util";
 import { commit, guards } from "./committing.js";
 import { ConflictError } from "./errors.js";
-import { type EventType, type RecordedEvent, serialize } from "./events.js";
+import { type EventType, type Json, type RecordedEvent, serialize } from "./events.js";
 import { snapshotStreamOf } from "./keys.js";
 import type { Loader } from "./loading.js";
 import { lastEvent } from "./reading.js";
-import { isOutage } from "./session.js";
+import { hasCode, isOutage } from "./session.js";
 import type { Read } from "./view.js";
 
 /** How a state follows from events. */
@@ -22,7 +22,7 @@ export interface Snapshots<S> {
   every?: number;
   /** Convert a state that JSON can't hold, and back. */
   dump?: (state: S) => unknown;
-  load?: (json: never) => S;
+  load?: (json: Json) => S;
 }
 
 /** A snapshot's metadata: what it was made of. */
@@ -75,29 +75,29 @@ export class SnapshotCache<S> {
       token,
     };
     const snapshot = { stream: this.#home, type: "Snapshot", data, metadata };
+    const { session, limits } = this.loader;
+    const oneTry = { ...limits, stop: AbortSignal.abort() }; // a cache must hold up no command
     try {
-      await commit(
-        this.loader.session,
-        { events: [snapshot], guards: [guards.intact(this.stream, token)] },
-        this.loader.limits,
-      );
+      await commit(session, { events: [snapshot], guards: [guards.intact(this.stream, token)] }, oneTry);
     } catch (error) {
-      if (!(error instanceof ConflictError || isOutage(error))) throw error;
+      if (hasCode(error, "MAXSIZE")) session.logger.warn(`the state of ${this.stream} is too large for a snapshot`);
+      else if (!(error instanceof ConflictError || isOutage(error))) throw error;
     }
   }
 
   #load(payload: Buffer): S {
     const json = JSON.parse(payload.toString());
-    return this.options.load ? this.options.load(json as never) : json;
+    return this.options.load ? this.options.load(json) : json;
   }
 }
 
 /** An undefined property counts as an absent one, and -0 as 0. */
 function isSame(a: unknown, b: unknown): boolean {
   if (!isPlain(a) || !isPlain(b)) return a === b || isDeepStrictEqual(a, b);
-  return a.constructor === b.constructor && Object.keys({ ...a, ...b }).every((name) => isSame(a[name], b[name]));
+  return Array.isArray(a) === Array.isArray(b) && Object.keys({ ...a, ...b }).every((name) => isSame(a[name], b[name]));
 }
 
+/** A test runner's sandbox has an Object of its own. */
 function isPlain(value: unknown): value is Record<string, unknown> {
-  return value?.constructor === Object || Array.isArray(value);
+  return value?.constructor?.name === "Object" || Array.isArray(value);
 }

@@ -4,7 +4,7 @@ import { hasCode, type Session } from "./session.js";
 
 /** A consumer group, which its workers create. Its filter, its order and its start count only at that time. */
 export interface Group extends Filter {
-  /** A stream, or a key such as `$et-OrderPlaced`. */
+  /** A key such as `$et-OrderPlaced`, whose streams stay in order. Or a single stream, as a queue without order. */
   key: string;
   name: string;
   /** 30 s. */
@@ -29,7 +29,7 @@ export async function setUp(session: Session, group: Group, stop: AbortSignal): 
   const backoffMaxMs = Math.max(backoffMs, group.backoffMaxMs ?? 300_000);
   const settings = ["LEASE", leaseMs, "MAXDELIVERIES", maxDeliveries, "BACKOFF", backoffMs, backoffMaxMs];
   const start = [group.skipsHistory ? "$" : 0, "MKSTREAM", ...(orderByStream ? ["ORDER", "STREAM"] : [])];
-  const filter = queryWords(group);
+  const filter = queryWords({ key, types: group.types, tags: group.tags, match: group.match });
   try {
     await session.ask(["XGROUP", "CREATE", key, name, ...start, ...settings, ...filter], { stop });
     return leaseMs;

@@ -51,8 +51,3 @@ export interface Logger {
   warn(message: string): void;
   error(message: string): void;
 }
-
-export function atLeast(least: number, name: string, value: number): number {
-  if (typeof value === "number" && value >= least) return value;
-  throw new RangeError(`${name} must be a number of at least ${least}, not ${value}`);
-}

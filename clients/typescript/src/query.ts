@@ -1,6 +1,7 @@
+import { known } from "./checks.js";
 import type { Word } from "./resp.js";
 
-/** Matches the events that have one of the types and all of the tags. */
+/** Matches the events that have one of the types, if there are any, and all of the tags. */
 export interface Filter {
   types?: readonly string[];
   tags?: readonly string[];
@@ -27,6 +28,8 @@ export function isOrdered(key: string): boolean {
 
 /** An event must match one of them, unless there are none. */
 export function filtersOf(query: Query): readonly Filter[] {
+  known("a query", query, ["key", "types", "tags", "or", "match", "elsewhere"]);
+  for (const filter of query.or ?? []) known("a filter", filter, ["types", "tags"]);
   const filters = [...(query.types || query.tags ? [query] : []), ...(query.or ?? [])];
   return filters.every(({ types, tags }) => types?.length || tags?.length) ? filters : [];
 }

@@ -1,6 +1,7 @@
+import { atLeast } from "./checks.js";
 import { ALL_FIELDS, type RecordedEvent, type Row, STREAM_FIELDS } from "./events.js";
 import { keyOf } from "./keys.js";
-import { atLeast, type CallOptions } from "./options.js";
+import type { CallOptions } from "./options.js";
 import { isOrdered, queryWords, type Source } from "./query.js";
 import { asMap, asPosition, type Command } from "./resp.js";
 import type { Limits, Session } from "./session.js";
@@ -52,6 +53,7 @@ export class Cursor {
     if (typeof source === "string" && source.startsWith("$") && !isOrdered(source)) {
       throw new TypeError(`expected a stream, $all, $ce-NAME, $et-TYPE, $tag-TAG or a query, not '${source}'`);
     }
+    if (typeof source !== "string" && !source?.key) throw new TypeError("expected a stream, or a query with a key");
     this.last = after === undefined ? undefined : exactly(after);
     this.#left = atLeast(0, "limit", limit ?? Infinity);
     this.hasMore = this.#left > 0 && !(backwards && this.last === 0n);

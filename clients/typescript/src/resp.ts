@@ -13,3 +13,17 @@ export function asMap<T>(reply: unknown): T {
 export function asPosition(reply: Buffer | null | undefined): bigint {
   return reply ? BigInt(reply.toString()) : 0n;
 }
+
+/** The next call may get another connection, and another caller this one. */
+export function checkStateless(commands: readonly Command[]): void {
+  let open: string | undefined;
+  for (const [word, argument] of commands) {
+    const name = word.toUpperCase();
+    if (/^(AUTH|HELLO|RESET|EP?SUB|[PS]?SUBSCRIBE)$/.test(name) || (name === "ECONSISTENCY" && argument)) {
+      throw new TypeError(`${name} would change a shared connection: use a Redis client for it`);
+    }
+    if (name === "MULTI" || name === "WATCH") open = name;
+    if (name === "EXEC") open = undefined;
+  }
+  if (open) throw new TypeError(`${open} needs its EXEC in the same call`);
+}

@@ -1,12 +1,13 @@
 // Sends a request until its outcome is known, to whichever node.
 
 import { inspect } from "node:util";
+import { atLeast } from "./checks.js";
 import { checkRedisClient, Failure } from "./connection.js";
 import { parseEndpoint } from "./endpoint.js";
 import { ConflictError, RefusedError, RestoredError, UnavailableError, UnknownOutcomeError } from "./errors.js";
 import { Codec } from "./events.js";
 import type { Node } from "./node.js";
-import { atLeast, type CallOptions, type ClientOptions, type Hooks, type Logger } from "./options.js";
+import type { CallOptions, ClientOptions, Hooks, Logger } from "./options.js";
 import type { Command } from "./resp.js";
 import { Router } from "./router.js";
 import { now, onAbort, sleepUntil } from "./waiting.js";
@@ -163,7 +164,8 @@ export class Session {
     const begun = now();
     let result: unknown[] | Failure;
     try {
-      if (begun >= until || signal?.aborted) return [node, new Failure("CONNECTION", "no time was left")];
+      if (begun >= until || signal?.aborted)
+        return [node, new Failure("CONNECTION", "the call had used up its time before this request")];
       result = await node.send(commands, until, signal);
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
@@ -171,14 +173,15 @@ export class Session {
     } finally {
       if (!isUnpooled) node.places.release();
     }
-    this.#report(commands[0]?.[0] ?? "", node, begun, result instanceof Failure ? result.code : undefined);
+    if (this.hooks.onRequest)
+      void this.#report(commands[0]?.[0] ?? "", node, begun, result instanceof Failure ? result.code : undefined);
     return [node, result];
   }
 
   /** An error of the hook must not hide that the request is stored. */
-  #report(command: string, { address }: Node, begun: number, error?: string): void {
+  async #report(command: string, { address }: Node, begun: number, error?: string): Promise<void> {
     try {
-      this.hooks.onRequest?.({ command, address, durationMs: now() - begun, error });
+      await this.hooks.onRequest?.({ command, address, durationMs: now() - begun, error });
     } catch (thrown) {
       this.logger.error(`the hook onRequest has failed: ${inspect(thrown)}`);
     }

@@ -56,17 +56,19 @@ export async function temporaryNode({
     await ended;
   };
   const url = `redis://${address}`;
+  const db = new Client(url);
   try {
-    await awaitStart(url, folder, signal);
+    await awaitStart(db, folder, signal);
   } catch (error) {
     await stop();
     throw error;
+  } finally {
+    db.close();
   }
   return { url, stop, [Symbol.asyncDispose]: stop };
 }
 
-async function awaitStart(url: string, folder: string, signal?: AbortSignal): Promise<void> {
-  using db = new Client(url);
+async function awaitStart(db: Client, folder: string, signal?: AbortSignal): Promise<void> {
   for (const until = now() + START_MS_MAX; now() < until && !existsSync(join(folder, "ended")); ) {
     try {
       return await db.ping({ signal });

@@ -19,7 +19,7 @@ export interface View<E extends EventType = EventType> {
 }
 
 // biome-ignore lint/suspicious/noConfusingVoidType: a function may end without a return statement
-export type Decided<E extends EventType = EventType> = NewEvent<E> | readonly NewEvent<E>[] | undefined | void;
+export type Decided<E extends EventType = EventType> = NewEvent<E> | readonly NewEvent<E>[] | null | undefined | void;
 
 export type Read = Omit<Loaded, "rows"> & { events: RecordedEvent[] };
 

@@ -9,21 +9,27 @@ export const now = (): number => performance.now();
 /** Calls `expire` once the signal is aborted or `until`, which may move on, has come. Returns what cancels that. */
 export function alarm(until: () => number, signal: AbortSignal | undefined, expire: () => void): () => void {
   let timer: NodeJS.Timeout | undefined;
+  let immediate: NodeJS.Immediate | undefined;
   const left = () => (signal?.aborted ? 0 : Math.min(Math.max(Math.ceil(until() - now()), 0), TIMER_MS_MAX));
   const arm = () => {
     clearTimeout(timer);
     timer = setTimeout(() => {
-      if (left() > 0) return arm();
-      stopListening();
-      expire();
+      immediate = setImmediate(check); // after a stall of the event loop, what has arrived is read first
     }, left());
+  };
+  const check = () => {
+    if (left() > 0) return arm();
+    cancel();
+    expire();
+  };
+  const cancel = () => {
+    clearTimeout(timer);
+    clearImmediate(immediate);
+    stopListening();
   };
   const stopListening = onAbort(signal, arm);
   arm();
-  return () => {
-    clearTimeout(timer);
-    stopListening();
-  };
+  return cancel;
 }
 
 /** An abort ends it early, without an error. */

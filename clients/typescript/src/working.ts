@@ -1,13 +1,13 @@
 // The workers of a consumer group. An event is acknowledged in the commit that appends what follows from it.
 
 import { inspect } from "node:util";
+import { atLeast } from "./checks.js";
 import { commit } from "./committing.js";
 import { Consumer, type Entry } from "./consumer.js";
 import { ConflictError, Park, RetryLater } from "./errors.js";
 import { asEvents, type EventType, type Metadata, type RecordedEvent } from "./events.js";
 import { type Group, setUp } from "./groups.js";
 import { Loader } from "./loading.js";
-import { atLeast } from "./options.js";
 import { BLOCK_MS, PAGE_EVENTS } from "./reading.js";
 import { hasCode, isOutage, type Session } from "./session.js";
 import { type Decided, GuardedView, type View } from "./view.js";
@@ -114,7 +114,7 @@ class Worker {
     const { hooks, codec, logger } = this.session;
     const [ticket, , row] = entry;
     const event = codec.decode(row, this.group.key);
-    const handle = () => this.#handle(consumer, entry, event);
+    const handle = () => this.#handle(consumer, entry);
     try {
       return await (hooks.handling ? hooks.handling(event, handle) : handle());
     } catch (error) {
@@ -130,12 +130,13 @@ class Worker {
     }
   }
 
-  async #handle(consumer: Consumer, [ticket, count]: Entry, event: RecordedEvent): Promise<boolean> {
+  async #handle(consumer: Consumer, [ticket, count, row]: Entry): Promise<boolean> {
     const { session, group, options } = this;
     const deadline = session.deadline();
     const loader = new Loader(session, {});
     for (;;) {
       const view = new GuardedView(loader, session.codec);
+      const event = session.codec.decode(row, group.key); // the last try may have changed its own
       const events = asEvents(await this.#call(view, event, count));
       const guards = events.length || loader.confirms ? view.guards() : [];
       if (!events.length && !guards.length) return consumer.acknowledge(ticket);

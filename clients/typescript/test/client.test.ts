@@ -64,6 +64,18 @@ describe("a client", () => {
       equal(first.data.cents++, 1);
       if (!second) await db.append(paid("changed"));
     });
+    await db.append(paid("job"));
+    await db.work(
+      { key: "job", name: "g" },
+      async (view, event) => {
+        ok(event.type === "Paid");
+        if (!(await view.read("rules")).length) await db.append(paid("rules"));
+        event.data.cents *= 100;
+        return { ...event, stream: "effect" };
+      },
+      { follow: false },
+    );
+    await db.decide(async (view) => equal(await view.fold("effect", balance), 100));
   });
 
   it("names mistakes, and stores nothing", async () => {
@@ -71,19 +83,27 @@ describe("a client", () => {
     await db.append(event);
     const dates = { initialState: () => new Date(), evolve: () => new Date(), snapshots: { schema: 1, every: 1 } };
     const mistakes: [() => unknown, RegExp][] = [
+      [() => db.decide(() => ({ ...event, tag: ["a"] })), /got 'tag'/],
+      [() => db.append(event, { unless: { key: "mistakes", tag: ["a"] } as Query }), /got 'tag'/],
+      [() => untyped.append({ ...event, data: { at: new Date(Number.NaN) } }), /'at'/],
+      [() => untyped.append({ ...event, data: { hash: Uint8Array.of(1) } }), /'hash'/],
+      [() => db.append({ ...event, metadata: new Map() }), /an object or bytes/],
+      [() => db.append(Array(300_000).fill(event)), /too many/],
+      [() => db.execute([["watch", "mistakes"]]), /needs its EXEC/],
+      [() => db.execute([["ECONSISTENCY", "NODE"]]), /shared connection/],
       [() => db.append([]), /at least one event/],
-      [() => db.append(paid("mistakes", Number.NaN)), /can't hold NaN in 'cents'/],
+      [() => db.append(paid("mistakes", Number.NaN)), /can't hold the value of 'cents'/],
       [() => untyped.append({ ...event, data: [new Map([[1, 2]])] }), /can't hold/],
       [() => db.append({ ...event, tags: ["a,b"] }), /a comma/],
       [() => db.append({ ...event, due: 1000 as never }), /afterMs/],
       [() => db.append(event, { expectedVersion: 7 } as never), /got 'expectedVersion'/],
       [() => db.append(event, { expected: new Map() as never }), /expected must be/],
-      [() => db.decide(() => event, "id" as never), /options command/],
+      [() => db.decide(() => event, "id" as never), /as { command/],
       [() => db.decide(() => event, { command: { id: "1" } as never }), /two strings/],
       [() => db.decide(() => [Promise.resolve(event)] as never), /await missing/],
       [() => db.decide(async (view) => void (await view.read("$all"))), /conditional on/],
       [() => db.decide(async (view) => void (await view.fold("mistakes", dates))), /dump and load/],
-      [() => db.erase("mistakes", [7] as never), /options versions/],
+      [() => db.erase("mistakes", [7] as never), /as { versions/],
       [() => db.erase("mistakes", { versions: undefined }), /versions is undefined/],
       [() => db.erase("mistakes", { versions: "10" as never }), /a version must be/],
       [() => db.read("$all", { after: 2 ** 60 }).next(), /as a bigint/],
@@ -166,7 +186,7 @@ describe("a client", () => {
       hooks: {
         metadata: () => ({ trace: "hook" }),
         handling: (event, next) => next().finally(() => note(`handled ${event.version}`)),
-        onRequest: ({ command }) => ok(command !== "ECOMMIT", "a broken hook"),
+        onRequest: async ({ command }) => ok(command !== "ECOMMIT", "a broken hook"),
       },
     });
     await hooked.append([paid("hooked"), { ...paid("hooked"), metadata: { trace: "own" } }]);

@@ -117,9 +117,23 @@ function decode(_: string, it: Json) {
     case "timedelta":
       return { afterMs: it.value };
     case "NewEvent":
-      return { ...it, data: it.payload, metadata: it.metadata ?? undefined, due: it.due ?? undefined };
+      return {
+        stream: it.stream,
+        type: it.type,
+        tags: it.tags,
+        data: it.payload,
+        metadata: it.metadata ?? undefined,
+        due: it.due ?? undefined,
+      };
     case "Query":
-      return { key: it.key, types: it.types, tags: it.tags, match: it.match, elsewhere: it.elsewhere, or: it.others };
+      return {
+        key: it.key,
+        types: it.types,
+        tags: it.tags,
+        match: it.match,
+        elsewhere: it.elsewhere,
+        or: it.others.map(({ types, tags }: Json) => ({ types, tags })),
+      };
     case "Group":
       return {
         ...camelCase(it),

@@ -123,13 +123,7 @@ public final class Client<E> implements AutoCloseable {
    * arrays, longs, lists and null.
    */
   public List<Object> execute(List<?>... commands) {
-    List<Words> all = Stream.of(commands).map(Words::new).toList();
-    Checks.atLeast(
-        1,
-        "a command's length",
-        all.stream().mapToInt(words -> words.bytes.size()).min().orElse(0));
-    boolean blocks = all.stream().flatMap(Words::texts).anyMatch("BLOCK"::equalsIgnoreCase);
-    return new Request(session, all).raw().writes(true).pooled(!blocks).sendAll();
+    return RawCommands.execute(session, Stream.of(commands).map(Words::new).toList());
   }
 
   /** Tries each listed node once, so that a program with a wrong address fails at its start. */

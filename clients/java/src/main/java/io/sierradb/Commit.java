@@ -13,11 +13,14 @@ import java.util.regex.Pattern;
  * safe, so it is simply sent until it is answered.
  */
 final class Commit<E> {
+  // Beyond this, the server closes the connection, which would look like a lost reply.
+  private static final int WORDS_MAX = 1 << 20;
   private static final Pattern CONFLICT =
       Pattern.compile("guard (\\d+) (version|position|erased|ticket) ?(\\d+)?");
 
   String key = UUID.randomUUID().toString();
   CommandId command;
+  boolean retries = true;
 
   private final List<NewEvent<? extends E>> events;
   private final List<Guard> guards;
@@ -106,10 +109,20 @@ final class Commit<E> {
     if (command != null) {
       head.add("COMMAND", command.scope(), command.id());
     }
+    if (head.bytes.size() + clauses.bytes.size() > WORDS_MAX) {
+      throw new IllegalArgumentException(
+          events.size() + " events are too many for one transaction");
+    }
     boolean writes = !events.isEmpty();
     String near =
         writes ? events.get(0).stream() : guards.isEmpty() ? null : guards.get(0).source().key();
-    Request request = session.request(head, clauses).about(near).writes(writes).by(deadline);
+    Request request =
+        session
+            .request(head, clauses)
+            .about(near)
+            .writes(writes)
+            .by(deadline)
+            .unless(() -> !retries);
     try {
       Reply reply = request.send();
       boolean isRepeat = reply.get("outcome").text().equals("repeat");

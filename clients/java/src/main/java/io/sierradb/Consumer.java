@@ -94,7 +94,7 @@ final class Consumer {
   }
 
   /** Releases an event as its handler's exception asks. */
-  void fail(String ticket, Exception failure) {
+  void fail(String ticket, Throwable failure) {
     if (failure instanceof RetryLaterException later) {
       release("SILENT", List.of(ticket), "DELAY", later.delayMs);
     } else {

@@ -16,8 +16,9 @@ final class Decision<E> {
   private final long deadline;
   private final StoreLoader<E> loader;
   private long pauseMs = 1;
-  // The key of an unanswered try. Without a command, later tries keep it, which stops its copy.
-  private String doubtfulKey;
+  // A try of which a copy is unanswered. Without a command, later tries keep its key, which stops
+  // that copy.
+  private Commit<E> doubtful;
 
   Decision(Session session, Codec<E> codec, CommandId command, Contention contention) {
     this.session = session;
@@ -36,7 +37,7 @@ final class Decision<E> {
         }
       }
     } catch (SierraException | CancellationException e) {
-      if (doubtfulKey == null) {
+      if (doubtful == null) {
         throw e;
       }
       throw new UnknownOutcomeException(
@@ -54,18 +55,27 @@ final class Decision<E> {
     Time.throwIfInterrupted();
     try {
       events = decider.decide(view);
-    } catch (Exception refusal) {
+    } catch (Exception | AssertionError refusal) {
       if (refusal instanceof InterruptedException
           || (refusal instanceof UnavailableException && Time.now() >= deadline)) {
         throw refusal;
       }
       Optional<Outcome<E>> outcome = commit(view, List.of());
-      if (outcome.isPresent() && !outcome.get().isRepeat()) {
+      if (outcome.filter(done -> !done.isRepeat() && done.events().isEmpty()).isPresent()) {
         throw refusal;
       }
       return outcome;
     }
     return commit(view, Objects.requireNonNull(events, "for no events, return List.of()"));
+  }
+
+  /** The function may have refused only because it has seen the events of its own delayed copy. */
+  private Optional<Outcome<E>> resend() {
+    try {
+      return Optional.of(doubtful.send(session, deadline));
+    } catch (ConflictException e) {
+      return Optional.empty();
+    }
   }
 
   /** Returns nothing after a conflict. */
@@ -74,14 +84,16 @@ final class Decision<E> {
     List<Guard> guards = writes || loader.confirms() ? view.guards() : List.of();
     var commit = new Commit<>(codec, events, guards, session.hooks.metadata());
     commit.command = command;
-    if (writes && command == null && doubtfulKey != null) {
-      commit.key = doubtfulKey;
+    if (writes && command == null && doubtful != null) {
+      commit.key = doubtful.key;
     }
     try {
-      return Optional.of(commit.send(session, deadline));
+      Outcome<E> outcome = commit.send(session, deadline);
+      return Optional.of(
+          writes || command != null || doubtful == null ? outcome : resend().orElse(outcome));
     } catch (ConflictException conflict) {
       if (!conflict.isFinal()) {
-        doubtfulKey = commit.key;
+        doubtful = commit;
       }
       Time.sleep(ThreadLocalRandom.current().nextLong(pauseMs + 1), deadline);
       if (writes && Time.now() >= deadline) {

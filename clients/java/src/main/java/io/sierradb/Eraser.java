@@ -3,10 +3,10 @@ package io.sierradb;
 import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
-import java.util.Optional;
 import java.util.Set;
 import java.util.TreeMap;
 import java.util.TreeSet;
+import java.util.function.LongFunction;
 import java.util.stream.Collectors;
 
 /** Erases events, and waits until their content has left all disks. */
@@ -18,21 +18,12 @@ record Eraser(Session session) {
   private static final long POLL_MS_MAX = 10_000;
 
   Erased erase(String stream) {
-    return withSnapshots(eraseBelow(stream, nextVersion(stream)));
+    return withSnapshots(stream, end -> eraseBelow(stream, end));
   }
 
-  /** Names only events that are there now, so that a late copy of a request takes no newer one. */
   Erased erase(String stream, Collection<Long> versions) {
-    List<Long> chosen = List.copyOf(new TreeSet<>(versions).headSet(nextVersion(stream)));
-    var done = new Erased(stream, 0, 0);
-    for (int at = 0; at < chosen.size(); at += Cursor.PAGE_EVENTS) {
-      done =
-          send(
-              done,
-              "VERSIONS",
-              chosen.subList(at, Math.min(at + Cursor.PAGE_EVENTS, chosen.size())));
-    }
-    return withSnapshots(done);
+    return withSnapshots(
+        stream, end -> eraseEach(stream, List.copyOf(new TreeSet<>(versions).headSet(end))));
   }
 
   List<Erased> eraseTag(String tag) {
@@ -84,16 +75,31 @@ record Eraser(Session session) {
     return new Erased(stream, 0, 0);
   }
 
-  /** The snapshots go last, since no new one can then have the erased content. */
-  private Erased withSnapshots(Erased done) {
-    Optional<String> home = Keys.snapshotStreamOf(done.stream());
-    long end = 0;
-    try {
-      end = home.map(this::nextVersion).orElse(0L);
-    } catch (RefusedException e) {
-      e.throwUnless("NOPERM"); // an application without snapshots needs no permission for them
+  /**
+   * Erases only below the stream's present end, so that a late copy of a request takes no newer
+   * event. The snapshots go first, since a repeat by tag wouldn't find the stream again. They also
+   * go last, when no new one can have the erased content.
+   */
+  private Erased withSnapshots(String stream, LongFunction<Erased> eraseEvents) {
+    long end = nextVersion(stream);
+    eraseSnapshots(stream);
+    return eraseEvents.apply(end).plus(0, eraseSnapshots(stream));
+  }
+
+  /** Returns the receipt. */
+  private long eraseSnapshots(String stream) {
+    return Keys.snapshotStreamOf(stream)
+        .map(home -> eraseBelow(home, nextVersion(home)).receipt())
+        .orElse(0L);
+  }
+
+  private Erased eraseEach(String stream, List<Long> versions) {
+    var done = new Erased(stream, 0, 0);
+    for (int at = 0; at < versions.size(); at += Cursor.PAGE_EVENTS) {
+      int end = Math.min(at + Cursor.PAGE_EVENTS, versions.size());
+      done = send(done, "VERSIONS", versions.subList(at, end));
     }
-    return end == 0 ? done : done.plus(0, eraseBelow(home.orElseThrow(), end).receipt());
+    return done;
   }
 
   private Erased eraseBelow(String stream, long end) {

@@ -21,7 +21,10 @@ public final class Group {
   private boolean skipsHistory;
   private Words filter = new Words();
 
-  /** The key is a stream, or one such as {@code $et-OrderPlaced}. */
+  /**
+   * Takes a key such as {@code $et-OrderPlaced}, whose streams stay in order. A single stream is a
+   * queue without order.
+   */
   public Group(String key, String name) {
     this.key = Objects.requireNonNull(key);
     this.name = Objects.requireNonNull(name);

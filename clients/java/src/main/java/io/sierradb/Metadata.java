@@ -11,10 +11,13 @@ import com.google.gson.reflect.TypeToken;
 import java.math.BigDecimal;
 import java.time.temporal.TemporalAccessor;
 import java.util.Arrays;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
+import java.util.Set;
 import java.util.TreeMap;
 
 /** An event's metadata: usually a JSON object, but any bytes can be stored. It is immutable. */
@@ -29,6 +32,9 @@ public final class Metadata {
           .setStrictness(Strictness.STRICT)
           .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
           .create();
+  // Keeps the digits of numbers that are written again.
+  private static final Gson EXACT =
+      JSON.newBuilder().setObjectToNumberStrategy(ToNumberPolicy.LAZILY_PARSED_NUMBER).create();
 
   private final byte[] bytes;
   private final boolean isExtensible;
@@ -54,7 +60,7 @@ public final class Metadata {
 
   /** Is empty unless the bytes are a JSON object. Its numbers are longs and doubles. */
   public Map<String, Object> asMap() {
-    return parse().orElse(Map.of());
+    return parse(JSON).orElse(Map.of());
   }
 
   /** Its own names win. */
@@ -63,7 +69,7 @@ public final class Metadata {
       return this;
     }
     var merged = new HashMap<String, Object>(added);
-    Optional<Map<String, Object>> own = parse();
+    Optional<Map<String, Object>> own = parse(EXACT);
     own.ifPresent(merged::putAll);
     return own.isPresent() ? of(merged) : this;
   }
@@ -82,7 +88,7 @@ public final class Metadata {
     }
     var values =
         new HashMap<>(
-            parse()
+            parse(EXACT)
                 .orElseThrow(
                     () ->
                         new IllegalArgumentException(
@@ -91,13 +97,13 @@ public final class Metadata {
     return of(values);
   }
 
-  private Optional<Map<String, Object>> parse() {
+  private Optional<Map<String, Object>> parse(Gson parser) {
     if (bytes.length == 0) {
       return Optional.of(Map.of());
     }
     try {
       String text = toString().strip();
-      return text.startsWith("{") ? Optional.of(JSON.fromJson(text, OBJECT)) : Optional.empty();
+      return text.startsWith("{") ? Optional.of(parser.fromJson(text, OBJECT)) : Optional.empty();
     } catch (JsonParseException e) {
       return Optional.empty();
     }
@@ -109,6 +115,9 @@ public final class Metadata {
       var sorted = new TreeMap<String, Object>();
       map.forEach((name, item) -> sorted.put(name.toString(), plain(item)));
       return sorted;
+    }
+    if (value instanceof Set<?> set) {
+      return plain(set.stream().sorted(Comparator.comparing(Objects::toString)).toList());
     }
     if (value instanceof List<?> list) {
       return list.stream().map(Metadata::plain).toList();

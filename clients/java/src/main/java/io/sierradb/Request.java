@@ -109,7 +109,7 @@ final class Request {
     String error = null;
     try {
       if (Time.now() >= until || Time.isInterrupted()) {
-        throw new Failure("CONNECTION", "no time was left", false);
+        throw new Failure("CONNECTION", "the call had used up its time before this request", false);
       }
       return node.send(commands, until);
     } catch (Failure failure) {

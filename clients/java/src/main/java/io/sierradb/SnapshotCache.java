@@ -39,11 +39,7 @@ record SnapshotCache<S, E>(
     if (read.events().size() < options.every()) {
       return;
     }
-    byte[] json = options.dump().apply(state);
-    if (!Objects.deepEquals(options.load().apply(json), state)) {
-      throw new IllegalArgumentException(
-          "the state of " + stream + " would come back from JSON as another one: make it a record");
-    }
+    byte[] json = options.dumpChecked(stream, state);
     Event<E> last = read.lastEvent().orElseThrow();
     var origin =
         Map.of(
@@ -62,13 +58,17 @@ record SnapshotCache<S, E>(
       commitIfIntact(read.token(), List.of(snapshot.withMetadata(Metadata.of(origin))));
     } catch (UnavailableException | UnknownOutcomeException e) {
       Session.LOG.debug("a snapshot of {} may not be stored", stream, e);
+    } catch (RefusedException e) {
+      e.throwUnless("MAXSIZE");
+      Session.LOG.warn("the state of {} is too large for a snapshot", stream);
     }
   }
 
   private boolean commitIfIntact(String token, List<NewEvent<Payload>> events) {
+    var commit = new Commit<>(Codec.RAW, events, List.of(Guard.intact(stream, token)), Map.of());
+    commit.retries = events.isEmpty(); // a new snapshot must hold up no command
     try {
-      new Commit<>(Codec.RAW, events, List.of(Guard.intact(stream, token)), Map.of())
-          .send(session, deadline);
+      commit.send(session, deadline);
       return true;
     } catch (ConflictException e) {
       return false;

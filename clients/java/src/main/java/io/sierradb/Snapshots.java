@@ -1,5 +1,6 @@
 package io.sierradb;
 
+import java.util.Objects;
 import java.util.function.Function;
 
 /**
@@ -21,5 +22,14 @@ public record Snapshots<S>(
 
   public Snapshots<S> every(int events) {
     return new Snapshots<>(schema, events, dump, load);
+  }
+
+  byte[] dumpChecked(String stream, S state) {
+    byte[] json = dump.apply(state);
+    if (!Objects.deepEquals(load.apply(json), state)) {
+      throw new IllegalArgumentException(
+          "the state of " + stream + " would come back from JSON as another one: make it a record");
+    }
+    return json;
   }
 }

@@ -39,6 +39,9 @@ record Tls(SSLContext context, String caFile) {
     } catch (IOException e) {
       throw new CertificateException(e);
     }
+    if (trusted.size() == 0) {
+      throw new CertificateException(caFile + " has no certificate");
+    }
     var factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
     factory.init(trusted);
     var made = SSLContext.getInstance("TLS");

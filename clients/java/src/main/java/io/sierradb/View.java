@@ -64,7 +64,9 @@ public final class View<E> {
             .orElseGet(
                 () -> new SnapshotCache.Start<>(fold.initial().get(), load(source, Cursor.START)));
     S state = fold.apply(start.state(), whole(stream, start.rest()));
-    cache.ifPresent(found -> found.offer(state, start.rest()));
+    // A test has no cache, but shows a state that JSON would change.
+    cache.ifPresentOrElse(
+        found -> found.offer(state, start.rest()), () -> snapshots.dumpChecked(stream, state));
     return state;
   }
 

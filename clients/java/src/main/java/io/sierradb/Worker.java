@@ -61,7 +61,10 @@ public final class Worker<E> implements Runnable, AutoCloseable {
     return this;
   }
 
-  /** After this time the event fails, and its handler is interrupted and ignored. */
+  /**
+   * After this time the event fails, and its handler is interrupted. One that ignores this keeps
+   * its thread, but its result is dropped.
+   */
   public Worker<E> handlerTimeout(Duration time) {
     handlerTimeoutMs = Checks.millis(1, "handlerTimeout", time);
     return this;

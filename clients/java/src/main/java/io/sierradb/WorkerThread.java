@@ -1,6 +1,7 @@
 package io.sierradb;
 
 import io.sierradb.Consumer.Delivery;
+import io.sierradb.Consumer.Lease;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -18,8 +19,8 @@ import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 
 /**
- * Handles one event at a time, as a consumer of its own. Only its handler and that handler's commit
- * are ever interrupted, so it can always give its events back.
+ * Handles one event at a time, as a consumer of its own. Only its handler is ever interrupted, so
+ * it can always commit finished work, and give the other events back.
  */
 final class WorkerThread<E> extends Thread {
   private static final Set<String> INHERITED =
@@ -100,26 +101,23 @@ final class WorkerThread<E> extends Thread {
     }
     try (var lease = consumer.fetch(settings.batch(), settings.follows()).orElse(null)) {
       for (boolean goesOn = lease != null; goesOn; ) {
-        goesOn = lease.next().map(this::settle).orElse(false);
+        goesOn = lease.next().map(delivery -> settle(lease, delivery)).orElse(false);
       }
       return lease != null;
     }
   }
 
   /** Acknowledges or releases the event. Returns true if this delivery has acknowledged it. */
-  private boolean settle(Delivery delivery) {
+  private boolean settle(Lease lease, Delivery delivery) {
     var event =
         new Event<>(delivery.row(), settings.group().key, settings.codec(), delivery.count());
-    Exception failure;
+    Throwable failure;
     try {
-      setHandling(true);
-      return session.hooks.handling(event, () -> handle(delivery, event));
+      return session.hooks.handling(event, () -> handle(lease, delivery, event));
     } catch (UnavailableException | UnknownOutcomeException e) {
       throw e;
-    } catch (Exception e) {
+    } catch (Exception | AssertionError | LinkageError | StackOverflowError e) {
       failure = e;
-    } finally {
-      setHandling(false);
     }
     if (!(failure instanceof RetryLaterException)) {
       Session.LOG.error("{} has failed on {}", settings.group().name, event, failure);
@@ -128,12 +126,18 @@ final class WorkerThread<E> extends Thread {
     return false;
   }
 
-  private boolean handle(Delivery delivery, Event<E> event) throws Exception {
+  private boolean handle(Lease lease, Delivery delivery, Event<E> event) throws Exception {
     long deadline = session.deadline();
     var loader = new StoreLoader<>(session, settings.codec(), Time.NEVER, null);
     while (true) {
       var view = new View<>(loader);
-      var events = inTime(delivery, () -> settings.handler().handle(view, event));
+      List<? extends NewEvent<? extends E>> events;
+      try {
+        setHandling(true);
+        events = inTime(lease, delivery, () -> settings.handler().handle(view, event));
+      } finally {
+        setHandling(false);
+      }
       boolean writes = !Objects.requireNonNull(events, "for no events, return List.of()").isEmpty();
       List<Guard> guards = view.guards();
       if (!writes && (guards.isEmpty() || !loader.confirms())) {
@@ -158,8 +162,8 @@ final class WorkerThread<E> extends Thread {
     }
   }
 
-  /** The timer releases the event by itself, since the handler may ignore its interrupt. */
-  private <T> T inTime(Delivery delivery, Callable<T> handler) throws Exception {
+  /** The timer releases the batch by itself, since the handler may ignore its interrupt. */
+  private <T> T inTime(Lease lease, Delivery delivery, Callable<T> handler) throws Exception {
     long limitMs = settings.handlerTimeoutMs();
     if (limitMs == Time.NEVER) {
       return handler.call();
@@ -171,6 +175,7 @@ final class WorkerThread<E> extends Thread {
         () -> {
           if (call.cancel(true)) {
             consumer.fail(delivery.ticket(), late.get());
+            lease.close();
           }
         };
     Future<?> timer = timers.schedule(expire, limitMs, TimeUnit.MILLISECONDS);

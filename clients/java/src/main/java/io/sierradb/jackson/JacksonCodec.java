@@ -16,6 +16,7 @@ import tools.jackson.databind.DeserializationFeature;
 import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.ObjectMapper;
 import tools.jackson.databind.SerializationFeature;
+import tools.jackson.databind.cfg.DateTimeFeature;
 import tools.jackson.databind.json.JsonMapper;
 
 /**
@@ -39,7 +40,8 @@ public final class JacksonCodec<E> implements Codec<E> {
 
   /**
    * Stores a BigDecimal as a string, so that no reader rounds it. Maps are sorted, so that a
-   * repeated append has the same bytes.
+   * repeated append has the same bytes. Sets aren't, and the order of {@code Set.of} differs
+   * between JVMs.
    */
   public static <E> JacksonCodec<E> of(Class<E> sealed) {
     var asString = JsonFormat.Value.forShape(JsonFormat.Shape.STRING);
@@ -48,6 +50,7 @@ public final class JacksonCodec<E> implements Codec<E> {
         JsonMapper.builder()
             .enable(SerializationFeature.ORDER_MAP_ENTRIES_BY_KEYS)
             .disable(DeserializationFeature.ACCEPT_FLOAT_AS_INT)
+            .disable(DateTimeFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE)
             .withConfigOverride(BigDecimal.class, override -> override.setFormat(asString))
             .build());
   }

@@ -33,7 +33,9 @@ import java.net.ServerSocket;
 import java.net.Socket;
 import java.time.Duration;
 import java.time.Instant;
+import java.time.OffsetDateTime;
 import java.util.Arrays;
+import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
@@ -68,7 +70,7 @@ final class ClientTest {
   record Paid(int cents) implements Account {}
 
   @JsonTypeName("Priced")
-  record Renamed(BigDecimal price, Instant at) implements Account {}
+  record Renamed(BigDecimal price, OffsetDateTime at) implements Account {}
 
   record Closed() implements Account {}
 
@@ -105,7 +107,8 @@ final class ClientTest {
 
   @Test
   void readsRecordsBesideUnknownAndErasedEvents() {
-    var priced = new Renamed(new BigDecimal("0.10"), Instant.EPOCH);
+    var priced =
+        new Renamed(new BigDecimal("0.10"), OffsetDateTime.parse("2026-01-01T00:30+02:00"));
     db.append(List.of(NewEvent.of("typed", priced), NewEvent.of("typed", new Paid(1))));
     appendText("typed", "Paid", "{\"cents\":2,\"newer\":1}");
     appendText("typed", "Closed", "");
@@ -117,7 +120,8 @@ final class ClientTest {
         events.stream().flatMap(event -> event.data().stream()).toList());
     assertEquals("Priced", events.get(0).type());
     assertEquals(
-        "{\"price\":\"0.10\",\"at\":\"1970-01-01T00:00:00Z\"}", events.get(0).payload().text());
+        "{\"price\":\"0.10\",\"at\":\"2026-01-01T00:30:00+02:00\"}",
+        events.get(0).payload().text());
   }
 
   @Test
@@ -169,6 +173,9 @@ final class ClientTest {
                         paid(
                             "mistakes",
                             view.fold("mistakes", withoutEquals, snapshots).intValue()))));
+    fails("their EXEC", () -> db.execute(List.of("watch", "mistakes")));
+    fails("shared connection", () -> db.execute(List.of("ECONSISTENCY", "NODE")));
+    fails("too many", () -> db.append(Collections.nCopies(300_000, event)));
     fails("checkpoint", () -> db.project("$all", null));
     fails("must be sealed", () -> JacksonCodec.of(Runnable.class));
     fails("Percent-encode", () -> Client.builder("redis://ann:se#cret@localhost").build(CODEC));
@@ -240,6 +247,19 @@ final class ClientTest {
         .follow(false)
         .run();
     assertEquals(11, BALANCE.apply(0, db.read("done")));
+  }
+
+  @Test
+  void aWorkerOutlivesErrorsAndKeepsFinishedWork() {
+    db.append(List.of(paid("risky", 0), paid("risky", 1)));
+    Handler<Account> handler =
+        (view, event) -> {
+          assertEquals(1, event.version());
+          Thread.currentThread().interrupt();
+          return List.of(paid("kept", 1));
+        };
+    db.worker(new Group("risky", "g").maxDeliveries(1), handler).follow(false).run();
+    assertEquals(1, BALANCE.apply(0, db.read("kept")));
   }
 
   @Test

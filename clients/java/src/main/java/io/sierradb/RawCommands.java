@@ -1,0 +1,34 @@
+package io.sierradb;
+
+import java.util.List;
+import java.util.Locale;
+
+/** The application's own commands. */
+final class RawCommands {
+  private RawCommands() {}
+
+  static List<Object> execute(Session session, List<Words> commands) {
+    Checks.atLeast(1, "the number of commands", commands.size());
+    checkStateless(commands);
+    boolean blocks = commands.stream().flatMap(Words::texts).anyMatch("BLOCK"::equalsIgnoreCase);
+    return new Request(session, commands).raw().writes(true).pooled(!blocks).sendAll();
+  }
+
+  /** The next call may get another connection, and another caller this one. */
+  private static void checkStateless(List<Words> commands) {
+    boolean isOpen = false;
+    for (Words command : commands) {
+      long length = Checks.atLeast(1, "a command's length", command.bytes.size());
+      String name = command.name().toUpperCase(Locale.ROOT);
+      if (name.matches("AUTH|HELLO|RESET|EP?SUB|[PS]?SUBSCRIBE")
+          || (name.equals("ECONSISTENCY") && length > 1)) {
+        throw new IllegalArgumentException(
+            name + " would change a shared connection: use a Redis client for it");
+      }
+      isOpen = name.matches("MULTI|WATCH") || (isOpen && !name.equals("EXEC"));
+    }
+    if (isOpen) {
+      throw new IllegalArgumentException("MULTI and WATCH need their EXEC in the same call");
+    }
+  }
+}
