@@ -1,5 +1,5 @@
-"""What libraries send that Debian and PyPI don't have, as it was recorded while the programs of docs/guides/clients.md
-ran. A refusal in the greeting is one that the library takes: the connection goes on."""
+"""What libraries send that Debian and PyPI don't have, as it was recorded from small programs in their
+languages. A refusal in the greeting is one that the library takes: the connection goes on."""
 
 import pytest
 from support import resp
