@@ -180,7 +180,9 @@ export function serialize(value: unknown): string | Buffer {
   if (ArrayBuffer.isView(value)) return Buffer.copyBytesFrom(value as Uint8Array);
   const json = JSON.stringify(value) ?? "null";
   // A replacer is slow, so it runs only where something may have been lost.
-  return /null|\{(\}|"0":)/.test(json) ? JSON.stringify(value, refuseLosses) : json;
+  return json.includes("null") || json.includes("{}") || json.includes('{"0":')
+    ? JSON.stringify(value, refuseLosses)
+    : json;
 }
 
 /** JSON.stringify would silently store NaN and an invalid Date as null, and a Map as {}. */

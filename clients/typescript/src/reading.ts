@@ -47,7 +47,7 @@ export class Cursor {
   constructor(
     private readonly session: Session,
     private readonly source: Source,
-    private readonly options: ReadOptions & Limits & { withState?: boolean },
+    private readonly options: ReadOptions & Limits & { withState?: boolean; stop?: AbortSignal },
   ) {
     const { after, limit, backwards } = options;
     if (typeof source === "string" && source.startsWith("$") && !isOrdered(source)) {
@@ -62,13 +62,13 @@ export class Cursor {
   /** A page may be empty although more follows. */
   async page(): Promise<Row[]> {
     const { session, source } = this;
-    const { backwards, linearizable = true, withState, signal, deadline = session.deadline() } = this.options;
+    const { backwards, linearizable = true, withState, signal, stop, deadline = session.deadline() } = this.options;
     const commands: Command[] =
       linearizable || withState
         ? [this.#command()]
         : [["ECONSISTENCY", "NODE"], this.#command(), ["ECONSISTENCY", "LINEARIZABLE"]];
     const stream = typeof source === "string" ? source : source.key;
-    const replies = await session.request(commands, { stream, deadline, signal });
+    const replies = await session.request(commands, { stream, deadline, signal, stop });
     const page = asMap<Page>(replies[1] ?? replies[0]);
     const lastRow = page.events.at(-1);
     if (typeof source !== "string") this.last = asPosition(page.position);
@@ -107,12 +107,22 @@ export async function* read(
   source: Source,
   options: ReadOptions & Limits,
 ): AsyncGenerator<RecordedEvent, void> {
-  const cursor = new Cursor(session, source, options);
-  while (cursor.hasMore) {
-    for (const row of await cursor.page()) {
-      options.signal?.throwIfAborted();
-      yield session.codec.decode(row, source);
+  const ended = new AbortController();
+  const cursor = new Cursor(session, source, { ...options, stop: ended.signal });
+  const fetch = () => (cursor.hasMore ? cursor.page() : undefined);
+  let page = fetch();
+  try {
+    while (page) {
+      const rows = await page;
+      page = fetch(); // the server reads on while the application handles these
+      page?.catch(() => {}); // thrown only if the application gets there
+      for (const row of rows) {
+        options.signal?.throwIfAborted();
+        yield session.codec.decode(row, source);
+      }
     }
+  } finally {
+    if (page) ended.abort();
   }
 }
 

@@ -1,4 +1,4 @@
-// For tests/bench/library. Reads lines of "library|plain cycles|replay|memory NUMBER", and prints a figure for each.
+// For tests/bench/library. Reads lines of "library|plain|apart cycles|replay|memory NUMBER", and prints figures.
 
 import { randomInt, randomUUID } from "node:crypto";
 import { createInterface } from "node:readline";
@@ -9,8 +9,9 @@ import { Client } from "../src/index.js";
 const [url = "", streams, cycles] = process.argv.slice(2);
 const data = { text: "x".repeat(189) };
 const db = new Client<{ type: "Added"; data: typeof data }>(url);
-// As usual with ioredis, all callers share one connection.
-const redis = new Redis(url, { protocol: 2 });
+// As usual with ioredis, all callers share one connection. On the side "apart", each has its own.
+const shared = new Redis(url, { protocol: 2 });
+const apart = Array.from({ length: 64 }, () => shared.duplicate());
 const sizeOf = (row: Row) => (row[2].toString() === "Added" ? JSON.parse(row[3].toString()).text.length : 0);
 
 const library = {
@@ -28,7 +29,7 @@ const library = {
 };
 
 const plain = {
-  async cycle(stream: string): Promise<unknown> {
+  async cycle(stream: string, redis = shared): Promise<unknown> {
     const page = await redis.callBuffer(
       "ESCAN",
       stream,
@@ -46,12 +47,12 @@ const plain = {
     const guards = ["EXPECT", stream, rows.length - 1, "INTACT", stream, token.toString()];
     return redis
       .callBuffer("ECOMMIT", "REQUEST", randomUUID(), ...guards, "EVENT", stream, "Added", JSON.stringify(data))
-      .catch((error) => (error.message.startsWith("WRONGVER") ? plain.cycle(stream) : Promise.reject(error)));
+      .catch((error) => (error.message.startsWith("WRONGVER") ? plain.cycle(stream, redis) : Promise.reject(error)));
   },
   async replay() {
     let size = 0;
     for (let [hasMore, start] = [1, "-"]; hasMore; ) {
-      const page = (await redis.callBuffer("ESCAN", "$all", start, "+", "COUNT", 1000, ...ALL_FIELDS)) as unknown[];
+      const page = (await shared.callBuffer("ESCAN", "$all", start, "+", "COUNT", 1000, ...ALL_FIELDS)) as unknown[];
       [hasMore, start] = [Number(page[1]), `${page[3]}`];
       for (const row of page[5] as Row[]) size += sizeOf(row);
     }
@@ -68,24 +69,25 @@ async function liveBytesAfter(events: number) {
   }
 }
 
-async function measure(side: typeof plain, work: string, number: number) {
+async function measure(name: string, work: string, number: number) {
+  const side: typeof plain = name === "library" ? library : plain;
   if (work === "memory") return liveBytesAfter(number);
   const begun = performance.now();
   let count = 0;
-  const caller = async () => {
+  const caller = async (own: Redis) => {
     while (count < Number(cycles)) {
       count++;
-      await side.cycle(`order-${randomInt(Number(streams))}`);
+      await side.cycle(`order-${randomInt(Number(streams))}`, name === "apart" ? own : shared);
     }
   };
   if (work === "replay") count = (await side.replay()) / data.text.length;
-  else await Promise.all(Array.from({ length: number }, caller));
+  else await Promise.all(apart.slice(0, number).map(caller));
   return (1000 * count) / (performance.now() - begun);
 }
 
 createInterface(process.stdin)
-  .on("close", () => redis.disconnect())
+  .on("close", () => process.exit())
   .on("line", async (line) => {
-    const [side, work = "", number] = line.split(" ");
-    console.log(await measure(side === "library" ? library : plain, work, Number(number)));
+    const [side = "", work = "", number] = line.split(" ");
+    console.log(await measure(side, work, Number(number)));
   });

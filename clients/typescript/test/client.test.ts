@@ -149,6 +149,16 @@ describe("a client", () => {
     equal((await all(narrow.read("own-1"))).length, 1);
   });
 
+  it("drops the page that it has read ahead", async () => {
+    await db.append(Array(1001).fill(paid("long")));
+    const stop = new AbortController();
+    const events = db.read("long", { signal: stop.signal });
+    await events.next();
+    stop.abort();
+    await rejects(events.next(), { name: "AbortError" });
+    equal((await all(db.read("long"))).length, 1001); // an unhandled rejection would fail the test meanwhile
+  });
+
   it("reports an aborted append as unknown, and can repeat it", async () => {
     const stop = new AbortController();
     const proxy = createServer((near) => {

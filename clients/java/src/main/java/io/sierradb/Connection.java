@@ -26,11 +26,14 @@ import redis.clients.jedis.exceptions.JedisException;
 final class Connection {
   private static final String VERSION = "0.1.0";
   private static final int[] JEDIS_MIN = {7, 5};
+  // A connection that has just answered isn't checked, which saves a system call.
+  private static final long FRESH_NS = 500_000;
 
   private final Endpoint endpoint;
   private DeadlineSocket socket;
   private redis.clients.jedis.Connection jedis;
   private boolean isOpen;
+  private long answeredAt;
 
   Connection(Endpoint endpoint) {
     this.endpoint = endpoint;
@@ -63,7 +66,7 @@ final class Connection {
   }
 
   boolean isQuiet() {
-    return socket.isQuiet();
+    return System.nanoTime() - answeredAt < FRESH_NS || socket.isQuiet();
   }
 
   /** Connects if need be. Throws the first error among the replies. */
@@ -76,6 +79,7 @@ final class Connection {
       isOpen = false;
       wasSent = true;
       List<Object> replies = exchange(commands, until);
+      answeredAt = System.nanoTime();
       // The watches and other state of a failed pipeline must not reach the next caller.
       isOpen = commands.size() == 1;
       check(replies, true);
