@@ -94,10 +94,13 @@ EFFECT = {
 INTERNAL = {"ERR_OK", "ERR_CONFIG", "ERR_LOCKED", "ERR_TRUNCATED", "ERR_AGAIN"}
 # Codes that netd sends itself, as Redis does; they aren't in err.def.
 OTHER_CODES = {"NOPERM", "EXECABORT", "BUSYGROUP", "NOPROTO", "UNBLOCKED"}
+# In place of default messages that a client's author can't act on.
+MEANINGS = {"TRYAGAIN": "the node is overloaded, the leader is changing, or another transaction holds a key",
+            "READERR": "stored data is corrupt"}
 
 
 def errors():
-    out = ["| code | default message | events stored? | retry? |", "|---|---|---|---|"]
+    out = ["| code | meaning | events stored? | retry? |", "|---|---|---|---|"]
     merged = {}
     for _, row in rows(read("common", "err.def"), "ERR"):
         name, code, kind, text = row
@@ -105,7 +108,7 @@ def errors():
         if text not in texts:
             texts.append(text)
     for (code, kind), texts in merged.items():
-        out.append(f"| `-{code}` | {'; '.join(texts)} | {EFFECT[kind][0]} | {EFFECT[kind][1]} |")
+        out.append(f"| `-{code}` | {MEANINGS.get(code, '; '.join(texts))} | {EFFECT[kind][0]} | {EFFECT[kind][1]} |")
     return out
 
 
