@@ -69,8 +69,8 @@ JAVA = {
     "a snapshot outlives an erasure": ("SnapshotCache", '(String) origin.get("token")', "read.token()"),
     "a missing permission": ("Keys", '"folded-" + bareName(stream)', '"cached-" + keyOf(stream)'),
     "another name for a command": ("Commit", "command.id()", "java.net.URLEncoder.encode(command.id())"),
-    "a hidden retry": ("Node", "} finally {", '} catch (Failure e) { if (!e.code.equals("CONNECTION")) throw e;'
-                       " return new Connection(endpoint).send(commands, until); } finally {"),
+    "a hidden retry": ("Node", "throw e;",
+                       'if (e.code.equals("CONNECTION")) return take().send(commands, until); throw e;'),
     "any host's certificate": ("Tls", '"HTTPS"', "null"),
     "a lost batch waits for its lease": ("Consumer", "own.size() > entries.size()", "false"),
 }

@@ -114,6 +114,21 @@ def test_a_connection_that_the_server_has_closed_costs_no_try(connect, store, na
     assert db.append(NewEvent(name, "E")) == [0]
 
 
+@pytest.mark.slow
+def test_idle_connections_that_a_firewall_has_forgotten_cost_one_try(db, connect, lossy, name):
+    """15."""
+    proxy, url = lossy
+    client = connect(url, routes=False, socket_timeout=2)
+    with ThreadPoolExecutor(4) as threads:
+        for _ in range(4):
+            threads.submit(client.execute, ["XREAD", "BLOCK", 0, "STREAMS", name, 0])
+        wait_for("each has a connection", lambda: proxy.commands.count("XREAD") >= 4)
+        db.append(NewEvent(name, "E"))
+    proxy.forgotten = len(proxy.sessions)
+    assert client.append(NewEvent(name, "E")) == [1]
+    assert [session[-1][0] for session in proxy.sessions[:proxy.forgotten]].count("ECOMMIT") == 1
+
+
 @pytest.mark.parametrize("shared", ["stream", pytest.param("query", marks=pytest.mark.slow)])
 def test_commands_that_conflict_take_turns(connect, name, shared):
     """16. Each first reads a stream of its own."""

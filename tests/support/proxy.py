@@ -26,6 +26,7 @@ class Proxy:
         self.held = []
         self.replies = {}  # by a command's name, a list of what it answers itself
         self.sessions = []  # the requests of each connection
+        self.forgotten = 0  # so many of the first connections stay open, but their requests are dropped
         self.appends_to_lose = 0  # so many more appends or transactions lose their reply, unless they are repeats
         self.lost = []  # those requests
         self.before_break = lambda: None
@@ -45,6 +46,7 @@ class Proxy:
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             requests, replies, unanswered, transaction = Parser(), Parser(), 0, []
             self.sessions.append(session := [])
+            number = next(at for at, known in enumerate(self.sessions) if known is session)
             while True:
                 # Of a transaction that is sent without waiting, no reply at all should arrive.
                 goes_on = transaction and self.appends_to_lose and select.select([near], [], [], PIPELINE_GAP_S)[0]
@@ -57,6 +59,8 @@ class Proxy:
                     name = name.decode()
                     self.commands.append(name)
                     session.append([name, *arguments])
+                    if number < self.forgotten:
+                        continue
                     if name == self.hold_back:
                         self.hold_back = None
                         self.held.append((far.dup(), session[-1]))

@@ -34,6 +34,8 @@ class Connections:
         except BaseException as error:
             if connection:
                 await connection.disconnect(nowait=True)
+                while idle and isinstance(error, redis.TimeoutError):  # a firewall may have forgotten them too
+                    await idle.pop().disconnect(nowait=True)
             elif isinstance(error, redis.RedisError):
                 raise NotSentError from error
             raise

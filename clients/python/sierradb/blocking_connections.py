@@ -70,8 +70,10 @@ class Connections:
         try:
             replies = exchange(connection, send.commands)
             replies = exchange(connection, send.then(replies)) if send.then else replies
-        except BaseException:
+        except BaseException as error:
             connection.disconnect()  # its unread replies and its watches must not reach the next caller
+            if isinstance(error, redis.TimeoutError):
+                close_all(idle)  # a firewall may have forgotten them too, and each would cost a timeout
             raise
         idle.append(connection)
         if self._is_closed:
@@ -82,9 +84,14 @@ class Connections:
         """From now on, no connection stays open after its reply."""
         self._is_closed = True
         for idle in list(self._idle.values()):
-            with contextlib.suppress(IndexError):
-                while True:
-                    idle.pop().disconnect()
+            close_all(idle)
+
+
+def close_all(idle: list[Any]) -> None:
+    """Other threads may take some meanwhile."""
+    with contextlib.suppress(IndexError):
+        while True:
+            idle.pop().disconnect()
 
 
 def reuse(idle: list[Any], until: float) -> Any:

@@ -1,4 +1,4 @@
-import { Connection } from "./connection.js";
+import { Connection, type Failure } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
 import type { Command } from "./resp.js";
 import { Semaphore } from "./waiting.js";
@@ -27,6 +27,8 @@ export class Node {
       return await connection.send(commands, until, signal);
     } catch (error) {
       if (commands.length > 1) connection.close(); // its watches and other state must not reach the next caller
+      // A firewall may have forgotten the others too, and each would cost a timeout.
+      if ((error as Failure).code === "CONNECTION" && !signal?.aborted) this.closeIdle();
       throw error;
     } finally {
       if (connection.isOpen && !this.closed.aborted) this.#idle.push(connection);

@@ -28,6 +28,12 @@ final class Node {
     Connection connection = take();
     try {
       return connection.send(commands, until);
+    } catch (Failure e) {
+      // A firewall may have forgotten the others too, and each would cost a timeout.
+      if (e.code.equals("CONNECTION") && !Time.isInterrupted()) {
+        closeIdle();
+      }
+      throw e;
     } finally {
       if (connection.isOpen()) {
         idle.push(connection);
