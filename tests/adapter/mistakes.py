@@ -1,7 +1,7 @@
 """The mistakes that a client library is prone to, for `plants`: a module, its right text, and the wrong one."""
 
 PYTHON = {
-    "a new key on a retry": ("session", "self.nodes.on_failure(node)",
+    "a new key on a retry": ("session", "pause_s = min(2 * pause_s, PAUSE_S_MAX)",
                              "if name == 'ECOMMIT': commands[0][2] = os.urandom(8).hex()"),
     "a new key behind a conflict": ("deciding", "doubtful_key or commit.key", "commit.key"),
     "no guard of a version": ("decision", "Commit(events, self._versions,", "Commit(events, {},"),
@@ -50,8 +50,8 @@ TYPESCRIPT = {
 }
 
 JAVA = {
-    "a new key on a retry": ("Request", "router.onFailure(node);",
-                             'if (commands.get(0).name().equals("ECOMMIT")) commands.get(0).bytes.get(2)[0]++;'),
+    "a new key on a retry": ("Request", "Time.sleep(", 'if (commands.get(0).name().equals("ECOMMIT"))'
+                             " commands.get(0).bytes.get(2)[0]++; Time.sleep("),
     "a new key behind a conflict": ("Decision", "commit.key = doubtful.key;", ""),
     "no guard of a version": ("View", "guards.add(Guard.expect(stream, version))", "{}"),
     "no guard against erasures": ("View", "guards.add(Guard.intact(stream, token))", "{}"),

@@ -177,6 +177,8 @@ class Session:
                 if on_doubt and refusal.code in PERHAPS_DONE:
                     on_doubt()
             finally:
+                if refusal and refusal.code == "CONNECTION":
+                    self.nodes.on_failure(node)  # before a waiting call gets its place
                 if seat:
                     seat.leave()
             name = str(commands[0][0]) if commands else ""

@@ -170,6 +170,8 @@ export class Session {
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
       result = error;
+      // Before a waiting call gets its place.
+      if (error.code === "CONNECTION" && !signal?.aborted) this.#router.onFailure(node);
     } finally {
       if (!isUnpooled) node.places.release();
     }

@@ -114,6 +114,9 @@ final class Request {
       return node.send(commands, until);
     } catch (Failure failure) {
       error = failure.code;
+      if (error.equals("CONNECTION")) {
+        router.onFailure(node); // before a waiting call gets its place
+      }
       throw failure;
     } finally {
       if (isPooled) {
