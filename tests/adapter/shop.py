@@ -71,13 +71,21 @@ def project(db, path, follow):
     return sql
 
 
-def welcome(view, event):
-    print(flush=True)
-    return NewEvent("s-letters", "Sent", [event.stream, event.version, len(view.read("s-letters"))])
+def welcomer():
+    """Its letters are numbered. It reads only those that it hasn't seen."""
+    count = 0
+
+    def welcome(view, event):
+        nonlocal count
+        print(flush=True)
+        count += len(view.read("s-letters", count - 1 if count else None))
+        return NewEvent("s-letters", "Sent", [event.stream, event.version, count])
+
+    return welcome
 
 
 WELCOME = Group("$et-Moved", "welcome", **QUICK)
 
 if __name__ == "__main__":
     client = RemoteClient(Driver(sys.argv[1]), *sys.argv[4:], timeout=120)
-    project(client, sys.argv[3], True) if sys.argv[2] == "project" else client.work(WELCOME, welcome)
+    project(client, sys.argv[3], True) if sys.argv[2] == "project" else client.work(WELCOME, welcomer())

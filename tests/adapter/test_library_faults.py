@@ -132,7 +132,7 @@ def test_a_projection_and_a_worker_are_killed_again_and_again(connect, nodes, tm
             if round_ % 4 == 1:
                 nodes.nodes[0].kill()
                 nodes.start()
-    wait_for("all letters", lambda: db.work(shop.WELCOME, shop.welcome, follow=False)
+    wait_for("all letters", lambda: db.work(shop.WELCOME, shop.welcomer(), follow=False)
              or len(list(db.read("s-letters"))) >= count, every=0.1)
     wanted = sorted([f"person-{number % 5}", number // 5] for number in range(count))
     letters = [event.data for event in db.read("s-letters")]
