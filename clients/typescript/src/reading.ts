@@ -4,7 +4,7 @@ import { keyOf } from "./keys.js";
 import type { CallOptions } from "./options.js";
 import { isOrdered, queryWords, type Source } from "./query.js";
 import { asMap, asPosition, type Command } from "./resp.js";
-import type { Limits, Session } from "./session.js";
+import type { Limits, RequestOptions, Session } from "./session.js";
 
 export const PAGE_EVENTS = 1000;
 /** Well below a socket's timeout. It is also how long a worker may take to stop. */
@@ -47,7 +47,7 @@ export class Cursor {
   constructor(
     private readonly session: Session,
     private readonly source: Source,
-    private readonly options: ReadOptions & Limits & { withState?: boolean; stop?: AbortSignal },
+    private readonly options: ReadOptions & Limits & { withState?: boolean },
   ) {
     const { after, limit, backwards } = options;
     if (typeof source === "string" && source.startsWith("$") && !isOrdered(source)) {
@@ -60,15 +60,15 @@ export class Cursor {
   }
 
   /** A page may be empty although more follows. */
-  async page(): Promise<Row[]> {
+  async page(limits?: RequestOptions): Promise<Row[]> {
     const { session, source } = this;
-    const { backwards, linearizable = true, withState, signal, stop, deadline = session.deadline() } = this.options;
+    const { backwards, linearizable = true, withState, signal, deadline = session.deadline() } = this.options;
     const commands: Command[] =
       linearizable || withState
         ? [this.#command()]
         : [["ECONSISTENCY", "NODE"], this.#command(), ["ECONSISTENCY", "LINEARIZABLE"]];
     const stream = typeof source === "string" ? source : source.key;
-    const replies = await session.request(commands, { stream, deadline, signal, stop });
+    const replies = await session.request(commands, { stream, deadline, signal, ...limits });
     const page = asMap<Page>(replies[1] ?? replies[0]);
     const lastRow = page.events.at(-1);
     if (typeof source !== "string") this.last = asPosition(page.position);
@@ -107,22 +107,17 @@ export async function* read(
   source: Source,
   options: ReadOptions & Limits,
 ): AsyncGenerator<RecordedEvent, void> {
-  const ended = new AbortController();
-  const cursor = new Cursor(session, source, { ...options, stop: ended.signal });
-  const fetch = () => (cursor.hasMore ? cursor.page() : undefined);
-  let page = fetch();
-  try {
-    while (page) {
-      const rows = await page;
-      page = fetch(); // the server reads on while the application handles these
-      page?.catch(() => {}); // thrown only if the application gets there
-      for (const row of rows) {
-        options.signal?.throwIfAborted();
-        yield session.codec.decode(row, source);
-      }
+  const cursor = new Cursor(session, source, options);
+  let ahead: Promise<Row[] | undefined> | undefined;
+  while (ahead || cursor.hasMore) {
+    const { deadline = session.deadline() } = options;
+    const rows = (await ahead) ?? (await cursor.page({ deadline }));
+    // The server reads on meanwhile. That gets one try, and may fail: the application can take any time over these.
+    ahead = cursor.hasMore ? cursor.page({ stop: AbortSignal.abort() }).catch(() => undefined) : undefined;
+    for (const row of rows) {
+      options.signal?.throwIfAborted();
+      yield session.codec.decode(row, source);
     }
-  } finally {
-    if (page) ended.abort();
   }
 }
 

@@ -159,6 +159,24 @@ describe("a client", () => {
     equal((await all(db.read("long"))).length, 1001); // an unhandled rejection would fail the test meanwhile
   });
 
+  it("doesn't count the application's time for one page against the next", async (test) => {
+    await db.append(Array(1001).fill(paid("slow")));
+    const clock = performance.now.bind(performance);
+    let skippedMs = 0;
+    test.mock.method(performance, "now", () => clock() + skippedMs);
+    // The first event takes longer than the timeout, without a turn of the event loop.
+    const upcasters = {
+      Paid: [
+        (data: unknown) => {
+          skippedMs = 2 * options.timeoutMs;
+          return data;
+        },
+      ],
+    };
+    using slow = new Client(node.url, { ...options, upcasters });
+    equal((await all(slow.read("slow"))).length, 1001);
+  });
+
   it("reports an aborted append as unknown, and can repeat it", async () => {
     const stop = new AbortController();
     const proxy = createServer((near) => {
