@@ -83,18 +83,14 @@ final class Commit<E> {
   static boolean cancel(Session session, String stream) {
     var cancelled = NewEvent.of(stream, new Payload("ScheduleCancelled", new byte[0]));
     while (true) {
-      var schedule =
-          Cursor.lastEvent(session, stream, Time.NEVER)
-              .filter(last -> last.type().equals("$scheduled"));
+      var last = Cursor.lastEvent(session, stream, Time.NEVER).orElse(null);
+      if (last == null || !last.type().equals("$scheduled")) {
+        return false;
+      }
+      var guard = new AppendOptions().expect(stream, last.version());
       try {
-        schedule.ifPresent(
-            last ->
-                append(
-                    session,
-                    Codec.RAW,
-                    List.of(cancelled),
-                    new AppendOptions().expect(stream, last.version())));
-        return schedule.isPresent();
+        append(session, Codec.RAW, List.of(cancelled), guard);
+        return true;
       } catch (ConflictException e) {
         Session.LOG.debug("{} has gone on before its schedule was cancelled", stream);
       }
