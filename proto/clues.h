@@ -1,5 +1,5 @@
-/* An index over the filters of many readers, so that a new event is compared only with those that
- * may want it. Pure.
+/* The filter index ("clues"): an index over the filters of many readers, so that a new event is
+ * compared only with those that may want it. Pure.
  *
  * A clue is something without which no event passes: a tag, an event type, a literal part of a
  * pattern, a partition key or a partition. A filter may offer several kinds, and which of them is

@@ -10,7 +10,7 @@
 #include "netd/clients/users_file.h"
 #include "netd/commands/act_table.h"
 #include "netd/tls/certificate.h"
-#include "netd/users/twins.h"
+#include "netd/users/equivalent_commands.h"
 #include "supervisor/files/unused.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
@@ -52,7 +52,7 @@ static bool check_users(const struct config *config)
     }
     if (!users_admit_anybody(file.users))
         buf_printf(&text, USERS_ADMIT_NOBODY ", so the node won't be ready\n");
-    twins_print_warnings(file.users, &command_acts, &text);
+    equivalent_commands_print_warnings(file.users, &command_acts, &text);
     for (struct span rest = buf_span(&text); rest.len > 0;) {
         struct span line = lines_take(&rest);
         fprintf(stderr, "sierradb: warning: %s: %.*s\n", path, (int)line.len,

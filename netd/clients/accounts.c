@@ -9,7 +9,7 @@
 #include "common/lines.h"
 #include "netd/clients/client.h"
 #include "netd/clients/clients.h"
-#include "netd/users/twins.h"
+#include "netd/users/equivalent_commands.h"
 
 /* Changed users that are named in the log; the rest is counted. */
 #define CHANGES_MAX 100u
@@ -55,7 +55,7 @@ void accounts_tick(struct clients *clients)
 static void log_warnings(const struct clients *clients, const struct users *users)
 {
     struct buf text = {0};
-    twins_print_warnings(users, clients->accounts.acts, &text);
+    equivalent_commands_print_warnings(users, clients->accounts.acts, &text);
     for (struct span rest = buf_span(&text); rest.len > 0;) {
         struct span line = lines_take(&rest);
         log_warn(clients->log, "users.still_allowed", "reason=\"%.*s\"", (int)line.len,

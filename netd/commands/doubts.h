@@ -1,6 +1,6 @@
-/* Arguments that are valid, but probably not what their client means. A working client may send
- * them, so the reply is the usual one, and the log warns once of each kind. Of mismatches it
- * names each one, up to a limit. */
+/* Usage warnings ("doubts"): arguments that are valid, but probably not what their client means. A
+ * working client may send them, so the reply is the usual one, and the log warns once of each kind.
+ * Of mismatches it names each one, up to a limit. */
 #pragma once
 
 #include "common/buf.h"

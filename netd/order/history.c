@@ -55,7 +55,7 @@ struct history {
     bool has_begun;
     /* The newest event that was known when a log first ended; 0: none has. Beyond it the end of the
      * store is looked for, so that a read doesn't chase the writers. */
-    uint64_t horizon;
+    uint64_t known_end;
     struct store_end end;
     struct order_failure failure;
     struct merge merge;
@@ -144,7 +144,7 @@ bool history_resume(struct history *history, struct order_range range, struct sp
         !history_is_fresh(history))
         return false;
     history->waiter = waiter;
-    history->horizon = 0;
+    history->known_end = 0;
     history->taken_before = history->taken;
     return true;
 }
@@ -282,13 +282,13 @@ static enum order_step advance(struct source *source)
         ask_later_ones(history);
     if (source->state == SOURCE_MORE)
         ask(source);
-    if (source->state == SOURCE_ASKED || (history->horizon == 0 && history->coming > 0))
+    if (source->state == SOURCE_ASKED || (history->known_end == 0 && history->coming > 0))
         return ORDER_PENDING;
     const uint64_t highest = promises_highest(history->promises);
     const uint64_t upper = history->range.reverse ? source->scan.from : history->range.to;
-    if (history->horizon == 0)
-        history->horizon = highest;
-    if (source->scan.from > history->horizon && (upper > highest || history->end.round != 0))
+    if (history->known_end == 0)
+        history->known_end = highest;
+    if (source->scan.from > history->known_end && (upper > highest || history->end.round != 0))
         return find_end(history);
     /* The other buckets whose logs have ended will need the same. */
     bool has_moved = false;
@@ -323,7 +323,7 @@ static enum order_step find_end(struct history *history)
     if (step != ORDER_READY)
         return step;
     const uint64_t end = history->end.position;
-    history->horizon = end;
+    history->known_end = end;
     if (!history->range.reverse) {
         history->range.to = min_u64(history->range.to, end);
         return ORDER_READY;

@@ -56,7 +56,7 @@ struct live {
     bool is_following;
     bool has_news;                /* for live_run */
     struct order_waiters waiters; /* readers that have all merged events, and don't sleep */
-    struct sleepers sleepers;
+    struct idle_readers idle_readers;
 
     uint64_t first, next;
     uint64_t deleted; /* the position of the newest event of `$deletions` */
@@ -171,16 +171,16 @@ void live_wait(struct live *live, struct order_waiter *waiter)
     order_waiter_join(waiter, &live->waiters);
 }
 
-void live_sleep(struct live *live, struct sleeper *sleeper,
+void live_sleep(struct live *live, struct idle_reader *idle,
                 const struct filter *const filters[static 2])
 {
-    if (!sleeper_lie_down(&live->sleepers, sleeper, filters, live->next, live->newest))
-        live_wait(live, sleeper->waiter);
+    if (!idle_reader_sleep(&live->idle_readers, idle, filters, live->next, live->newest))
+        live_wait(live, idle->waiter);
 }
 
-void live_forget(struct live *live, struct sleeper *sleeper)
+void live_forget(struct live *live, struct idle_reader *idle)
 {
-    sleeper_leave(&live->sleepers, sleeper, live->next);
+    idle_reader_leave(&live->idle_readers, idle, live->next);
 }
 
 bool live_is_current(const struct live *live)
@@ -212,7 +212,7 @@ void live_on_tail(struct live *live, uint32_t bucket, const struct msg_order_tai
         live->stalled_ms = live->base->now_ms;
     struct rec_stored_event event;
     struct span rest = tail->events;
-    clues_begin(&live->sleepers.clues);
+    clues_begin(&live->idle_readers.clues);
     for (const uint8_t *at = rest.ptr; rec_next_stored_event(&rest, &event) == ERR_OK;
          at = rest.ptr) {
         if (event.position <= feed->reached)
@@ -222,10 +222,10 @@ void live_on_tail(struct live *live, uint32_t bucket, const struct msg_order_tai
         live->newest = max_u64(live->newest, event.position);
         if (span_equal(event.stream, span_str(DELETIONS_STREAM)))
             live->deleted = max_u64(live->deleted, event.position);
-        clues_look(&live->sleepers.clues, 0, (uint32_t)event.partition, FILTER_EVENT(&event));
+        clues_look(&live->idle_readers.clues, 0, (uint32_t)event.partition, FILTER_EVENT(&event));
     }
-    sleepers_wake_found(&live->sleepers, live->next, min_u64(live->newest, tail->reached),
-                        &live->waiters);
+    idle_readers_wake_found(&live->idle_readers, live->next, min_u64(live->newest, tail->reached),
+                            &live->waiters);
     feed->reached = tail->reached;
     live->has_news = true;
     if (live->queued_bytes > QUEUED_BYTES_MAX) {
@@ -286,7 +286,7 @@ static void skip_to(struct live *live, uint64_t position)
     live->has_news = true;
     if (position <= live->next)
         return;
-    sleepers_wake_all(&live->sleepers, live->next, &live->waiters);
+    idle_readers_wake_all(&live->idle_readers, live->next, &live->waiters);
     live->first = live->next = position;
     live->merged.len = live->index.len = 0;
     order_waiters_move(&live->waiters, &live->base->ready, NULL);
@@ -331,8 +331,8 @@ void live_run(struct live *live)
     const uint64_t covered = find_covered(live);
     if (live->queued_bytes > 0)
         merge_up_to(live, max_u64(covered, live->next - 1));
-    if (sleepers_may_end(&live->sleepers, max_u64(live->newest, live->next - 1)))
-        sleepers_wake_all(&live->sleepers, live->next, &live->base->ready);
+    if (idle_readers_may_end(&live->idle_readers, max_u64(live->newest, live->next - 1)))
+        idle_readers_wake_all(&live->idle_readers, live->next, &live->base->ready);
     run_round(live);
 }
 

@@ -8,7 +8,7 @@
 #pragma once
 
 #include "netd/order/promises.h"
-#include "netd/order/sleepers.h"
+#include "netd/order/idle_readers.h"
 
 struct live;
 
@@ -30,10 +30,10 @@ bool live_find(const struct live *live, uint64_t position, size_t *place,
 /* Until live_next moves. */
 void live_wait(struct live *live, struct order_waiter *waiter);
 /* Until it has moved over an event that passes the filters, or over the end of the range. */
-void live_sleep(struct live *live, struct sleeper *sleeper,
+void live_sleep(struct live *live, struct idle_reader *idle,
                 const struct filter *const filters[static 2]);
 /* Before a reader that may have slept changes its range, ends, or stops taking events. */
-void live_forget(struct live *live, struct sleeper *sleeper);
+void live_forget(struct live *live, struct idle_reader *idle);
 /* It follows all buckets, and has no event that it can't merge yet. */
 bool live_is_current(const struct live *live);
 /* For how long readers have been kept from an event that has arrived. */

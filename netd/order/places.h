@@ -1,4 +1,5 @@
-/* Lets only so many reads merge at a time. The others wait, first come first served. Pure.
+/* Merge slots ("places"): only so many reads merge at a time. The others wait, first come first
+ * served. Pure.
  *
  * Long reads share their memory, and with too small a share a read asks for tiny chunks and reads
  * its events twice. And a merge asks its buckets several times: if it had to queue in the router

@@ -21,7 +21,7 @@ void reader_init(struct order_reader *reader, struct order *order,
     const struct order_waiter waiter = {.wake = config->wake, .ctx = config->ctx};
     *reader =
         (struct order_reader){.order = order, .config = *config, .waiter = waiter, .alarm = waiter};
-    reader->sleeper = (struct sleeper){.range = &reader->config.range, .waiter = &reader->waiter};
+    reader->idle = (struct idle_reader){.range = &reader->config.range, .waiter = &reader->waiter};
     begin_gap(reader);
 }
 
@@ -76,7 +76,7 @@ enum order_step reader_peek(struct order_reader *reader, uint64_t wanted,
     const struct filter *const *filters = reader->config.filters;
     enum order_step step;
     reader->paused_ms = 0;
-    sleeper_get_up(&reader->sleeper, live_next(reader->order->live));
+    idle_reader_resume(&reader->idle, live_next(reader->order->live));
     while ((step = peek_any(reader, wanted, ret_event)) == ORDER_READY) {
         if ((reader->history != NULL || passes(filters[0], *ret_event)) &&
             passes(filters[1], *ret_event))
@@ -149,7 +149,7 @@ static enum order_step peek_live(struct order_reader *reader,
         return ORDER_END;
     *ret_event = &reader->event;
     if (!found && reader->config.filters[0] != NULL)
-        live_sleep(live, &reader->sleeper, reader->config.filters);
+        live_sleep(live, &reader->idle, reader->config.filters);
     else if (!found)
         live_wait(live, &reader->waiter);
     return found ? ORDER_READY : ORDER_PENDING;
@@ -181,7 +181,7 @@ static void end_gap(struct order_reader *reader)
 
 static void leave_hub(struct order_reader *reader)
 {
-    live_forget(reader->order->live, &reader->sleeper);
+    live_forget(reader->order->live, &reader->idle);
     reader->has_kept_up = false;
 }
 

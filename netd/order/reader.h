@@ -26,7 +26,7 @@ struct order_reader {
     struct order *order;
     struct reader_config config; /* its range: what is left */
     struct order_waiter waiter, alarm;
-    struct sleeper sleeper; /* with filters */
+    struct idle_reader idle; /* with filters */
     struct history *history;
     bool follows;
     bool has_kept_up; /* with the hub */
@@ -55,7 +55,7 @@ void reader_pop(struct order_reader *reader);
 /* Where it goes on. Events that its filters skip move this, but may not wake its user. */
 static inline uint64_t reader_from(const struct order_reader *reader)
 {
-    return sleeper_from(&reader->sleeper, live_next(reader->order->live));
+    return idle_reader_from(&reader->idle, live_next(reader->order->live));
 }
 /* After ORDER_PENDING: it has all that there is, and waits for new events. */
 static inline bool reader_is_caught_up(const struct order_reader *reader)

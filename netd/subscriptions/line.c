@@ -38,7 +38,7 @@ struct line {
     struct buf texts; /* of the name */
     struct lines *lines;
     LIST_ENTRY(line) all;
-    TAILQ_HEAD(, waiter) sleepers;
+    TAILQ_HEAD(, waiter) idle_waiters;
     uint32_t members, asking;
     uint64_t left_ms;      /* the last member */
     uint64_t look_ms;      /* no rest ends earlier */
@@ -195,16 +195,16 @@ void waiter_sleep(struct waiter *waiter)
     struct line *line = waiter->line;
     waiter->asleep = true;
     if (waiter->was_woken)
-        TAILQ_INSERT_HEAD(&line->sleepers, waiter, sleepers);
+        TAILQ_INSERT_HEAD(&line->idle_waiters, waiter, idle_link);
     else
-        TAILQ_INSERT_TAIL(&line->sleepers, waiter, sleepers);
+        TAILQ_INSERT_TAIL(&line->idle_waiters, waiter, idle_link);
     dispatch(line);
 }
 
 void waiter_get_up(struct waiter *waiter)
 {
     if (waiter->asleep)
-        TAILQ_REMOVE(&waiter->line->sleepers, waiter, sleepers);
+        TAILQ_REMOVE(&waiter->line->idle_waiters, waiter, idle_link);
     waiter->asleep = false;
 }
 
@@ -260,7 +260,7 @@ static struct line *line_new(struct lines *lines, struct line_name name)
         .count = count};
     for (uint32_t i = 0; i < count; i++)
         line->sources[i].has_news = true;
-    TAILQ_INIT(&line->sleepers);
+    TAILQ_INIT(&line->idle_waiters);
     LIST_INSERT_HEAD(&lines->all, line, all);
     lines->count++;
     hubs_charge(lines->hubs, bytes_of(line));
@@ -302,7 +302,8 @@ static bool has_due(struct line *line)
  * or their end comes here again. */
 static void dispatch(struct line *line)
 {
-    for (struct waiter *waiter; (waiter = TAILQ_FIRST(&line->sleepers)) != NULL && has_due(line);) {
+    for (struct waiter *waiter;
+         (waiter = TAILQ_FIRST(&line->idle_waiters)) != NULL && has_due(line);) {
         waiter_get_up(waiter);
         waiter->was_woken = true;
         waiter->woken(waiter);

@@ -23,7 +23,7 @@ struct waiter {
      * leave from within. */
     void (*woken)(struct waiter *waiter);
     struct line *line;
-    TAILQ_ENTRY(waiter) sleepers;
+    TAILQ_ENTRY(waiter) idle_link;
     bool asleep;
     bool asks;      /* from its first question until waiter_has_asked */
     bool was_woken; /* it keeps its place at the front */

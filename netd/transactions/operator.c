@@ -5,7 +5,7 @@
 
 #include "common/assert.h"
 
-struct survey {
+struct holds_query {
     struct coordinator_job job;
     struct holds_request request;
     struct bucket_holds *buckets;
@@ -45,27 +45,27 @@ static struct coordinator_job *ask_all(struct coordinator *coordinator,
                                        const struct holds_request *request, const struct msg *msg)
 {
     const uint32_t count = coordinator->config.config->bucket.count;
-    struct survey *survey = job_new(coordinator, sizeof *survey, release);
-    survey->request = *request;
-    survey->buckets = calloc(count, sizeof *survey->buckets);
-    survey->lists = calloc(count, sizeof *survey->lists);
-    ASSERT(survey->buckets != NULL && survey->lists != NULL);
-    job_begin_round(&survey->job, &(struct job_round){.on_answer = on_answer,
-                                                      .on_end = on_end,
-                                                      .deadline_ms = request->deadline_ms,
-                                                      .calls_max = count});
+    struct holds_query *query = job_new(coordinator, sizeof *query, release);
+    query->request = *request;
+    query->buckets = calloc(count, sizeof *query->buckets);
+    query->lists = calloc(count, sizeof *query->lists);
+    ASSERT(query->buckets != NULL && query->lists != NULL);
+    job_begin_round(&query->job, &(struct job_round){.on_answer = on_answer,
+                                                     .on_end = on_end,
+                                                     .deadline_ms = request->deadline_ms,
+                                                     .calls_max = count});
     for (uint32_t bucket = 0; bucket < count; bucket++)
-        job_call(&survey->job, bucket, bucket, msg);
-    return &survey->job;
+        job_call(&query->job, bucket, bucket, msg);
+    return &query->job;
 }
 
 static void on_answer(struct coordinator_job *job, uint32_t bucket, const struct msg *reply)
 {
-    struct survey *survey = (struct survey *)job;
-    struct bucket_holds *own = &survey->buckets[bucket];
+    struct holds_query *query = (struct holds_query *)job;
+    struct bucket_holds *own = &query->buckets[bucket];
     if (reply->tag == TAG_holds_reply) {
-        buf_append_span(&survey->lists[bucket], reply->u.holds_reply.holds);
-        own->holds = buf_span(&survey->lists[bucket]);
+        buf_append_span(&query->lists[bucket], reply->u.holds_reply.holds);
+        own->holds = buf_span(&query->lists[bucket]);
         own->total = reply->u.holds_reply.total;
         job_charge(job, own->holds.len);
     } else if (reply->tag == TAG_settle_reply) {
@@ -77,17 +77,17 @@ static void on_answer(struct coordinator_job *job, uint32_t bucket, const struct
 
 static void on_end(struct coordinator_job *job)
 {
-    const struct survey *survey = (const struct survey *)job;
+    const struct holds_query *query = (const struct holds_query *)job;
     if (!job->forgotten)
-        survey->request.done(survey->request.ctx, survey->buckets);
+        query->request.done(query->request.ctx, query->buckets);
     job_free(job);
 }
 
 static void release(struct coordinator_job *job)
 {
-    struct survey *survey = (struct survey *)job;
+    struct holds_query *query = (struct holds_query *)job;
     for (uint32_t i = 0; i < job->coordinator->config.config->bucket.count; i++)
-        buf_release(&survey->lists[i]);
-    free(survey->lists);
-    free(survey->buckets);
+        buf_release(&query->lists[i]);
+    free(query->lists);
+    free(query->buckets);
 }

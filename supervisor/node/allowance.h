@@ -1,4 +1,4 @@
-/* Whether a node fits what the machine lets it have (common/resources.h). Pure. */
+/* Whether a node fits the machine's resource limits, its "allowance" (common/resources.h). Pure. */
 #pragma once
 
 #include "common/config.h"

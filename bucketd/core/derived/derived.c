@@ -1,14 +1,14 @@
 /* Passes each change of the log on to every kind of derived state. */
 #include "bucketd/core/derived/derived.h"
 
-#include "bucketd/core/holds/carry.h"
+#include "bucketd/core/holds/snapshot.h"
 
 static void pop_events(struct derived *derived, uint64_t from_idx);
 
 void derived_on_begin(struct derived *derived, uint64_t segment, const struct wal_point *before)
 {
     ledger_begin(derived->ledger, segment, before);
-    carry_begin(derived->holds, segment, before);
+    holds_snapshot_load(derived->holds, segment, before);
 }
 
 enum err derived_open(struct derived *derived, const struct wal_recovery *recovery)
@@ -20,7 +20,7 @@ enum err derived_open(struct derived *derived, const struct wal_recovery *recove
     deletions_on_commit(derived->deletions, wal_commit_idx(derived->wal));
     derived->deletions->recovering = false;
     holds_on_commit(derived->holds, wal_commit_idx(derived->wal));
-    carry_open(derived->holds);
+    holds_snapshot_open(derived->holds);
     *derived->stored = wal_events_before(derived->wal) + recovery->events;
     derived->recovering = false;
     return ERR_OK;
@@ -99,7 +99,7 @@ void derived_on_commit(struct derived *derived, uint64_t idx)
 void derived_on_roll(struct derived *derived, uint64_t new_segment)
 {
     ledger_on_roll(derived->ledger, new_segment - 1);
-    carry_on_roll(derived->holds, new_segment - 1);
+    holds_snapshot_on_roll(derived->holds, new_segment - 1);
     segments_roll(derived->segments, new_segment);
 }
 

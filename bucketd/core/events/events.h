@@ -2,7 +2,7 @@
  * folders search, consumers, write and transactions build on this one, and append.h drives them.
  *
  *   versions.c       what appends demand of streams: watched ones unchanged, expected versions
- *   trims.c          where streams are to begin; needs.c: what groups still need
+ *   trims.c          where streams are to begin; ack_floor.c: what groups still need
  *   stamps.c         their positions, and promises that no event comes below one
  *   order.c          the order of a sender's appends across leader changes
  *   answers.c        answers to appends, which wait until their entries are committed
@@ -193,7 +193,7 @@ bool trims_check_ask(struct events *events, uint32_t link, const struct msg_appe
                      const struct rec_deletion_ask *ask, uint64_t next);
 /* Below which version it deletes a stream whose next version is this; 0: it is no such ask. */
 uint64_t trims_erased_below(const struct rec_deletion_ask *ask, uint64_t next);
-/* Raises where the stream begins, as far as the ask goes. Errors as in needs.h. */
+/* Raises where the stream begins, as far as the ask goes. Errors as in ack_floor.h. */
 enum err trims_find_first(struct events *events, uint32_t partition, const struct uuid *key,
                           const struct rec_deletion_ask *ask, struct tx_stream *stream) MUST_CHECK;
 

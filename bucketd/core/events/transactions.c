@@ -4,7 +4,7 @@
 void transactions_on_request(struct appends *appends, uint32_t link, const struct msg *msg)
 {
     settlements_add(appends->transactions, link, msg);
-    if (errand_count(appends->transactions) > 0)
+    if (settle_request_count(appends->transactions) > 0)
         append_retry_waiting(appends);
 }
 
@@ -24,8 +24,8 @@ uint64_t transactions_turn(struct appends *appends, uint64_t now_ns)
     return transactions->retry_ns != 0 ? min_u64(look_ns, transactions->retry_ns) : look_ns;
 }
 
-/* Errands go on: they are right whoever has asked. Queued appends would overtake those that the
- * line has dropped. */
+/* Settle requests stay queued, because they are valid whoever has sent them. Queued appends are
+ * dropped, or they would overtake those that the wait queue has dropped. */
 void transactions_link_lost(struct appends *appends, uint32_t link)
 {
     if (waiters_link_lost(&appends->transactions->line, link))

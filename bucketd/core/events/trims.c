@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "bucketd/core/events/evicted.h"
-#include "bucketd/core/events/needs.h"
+#include "bucketd/core/events/ack_floor.h"
 #include "common/json_quote.h"
 
 static bool apply_setting(struct events *events, uint32_t link, const struct msg_append_req *req,
@@ -24,8 +24,9 @@ static bool asks_for_time(const struct rec_deletion_ask *ask, uint64_t next)
 static bool ends_in_schedule(struct events *events, uint32_t partition,
                              const struct tx_stream *stream)
 {
-    return stream->ends.next > stream->stored ? stream->gets_schedule
-                                              : needs_schedule(events, partition, stream->stream);
+    return stream->ends.next > stream->stored
+               ? stream->gets_schedule
+               : ack_floor_keeps_schedule(events, partition, stream->stream);
 }
 
 bool trims_apply(struct events *events, uint32_t link, const struct msg_append_req *req, uint32_t i,
@@ -133,10 +134,10 @@ enum err trims_find_first(struct events *events, uint32_t partition, const struc
         first = min_u64(ends->next, ask->number);
     enum err err = ERR_OK;
     if (first > ends->first && (ask->flags & DELETION_ACKED) != 0) {
-        struct needs needs = {.partition = partition, .key = key, .stream = stream->stream};
-        err = needs_begin(events, &needs);
+        struct ack_floor floor = {.partition = partition, .key = key, .stream = stream->stream};
+        err = ack_floor_begin(events, &floor);
         if (err == ERR_OK)
-            err = needs_limit(events, &needs, ends->first, stream->stored, &first);
+            err = ack_floor_limit(events, &floor, ends->first, stream->stored, &first);
         if (err == ERR_OK && first == ends->next && ends_in_schedule(events, partition, stream))
             first--;
     }

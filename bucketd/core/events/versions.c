@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <xxhash.h>
 
-#include "bucketd/core/events/needs.h"
+#include "bucketd/core/events/ack_floor.h"
 #include "common/json_quote.h"
 
 static bool give(struct events *events, uint32_t link, const struct msg_append_req *req,
@@ -94,7 +94,7 @@ static void tell_of_cancelling(struct events *events, const struct msg_append_re
                                const struct tx_stream *stream)
 {
     const struct timer_table *table = events_timers(events);
-    const struct needs needs = {.partition = (uint32_t)req->partition,
+    const struct ack_floor floor = {.partition = (uint32_t)req->partition,
                                 .key = &req->partition_key,
                                 .stream = stream->stream};
     if (events->append.told_of_cancelling)
@@ -103,8 +103,8 @@ static void tell_of_cancelling(struct events *events, const struct msg_append_re
         stream->ends.next > stream->stored
             ? stream->gets_schedule
             : timer_table_backlog(table) == 0 &&
-                  timer_table_schedule(table, needs.partition, needs.stream) != NULL;
-    if (!cancels || !needs_has_own_group(events, needs))
+                  timer_table_schedule(table, floor.partition, floor.stream) != NULL;
+    if (!cancels || !ack_floor_has_own_group(events, floor))
         return;
     struct buf name = {0};
     json_text_quote_any(stream->stream, &name);

@@ -1,4 +1,4 @@
-/* Keeps a replica's consumer groups and timers in step with its log.
+/* The group state ("ledger"): a replica's consumer groups and timers, kept in step with its log.
  *
  * Every replica has `committed`, and makes an entry's changes there when the entry is committed. A
  * leader also has `newest`, with the changes of all its entries, and decides by that. It is made

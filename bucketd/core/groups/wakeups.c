@@ -21,7 +21,7 @@
 #define ANY_CLAIM     UINT64_MAX
 
 /* The consumers of one netd that read alike. */
-struct sleeper {
+struct idle_link {
     uint32_t link;
     uint64_t claim; /* see group_claim_of */
 };
@@ -35,7 +35,7 @@ struct wakeup {
     struct filter *filter;
     struct buf texts;
     struct label label; /* in `texts` */
-    struct buf links;   /* struct sleeper, the one that has waited longest first */
+    struct buf links;   /* struct idle_link, the one that has waited longest first */
 
     uint64_t news_idx, seen_idx; /* the last entry with an event of the key; that a read has seen */
     uint64_t due_ns;             /* from then on a read is wanted, whatever else there is */
@@ -70,7 +70,7 @@ static void touch(struct wakeup *wakeup)
 
 static size_t link_count(const struct wakeup *wakeup)
 {
-    return BUF_COUNT(struct sleeper, &wakeup->links);
+    return BUF_COUNT(struct idle_link, &wakeup->links);
 }
 
 static uint64_t stream_key(const struct wakeups *wakeups, uint32_t partition, struct span stream)
@@ -114,9 +114,9 @@ void wakeups_on_read(struct wakeups *wakeups, struct group *group, uint32_t link
         wakeup->news_idx = commit_idx;
     }
     if (waits) {
-        const struct sleeper sleeper = {link, group_claim_of(decision->req)};
-        remove_link(wakeup, link, sleeper.claim);
-        BUF_PUSH(struct sleeper, &wakeup->links, sleeper);
+        const struct idle_link idle = {link, group_claim_of(decision->req)};
+        remove_link(wakeup, link, idle.claim);
+        BUF_PUSH(struct idle_link, &wakeup->links, idle);
     }
     wakeup->read_ns = decision->now_ns;
     wakeup->is_limited = decision->is_limited;
@@ -247,7 +247,7 @@ static void wakeup_free(struct wakeup *wakeup)
 
 static void remove_link(struct wakeup *wakeup, uint32_t link, uint64_t claim)
 {
-    struct sleeper *all = BUF_ITEMS(struct sleeper, &wakeup->links);
+    struct idle_link *all = BUF_ITEMS(struct idle_link, &wakeup->links);
     size_t kept = 0;
     for (size_t i = 0; i < link_count(wakeup); i++) {
         if (all[i].link != link || (all[i].claim != claim && claim != ANY_CLAIM))
@@ -293,13 +293,13 @@ static uint64_t find_due_ns(struct wakeup *wakeup, uint64_t now_ns)
 static uint64_t find_idle_ns(struct wakeup *wakeup, uint64_t now_ns)
 {
     const struct wakeups *wakeups = wakeup->wakeups;
-    struct sleeper *all = BUF_ITEMS(struct sleeper, &wakeup->links);
+    struct idle_link *all = BUF_ITEMS(struct idle_link, &wakeup->links);
     size_t best = 0;
     for (size_t i = 1; i < link_count(wakeup); i++) { /* 0, for none, wraps around */
         if (all[i].claim - 1 < all[best].claim - 1)
             best = i;
     }
-    const struct sleeper soonest = all[best];
+    const struct idle_link soonest = all[best];
     if (soonest.claim == 0)
         return UINT64_MAX;
     const struct read_terms terms =
@@ -317,14 +317,14 @@ static void wake(struct wakeup *wakeup, size_t count)
     struct env *env = wakeup->wakeups->env;
     struct msg_group_news news = {.key = wakeup->label.key, .group = wakeup->label.name};
     for (size_t i = 0; i < count; i++) {
-        const struct sleeper *sleeper = BUF_ITEMS(struct sleeper, &wakeup->links) + i;
-        struct buf *out = env_reply_to(env, sleeper->link);
-        news.claim = sleeper->claim;
+        const struct idle_link *idle = BUF_ITEMS(struct idle_link, &wakeup->links) + i;
+        struct buf *out = env_reply_to(env, idle->link);
+        news.claim = idle->claim;
         if (out != NULL)
             msg_pack_group_news(out, &news);
     }
     if (count > 0)
-        buf_consume(&wakeup->links, count * sizeof(struct sleeper));
+        buf_consume(&wakeup->links, count * sizeof(struct idle_link));
 }
 
 static void sweep(struct timer *timer, uint64_t now_ns)

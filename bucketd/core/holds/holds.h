@@ -73,7 +73,7 @@ void holds_open(struct holds *holds);
 
 /* The log has an entry more, of whatever kind. These are called by derived/derived.c. */
 void holds_on_entry(struct holds *holds, const struct wal_entry *entry);
-/* For carry.c: a prepare of an older segment, above all idx so far. */
+/* For snapshot.c: a prepare of an older segment, above all idx so far. */
 void holds_add(struct holds *holds, uint64_t idx, struct lsn at, const struct prepare *prepare,
                bool unreadable);
 void holds_on_cut(struct holds *holds, uint64_t from_idx);

@@ -1,4 +1,5 @@
-/* Takes what was deleted off this replica's disk, in rounds. Each replica does so in its own time.
+/* Compaction ("reclaim") takes what was deleted off this replica's disk, in rounds. Each replica
+ * does so in its own time.
  *
  * A round carries out all deletions that are committed when it begins:
  *   1. The log leaves its newest segment, so that all their events stand in sealed ones.

@@ -1,4 +1,4 @@
-/* Searches: each reads backwards through the log, and keeps what it wants (sieve.h).
+/* Searches: each reads backwards through the log, and keeps what it wants (search_filter.h).
  *
  * Appends come first. All searches share one background reader, and take turns chunk by chunk. A
  * chunk stays within a segment, whose index of names may spare reading it.
@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <sys/queue.h>
 
-#include "bucketd/core/search/sieve.h"
+#include "bucketd/core/search/search_filter.h"
 #include "bucketd/core/scan/backwards.h"
 #include "bucketd/core/scan/partition.h"
 #include "common/assert.h"
@@ -29,7 +29,7 @@ struct search {
     bool has_begun, has_moved;
     uint32_t layout; /* see struct scans */
     uint64_t at;     /* as in a backwards_source */
-    struct sieve sieve;
+    struct search_filter filter;
 };
 
 static bool is_valid(struct events *events, struct search *search, const struct msg_find_req *req);
@@ -92,7 +92,7 @@ void search_on_request(struct searches *searches, uint32_t link, const struct ms
 static bool is_valid(struct events *events, struct search *search, const struct msg_find_req *req)
 {
     const struct partition *partition = commit_partition(&events->partitions, req->partition);
-    if (sieve_init(&search->sieve, req, events->segments->config.hash_seed) == ERR_OK &&
+    if (search_filter_init(&search->filter, req, events->segments->config.hash_seed) == ERR_OK &&
         (req->need == 0 || (partition != NULL && req->need <= partition->watermark)))
         return true;
     request_fail(events->env, search->link, req->req_id, ERR_INVALID,
@@ -166,20 +166,20 @@ static enum err step(struct searches *searches, struct search *search, struct ba
         return err;
     search->has_begun = true;
     search->at = next->number;
-    if (sieve_is_full(&search->sieve) ||
+    if (search_filter_is_full(&search->filter) ||
         (search->has_moved && events->env->ops->now_ns(events->env) >= search->answer_ns))
         return ERR_FULL;
-    err = sieve_takes_counts(&search->sieve) ? take_counts(events, search, next)
-                                             : skip_by_names(events, search, next);
+    err = search_filter_takes_counts(&search->filter) ? take_counts(events, search, next)
+                                                      : skip_by_names(events, search, next);
     if (err != ERR_NOTFOUND)
         return err;
     struct reader *reader = &searches->reader;
     reader->source = source_of_segment(search->at);
-    reader->filter = search->sieve.filter;
-    reader->skips_erased = search->sieve.what != FIND_NAMES;
+    reader->filter = search->filter.wanted;
+    reader->skips_erased = search->filter.what != FIND_NAMES;
     reader_begin_background(&events->scans, reader, search->gentle);
     /* The cursor would tell users who may read only some streams which others have a tag. */
-    reader->skips &= search->sieve.readable == NULL;
+    reader->skips &= search->filter.readable == NULL;
     searches->is_in_chunk = true;
     return read_chunk(searches, search);
 }
@@ -219,7 +219,7 @@ static enum err take_counts(struct events *events, struct search *search,
     if (err != ERR_OK)
         return err;
     while (index_names_next(&names, &name))
-        sieve_add_count(&search->sieve, &name.count);
+        search_filter_add_count(&search->filter, &name.count);
     search->at = backwards_before(segment);
     return ERR_OK;
 }
@@ -228,19 +228,19 @@ static enum err take_counts(struct events *events, struct search *search,
 static enum err skip_by_names(struct events *events, struct search *search,
                               const struct backwards_event *next)
 {
-    const struct sieve *sieve = &search->sieve;
+    const struct search_filter *filter = &search->filter;
     const uint32_t offset = next->event.offset;
     struct index_names names;
     struct index_name name;
-    const bool narrows = sieve->since_ms > 0 || sieve->until_ms < UINT64_MAX ||
-                         (sieve->filter != NULL && sieve->filter->name_count > 0);
+    const bool narrows = filter->since_ms > 0 || filter->until_ms < UINT64_MAX ||
+                         (filter->wanted != NULL && filter->wanted->name_count > 0);
     const enum err err =
         narrows ? segments_list_names(events->segments, next->part, &names) : ERR_NOTFOUND;
     if (err != ERR_OK)
         return err;
     struct stretches wanted = {.bytes = names.stretch_bytes};
     while (index_names_next(&names, &name))
-        wanted.set |= sieve_may_want(sieve, &name) ? name.stretches : 0;
+        wanted.set |= search_filter_may_want(filter, &name) ? name.stretches : 0;
     if (stretches_have(&wanted, offset))
         return ERR_NOTFOUND;
     const uint64_t end = stretches_next(&wanted, offset, true);
@@ -251,17 +251,17 @@ static enum err skip_by_names(struct events *events, struct search *search,
 static enum err read_chunk(struct searches *searches, struct search *search)
 {
     struct reader *reader = &searches->reader;
-    struct sieve *sieve = &search->sieve;
+    struct search_filter *filter = &search->filter;
     struct event_view event;
     enum err err = ERR_OK;
-    while (!sieve_is_full(sieve) &&
+    while (!search_filter_is_full(filter) &&
            (err = reader_next(&searches->events->scans, reader, &event)) == ERR_OK) {
-        sieve->reached_ms = event.timestamp_ms;
-        reader_add_cost(reader,
-                        FILTER_COST_EVENT + sieve_add(sieve, &event, reader->fetcher.record_len));
+        filter->reached_ms = event.timestamp_ms;
+        reader_add_cost(reader, FILTER_COST_EVENT +
+                                    search_filter_add(filter, &event, reader->fetcher.record_len));
     }
     if (err == ERR_FULL)
-        sieve->reached_ms = event.timestamp_ms;
+        filter->reached_ms = event.timestamp_ms;
     search->at = reader->source.at;
     return err == ERR_FULL || err == ERR_NOTFOUND ? ERR_OK : err;
 }
@@ -270,8 +270,8 @@ static enum err read_chunk(struct searches *searches, struct search *search)
 static void answer(struct events *events, struct search *search, const struct backwards_event *next)
 {
     struct msg_find_reply reply = {.req_id = search->req_id,
-                                   .reached_ms = search->sieve.reached_ms,
-                                   .found = sieve_finish(&search->sieve)};
+                                   .reached_ms = search->filter.reached_ms,
+                                   .found = search_filter_finish(&search->filter)};
     if (next != NULL) {
         reply.partition = next->event.partition;
         reply.need = next->event.sequence + 1;
@@ -297,6 +297,6 @@ static void search_end(struct searches *searches, struct search *search)
 {
     TAILQ_REMOVE(&searches->list, search, in_turn);
     searches->count--;
-    sieve_release(&search->sieve);
+    search_filter_release(&search->filter);
     free(search);
 }

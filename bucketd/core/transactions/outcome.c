@@ -9,22 +9,22 @@ static enum err find_commit(struct events *events, const struct msg_outcome_req 
                             uint64_t *ret_position);
 static enum err close_deadline(struct events *events, uint64_t deadline);
 
-enum err outcome_step(struct events *events, const struct errand *errand)
+enum err outcome_step(struct events *events, const struct settle_request *request)
 {
-    struct msg_outcome_reply reply = {.req_id = queued_request_id(&errand->request)};
+    struct msg_outcome_reply reply = {.req_id = queued_request_id(&request->queued)};
     append_enter(events);
-    enum err err = find_commit(events, &errand->request.msg.u.outcome_req, &reply.position);
+    enum err err = find_commit(events, &request->queued.msg.u.outcome_req, &reply.position);
     (void)append_must_wait(events, err);
     if (!append_leave(events))
         return ERR_AGAIN;
     reply.committed = err == ERR_OK;
     if (err == ERR_NOTFOUND ||
         (err != ERR_OK && PLANTED(events->config, PLANT_UNREADABLE_IS_UNKNOWN)))
-        err = close_deadline(events, errand->request.msg.u.outcome_req.deadline);
+        err = close_deadline(events, request->queued.msg.u.outcome_req.deadline);
     if (err == ERR_AGAIN)
         return err;
     if (err != ERR_OK) {
-        request_fail(events->env, errand->request.link, queued_request_id(&errand->request),
+        request_fail(events->env, request->queued.link, queued_request_id(&request->queued),
                      err == ERR_FULL ? err : ERR_READ,
                      "bucket %u can't decide whether a transaction is committed: %s",
                      events->config->bucket,
@@ -33,9 +33,9 @@ enum err outcome_step(struct events *events, const struct errand *errand)
         return ERR_OK;
     }
     struct buf *out = PLANTED(events->config, PLANT_PROMISE_DURABLE)
-                          ? env_reply_to(events->env, errand->request.link)
-                          : answers_begin(&events->answers, errand->request.link,
-                                          queued_request_id(&errand->request), false);
+                          ? env_reply_to(events->env, request->queued.link)
+                          : answers_begin(&events->answers, request->queued.link,
+                                          queued_request_id(&request->queued), false);
     if (out != NULL)
         msg_pack_outcome_reply(out, &reply);
     answers_end(&events->answers);

@@ -7,70 +7,71 @@
  * again. */
 #include "bucketd/core/transactions/transactions.h"
 
-static enum err commit(struct transactions *transactions, struct errand *errand,
+static enum err commit(struct transactions *transactions, struct settle_request *request,
                        const struct hold *hold);
-static enum err store_part(struct transactions *transactions, struct errand *errand,
+static enum err store_part(struct transactions *transactions, struct settle_request *request,
                            const struct hold *hold, const struct msg_append_req *part);
 static enum err find_part(struct transactions *transactions, const struct hold *hold,
                           const struct msg_append_req *part, struct duplicate *found);
 static bool is_damage_older(struct events *events, const struct hold *hold);
-static enum err abort_hold(struct transactions *transactions, const struct errand *errand,
+static enum err abort_hold(struct transactions *transactions, const struct settle_request *request,
                            const struct hold *hold);
 static enum err end_hold(struct transactions *transactions, const struct hold *hold,
                          bool committed);
-static void fail(struct transactions *transactions, const struct errand *errand, enum err err);
-static void answer(struct events *events, const struct errand *errand, bool held);
+static void fail(struct transactions *transactions, const struct settle_request *request,
+                 enum err err);
+static void answer(struct events *events, const struct settle_request *request, bool held);
 
-static struct msg_append_req part_of(const struct errand *errand, const struct hold *hold)
+static struct msg_append_req part_of(const struct settle_request *request, const struct hold *hold)
 {
-    return (struct msg_append_req){.req_id = queued_request_id(&errand->request),
+    return (struct msg_append_req){.req_id = queued_request_id(&request->queued),
                                    .transaction_id = hold->prepare.transaction_id,
-                                   .proposal = errand->request.msg.u.settle_req.proposal,
+                                   .proposal = request->queued.msg.u.settle_req.proposal,
                                    .events_in_all = hold->prepare.events_in_all};
 }
 
-enum err settle_step(struct transactions *transactions, struct errand *errand)
+enum err settle_step(struct transactions *transactions, struct settle_request *request)
 {
     struct events *events = transactions->events;
-    const struct msg_settle_req *req = &errand->request.msg.u.settle_req;
+    const struct msg_settle_req *req = &request->queued.msg.u.settle_req;
     const struct hold *hold = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
     if (hold == NULL && events->holds->incomplete &&
-        !store_knows_holds(events, errand->request.link, queued_request_id(&errand->request)))
+        !store_knows_holds(events, request->queued.link, queued_request_id(&request->queued)))
         return ERR_OK;
     if (raft_is_damaged(events->raft)) {
-        store_fail_damaged(events, errand->request.link, queued_request_id(&errand->request));
+        store_fail_damaged(events, request->queued.link, queued_request_id(&request->queued));
         return ERR_OK;
     }
     if (!req->commit)
         waiters_abort(transactions, &req->transaction_id);
     enum err err = ERR_OK;
     if (hold != NULL)
-        err = req->commit ? commit(transactions, errand, hold)
-                          : abort_hold(transactions, errand, hold);
+        err = req->commit ? commit(transactions, request, hold)
+                          : abort_hold(transactions, request, hold);
     if (err == ERR_AGAIN || err == ERR_FULL)
         return err;
     if (err == ERR_OK)
-        answer(events, errand, hold != NULL);
+        answer(events, request, hold != NULL);
     else
-        fail(transactions, errand, err);
+        fail(transactions, request, err);
     return ERR_OK;
 }
 
-static enum err commit(struct transactions *transactions, struct errand *errand,
+static enum err commit(struct transactions *transactions, struct settle_request *request,
                        const struct hold *hold)
 {
     struct events *events = transactions->events;
     const bool ends_first = PLANTED(events->config, PLANT_SETTLED_LAST);
     const struct span all = hold->prepare.keys;
     struct span keys = all;
-    struct msg_append_req part = part_of(errand, hold);
+    struct msg_append_req part = part_of(request, hold);
     enum err err = ends_first ? end_hold(transactions, hold, true) : ERR_OK;
-    if (errand->done_bytes > 0)
-        keys = span_of(all.ptr + errand->done_bytes, all.len - errand->done_bytes);
+    if (request->done_bytes > 0)
+        keys = span_of(all.ptr + request->done_bytes, all.len - request->done_bytes);
     while (err == ERR_OK && checks_next_key(events, &keys, &part)) {
-        err = part.count > 0 ? store_part(transactions, errand, hold, &part) : ERR_OK;
+        err = part.count > 0 ? store_part(transactions, request, hold, &part) : ERR_OK;
         if (err == ERR_OK)
-            errand->done_bytes = all.len - keys.len;
+            request->done_bytes = all.len - keys.len;
     }
     if (err == ERR_OK && (keys.len > 0 || hold->prepare.emptied))
         err = ERR_READ;
@@ -82,7 +83,7 @@ static enum err commit(struct transactions *transactions, struct errand *errand,
     return err == ERR_OK && !ends_first ? end_hold(transactions, hold, true) : err;
 }
 
-static enum err store_part(struct transactions *transactions, struct errand *errand,
+static enum err store_part(struct transactions *transactions, struct settle_request *request,
                            const struct hold *hold, const struct msg_append_req *part)
 {
     struct events *events = transactions->events;
@@ -107,7 +108,7 @@ static enum err store_part(struct transactions *transactions, struct errand *err
     }
     if (err != ERR_OK)
         return err == ERR_EXISTS ? ERR_READ : err;
-    rec_pack_settled_part(&errand->parts,
+    rec_pack_settled_part(&request->parts,
                           &(struct rec_settled_part){.partition_key = part->partition_key,
                                                      .first_sequence = found.first_seq,
                                                      .count = count,
@@ -157,11 +158,11 @@ static bool is_damage_older(struct events *events, const struct hold *hold)
 
 /* ERR_EXISTS: an earlier settlement has begun to store the parts. Only an operator asks for that.
  */
-static enum err abort_hold(struct transactions *transactions, const struct errand *errand,
+static enum err abort_hold(struct transactions *transactions, const struct settle_request *request,
                            const struct hold *hold)
 {
     struct events *events = transactions->events;
-    struct msg_append_req part = part_of(errand, hold);
+    struct msg_append_req part = part_of(request, hold);
     struct span keys = hold->prepare.keys;
     struct duplicate found;
     while (part.count == 0 && checks_next_key(events, &keys, &part))
@@ -202,7 +203,8 @@ static enum err end_hold(struct transactions *transactions, const struct hold *h
     return ERR_OK;
 }
 
-static void fail(struct transactions *transactions, const struct errand *errand, enum err err)
+static void fail(struct transactions *transactions, const struct settle_request *request,
+                 enum err err)
 {
     struct events *events = transactions->events;
     char id[UUID_TEXT_LEN + 1] = {0};
@@ -211,24 +213,24 @@ static void fail(struct transactions *transactions, const struct errand *errand,
         why = "it is committed, and some of its events are stored";
     else if (err == ERR_MAXSIZE)
         why = "a part is larger than a segment now; raise segment.size_bytes";
-    uuid_format(&errand->request.msg.u.settle_req.transaction_id, id);
+    uuid_format(&request->queued.msg.u.settle_req.transaction_id, id);
     transactions->own_from_idx = 0;
     log_error(events->env->log, "transaction.not_settled", "transaction=%s reason=\"%s\"", id, why);
-    request_fail(events->env, errand->request.link, queued_request_id(&errand->request), err,
+    request_fail(events->env, request->queued.link, queued_request_id(&request->queued), err,
                  "bucket %u can't %s transaction %s: %s", events->config->bucket,
-                 errand->request.msg.u.settle_req.commit ? "commit" : "abort", id, why);
+                 request->queued.msg.u.settle_req.commit ? "commit" : "abort", id, why);
 }
 
 /* Only the newest leader knows that there is no hold. */
-static void answer(struct events *events, const struct errand *errand, bool held)
+static void answer(struct events *events, const struct settle_request *request, bool held)
 {
-    struct buf *out = answers_begin(&events->answers, errand->request.link,
-                                    queued_request_id(&errand->request), !held);
+    struct buf *out = answers_begin(&events->answers, request->queued.link,
+                                    queued_request_id(&request->queued), !held);
     if (out == NULL)
         return;
     msg_pack_settle_reply(out,
-                          &(struct msg_settle_reply){.req_id = queued_request_id(&errand->request),
+                          &(struct msg_settle_reply){.req_id = queued_request_id(&request->queued),
                                                      .held = held,
-                                                     .parts = buf_span(&errand->parts)});
+                                                     .parts = buf_span(&request->parts)});
     answers_end(&events->answers);
 }

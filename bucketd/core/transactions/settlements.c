@@ -2,12 +2,12 @@
  * queue, so that a settlement that waits on a full disk holds up no question. */
 #include "bucketd/core/transactions/transactions.h"
 
-#define ERRANDS_MAX   65536U
-#define FULL_RETRY_NS (100 * NS_PER_MS)
+#define SETTLE_REQUESTS_MAX 65536U
+#define FULL_RETRY_NS       (100 * NS_PER_MS)
 
 static bool is_valid(const struct events *events, const struct msg *msg);
 static enum err serve(struct transactions *transactions, struct request_queue *queue);
-static void drop(struct request_queue *queue, struct errand *errand);
+static void drop(struct request_queue *queue, struct settle_request *request);
 
 void settlements_add(struct transactions *transactions, uint32_t link, const struct msg *msg)
 {
@@ -24,13 +24,13 @@ void settlements_add(struct transactions *transactions, uint32_t link, const str
                      events->config->bucket);
         return;
     }
-    if (errand_count(transactions) >= ERRANDS_MAX) {
+    if (settle_request_count(transactions) >= SETTLE_REQUESTS_MAX) {
         request_fail(events->env, link, req_id, ERR_BUSY,
                      "bucket %u: too many transactions wait to be settled", events->config->bucket);
         return;
     }
     (void)request_queue_add(settles ? &transactions->settlements : &transactions->questions,
-                            sizeof(struct errand), link, msg);
+                            sizeof(struct settle_request), link, msg);
 }
 
 enum err settlements_go_on(struct transactions *transactions)
@@ -49,11 +49,11 @@ void settlements_clear(struct transactions *transactions, bool answers)
     struct request_queue *queues[] = {&transactions->settlements, &transactions->questions};
     transactions->retry_ns = transactions->own_from_idx = 0;
     for (size_t i = 0; i < 2; i++) {
-        REQUEST_QUEUE_EACH (errand, errand, queues[i]) {
+        REQUEST_QUEUE_EACH (settle_request, request, queues[i]) {
             if (answers)
-                gate_fail_not_leader(&transactions->events->gate, errand->request.link,
-                                     queued_request_id(&errand->request));
-            drop(queues[i], errand);
+                gate_fail_not_leader(&transactions->events->gate, request->queued.link,
+                                     queued_request_id(&request->queued));
+            drop(queues[i], request);
         }
     }
 }
@@ -74,18 +74,19 @@ static enum err serve(struct transactions *transactions, struct request_queue *q
     while (queue->count > 0) {
         if (!events_may_write(events) || events->append.reader.wait.pending)
             return ERR_AGAIN;
-        struct errand *errand = request_queue_first(queue);
-        const enum err err = queue == &transactions->settlements ? settle_step(transactions, errand)
-                                                                 : outcome_step(events, errand);
+        struct settle_request *request = request_queue_first(queue);
+        const enum err err = queue == &transactions->settlements
+                                 ? settle_step(transactions, request)
+                                 : outcome_step(events, request);
         if (err != ERR_OK)
             return err;
-        drop(queue, errand);
+        drop(queue, request);
     }
     return ERR_OK;
 }
 
-static void drop(struct request_queue *queue, struct errand *errand)
+static void drop(struct request_queue *queue, struct settle_request *request)
 {
-    buf_release(&errand->parts);
-    request_queue_drop(queue, &errand->request);
+    buf_release(&request->parts);
+    request_queue_drop(queue, &request->queued);
 }

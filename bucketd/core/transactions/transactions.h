@@ -50,8 +50,8 @@ struct line {
 };
 
 /* A settle_req or an outcome_req that isn't answered yet. */
-struct errand {
-    struct queued_request request;
+struct settle_request {
+    struct queued_request queued;
     size_t done_bytes; /* of the hold's keys */
     struct buf parts;  /* settled_part: of these keys */
 };
@@ -60,7 +60,7 @@ struct transactions {
     struct events *events;
     struct writer *writer;
     struct line line;
-    struct request_queue settlements, questions; /* struct errand */
+    struct request_queue settlements, questions; /* struct settle_request */
     bool stalled;      /* one of these waits for the log or the disk, and new appends behind it */
     uint64_t retry_ns; /* of a settlement that has met a full disk; 0: none has */
     /* Prepares from this idx on are this leader's, and only the settlement at work can have stored
@@ -82,14 +82,14 @@ static inline uint64_t hold_stuck_ns(const struct transactions *transactions,
     return max_u64(hold_due_ns(hold) + STUCK_AFTER_NS, transactions->led_ns + NEW_LEADER_NS);
 }
 
-static inline uint64_t errand_count(const struct transactions *transactions)
+static inline uint64_t settle_request_count(const struct transactions *transactions)
 {
     return transactions->settlements.count + transactions->questions.count;
 }
 
 static inline bool transactions_have_work(const struct transactions *transactions)
 {
-    return errand_count(transactions) > 0 || transactions->line.all.count > 0 ||
+    return settle_request_count(transactions) > 0 || transactions->line.all.count > 0 ||
            transactions->stalled;
 }
 
@@ -149,10 +149,10 @@ bool waiters_link_lost(struct line *line, uint32_t link);
 /* As settlements_clear. */
 void waiters_clear(struct transactions *transactions, bool answers);
 
-/* --- settle.c, outcome.c: ERR_OK: the errand is answered; ERR_AGAIN --- */
+/* --- settle.c, outcome.c: ERR_OK: the request is answered; ERR_AGAIN --- */
 /* Also ERR_FULL: it must be tried again later. */
-enum err settle_step(struct transactions *transactions, struct errand *errand) MUST_CHECK;
-enum err outcome_step(struct events *events, const struct errand *errand) MUST_CHECK;
+enum err settle_step(struct transactions *transactions, struct settle_request *request) MUST_CHECK;
+enum err outcome_step(struct events *events, const struct settle_request *request) MUST_CHECK;
 
 /* --- overdue.c --- */
 /* The leader has just written this hold's prepare. */

@@ -4,7 +4,7 @@
 
 #include <inttypes.h>
 
-#include "bucketd/core/events/needs.h"
+#include "bucketd/core/events/ack_floor.h"
 #include "bucketd/core/log/event.h"
 #include "common/json_quote.h"
 #include "common/partition_map.h"
@@ -177,7 +177,7 @@ static enum err resolve(struct writer *writer, uint32_t partition,
                                       .count = first - ends.first};
     if (err != ERR_OK || ask->kind != DELETION_EVENTS)
         return err;
-    return picks_choose(writer, partition, ask, ret_deletion);
+    return erase_ids_select(writer, partition, ask, ret_deletion);
 }
 
 /* --- consumer groups --- */
@@ -256,10 +256,10 @@ static bool take_by_reading(struct taking *taking, const struct chain *chain)
 static const struct pending *pass_over(struct taking *taking, const struct chain *chain,
                                        const struct pending *pending, struct bisection *versions)
 {
-    if (++taking->misses % NEEDS_LEAP_AFTER != 0)
+    if (++taking->misses % ACK_FLOOR_LEAP_AFTER != 0)
         return chain_next_event(chain, pending);
     versions->low = min_u64(deletion_next_taken(taking->deletion, versions->low), versions->high);
-    const enum err err = needs_leap(taking->events, chain, versions, &pending);
+    const enum err err = ack_floor_leap(taking->events, chain, versions, &pending);
     return append_must_wait(taking->events, err) || err != ERR_OK ? chain_next_event(chain, pending)
                                                                   : pending;
 }

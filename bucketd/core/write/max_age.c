@@ -18,7 +18,7 @@
 
 #include <inttypes.h>
 
-#include "bucketd/core/events/needs.h"
+#include "bucketd/core/events/ack_floor.h"
 
 #define PAUSED_NS    (60000 * NS_PER_MS)
 #define AGE_PARTS    10U
@@ -300,7 +300,7 @@ static void wait_for_groups(struct events *events, struct retention_timer *reten
         return;
     }
     const bool is_schedule = stream->ends.first + 1 == stream->ends.next &&
-                             needs_schedule(events, stream->partition, stream->name);
+                             ack_floor_keeps_schedule(events, stream->partition, stream->name);
     retention_wait_until(table, retention,
                          is_schedule ? UINT64_MAX : time_ms + slack_ms_of(retention));
 }

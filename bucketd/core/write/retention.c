@@ -2,7 +2,7 @@
  * table of timers. Appends apply MAXLEN (events/trims.c), and max_age.c applies MAXAGE. */
 #include "bucketd/core/write/write.h"
 
-#include "bucketd/core/events/needs.h"
+#include "bucketd/core/events/ack_floor.h"
 
 bool retention_check(struct writer *writer, uint32_t link, const struct msg_append_req *req,
                      const struct rec_deletion_ask *ask, const struct deletion *deletion)
@@ -32,9 +32,9 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
             return false;
         /* XGROUP CREATE with MKSTREAM makes a stream without events. */
         if (!had_one && deletion->first_before == deletion->next &&
-            !needs_has_own_group(events, (struct needs){.partition = partition,
-                                                        .key = &ask->partition_key,
-                                                        .stream = ask->stream})) {
+            !ack_floor_has_own_group(events, (struct ack_floor){.partition = partition,
+                                                                .key = &ask->partition_key,
+                                                                .stream = ask->stream})) {
             checks_refuse(events, link,
                           &(struct msg_fail_reply){.req_id = req->req_id,
                                                    .error = ERR_NOTFOUND,

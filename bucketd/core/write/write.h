@@ -5,7 +5,7 @@
  *   conditions.c  what they demand of their key: no match of a query since some position
  *   store.c       room for them, and their encoding; the turn of the bucket's own
  *   deletes.c     XDEL, DEL and XTRIM
- *   picks.c       which of the events that a deletion names are erased
+ *   erase_ids.c   which of the events that a deletion names are erased
  *   expiry.c      what goes by the ages in deletion.rules
  *   firing.c      when timers are served; whether the clock can be believed
  *   retention.c   XCFGSET
@@ -199,11 +199,11 @@ void deletes_describe(struct events *events, struct span deletes, struct wal_eve
 /* Reads the committed deletions that aren't carried out yet. */
 void deletes_load(struct events *events);
 
-/* --- picks.c --- */
+/* --- erase_ids.c --- */
 /* Completes a deletion of DELETION_EVENTS, with its outcomes in the scratch, and what it
  * acknowledges in the consumers' decision. */
-enum err picks_choose(struct writer *writer, uint32_t partition, const struct rec_deletion_ask *ask,
-                      struct deletion *deletion) MUST_CHECK;
+enum err erase_ids_select(struct writer *writer, uint32_t partition,
+                          const struct rec_deletion_ask *ask, struct deletion *deletion) MUST_CHECK;
 
 /* --- expiry.c --- */
 void expiry_init(struct writer *writer, uint64_t now);

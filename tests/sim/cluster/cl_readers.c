@@ -45,7 +45,7 @@ void readers_turn(struct cl_client *client)
         } else if (reader->is_open && reader->reader.waiter.failure.err != ERR_OK) {
             reader_seek(&reader->reader, reader->reader.config.range);
             take_events(reader);
-        } else if (reader->is_open && !begins && reader->reader.sleeper.is_asleep) {
+        } else if (reader->is_open && !begins && reader->reader.idle.is_asleep) {
             take_events(reader); /* as a subscription does to tell its position */
         } else if (!reader->is_open &&
                    (begins ? prng_chance(prng, BEGIN_CHANCE) : !works && i == 0)) {

@@ -2,7 +2,7 @@
  * prepares are open. */
 #include <stdio.h>
 
-#include "bucketd/core/holds/carry.h"
+#include "bucketd/core/holds/snapshot.h"
 #include "bucketd/core/holds/file.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/repair/segment_compaction.h"
@@ -53,7 +53,7 @@ static struct span text_of(const char *what, uint32_t number, char text[static T
 
 static void on_begin(void *ctx, uint64_t segment, const struct wal_point *before)
 {
-    carry_begin(&((struct replica *)ctx)->holds, segment, before);
+    holds_snapshot_load(&((struct replica *)ctx)->holds, segment, before);
 }
 
 static void on_entry(void *ctx, const struct wal_entry *entry)
@@ -70,7 +70,7 @@ static void on_cut(void *ctx, uint64_t from_idx)
 
 static void on_roll(void *ctx, uint64_t new_segment)
 {
-    carry_on_roll(&((struct replica *)ctx)->holds, new_segment - 1);
+    holds_snapshot_on_roll(&((struct replica *)ctx)->holds, new_segment - 1);
 }
 
 static void on_held(void *ctx, const struct hold *hold)
@@ -123,7 +123,7 @@ static void start(struct replica *replica)
     holds->callbacks = (struct holds_callbacks){replica, on_held, on_freed};
     ck_assert_int_eq(wal_open(replica->wal, &recovery), ERR_OK);
     holds_on_commit(holds, wal_commit_idx(replica->wal));
-    carry_open(holds);
+    holds_snapshot_open(holds);
     replica->told = 0;
     for (struct hold *hold = NULL; (hold = holds_next(holds, HOLDS_COMMITTED, hold)) != NULL;)
         replica->told++;

@@ -6,7 +6,7 @@
 
 #include "netd/commands/command.h"
 #include "netd/users/refusals.h"
-#include "netd/users/twins.h"
+#include "netd/users/equivalent_commands.h"
 #include "netd/users/users.h"
 #include "tests/unit/run.h"
 
@@ -183,7 +183,7 @@ static const char *warnings_of(const char *text)
     struct users *users = parse(text);
     ck_assert_msg(users != NULL, "%s", (char *)error.ptr);
     error.len = 0;
-    twins_print_warnings(users, &command_acts, &error);
+    equivalent_commands_print_warnings(users, &command_acts, &error);
     buf_append(&error, "", 1);
     users_free(users);
     return (char *)error.ptr;
@@ -222,7 +222,7 @@ START_TEST(what_is_denied_under_one_name_only_is_named)
                           "%s: %s", line, text);
     }
     struct buf many = {0};
-    for (unsigned i = 0; i < TWINS_LINES_MAX + 7; i++)
+    for (unsigned i = 0; i < EQUIVALENT_COMMANDS_WARNINGS_MAX + 7; i++)
         buf_printf(&many, "user u%u on ~* +@all -xadd\n", i);
     buf_append(&many, "", 1);
     ck_assert_ptr_nonnull(strstr(warnings_of((char *)many.ptr), "\n7 more warnings"));

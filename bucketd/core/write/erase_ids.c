@@ -8,7 +8,7 @@
 
 #include <xxhash.h>
 
-#include "bucketd/core/events/needs.h"
+#include "bucketd/core/events/ack_floor.h"
 #include "bucketd/core/log/event.h"
 
 /* Erased events that one deletion moves its stream's start over. The next one goes on. */
@@ -27,24 +27,26 @@ struct sight {
     bool may_be_copy; /* as each copy, it is alone in its transaction, with a time-based id */
 };
 
-struct picking {
+struct selection {
     struct events *events;
     const struct rec_deletion_ask *ask;
     struct deletion *deletion;
     struct decision *decision; /* its group is the one that acknowledges; NULL: none does */
-    struct needs needs;
+    struct ack_floor floor;
     uint32_t reads;
 };
 
-static void pick_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion);
-static const struct group *find_group(const struct picking *picking);
-static enum err pick(struct picking *picking, uint64_t version, enum deletion_outcome *ret_outcome);
-static enum err find_copy(struct picking *picking, uint64_t version, const struct sight *own,
+static void select_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion);
+static const struct group *find_group(const struct selection *selection);
+static enum err select_version(struct selection *selection, uint64_t version,
+                               enum deletion_outcome *ret_outcome);
+static enum err find_copy(struct selection *selection, uint64_t version, const struct sight *own,
                           bool *ret_has_copy);
-static enum err list_schedules(struct picking *picking, uint64_t version, const struct sight *own);
-static enum err look(struct picking *picking, uint64_t version, struct sight *ret_sight);
-static enum err look_beside(struct picking *picking, uint64_t version, struct sight *ret_sight);
-static enum err pass_erased(struct picking *picking);
+static enum err list_schedules(struct selection *selection, uint64_t version,
+                               const struct sight *own);
+static enum err look(struct selection *selection, uint64_t version, struct sight *ret_sight);
+static enum err look_beside(struct selection *selection, uint64_t version, struct sight *ret_sight);
+static enum err pass_erased(struct selection *selection);
 
 /* An erased event has no content to compare. Where its header fits a copy, it counts as one:
  * erasing a schedule that was replaced when it was overdue does less harm than keeping content. */
@@ -56,29 +58,29 @@ static bool is_copy(const struct sight *schedule, const struct sight *next)
 }
 
 /* The first version that may still be listed. */
-static uint64_t listed_end(const struct picking *picking)
+static uint64_t listed_end(const struct selection *selection)
 {
-    const struct span versions = buf_span(&picking->events->append.versions);
+    const struct span versions = buf_span(&selection->events->append.versions);
     const size_t count = deletion_version_count(versions);
     return count > 0 ? deletion_version(versions, count - 1) + 1 : 0;
 }
 
-static void list(const struct picking *picking, uint64_t version)
+static void list(const struct selection *selection, uint64_t version)
 {
-    if (version >= listed_end(picking))
-        store_u64(buf_extend(&picking->events->append.versions, sizeof version), version);
+    if (version >= listed_end(selection))
+        store_u64(buf_extend(&selection->events->append.versions, sizeof version), version);
 }
 
-enum err picks_choose(struct writer *writer, uint32_t partition, const struct rec_deletion_ask *ask,
-                      struct deletion *deletion)
+enum err erase_ids_select(struct writer *writer, uint32_t partition,
+                          const struct rec_deletion_ask *ask, struct deletion *deletion)
 {
     struct events *events = writer->events;
     struct append_scratch *scratch = &events->append;
     if ((ask->flags & DELETION_LEADING) != 0) {
-        pick_below(scratch, ask->number, deletion);
+        select_below(scratch, ask->number, deletion);
         return ERR_OK;
     }
-    struct picking picking = {
+    struct selection selection = {
         events,
         ask,
         deletion,
@@ -86,14 +88,15 @@ enum err picks_choose(struct writer *writer, uint32_t partition, const struct re
         {.partition = partition, .key = &ask->partition_key, .stream = ask->stream},
         0};
     if ((ask->flags & (DELETION_ACKED | DELETION_ACKNOWLEDGES)) != 0 &&
-        needs_begin(events, &picking.needs) != ERR_OK)
+        ack_floor_begin(events, &selection.floor) != ERR_OK)
         return ERR_READ;
-    picking.decision->group =
-        (ask->flags & DELETION_ACKNOWLEDGES) != 0 ? find_group(&picking) : NULL;
+    selection.decision->group =
+        (ask->flags & DELETION_ACKNOWLEDGES) != 0 ? find_group(&selection) : NULL;
     scratch->versions.len = scratch->outcomes.len = 0;
     for (size_t i = 0; i < deletion_version_count(ask->versions); i++) {
         enum deletion_outcome outcome = OUTCOME_NO_EVENT;
-        const enum err err = pick(&picking, deletion_version(ask->versions, i), &outcome);
+        const enum err err =
+            select_version(&selection, deletion_version(ask->versions, i), &outcome);
         /* The other events that must come from the disk are read in the same round trip. */
         if (append_must_wait(events, err) && !pager_is_full(events->scans.pager))
             continue;
@@ -106,12 +109,12 @@ enum err picks_choose(struct writer *writer, uint32_t partition, const struct re
     deletion->versions = buf_span(&scratch->versions);
     if (scratch->waits)
         return ERR_AGAIN;
-    return (ask->flags & DELETION_DEQUEUES) != 0 && deletion->count > 0 ? pass_erased(&picking)
+    return (ask->flags & DELETION_DEQUEUES) != 0 && deletion->count > 0 ? pass_erased(&selection)
                                                                         : ERR_OK;
 }
 
 /* The outcome tells netd that this leader knows such a request. */
-static void pick_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion)
+static void select_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion)
 {
     deletion->erased_below = min_u64(below, deletion->next);
     deletion->first = max_u64(deletion->first, deletion->erased_below);
@@ -120,14 +123,14 @@ static void pick_below(struct append_scratch *scratch, uint64_t below, struct de
     *buf_extend(&scratch->outcomes, 1) = OUTCOME_ERASED;
 }
 
-static const struct group *find_group(const struct picking *picking)
+static const struct group *find_group(const struct selection *selection)
 {
-    const struct needs *needs = &picking->needs;
+    const struct ack_floor *floor = &selection->floor;
     const struct chain *chain = NULL;
-    while ((chain = chains_of_stream(needs->groups, needs->partition, needs->key, needs->stream,
+    while ((chain = chains_of_stream(floor->groups, floor->partition, floor->key, floor->stream,
                                      chain)) != NULL) {
         if (!group_is_ordered(chain->group) &&
-            span_equal(chain->group->label.name, picking->ask->group))
+            span_equal(chain->group->label.name, selection->ask->group))
             return chain->group;
     }
     return NULL;
@@ -135,22 +138,24 @@ static const struct group *find_group(const struct picking *picking)
 
 /* The deletion lists those that may have content on some disk. Trimmed ones may, too, but clients
  * don't see them. */
-static enum err pick(struct picking *picking, uint64_t version, enum deletion_outcome *ret_outcome)
+static enum err select_version(struct selection *selection, uint64_t version,
+                               enum deletion_outcome *ret_outcome)
 {
-    struct events *events = picking->events;
-    const struct deletion *deletion = picking->deletion;
-    const struct group *group = picking->decision->group;
+    struct events *events = selection->events;
+    const struct deletion *deletion = selection->deletion;
+    const struct group *group = selection->decision->group;
     bool stays = false;
     enum err err = ERR_OK;
-    if ((picking->ask->flags & DELETION_ACKNOWLEDGES) != 0) {
-        const struct group_place place = {picking->needs.partition, version};
+    if ((selection->ask->flags & DELETION_ACKNOWLEDGES) != 0) {
+        const struct group_place place = {selection->floor.partition, version};
         const struct pending *pending = group != NULL ? group_find_pending(group, place) : NULL;
         if (pending == NULL || !pending_is_known(pending))
             return ERR_OK;
-        decision_change(picking->decision, (struct change){.kind = CHANGE_DONE, .place = place});
+        decision_change(selection->decision, (struct change){.kind = CHANGE_DONE, .place = place});
     }
-    if ((picking->ask->flags & DELETION_ACKED) != 0)
-        err = needs_event(events, &picking->needs, version, deletion->next, group, &stays);
+    if ((selection->ask->flags & DELETION_ACKED) != 0)
+        err = ack_floor_keeps_event(events, &selection->floor, version, deletion->next, group,
+                                    &stays);
     if (stays)
         *ret_outcome = OUTCOME_NEEDED;
     if (err != ERR_OK || stays || version >= deletion->next)
@@ -158,81 +163,83 @@ static enum err pick(struct picking *picking, uint64_t version, enum deletion_ou
     const bool is_trimmed = version < deletion->first;
     struct sight own;
     bool has_copy = false;
-    err = (is_trimmed ? look_beside : look)(picking, version, &own);
+    err = (is_trimmed ? look_beside : look)(selection, version, &own);
     if (err == ERR_OK)
-        err = find_copy(picking, version, &own, &has_copy);
-    if (err == ERR_OK && has_copy && (picking->ask->flags & DELETION_ACKED) != 0)
-        err = needs_event(events, &picking->needs, version + 1, deletion->next, group, &stays);
+        err = find_copy(selection, version, &own, &has_copy);
+    if (err == ERR_OK && has_copy && (selection->ask->flags & DELETION_ACKED) != 0)
+        err = ack_floor_keeps_event(events, &selection->floor, version + 1, deletion->next, group,
+                                    &stays);
     if (stays)
         *ret_outcome = OUTCOME_NEEDED;
     if (err != ERR_OK || stays)
         return err;
-    err = list_schedules(picking, version, &own);
+    err = list_schedules(selection, version, &own);
     if (err != ERR_OK || (!is_trimmed && own.state == STATE_ERASED))
         return err;
     if (!is_trimmed)
         *ret_outcome = OUTCOME_ERASED;
-    list(picking, version);
+    list(selection, version);
     if (has_copy)
-        list(picking, version + 1);
+        list(selection, version + 1);
     return ERR_OK;
 }
 
 /* Compaction may empty a trimmed schedule at any time, so no event that clients see goes with one.
  */
-static enum err find_copy(struct picking *picking, uint64_t version, const struct sight *own,
+static enum err find_copy(struct selection *selection, uint64_t version, const struct sight *own,
                           bool *ret_has_copy)
 {
-    const struct deletion *deletion = picking->deletion;
+    const struct deletion *deletion = selection->deletion;
     struct sight next;
     if (own->state != STATE_SCHEDULE || version + 1 == deletion->next ||
         version + 1 == deletion->first)
         return ERR_OK;
-    const enum err err = look_beside(picking, version + 1, &next);
+    const enum err err = look_beside(selection, version + 1, &next);
     if (err == ERR_OK)
         *ret_has_copy = next.state == STATE_EVENT && is_copy(own, &next);
     return err;
 }
 
 /* Those before an event that goes with this deletion, or has gone. */
-static enum err list_schedules(struct picking *picking, uint64_t version, const struct sight *own)
+static enum err list_schedules(struct selection *selection, uint64_t version,
+                               const struct sight *own)
 {
-    const bool dequeues = (picking->ask->flags & DELETION_DEQUEUES) != 0;
-    if (dequeues && version == picking->deletion->first && own->state != STATE_ERASED)
+    const bool dequeues = (selection->ask->flags & DELETION_DEQUEUES) != 0;
+    if (dequeues && version == selection->deletion->first && own->state != STATE_ERASED)
         return ERR_OK; /* pass_erased takes all below it */
-    const uint64_t listed = deletion_version_count(buf_span(&picking->events->append.versions));
+    const uint64_t listed = deletion_version_count(buf_span(&selection->events->append.versions));
     const uint64_t listed_max =
-        min_u64(wal_entry_max(picking->events->wal) / LISTED_BYTES, DELETION_VERSIONS_MAX);
+        min_u64(wal_entry_max(selection->events->wal) / LISTED_BYTES, DELETION_VERSIONS_MAX);
     const uint64_t most = dequeues && listed < listed_max ? listed_max - listed : 1;
     uint64_t low = version;
-    for (; low > listed_end(picking) && version - low < most; low--) {
+    for (; low > listed_end(selection) && version - low < most; low--) {
         struct sight before;
-        const enum err err = look_beside(picking, low - 1, &before);
+        const enum err err = look_beside(selection, low - 1, &before);
         if (err != ERR_OK)
             return err;
         if (dequeues ? before.state != STATE_SCHEDULE : !is_copy(&before, own))
             break;
     }
     for (; low < version; low++)
-        list(picking, low);
+        list(selection, low);
     return ERR_OK;
 }
 
-static enum err look(struct picking *picking, uint64_t version, struct sight *ret_sight)
+static enum err look(struct selection *selection, uint64_t version, struct sight *ret_sight)
 {
-    struct events *events = picking->events;
-    const struct needs *of = &picking->needs;
+    struct events *events = selection->events;
+    const struct ack_floor *of = &selection->floor;
     struct event_view event;
     const enum err err = query_read(events, of->partition, of->key, of->stream, version, &event);
     if (err != ERR_OK)
         return err;
-    pager_found(events->scans.pager, ++picking->reads);
+    pager_found(events->scans.pager, ++selection->reads);
     *ret_sight =
         (struct sight){.state = STATE_ERASED,
                        .time_ms = event.timestamp_ms,
                        .may_be_copy = event.count == 1 && event.event_id.bytes[6] >> 4 == 7};
     if ((event.more & MORE_EMPTIED) != 0 ||
-        (version >= picking->deletion->first_before &&
+        (version >= selection->deletion->first_before &&
          deletions_will_take(events->deletions, of->partition, of->stream, version)))
         return ERR_OK;
     struct schedule schedule = {.due_ms = event.timestamp_ms, .name = event.name};
@@ -246,9 +253,9 @@ static enum err look(struct picking *picking, uint64_t version, struct sight *re
 }
 
 /* An event that is trimmed or wasn't named doesn't hold up an erasure by being corrupt. */
-static enum err look_beside(struct picking *picking, uint64_t version, struct sight *ret_sight)
+static enum err look_beside(struct selection *selection, uint64_t version, struct sight *ret_sight)
 {
-    const enum err err = look(picking, version, ret_sight);
+    const enum err err = look(selection, version, ret_sight);
     if (err != ERR_CORRUPT && err != ERR_NOTFOUND)
         return err;
     *ret_sight = (struct sight){.state = STATE_EVENT};
@@ -257,14 +264,14 @@ static enum err look_beside(struct picking *picking, uint64_t version, struct si
 
 /* The stream begins behind its leading erased events, and the schedules among them. One number then
  * stands for all of them. */
-static enum err pass_erased(struct picking *picking)
+static enum err pass_erased(struct selection *selection)
 {
-    struct deletion *deletion = picking->deletion;
+    struct deletion *deletion = selection->deletion;
     const uint64_t end = min_u64(deletion->next, deletion->first + PASSED_MAX);
     uint64_t at = deletion->first;
     for (; at < end; at++) {
         struct sight sight = {.state = STATE_ERASED};
-        const enum err err = deletion_takes(deletion, at) ? ERR_OK : look(picking, at, &sight);
+        const enum err err = deletion_takes(deletion, at) ? ERR_OK : look(selection, at, &sight);
         if (err != ERR_OK)
             return err;
         if (sight.state == STATE_EVENT)

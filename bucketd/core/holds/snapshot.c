@@ -1,5 +1,5 @@
 /* Writes the file `holds` at a roll, and finds the open prepares again at a start. */
-#include "bucketd/core/holds/carry.h"
+#include "bucketd/core/holds/snapshot.h"
 
 #include <inttypes.h>
 
@@ -28,7 +28,7 @@ static void replay_entry(void *ctx, const struct wal_entry *entry);
 static void replay_cut(void *ctx, uint64_t from_idx);
 static void write_file(struct holds *holds, uint64_t segment, const struct wal_point *end);
 
-void carry_on_roll(struct holds *holds, uint64_t segment)
+void holds_snapshot_on_roll(struct holds *holds, uint64_t segment)
 {
     const struct wal *wal = holds->wal;
     if (wal_open_prepares(wal) > 0)
@@ -36,7 +36,7 @@ void carry_on_roll(struct holds *holds, uint64_t segment)
                    &(struct wal_point){.idx = wal_last_idx(wal), .chain = wal_last_chain(wal)});
 }
 
-void carry_begin(struct holds *holds, uint64_t segment, const struct wal_point *before)
+void holds_snapshot_load(struct holds *holds, uint64_t segment, const struct wal_point *before)
 {
     const struct wal_config *config = wal_settings(holds->wal);
     if (segment == 0 || wal_checkpoint_prepares(holds->wal) == 0 ||
@@ -64,7 +64,7 @@ void carry_begin(struct holds *holds, uint64_t segment, const struct wal_point *
     holds_on_commit(holds, before->idx);
 }
 
-void carry_open(struct holds *holds)
+void holds_snapshot_open(struct holds *holds)
 {
     const bool alone = !wal_config_replicated(wal_settings(holds->wal));
     const char *effect = "this replica takes no appends";

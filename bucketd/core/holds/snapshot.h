@@ -1,4 +1,4 @@
-/* Carries holds from one segment into the next, so that a start needs only the newest one.
+/* A snapshot of the holds at the end of a segment, so that a start reads only the newest segment.
  *
  * A segment's checkpoint says how many prepares are open where it begins. Mostly none is: then no
  * file is written or read. Otherwise the file `holds` of the segment before says where they stand,
@@ -8,9 +8,9 @@
 
 #include "bucketd/core/holds/holds.h"
 
-/* The log leaves this segment. */
-void carry_on_roll(struct holds *holds, uint64_t segment);
+/* Writes the snapshot of the segment that the log leaves, if a prepare is open. */
+void holds_snapshot_on_roll(struct holds *holds, uint64_t segment);
 /* Recovery: finds the holds as they were before this segment. */
-void carry_begin(struct holds *holds, uint64_t segment, const struct wal_point *before);
+void holds_snapshot_load(struct holds *holds, uint64_t segment, const struct wal_point *before);
 /* Recovery has ended. Opens the holds, and logs which of them are lost. */
-void carry_open(struct holds *holds);
+void holds_snapshot_open(struct holds *holds);

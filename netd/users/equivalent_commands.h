@@ -6,7 +6,8 @@
 #include "netd/users/users.h"
 
 /* Further ones are counted in a last line. */
-#define TWINS_LINES_MAX 20u
+#define EQUIVALENT_COMMANDS_WARNINGS_MAX 20u
 
 /* Appends one line, ended by \n, for each user and each thing that the user can still do. */
-void twins_print_warnings(const struct users *users, const struct acts *acts, struct buf *out);
+void equivalent_commands_print_warnings(const struct users *users, const struct acts *acts,
+                                        struct buf *out);

@@ -4,7 +4,7 @@
  * The chain of an ordered group mixes the pending events of all streams with one partition key. A
  * walk reads them in turn, and leaps over long stretches of other streams. So its cost depends on
  * the events of the stream at hand, and not on the backlog beside them. */
-#include "bucketd/core/events/needs.h"
+#include "bucketd/core/events/ack_floor.h"
 
 #include "bucketd/core/events/events.h"
 
@@ -14,38 +14,38 @@
 static enum err limit_by_chain(struct events *events, const struct chain *chain,
                                struct bisection *unneeded, uint32_t *reads);
 
-static const struct chain *next_chain(const struct needs *needs, const struct chain *after)
+static const struct chain *next_chain(const struct ack_floor *floor, const struct chain *after)
 {
-    return chains_of_stream(needs->groups, needs->partition, needs->key, needs->stream, after);
+    return chains_of_stream(floor->groups, floor->partition, floor->key, floor->stream, after);
 }
 
-enum err needs_begin(struct events *events, struct needs *needs)
+enum err ack_floor_begin(struct events *events, struct ack_floor *floor)
 {
-    needs->groups = ledger_newest(events->derived->ledger, events->env->ops->now_ns(events->env));
-    needs->version = needs->sequence = UINT64_MAX;
-    if (needs->groups == NULL)
+    floor->groups = ledger_newest(events->derived->ledger, events->env->ops->now_ns(events->env));
+    floor->version = floor->sequence = UINT64_MAX;
+    if (floor->groups == NULL)
         return ERR_READ;
-    for (const struct chain *chain = NULL; (chain = next_chain(needs, chain)) != NULL;) {
+    for (const struct chain *chain = NULL; (chain = next_chain(floor, chain)) != NULL;) {
         if (!group_is_ordered(chain->group))
-            needs->version = min_u64(needs->version, chain->part->next);
+            floor->version = min_u64(floor->version, chain->part->next);
     }
     size_t first = 0;
-    const size_t count = groups_of_virtual_keys(needs->groups, &first);
+    const size_t count = groups_of_virtual_keys(floor->groups, &first);
     for (size_t i = first; i < first + count; i++) {
-        const struct group *group = groups_at(needs->groups, i);
-        if (group_is_ordered(group) && group_may_show(group, needs->partition, needs->stream))
-            needs->sequence =
-                min_u64(needs->sequence, group_find_part(group, needs->partition)->next);
+        const struct group *group = groups_at(floor->groups, i);
+        if (group_is_ordered(group) && group_may_show(group, floor->partition, floor->stream))
+            floor->sequence =
+                min_u64(floor->sequence, group_find_part(group, floor->partition)->next);
     }
     return ERR_OK;
 }
 
-bool needs_has_own_group(struct events *events, struct needs needs)
+bool ack_floor_has_own_group(struct events *events, struct ack_floor floor)
 {
-    return needs_begin(events, &needs) == ERR_OK && needs.version != UINT64_MAX;
+    return ack_floor_begin(events, &floor) == ERR_OK && floor.version != UINT64_MAX;
 }
 
-bool needs_schedule(struct events *events, uint32_t partition, struct span stream)
+bool ack_floor_keeps_schedule(struct events *events, uint32_t partition, struct span stream)
 {
     struct timer_table *table = events_timers(events);
     if (timer_table_backlog(table) > 0)
@@ -53,22 +53,22 @@ bool needs_schedule(struct events *events, uint32_t partition, struct span strea
     return timer_table_schedule(table, partition, stream) != NULL;
 }
 
-enum err needs_limit(struct events *events, const struct needs *needs, uint64_t first,
-                     uint64_t stored, uint64_t *end)
+enum err ack_floor_limit(struct events *events, const struct ack_floor *floor, uint64_t first,
+                         uint64_t stored, uint64_t *end)
 {
-    const struct bisection all = {needs->partition, needs->key, needs->stream, first,
-                                  min_u64(*end, needs->version)};
+    const struct bisection all = {floor->partition, floor->key, floor->stream, first,
+                                  min_u64(*end, floor->version)};
     struct bisection unneeded = all;
     enum err err = ERR_OK;
-    if (needs->sequence != UINT64_MAX) {
+    if (floor->sequence != UINT64_MAX) {
         struct bisection reached = all;
         reached.high = min_u64(all.high, stored);
-        err = bisect_by_sequence(events, &reached, needs->sequence);
+        err = bisect_by_sequence(events, &reached, floor->sequence);
         unneeded.high = reached.low;
     }
     uint32_t reads = 0;
     for (const struct chain *chain = NULL;
-         err == ERR_OK && first < unneeded.high && (chain = next_chain(needs, chain)) != NULL;) {
+         err == ERR_OK && first < unneeded.high && (chain = next_chain(floor, chain)) != NULL;) {
         if (!PLANTED(events->config, PLANT_PENDING_NOT_NEEDED))
             err = limit_by_chain(events, chain, &unneeded, &reads);
     }
@@ -103,8 +103,8 @@ static enum err limit_by_chain(struct events *events, const struct chain *chain,
             unneeded->high = min_u64(unneeded->high, event.version);
             return ERR_OK;
         }
-        if (*reads % NEEDS_LEAP_AFTER == 0)
-            err = needs_leap(events, chain, &left, &pending);
+        if (*reads % ACK_FLOOR_LEAP_AFTER == 0)
+            err = ack_floor_leap(events, chain, &left, &pending);
         else
             pending = chain_next_event(chain, pending);
         if (err != ERR_OK)
@@ -117,8 +117,8 @@ static enum err limit_by_chain(struct events *events, const struct chain *chain,
     return err;
 }
 
-enum err needs_leap(struct events *events, const struct chain *chain, struct bisection *versions,
-                    const struct pending **pending)
+enum err ack_floor_leap(struct events *events, const struct chain *chain,
+                        struct bisection *versions, const struct pending **pending)
 {
     struct bisection behind = *versions;
     struct event_view event = {.sequence = NO_PENDING};
@@ -132,21 +132,22 @@ enum err needs_leap(struct events *events, const struct chain *chain, struct bis
     return ERR_OK;
 }
 
-enum err needs_event(struct events *events, const struct needs *needs, uint64_t version,
-                     uint64_t stored, const struct group *acknowledging, bool *ret_is_needed)
+enum err ack_floor_keeps_event(struct events *events, const struct ack_floor *floor,
+                               uint64_t version, uint64_t stored, const struct group *acknowledging,
+                               bool *ret_is_needed)
 {
     struct event_view event = {.sequence = UINT64_MAX - 1};
-    if (version < needs->version && version < stored && needs->sequence != UINT64_MAX) {
+    if (version < floor->version && version < stored && floor->sequence != UINT64_MAX) {
         const enum err err =
-            query_read(events, needs->partition, needs->key, needs->stream, version, &event);
+            query_read(events, floor->partition, floor->key, floor->stream, version, &event);
         if (err != ERR_OK)
             return err;
     }
-    bool is_needed =
-        version >= needs->version || event.sequence >= needs->sequence ||
-        (version + 1 == stored && needs_schedule(events, needs->partition, needs->stream));
+    bool is_needed = version >= floor->version || event.sequence >= floor->sequence ||
+                     (version + 1 == stored &&
+                      ack_floor_keeps_schedule(events, floor->partition, floor->stream));
     for (const struct chain *chain = NULL;
-         !is_needed && (chain = next_chain(needs, chain)) != NULL;) {
+         !is_needed && (chain = next_chain(floor, chain)) != NULL;) {
         const uint64_t number = group_is_ordered(chain->group) ? event.sequence : version;
         is_needed = chain->group != acknowledging && part_find(chain->part, number) != NULL &&
                     !PLANTED(events->config, PLANT_PENDING_NOT_NEEDED);
