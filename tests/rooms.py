@@ -10,6 +10,7 @@ import re
 # proto all may but common itself.
 ROOMS = {
     "common": "",
+    "common/cli": "",
     "proto": "",
     "proto/client": "",
 
@@ -75,12 +76,14 @@ ROOMS = {
     "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log"
                         " bucketd/core/holds/file.h bucketd/core/runs/file.h bucketd/core/runs/format.h"
                         " bucketd/core/tables/file.h bucketd/core/tables/format.h bucketd/core/tables/load.h",
-    "supervisor/operator": "supervisor/node supervisor/files proto/client",
-    "supervisor/client": "supervisor/operator proto/client",
+    "supervisor/operator": "supervisor/node supervisor/files proto/client common/cli",
+    "supervisor/client": "supervisor/operator proto/client common/cli",
     "supervisor/backup": "supervisor/node supervisor/files supervisor/operator bucketd/core/env.h bucketd/core/log"
                          " bucketd/core/division.h bucketd/core/groups bucketd/core/index/index.h"
-                         " bucketd/core/index/segment_files.h bucketd/core/repair/rewrite.h bucketd/disk_posix.h",
-    "webd": "proto/client supervisor/operator netd/tls/certificate.h",
+                         " bucketd/core/index/segment_files.h bucketd/core/repair/rewrite.h bucketd/disk_posix.h"
+                         " common/cli",
+    "webd": "proto/client supervisor/operator/answer_json.h supervisor/operator/control_client.h"
+            " netd/tls/certificate.h",
 
     "archived/core": "",
     "archived/object": "archived/core/name.h bucketd/core/log",
@@ -88,7 +91,7 @@ ROOMS = {
     "archived/ship": "archived/core archived/object archived/storage bucketd/core/log supervisor/backup/cut_point.h"
                      " supervisor/files/disk_read.h supervisor/operator/control_client.h",
     "archived/tools": "archived/object archived/storage bucketd/core/log bucketd/core/repair/rewrite.h"
-                      " bucketd/disk_posix.h supervisor/node/datadir.h supervisor/operator",
+                      " bucketd/disk_posix.h supervisor/node/datadir.h supervisor/operator/table.h common/cli",
     "archived": "archived/ship archived/tools",
 
     "supervisor": "supervisor/client supervisor/node supervisor/operator supervisor/files supervisor/backup"
@@ -99,7 +102,7 @@ ROOMS = {
 
 def is_allowed(name, include):
     folder, target = os.path.dirname(name), os.path.dirname(include)
-    everybodys = ["common"] if folder == "common" else ["common", "proto"]
+    everybodys = ["common"] if name.startswith("common/") else ["common", "proto"]
     return target == folder or {target, include} & {*everybodys, *ROOMS.get(name, ROOMS[folder]).split()}
 
 

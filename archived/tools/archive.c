@@ -4,8 +4,8 @@
 #include <inttypes.h>
 #include <xxhash.h>
 
+#include "common/cli/time_text.h"
 #include "common/data_format.h"
-#include "supervisor/operator/time_text.h"
 
 /* A listing in pages may miss both a merged object and its parts. */
 #define LISTINGS_MAX 3U

@@ -5,11 +5,11 @@
 #include "archived/tools/fetcher.h"
 #include "archived/tools/forks.h"
 #include "archived/tools/tools.h"
+#include "common/cli/progress.h"
+#include "common/cli/terminal.h"
 #include "common/clock.h"
 #include "common/layout.h"
-#include "supervisor/operator/progress.h"
 #include "supervisor/operator/table.h"
-#include "supervisor/operator/terminal.h"
 
 /* By then all leaders have shipped a cut that one of them has. */
 #define CUT_MS_MAX 60000

@@ -16,8 +16,8 @@
 
 #include <inttypes.h>
 
+#include "common/cli/time_text.h"
 #include "common/clock.h"
-#include "supervisor/operator/time_text.h"
 
 #define CHAIN_DIGITS 16U
 

@@ -4,11 +4,11 @@
 #include <unistd.h>
 
 #include "archived/tools/tools.h"
+#include "common/cli/progress.h"
+#include "common/cli/terminal.h"
+#include "common/cli/time_text.h"
 #include "common/clock.h"
-#include "supervisor/operator/progress.h"
 #include "supervisor/operator/table.h"
-#include "supervisor/operator/terminal.h"
-#include "supervisor/operator/time_text.h"
 
 /* A store that has written since may still be running. */
 #define QUIET_MS_MIN 3600000

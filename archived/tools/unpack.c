@@ -7,10 +7,10 @@
 #include "archived/tools/forks.h"
 #include "archived/tools/rebuild.h"
 #include "archived/tools/tools.h"
+#include "common/cli/progress.h"
 #include "common/data_format.h"
 #include "common/layout.h"
 #include "supervisor/node/datadir.h"
-#include "supervisor/operator/progress.h"
 
 #define THREADS 4U
 /* So much may be dropped behind the cut without asking. */

@@ -2,8 +2,8 @@
 #pragma once
 
 #include "bucketd/core/log/log.h"
+#include "common/cli/progress.h"
 #include "supervisor/backup/source.h"
-#include "supervisor/operator/progress.h"
 
 /* False, here and below: a message went to stderr. text may be NULL. */
 bool divide_parse(const char *text, uint64_t *ret_count);

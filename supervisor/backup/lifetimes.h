@@ -18,8 +18,8 @@
 #pragma once
 
 #include "bucketd/core/log/log.h"
+#include "common/cli/progress.h"
 #include "common/hash_index.h"
-#include "supervisor/operator/progress.h"
 
 /* An undated change of a group in one log. */
 struct lifetime_edge {

@@ -3,8 +3,8 @@
 #pragma once
 
 #include "bucketd/core/log/decode.h"
+#include "common/cli/progress.h"
 #include "supervisor/files/tree.h"
-#include "supervisor/operator/progress.h"
 
 #define PREFIX_INTACT UINT64_MAX
 

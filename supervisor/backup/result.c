@@ -2,12 +2,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "common/cli/time_text.h"
 #include "common/clock.h"
 #include "common/generation.h"
 #include "common/stream_name.h"
 #include "supervisor/backup/restoring.h"
 #include "supervisor/operator/json_text.h"
-#include "supervisor/operator/time_text.h"
 
 static void print_text(const struct restore *restore, uint64_t events);
 static void print_aging(const struct schedule_count *count);

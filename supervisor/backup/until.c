@@ -7,6 +7,7 @@
 #include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/segment.h"
 #include "bucketd/disk_posix.h"
+#include "common/cli/time_text.h"
 #include "common/clock.h"
 #include "common/data_format.h"
 #include "common/stream_name.h"
@@ -16,7 +17,6 @@
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/escaped.h"
 #include "supervisor/operator/repeat.h"
-#include "supervisor/operator/time_text.h"
 
 /* A number of so many digits is a position. The first part of an id has as many. */
 #define POSITION_DIGITS_MIN 13u

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/cli/terminal.h"
 #include "common/json_quote.h"
 #include "proto/client/scan_reply.h"
 #include "proto/groups.h"
@@ -14,7 +15,6 @@
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
 #include "supervisor/operator/group_list.h"
-#include "supervisor/operator/terminal.h"
 
 #define ROWS_DEFAULT  20U
 #define REASON_COLUMN 5U

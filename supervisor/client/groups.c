@@ -7,6 +7,8 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/cli/terminal.h"
+#include "common/cli/time_text.h"
 #include "common/clock.h"
 #include "common/config_keys.h"
 #include "common/position.h"
@@ -14,8 +16,6 @@
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/group_list.h"
 #include "supervisor/operator/table.h"
-#include "supervisor/operator/terminal.h"
-#include "supervisor/operator/time_text.h"
 
 /* The node reads a smaller number as a version or a sequence. No store is as old as this. */
 #define TIME_MS_MIN UINT64_C(1000000000000)

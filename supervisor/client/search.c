@@ -7,11 +7,11 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/cli/time_text.h"
 #include "common/clock.h"
 #include "common/config_keys.h"
 #include "proto/pattern.h"
 #include "supervisor/operator/encoding.h"
-#include "supervisor/operator/time_text.h"
 #include "proto/mismatch.h"
 #include "supervisor/operator/selection.h"
 

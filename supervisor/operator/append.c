@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/cli/progress.h"
 #include "common/clock.h"
 #include "common/limits.h"
 #include "common/stream_name.h"
@@ -23,7 +24,6 @@
 #include "supervisor/operator/json_text.h"
 #include "supervisor/operator/paths.h"
 #include "supervisor/operator/placeholders.h"
-#include "supervisor/operator/progress.h"
 #include "supervisor/operator/schedules.h"
 
 #define READ_BYTES      (256u << 10)

@@ -4,12 +4,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/cli/text.h"
+#include "common/cli/time_text.h"
 #include "supervisor/operator/archive_lines.h"
 #include "supervisor/operator/parked_notes.h"
 #include "supervisor/operator/status.h"
 #include "supervisor/operator/table.h"
-#include "supervisor/operator/text.h"
-#include "supervisor/operator/time_text.h"
 
 enum {
     NODE,

@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "common/assert.h"
+#include "common/cli/time_text.h"
 #include "common/event_tags.h"
 #include "common/stream_name.h"
 #include "proto/deletion.h"
@@ -14,7 +15,6 @@
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
 #include "supervisor/operator/schedules.h"
-#include "supervisor/operator/time_text.h"
 
 /* The head of a RESP array, as *4\r\n. */
 #define ARRAY_HEAD_LEN_MAX 24u

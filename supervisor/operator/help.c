@@ -5,9 +5,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/cli/terminal.h"
+#include "common/cli/text.h"
 #include "common/config.h"
-#include "supervisor/operator/terminal.h"
-#include "supervisor/operator/text.h"
 
 #define LINE_COLUMNS   100u
 #define USAGE_COLUMNS  40u

@@ -1,10 +1,10 @@
 /* Adds up each group's parked events, and says what to do about them. */
 #include "supervisor/operator/parked_notes.h"
 
+#include "common/cli/text.h"
 #include "supervisor/node/stats.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/group_list.h"
-#include "supervisor/operator/text.h"
 
 /* So many groups are named. */
 #define NOTES_MAX 5U

@@ -6,11 +6,11 @@
 #include <xxhash.h>
 
 #include "common/assert.h"
+#include "common/cli/time_text.h"
 #include "common/json_quote.h"
 #include "common/stream_name.h"
 #include "proto/deletion.h"
 #include "supervisor/operator/encoding.h"
-#include "supervisor/operator/time_text.h"
 
 #define SCHEDULED_NAME "$scheduled"
 

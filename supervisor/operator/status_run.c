@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/cli/terminal.h"
 #include "proto/client/commands.h"
 #include "supervisor/files/aside.h"
 #include "supervisor/operator/answer_json.h"
@@ -13,7 +14,6 @@
 #include "supervisor/operator/operate.h"
 #include "supervisor/operator/parked_notes.h"
 #include "supervisor/operator/status.h"
-#include "supervisor/operator/terminal.h"
 
 /* A note isn't worth a longer wait. */
 #define GROUPS_MS_MAX 1000

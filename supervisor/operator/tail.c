@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/cli/time_text.h"
 #include "common/clock.h"
 #include "common/config_keys.h"
 #include "common/position.h"
@@ -20,7 +21,6 @@
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
 #include "supervisor/operator/newest.h"
-#include "supervisor/operator/time_text.h"
 
 /* Events on their way without an acknowledgement. */
 #define WINDOW             1000u

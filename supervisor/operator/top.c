@@ -10,12 +10,12 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include "common/cli/terminal.h"
 #include "common/histogram.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/parked_notes.h"
 #include "supervisor/operator/status.h"
-#include "supervisor/operator/terminal.h"
 
 #define CLEAR     "\033[2J"
 #define HOME      "\033[H"

@@ -10,6 +10,8 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/cli/progress.h"
+#include "common/cli/terminal.h"
 #include "common/layout.h"
 #include "supervisor/files/aside.h"
 #include "supervisor/files/sums.h"
@@ -18,9 +20,7 @@
 #include "supervisor/files/tree.h"
 #include "supervisor/files/verify_bucket.h"
 #include "supervisor/operator/explain.h"
-#include "supervisor/operator/progress.h"
 #include "supervisor/operator/table.h"
-#include "supervisor/operator/terminal.h"
 
 enum { BUCKET, SEGMENTS, ENTRIES, EVENTS, STREAMS, BYTES, INDEXES, PROBLEMS, COLUMNS };
 

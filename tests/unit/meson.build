@@ -96,7 +96,7 @@ unit_tests = [
   ['leaving', 'supervisor/leaving_test.c', [supervisor_files_lib, proto_lib, common_lib]],
   ['event_line', 'supervisor/event_line_test.c', [supervisor_files_lib, common_lib]],
   ['status', 'supervisor/status_test.c', [supervisor_files_lib, common_lib]],
-  ['progress', 'supervisor/progress_test.c', [supervisor_files_lib, common_lib]],
+  ['progress', 'common/progress_test.c', [common_lib]],
   ['verify_positions', 'supervisor/verify_positions_test.c', [supervisor_files_lib, common_lib]],
   ['cut_point', ['supervisor/cut_point_test.c', '../../supervisor/backup/cut_point.c',
     'bucketd/wal_support.c', 'bucketd/mem_disk.c'], [bucket_core_lib, common_lib]],

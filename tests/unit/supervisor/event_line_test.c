@@ -3,9 +3,9 @@
 
 #include <stdio.h>
 
+#include "common/cli/time_text.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
-#include "supervisor/operator/time_text.h"
 #include "tests/unit/run.h"
 
 static void check_event(const char *name, struct span payload, struct span metadata)

@@ -1,5 +1,5 @@
 /* The line that shows how far long work has come. */
-#include "supervisor/operator/progress.h"
+#include "common/cli/progress.h"
 #include "tests/unit/run.h"
 
 #define NS_PER_S 1000000000ull

@@ -1,5 +1,5 @@
 /* Asks the kernel. */
-#include "supervisor/operator/terminal.h"
+#include "common/cli/terminal.h"
 
 #include <sys/ioctl.h>
 #include <unistd.h>

@@ -1,5 +1,5 @@
 /* Reads and writes dates with times. */
-#include "supervisor/operator/time_text.h"
+#include "common/cli/time_text.h"
 
 #include <stdio.h>
 #include <stdlib.h>

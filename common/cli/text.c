@@ -1,5 +1,5 @@
 /* Breaks lines between words. */
-#include "supervisor/operator/text.h"
+#include "common/cli/text.h"
 
 #include <stdarg.h>
 #include <stdio.h>

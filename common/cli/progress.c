@@ -1,12 +1,12 @@
 /* Computes share, rate and time left, and draws them. The cursor waits in the line below, so that
  * an error that is printed meanwhile gets a line of its own. */
-#include "supervisor/operator/progress.h"
+#include "common/cli/progress.h"
 
 #include <stdio.h>
 #include <time.h>
 #include <unistd.h>
 
-#include "supervisor/operator/terminal.h"
+#include "common/cli/terminal.h"
 
 #define NS_PER_S       1000000000ull
 #define FIRST_AFTER_NS NS_PER_S /* short work needs none, and the first rates say little */
