@@ -16,7 +16,8 @@ import textwrap
 import tidy
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-DOCUMENTS = sorted(os.path.relpath(path, ROOT) for pattern in ("*.md", "docs/*.md", "docs/*/*.md")
+DOCUMENTS = sorted(os.path.relpath(path, ROOT)
+                   for pattern in ("*.md", "docs/*.md", "docs/*/*.md", "tests/README.md", "tests/bench/README.md")
                    for path in glob.glob(os.path.join(ROOT, pattern)))
 LINE_COLUMNS_MAX = 120
 README_LINES_MAX = 200
@@ -276,7 +277,7 @@ def known_words():
 
 
 def check_names(document, words, keys):
-    """Commands, configuration keys and files that stand in `code`; in "Where is …?" what is said to be in a file."""
+    """Commands, configuration keys and files that stand in `code`; in "Where to start" what a file is said to have."""
     text = FENCE.sub("", read(document))
     sections = {key.partition(".")[0] for key in keys if "." in key}
     operators = {row[0].partition(" ")[0] for _, row in
