@@ -51,6 +51,13 @@ def wheel(folder):
     return [*folder.glob("eventsourcing_sierradb-*-py3-none-any.whl"), "--constraint", f"{ROOT}/tests/requirements.txt"]
 
 
+def source_package(folder):
+    """`build` makes the wheel from the source package, where nothing else of the checkout is in reach."""
+    run(folder, sys.executable, "-m", "pip", "install", "--quiet", "--target", "frontend", "build==1.6.1")
+    run(folder / "frontend", sys.executable, "-m", "build", "--outdir", folder, PACKAGE)
+    return [*folder.glob("eventsourcing_sierradb-*-py3-none-any.whl"), "--constraint", f"{ROOT}/tests/requirements.txt"]
+
+
 def git_url(folder):
     """A repository of its own, so that uncommitted changes are tested too. With the oldest redis-py that is allowed."""
     repository = folder / "repository"
@@ -62,7 +69,7 @@ def git_url(folder):
     return [f"git+file://{repository}#subdirectory=adapters/python", "redis==5.3.0", "eventsourcing==9.5.6"]
 
 
-@pytest.mark.parametrize("source", [wheel, git_url])
+@pytest.mark.parametrize("source", [wheel, source_package, git_url])
 def test_installs_and_runs(env, tmp_path, source):
     python = tmp_path / "venv" / "bin" / "python"
     run(tmp_path, sys.executable, "-m", "venv", "--without-pip", "venv")
