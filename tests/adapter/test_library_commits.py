@@ -13,8 +13,7 @@ from sierradb import ConflictError, NewEvent, Query, RefusedError, RestoredError
 from sierradb.folding import snapshots_of
 from support.node import ROOT
 from support.timing import DEADLINE_S
-
-VECTORS = json.loads(Path(ROOT, "clients", "vectors.json").read_text(encoding="utf-8"))
+from vectors import VECTORS
 
 
 @pytest.fixture

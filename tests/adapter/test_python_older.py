@@ -7,7 +7,7 @@ import pytest
 import shop
 from driven import Driven
 from sierradb import Client, Group, NewEvent, RefusedError
-from test_library_commits import VECTORS
+from vectors import VECTORS
 
 
 @pytest.fixture(params=[Client, pytest.param(Driven, marks=pytest.mark.slow)], ids=["blocking", "asyncio"])

@@ -1,9 +1,14 @@
 """What the processes of a node may still do: each is started with acts.c in it, and tries everything when it is told
 to."""
 
+import os
 import re
+import signal
 import subprocess
 from pathlib import Path
+
+from . import acts
+from .node import Node, wait_for
 
 PROGRAMS = ("sierradb-netd", "sierradb-bucketd", "sierradb-webd")
 # What is left to each; of the buckets' processes it is bucket 0's that tries.
@@ -33,3 +38,10 @@ def done(log: str) -> dict[str, set[str]]:
 def count(log: str) -> int:
     """How many acts each has tried."""
     return len(re.findall(r"=", re.search(r"^acts .*$", log, re.MULTILINE)[0]))
+
+
+def try_all(node: Node) -> dict[str, set[str]]:
+    """What worked, by program: of bucket 0, netd and webd."""
+    for process in (0, "netd", "webd"):
+        os.kill(node.child(process), signal.SIGUSR1)
+    return wait_for("all have tried", lambda: len(found := acts.done(node.log_text())) == 3 and found)

@@ -9,12 +9,14 @@ from typing import Any, NamedTuple
 
 from .marks import MARK
 from .node import Node, wait_for
+from .ordered import Stored, append, order_events
 from .s3 import ACCESS_KEY, SECRET_KEY, Proxy
 
 FRONT_BYTES, TAG_BYTES = 48 + 64, 16
 BLOCK = struct.Struct("<IIQQ")
 # All other times of the shipper follow its interval.
 QUICK = {"archive.interval_ms": 50, "segment.size_bytes": 131072, "segment.compression": False}
+ARCHIVE_KEY = "6b1f0e8d2c4a47c9b3a1d5e7f9081726354a6b7c8d9e0f1a2b3c4d5e6f708192"
 
 
 class Name(NamedTuple):
@@ -131,3 +133,25 @@ def deletions(node: Node) -> list[dict[str, Any]]:
     """The erasures that `sierradb deletions` lists."""
     rows = map(json.loads, node.cli("deletions", "--json", "-d", node.dir, check=False).stdout.splitlines())
     return [row for row in rows if row["command"].split()[0] != "XTRIM"]
+
+
+def archiving(url: object, **more: object) -> dict[str, Any]:
+    return QUICK | {"archive.url": url} | {f"archive.{key}": value for key, value in more.items()}
+
+
+def fill_archive(node: Node, rounds: int, count: int, payload: str = "x" * 1000) -> list[Stored]:
+    """Each round gets objects of its own."""
+    stored = []
+    with node.client() as client:
+        for _ in range(rounds):
+            stored += append(client, order_events(count), payload)
+            wait_archived(node)
+    return sorted(stored)
+
+
+def bucket_of(config: dict[str, Any]) -> str:
+    return config["archive.url"].split("/")[2]
+
+
+def wait_archive_error(node: Node, text: str) -> None:
+    wait_for(f"the status names {text}", lambda: text in str(state_of(node).get("errors")), every=0.05)

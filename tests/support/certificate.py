@@ -7,6 +7,8 @@ from pathlib import Path
 from support.node import Node
 from support.resp import Client
 
+WANTS_TLS = b"DENIED this node requires TLS (network.tls_only)"
+
 
 class Certificate:
     """The files of a certificate and its key, made as docs/operate/security.md says."""

@@ -1,9 +1,19 @@
 """`sierradb` as people run it: with lines as its input, in a time zone, in a working directory."""
 
+import contextlib
 import json
+import os
 import subprocess
+import threading
+from pathlib import Path
 
+from .node import Node, build_dir
 from .timing import DEADLINE_S
+
+ENV = {"PATH": os.environ["PATH"], "TERM": "xterm", "TZ": "UTC"}
+BINARY = os.path.join(build_dir(), "supervisor", "sierradb")
+WITH_SIERRADB = {**ENV, "PATH": f"{os.path.dirname(BINARY)}:{ENV['PATH']}"}
+REMOTE_ENV = {"PATH": os.environ["PATH"], "TZ": "UTC"}
 
 
 def sierradb(node, *args, lines=(), env=None, cwd=None, here=True):
@@ -22,3 +32,40 @@ def json_lines(node, *args):
 def export(node, *start):
     """All events, as `append` reads them."""
     return json_lines(node, "tail", "--all", *(start or ("--from", "start")), "--no-follow")
+
+
+def run(*argv, **options):
+    return subprocess.run(argv, **{"capture_output": True, "text": True, "timeout": 60, "env": ENV, "check": False,
+                                   **options})
+
+
+def operate(node, *args, lines=(), check=True):
+    """`sierradb ARGS` on this node, with these lines as its input."""
+    text = "".join(line if isinstance(line, str) else json.dumps(line) + "\n" for line in lines)
+    done = run(BINARY, "-d", node.dir, *args, input=text)
+    assert not check or done.returncode == 0, (args, done.stdout, done.stderr)
+    return done
+
+
+@contextlib.contextmanager
+def following(node, *args):
+    """A function that returns the next line of `sierradb ARGS`, which goes on until the block ends."""
+    with subprocess.Popen([BINARY, "-d", node.dir, *args], stdout=subprocess.PIPE, text=True, env=ENV) as process:
+        guard = threading.Timer(30, process.kill)
+        guard.start()
+        try:
+            yield process.stdout.readline
+        finally:
+            guard.cancel()
+            process.kill()
+
+
+def run_remote(folder: Path, *args: object, **options: object) -> subprocess.CompletedProcess:
+    """In a folder without a node."""
+    return subprocess.run([BINARY, *map(str, args)], check=False, **{
+        "cwd": folder, "env": REMOTE_ENV, "capture_output": True, "text": True, "timeout": 60,
+        "start_new_session": True, **options})  # without a terminal
+
+
+def output_of(node: Node, *args: str) -> str:
+    return node.cli("-d", node.dir, *args).stdout

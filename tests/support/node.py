@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import time
+from collections.abc import Callable
 
 from . import resp
 from .timing import DEADLINE_S
@@ -337,3 +338,6 @@ def port_free(port):
             return True
         except OSError:
             return False
+
+
+Start = Callable[..., Node]  # the type of the fixture `start`

@@ -1,13 +1,16 @@
 """The order of all events as a client meets it: positions and their ids, appends that tell them, and old stores."""
 
 import json
+import random
 import re
 import tarfile
-from collections.abc import Callable, Iterable
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from .node import ROOT, Node
+from .node import ROOT, Node, wait_for
 from .resp import NULL_ARRAY, Client, Error, as_dict
 
 FLOOR = 1 << 57
@@ -125,3 +128,33 @@ def start_old(start: Callable[..., Node], **config: object) -> Node:
         archive.extractall(Path(node.dir).parent)
     Path(node.dir).with_name("n0").rename(node.dir)
     return node.start()
+
+
+def order_events(count: int) -> Iterator[tuple[str, str]]:
+    return ((f"order-{number % 50}", "Placed") for number in range(count))
+
+
+@contextmanager
+def under_load(node: Node, pause_s: float, payload_bytes: int) -> Iterator[list[Stored]]:
+    """Two writers. The list has all their events afterwards."""
+    stored: list[Stored] = []
+    done = threading.Event()
+
+    def write(seed: int) -> None:
+        rng = random.Random(seed)
+        with node.client() as client:
+            while not done.wait(pause_s):
+                events = [(f"order-{rng.randrange(50)}", "Placed") for _ in range(3)]
+                stored.extend(append(client, events, "x" * payload_bytes))
+
+    writers = [threading.Thread(target=write, args=(seed,)) for seed in range(2)]
+    for writer in writers:
+        writer.start()
+    try:
+        wait_for("the first events", lambda: stored)
+        yield stored
+    finally:
+        done.set()
+        for writer in writers:
+            writer.join()
+        stored.sort()

@@ -13,6 +13,9 @@ from .timing import RUN_DEADLINE_S, Goal
 TEST_S_MAX = int(RUN_DEADLINE_S)
 OWN_FOLDER = pytest.StashKey[str]()
 
+# A failed assertion in these modules shows its values, as in a test file.
+pytest.register_assert_rewrite("browser", "shared", "support.command_line", "support.growth")
+
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config):

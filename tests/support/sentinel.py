@@ -9,6 +9,7 @@ from support.resp import Client, Error
 
 NODE_REDIS_PATTERNS = "switch-master [-+]sdown +slave +sentinel [-+]odown +slave-reconf-done"
 MAINTENANCE = "refused: CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip"
+GET_MASTER = "SENTINEL", "get-master-addr-by-name", "sierradb"
 
 
 class Library(NamedTuple):
@@ -109,3 +110,7 @@ def others(client: Client, name: str = "sierradb") -> dict[tuple[str, int], str]
     """The flags of the other sentinels, by their addresses. In RESP3."""
     found = [dict(entry) for entry in client.ok("SENTINEL", "SENTINELS", name)]
     return {(entry[b"ip"].decode(), int(entry[b"port"])): entry[b"flags"].decode() for entry in found}
+
+
+def address_reply(host, port):
+    return [host.encode(), str(port).encode()]

@@ -1,11 +1,10 @@
 """The console with an application: traffic, projections, reasons, schedules, and categories."""
 
 import pytest
+from browser import LOOKS, check_screen, go
 from conftest import next_port
 from support.loopback import LoopbackCluster, Ports
 from support.node import wait_for
-from test_console import go
-from test_workers import LOOKS, check
 
 MARKUP = "<img src=x onerror=alert(1)>"
 
@@ -38,10 +37,10 @@ def test_projections_schedules_and_reasons(bank, open_page, tmp_path, scheme, wi
     lags = dict(zip(column(page, "projections", 1), column(page, "projections", 2)))
     assert lags["balances"] == "none" != lags[MARKUP]
     assert column(page, "schedules", 1) == ["deadline-2", "deadline-5", "deadline-9"]
-    check(page, tmp_path / "projections.png")
+    check_screen(page, tmp_path / "projections.png")
     page.click("a:text('senders')")
     assert page.inner_text(".reason") == f"KeyError: {MARKUP}"
-    check(page, tmp_path / "reason.png")
+    check_screen(page, tmp_path / "reason.png")
 
 
 @LOOKS
@@ -50,7 +49,7 @@ def test_a_category_and_all(bank, open_page, tmp_path, scheme, width):
     go(page, "streams")
     page.click("a:text('$ce-account')")
     assert '59' in page.inner_text("summary .payload >> nth=0")
-    check(page, tmp_path / "category.png")
+    check_screen(page, tmp_path / "category.png")
     page.click("text=Older events")
     page.wait_for_selector("summary >> nth=59")
     assert page.locator("summary .stream").all_inner_texts() == [f"account-{n % 7}" for n in reversed(range(60))]
@@ -77,4 +76,4 @@ def test_the_traffic_of_other_nodes(open_page, tmp_path_factory, tmp_path):
                 page.locator(f"dt:has-text('{name}')").count() for name in ("Commit latency", "Projection lag"))
 
         wait_for("the first node shows what the third does", is_shown)
-        check(page, tmp_path / "cluster.png")
+        check_screen(page, tmp_path / "cluster.png")

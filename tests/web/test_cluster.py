@@ -5,9 +5,9 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from browser import findings, go
 from conftest import next_port
 from support.node import Node
-from test_console import findings, go
 
 EVENTS, EVENT_BYTES = 640, 65536
 # The first move would take a minute. With small segments, little is in memory, which has no limit.

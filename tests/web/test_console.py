@@ -1,7 +1,6 @@
 """The console in a real browser: docs/operate/monitoring.md. With SIERRADB_PICTURES=docs/images, the documents'
 pictures are made anew."""
 
-import json
 import os
 import random
 import signal
@@ -10,7 +9,8 @@ import threading
 import time
 
 import pytest
-
+from browser import findings, go
+from sample_events import append
 from support.node import build_dir, freeze, port_free, wait_for
 from support.timing import DEADLINE_S
 from support.wrapper import wrapped_build
@@ -26,11 +26,6 @@ READY = {"overview": ".flow", "cluster": "table", "streams": ".names .row", "str
          "events": "tbody .row", "events/OrderPaid": ".event", "live": ".event", "groups": ".empty",
          "metrics": ".past .stroke",
          "find/order-17": ".exact", "find/order?since=2024-01-02T03:04": ".hits", "find/tea": "mark"}
-
-
-def append(client, stream, name, payload, tags=""):
-    payload = payload if isinstance(payload, (bytes, str)) else json.dumps(payload)
-    return client.ok("EAPPEND", stream, name, "PAYLOAD", payload, "TAGS", tags)
 
 
 def shop(node, stop):
@@ -63,18 +58,6 @@ def busy(start):
     yield node
     stop.set()
     customers.join()
-
-
-def go(page, screen):
-    page.evaluate("hash => location.hash = hash", screen)
-    page.wait_for_selector(f"main.{screen.split('/')[0]}")
-
-
-def findings(page, rules):
-    """What axe finds; rules: only these, or all."""
-    axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="axe-playwright-python isn't in .venv")
-    found = axe.Axe().run(page, options={"runOnly": rules} if rules else {}).response["violations"]
-    return [(violation["id"], [node["html"][:120] for node in violation["nodes"]]) for violation in found]
 
 
 def picture(page, name):

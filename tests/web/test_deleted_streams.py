@@ -1,7 +1,7 @@
 """What the console shows of erased events, and of deleted and trimmed streams."""
 
 import pytest
-from test_console import findings, go
+from browser import findings, go
 
 
 @pytest.fixture(scope="module")

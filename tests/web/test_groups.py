@@ -1,6 +1,5 @@
 """The console's screen Groups: what it shows of stuck groups, and its buttons."""
 
-import json
 import os
 import subprocess
 import time
@@ -8,33 +7,20 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
+from browser import findings, go, log_in, table_rows
+from sample_events import park_orders
 from support.groups import PARKED, Group
 from support.node import Node, build_dir, wait_for
 from support.resp import Client
-from test_console import findings, go
-from test_user_rights import log_in
 
 BILLING = "groups/%24ce-order%20billing"
-
-
-def park(group: Group, *orders: int) -> list[str]:
-    """An event of each order is parked, and a second one waits behind it. Returns their ids."""
-    parked = []
-    for number in orders:
-        payment = json.dumps({"amount": -number, "currency": "EUR"})
-        group.client.ok("EAPPEND", f"order-{number}", "OrderPaid", "PAYLOAD", payment)
-        [(id, _)] = group.read("worker-1")
-        group.nack("FATAL", id)
-        group.client.ok("EAPPEND", f"order-{number}", "OrderShipped")
-        parked.append(id)
-    return parked
 
 
 def fill(client: Client) -> list[str]:
     """Three groups, of which billing is stuck."""
     billing = Group(client, "$ce-order", "billing").create()
     Group(client, "$all", "search-index").create()
-    parked = park(billing, 17, 18, 19)
+    parked = park_orders(billing, 17, 18, 19)
     client.ok("EAPPEND", "order-20", "OrderPlaced")
     billing.read("worker-2")
     client.pipeline([("XADD", "mails", "*", "to", "ann@example.org")] * 1200)
@@ -52,10 +38,6 @@ def shop(start: Callable[..., Node]) -> Iterator[Node]:
         yield node
 
 
-def rows(page: Any) -> list[list[str]]:
-    return [row.split() for row in page.locator("tbody tr:not(section *)").all_inner_texts()]
-
-
 @pytest.mark.parametrize("scheme, width", [("light", 1280), ("dark", 1280), ("light", 390)])
 def test_what_is_shown(shop: Node, open_page: Callable[..., Any], scheme: str, width: int) -> None:
     def check(name: str) -> None:
@@ -65,7 +47,7 @@ def test_what_is_shown(shop: Node, open_page: Callable[..., Any], scheme: str, w
     page = open_page(shop.url, width, color_scheme=scheme, reduced_motion="reduce")
     go(page, "groups")
     page.wait_for_selector("text=1 group has parked events")
-    assert [row[:5] + row[-1:] for row in rows(page)] == [
+    assert [row[:5] + row[-1:] for row in table_rows(page)] == [
         ["billing", "$ce-order", "3", "1", "3", "2"],
         ["search-index", "$all", "1,207", "0", "0", "0"],
         ["senders", "mails", "1,190", "10", "0", "1"],
@@ -74,7 +56,7 @@ def test_what_is_shown(shop: Node, open_page: Callable[..., Any], scheme: str, w
     page.click("text=billing")
     page.wait_for_selector(".parked")
     assert sorted(page.locator(".parked .stream").all_inner_texts()) == ["order-17", "order-18", "order-19"]
-    assert [row[:2] for row in rows(page)] == [["worker-2", "1"], ["worker-1", "0"]]
+    assert [row[:2] for row in table_rows(page)] == [["worker-2", "1"], ["worker-1", "0"]]
     page.click(".parked summary >> text=order-17")
     page.wait_for_selector(".inside >> text=-17")
     check("group")
@@ -102,7 +84,7 @@ def test_parked_events_are_tried_again_or_skipped(start: Callable[..., Node], op
         group = Group(client, "$ce-order", "billing").create()
         page.click("a >> text=billing")
         page.wait_for_selector("text=No consumer has been active")
-        first, second, *others = park(group, 1, 2, 3, 4)
+        first, second, *others = park_orders(group, 1, 2, 3, 4)
         still_parked(first, second, *others)
         page.click(".parked summary >> text=order-3")
 
@@ -177,7 +159,7 @@ def test_names_stay_text(start: Callable[..., Node], open_page: Callable[..., An
         go(page, "groups")
         page.click("text=<img src=x")
         page.wait_for_selector(".parked >> text=Made")
-        assert page.inner_text("h1") == name.replace("\n", "\\n") and rows(page)[0][0] == "<b>\\u202eann</b>"
+        assert page.inner_text("h1") == name.replace("\n", "\\n") and table_rows(page)[0][0] == "<b>\\u202eann</b>"
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
         page.click("button:text-is('Retry')")
         wait_for("it is tried again", lambda: group.read("c"))
@@ -204,7 +186,7 @@ def test_a_user_who_may_only_look(start: Callable[..., Node], open_page: Callabl
         page.wait_for_selector("dialog", state="detached")
         go(page, "groups")
         page.wait_for_selector("text=billing")
-        assert len(rows(page)) == 1
+        assert len(table_rows(page)) == 1
         page.click("text=billing")
         page.click(f"[aria-label='Retry: {first}']")
         page.wait_for_selector("text=It requires +xnack and %W~$ce-order")

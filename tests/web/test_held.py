@@ -1,8 +1,8 @@
 """Transactions over several keys in the console."""
 
+from browser import findings, go
 from support.command_line import json_lines
 from support.held import SOURCE, held_transfer
-from test_console import findings, go
 
 
 def test_a_held_transaction(start, open_page, tmp_path):

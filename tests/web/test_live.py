@@ -6,11 +6,11 @@ import signal
 from collections.abc import Callable
 
 import pytest
+from browser import go
 from conftest import Console
 from support.node import freeze, wait_for
 from support.ordered import start_old
 from support.resp import Client
-from test_console import go
 
 EVENTS = ("ItemAdded", "Paid", "Seen")
 

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from browser import CLIPBOARD_ACCESS, findings, go, open_event
 from conftest import Console
+from sample_events import append
 from support import ids, past
 from support.node import wait_for
-from test_console import append, findings, go
-from test_texts import CLIPBOARD, opened
 
 Page = Any
 HOUR_MS = 3600_000
@@ -143,7 +143,7 @@ def test_the_state_at_any_version(node: Console, open_page: Callable[..., Page])
             client.ok("EAPPEND", "told", f"E{i}", "TIMESTAMP", 1700000000000 + i * HOUR_MS, "PAYLOAD", payload)
         client.ok("XADD", "fields", "*", "a", "1", "b", "2")
         client.ok("XADD", "fields", "*", "a", "3")
-    page = open_page(node.url, permissions=CLIPBOARD)
+    page = open_page(node.url, permissions=CLIPBOARD_ACCESS)
 
     def state(version: int, after: str) -> str:
         page.wait_for_selector(f"text=State at version {version:,}")
@@ -193,7 +193,7 @@ def test_payloads_are_saved_whole(node: Console, open_page: Callable[..., Page])
         with node.client() as client:
             append(client, kind, "Saved", payload)
         with page.expect_download() as download:
-            opened(page, kind).locator("button:text-is('Save')").click()
+            open_event(page, kind).locator("button:text-is('Save')").click()
         assert download.value.suggested_filename == f"{kind}-0-payload.{kind}"
         assert Path(download.value.path()).read_bytes() == payload
 

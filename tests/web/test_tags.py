@@ -4,11 +4,9 @@ import os
 import subprocess
 
 import pytest
+from browser import findings, go, log_in, open_event
 from support.node import build_dir, wait_for
 from support.timing import DEADLINE_S
-from test_console import findings, go
-from test_texts import opened
-from test_user_rights import log_in
 
 ODD = ("a/b", "#1", "100%", "%2C", "<img src=x onerror=alert(1)>", 'say "hi"', "{acme}", "a+b&event=c?", "it's  $x",
        "*", "שלום", "a\u202egpj.exe", "-n", "w" * 255)
@@ -33,8 +31,8 @@ def shows(page, payloads):
 
 def test_a_click_lists_the_events_of_a_tag(node, open_page):
     page = open_page(node.url)
-    assert opened(page, "note").locator(".tags").count() == 0
-    event = opened(page, "order-2")
+    assert open_event(page, "note").locator(".tags").count() == 0
+    event = open_event(page, "order-2")
     assert event.locator(".tags a").all_inner_texts() == ["shop:oslo", "customer:2"]
     event.locator("text=shop:oslo").click()
     page.wait_for_selector("h1:text-is('Tagged “shop:oslo”')")
@@ -91,7 +89,7 @@ def test_tags_are_text(node, open_page):
     page.on("dialog", lambda dialog: pytest.fail(f"a tag ran: {dialog.message}"))
     for number, tag in enumerate(ODD):
         shown = tag.replace("\u202e", "\\u202e")
-        link = opened(page, "odd").locator(".tags a").nth(number)
+        link = open_event(page, "odd").locator(".tags a").nth(number)
         assert link.inner_text() == shown
         link.click()
         page.wait_for_selector("main.find")
@@ -104,7 +102,7 @@ def test_a_thousand_long_tags_are_all_shown(node, open_page):
     tags = [f"{number}:{'é' * 20}" for number in range(1000)]
     with node.client() as client:
         client.ok("EAPPEND", "many", "Tagged", "TAGS", ",".join(tags))
-    links = opened(open_page(node.url), "many").locator(".tags a")
+    links = open_event(open_page(node.url), "many").locator(".tags a")
     wait_for("all of them", lambda: links.all_text_contents() == tags)
 
 

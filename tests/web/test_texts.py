@@ -4,22 +4,12 @@ import re
 from urllib.parse import unquote
 
 import pytest
+from browser import CLIPBOARD_ACCESS, go, open_event
+from sample_events import append
 from support.node import freeze, wait_for
-from test_console import append, go
 
-CLIPBOARD = ["clipboard-read", "clipboard-write"]
 ODD_NAMES = ("App\\Order-17", "[EU] order-17", "really?", "100%", "a/b#c?d&e", "<b>bold</b>", "it's", "שלום",
              "a\u202egpj.exe", "two\nlines", "esc\x1b[31m", "s" * 64)
-
-
-def opened(page, stream, row=0):
-    """A row of a stream's events, opened."""
-    go(page, f"streams/{stream}")
-    page.wait_for_selector(f"h2:text-is('{stream}')")
-    event = page.locator("details.event").nth(row)
-    event.locator("summary").click()
-    event.locator(".inside").wait_for()
-    return event
 
 
 def copied(page, event):
@@ -40,8 +30,8 @@ def test_json_is_shown_as_stored(node, open_page):
               '"twice":"two","empty":[{},[],""],"quote":"\\"}\\\\","bell":"\\u0007"}')
     with node.client() as client:
         append(client, "json", "Stored", stored)
-    page = open_page(node.url, permissions=CLIPBOARD)
-    event = opened(page, "json")
+    page = open_page(node.url, permissions=CLIPBOARD_ACCESS)
+    event = open_event(page, "json")
     lines = event.locator("pre").inner_text()
     assert "".join(line.strip() for line in lines.replace('": ', '":').split("\n")) == stored
     assert lines.startswith('{\n  "id": 1234567890123456789,\n  "price": 12.50,') and "[\n    {},\n    [],\n" in lines
@@ -56,18 +46,18 @@ def test_long_ones_can_be_opened_and_copied(node, open_page):
         for name, text in texts.items():
             append(client, name, "Long", text)
         append(client, "random", "Long", random)
-    page = open_page(node.url, permissions=CLIPBOARD)
-    event = opened(page, "short")
+    page = open_page(node.url, permissions=CLIPBOARD_ACCESS)
+    event = open_event(page, "short")
     wait_for("all of it", lambda: event.locator("pre").inner_text() == texts["short"])
     for name in ("long", "list"):
-        event = opened(page, name)
+        event = open_event(page, name)
         assert "truncated" in event.inner_text()
         assert copied(page, event) == texts[name]
         event.locator("text=Show all").click()
         event.locator("text=truncated").wait_for(state="detached")
         shown = event.locator("pre").evaluate("pre => [...pre.children].map(block => block.textContent).join('\\n')")
         assert re.sub(r"\s", "", shown) == re.sub(r"\s", "", texts[name])
-    event = opened(page, "random")
+    event = open_event(page, "random")
     assert copied(page, event) == random.hex()
 
 
@@ -77,7 +67,7 @@ def test_entries_show_their_fields(node, open_page):
         client.ok("XADD", "entries", "*", "2", "b", "1", "a", "picture", b"\x89PNG")
         client.ok("XADD", "entries", "*", "tag", "a", "tag", "b")
         client.ok("XADD", "entries", "*", "data", '{"id":1234567890123456789}', "rest", "x" * 300_000)
-    page = open_page(node.url, permissions=CLIPBOARD)
+    page = open_page(node.url, permissions=CLIPBOARD_ACCESS)
     go(page, "streams/entries")
     page.wait_for_selector(".event")
     rows = page.locator("summary").all_inner_texts()
@@ -85,9 +75,9 @@ def test_entries_show_their_fields(node, open_page):
     wanted = ('{"type":"OrderPlaced","customer":"ann","total":"12.50","":"two words"}',
               '{"2":"b","1":"a","picture":{"hex":"89504e47"}}', '["tag","a","tag","b"]')
     for row, fields in enumerate(reversed(wanted), 1):
-        assert copied(page, opened(page, "entries", row)) == fields
+        assert copied(page, open_event(page, "entries", row)) == fields
         go(page, "streams")
-    cut = opened(page, "entries")
+    cut = open_event(page, "entries")
     assert cut.locator("dt").all_inner_texts()[:2] == ["data", "rest"] and "1234567890123456789" in cut.inner_text()
     go(page, "live")
     page.wait_for_selector(".event")
@@ -114,7 +104,7 @@ def test_unseen_characters_are_seen(node, open_page):
     rows = page.locator("summary").all_inner_texts()
     assert "👩‍👧 فارسی‌ها" in rows[0] and "without a name" in rows[1] and "\\x1b[2J" in rows[1]
     assert "Paid\\u202e\\x07" in rows[2] and "100\\u202e001" in rows[2]
-    assert "N" * 255 in opened(page, "unseen").inner_text()
+    assert "N" * 255 in open_event(page, "unseen").inner_text()
 
 
 def test_live_begins_with_what_is_stored(node, open_page):

@@ -1,6 +1,7 @@
 """The console for a user with few rights: each screen works, or says which right is missing."""
 
 import pytest
+from browser import log_in
 from support.node import wait_for
 
 SCREENS = {
@@ -17,13 +18,6 @@ def users(tmp_path):
     path.write_text("user reader on >one %R~order-* +@read +@connection\nuser writer on >two ~order-* +xadd\n")
     path.chmod(0o600)
     return path
-
-
-def log_in(page, user, password):
-    page.wait_for_selector("dialog")
-    page.fill("input[name=user]", user)
-    page.fill("input[type=password]", password)
-    page.keyboard.press("Enter")
 
 
 def test_a_screen_says_which_right_is_missing(start, open_page, users):

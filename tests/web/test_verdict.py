@@ -3,12 +3,11 @@
 import json
 import os
 
+from browser import findings, go, log_in
+from sample_events import park_orders
 from support.groups import Group
 from support.node import build_dir, wait_for
 from support.wrapper import wrapped_build
-from test_console import findings, go
-from test_groups import park
-from test_user_rights import log_in
 
 
 def test_parked_events_and_groups_without_a_worker(start, open_page):
@@ -22,7 +21,7 @@ def test_parked_events_and_groups_without_a_worker(start, open_page):
         return route.fulfill(content_type="application/json", body=json.dumps(replies))
 
     with start({"groups.lease_ms": 3600000}) as node, node.client() as client:
-        park(Group(client, "$ce-order", "billing").create(), 17)
+        park_orders(Group(client, "$ce-order", "billing").create(), 17)
         client.pipeline([("XADD", "mails", "*", "to", "ann@example.org")] * 3)
         Group(client, "mails", "senders").create().read("mailer", "COUNT", 1)
         page = open_page(node.url)

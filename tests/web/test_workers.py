@@ -5,12 +5,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from browser import LOOKS, check_screen, go, table_rows
 from support.groups import Group
 from support.node import Node
-from test_console import findings, go
-from test_groups import rows
-
-LOOKS = pytest.mark.parametrize("scheme, width", [("light", 1280), ("dark", 390)])
 
 
 @pytest.fixture(scope="module")
@@ -37,12 +34,6 @@ def shop(start: Callable[..., Node]) -> Iterator[Node]:
         yield node
 
 
-def check(page: Any, picture: Path) -> None:
-    page.screenshot(path=picture)
-    assert findings(page, None if page.viewport_size["width"] > 390 else ["scrollable-region-focusable"]) == []
-    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
-
-
 def settings_of(page: Any) -> list[str]:
     page.wait_for_selector(".settings")
     return page.locator(".settings dd").all_inner_texts()
@@ -53,39 +44,39 @@ def test_groups(shop: Node, open_page: Callable[..., Any], tmp_path: Path, schem
     page = open_page(shop.url, width, 1000, color_scheme=scheme, reduced_motion="reduce")
     go(page, "groups")
     page.wait_for_selector("th:text('Delayed')")
-    assert [row[:6] for row in rows(page)] == [
+    assert [row[:6] for row in table_rows(page)] == [
         ["senders", "mails", "0", "3", "0", "1"],
         ["billing", "$all", "0", "3", "2", "0"],
     ]
-    check(page, tmp_path / "groups.png")
+    check_screen(page, tmp_path / "groups.png")
     page.click("a >> text=billing")
     backoff, words = "10 minutes, doubling up to 2 hours", "MATCH order-* MATCH <b>refund-*"
     assert settings_of(page) == ["per stream", "1 hour", "3", backoff, words]
     with shop.client() as client:
         delayed = [held.id for held in Group(client, "$all", "billing").pending() if not held.consumer]
     assert len(delayed) == 2
-    assert [(id, stream[:6], *rest) for id, stream, *rest in rows(page)[:-1]] == [
+    assert [(id, stream[:6], *rest) for id, stream, *rest in table_rows(page)[:-1]] == [
         (id, "order-", "OrderPaid", "1") for id in delayed
     ]
-    check(page, tmp_path / "billing.png")
+    check_screen(page, tmp_path / "billing.png")
     go(page, "groups/mails%20senders")
     page.wait_for_selector(".parked summary:has-text('MailOrdered') .version:text-is('5')")
     assert settings_of(page) == ["none", "none", "1", "none", "none"]
     assert "They block no other event" in page.inner_text("main") and "Delayed" not in page.inner_text("main")
-    check(page, tmp_path / "senders.png")
+    check_screen(page, tmp_path / "senders.png")
 
 
 @LOOKS
 def test_schedules(shop: Node, open_page: Callable[..., Any], tmp_path: Path, scheme: str, width: int) -> None:
     page = open_page(shop.url, width, 1000, color_scheme=scheme, reduced_motion="reduce")
     page.wait_for_selector("text=2 waiting")
-    check(page, tmp_path / "overview.png")
+    check_screen(page, tmp_path / "overview.png")
     page.click("text=2 waiting")
     page.wait_for_selector("text=2 events wait. The next is due in 2 hours")
     go(page, "streams/deadline-17")
     page.click("summary:has-text('PaymentOverdue due')")
     page.wait_for_selector("dd:has-text('PaymentOverdue, if this is then the last event')")
-    check(page, tmp_path / "scheduled.png")
+    check_screen(page, tmp_path / "scheduled.png")
 
 
 def test_the_link_to_the_schedules(shop: Node, open_page: Callable[..., Any], tmp_path: Path) -> None:
@@ -93,7 +84,7 @@ def test_the_link_to_the_schedules(shop: Node, open_page: Callable[..., Any], tm
     go(page, "groups")
     page.click("text=The latest schedules")
     page.wait_for_selector("summary:has-text('deadline-18'):has-text('PaymentOverdue due')")
-    check(page, tmp_path / "schedules.png")
+    check_screen(page, tmp_path / "schedules.png")
 
 
 def test_deletions(shop: Node, open_page: Callable[..., Any], tmp_path: Path) -> None:
@@ -106,4 +97,4 @@ def test_deletions(shop: Node, open_page: Callable[..., Any], tmp_path: Path) ->
         ["order-1", "Retention removed"],
         ["order-1", "Retention set: at most 1 event"],
     ]
-    check(page, tmp_path / "deletions.png")
+    check_screen(page, tmp_path / "deletions.png")

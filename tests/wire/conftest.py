@@ -2,9 +2,16 @@
 
 import itertools
 import shutil
+from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import pytest
-from support.node import Node, first_port, port_free, sanitized
+from shared.postgresql import postgresql  # noqa: F401
+from shared.users import Users
+from support.cluster import Cluster
+from support.growth import GrowingCluster
+from support.node import Node, Start, first_port, port_free, sanitized
+from support.resp import Client
 
 PORT_FIRST = first_port(9140)
 PORT_COUNT = 100
@@ -115,3 +122,60 @@ def name():
 @pytest.fixture
 def names():
     return lambda: f"stream-{next(_names)}"
+
+
+@pytest.fixture
+def category(name: str) -> str:
+    """A category nobody else uses."""
+    return name.replace("-", "")
+
+
+@pytest.fixture(params=[2, 3], ids=["resp2", "resp3"])
+def either(node: Node, request: pytest.FixtureRequest) -> Iterator[Client]:
+    """A connection in each protocol."""
+    with node.client(request.param) as client:
+        yield client
+
+
+@pytest.fixture
+def users(start: Callable[..., Node], tmp_path: Path) -> Iterator[Callable[..., Users]]:
+    made = []
+
+    def make(text: str, **config: object) -> Users:
+        made.append(Users(start, tmp_path, text, **config))
+        return made[-1]
+
+    yield make
+    for one in made:
+        one.node.kill()
+
+
+@pytest.fixture(scope="module")
+def make_cluster(tmp_path_factory, next_port):
+    made = []
+
+    def make(settings=""):
+        ports = [next_port() for _ in range(6)]
+        cluster = Cluster(str(tmp_path_factory.mktemp("cluster")), ports[:3], ports[3:], settings)
+        made.append(cluster)
+        return cluster
+
+    yield make
+    for cluster in made:
+        cluster.close()
+
+
+@pytest.fixture(scope="module")
+def cluster(make_cluster):
+    # Leadership wanders to where it should be after 30 timeouts: later than these tests.
+    cluster = make_cluster("replication: {election_timeout_ms: 2000}\n")
+    cluster.start()
+    return cluster
+
+
+@pytest.fixture
+def machines(start: Start, next_port: Callable[[], int]) -> Iterator[GrowingCluster]:
+    made = GrowingCluster(start, next_port)
+    yield made
+    for node in made.nodes:
+        node.kill()

@@ -6,17 +6,24 @@ import shutil
 import signal
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import pytest
-from support.archive import QUICK, blocks, gauge, name_of, objects, state_of, wait_archived
+from shared.backups import SMALL_SEGMENTS, backup, refused_restore, restore, restored_events
+from support.archive import (
+    ARCHIVE_KEY,
+    archiving,
+    blocks,
+    fill_archive,
+    gauge,
+    name_of,
+    objects,
+    state_of,
+    wait_archived,
+)
 from support.groups import Group
-from support.node import Node, StartError, wait_for
-from support.ordered import PER_MS, Stored, append, read_all, start_old
-from test_order_backup import CONFIG, backup, load, refused, restore, spread
-
-Start = Callable[..., Node]
-KEY = "6b1f0e8d2c4a47c9b3a1d5e7f9081726354a6b7c8d9e0f1a2b3c4d5e6f708192"
+from support.node import Node, Start, StartError, wait_for
+from support.ordered import PER_MS, Stored, append, order_events, read_all, start_old, under_load
 
 
 class Archived(NamedTuple):
@@ -27,31 +34,11 @@ class Archived(NamedTuple):
     url: Path
 
 
-def archiving(url: object, **more: object) -> dict[str, Any]:
-    return QUICK | {"archive.url": url} | {f"archive.{key}": value for key, value in more.items()}
-
-
-def events_of(start: Start, *args: object, config: dict[str, Any] = CONFIG) -> list[Stored]:
-    """Of a restore."""
-    with restore(start, *args, config=config)[0].start() as node, node.client() as client:
-        return read_all(client)
-
-
-def fill(node: Node, rounds: int, count: int, payload: str = "x" * 1000) -> list[Stored]:
-    """Each round gets objects of its own."""
-    stored = []
-    with node.client() as client:
-        for _ in range(rounds):
-            stored += append(client, spread(count), payload)
-            wait_archived(node)
-    return sorted(stored)
-
-
 @pytest.fixture(scope="module")
 def archived(start: Start, tmp_path_factory: pytest.TempPathFactory) -> Archived:
     url = tmp_path_factory.mktemp("archive") / "shop"
     node = start(archiving(url))
-    stored = fill(node, 3, 250)
+    stored = fill_archive(node, 3, 250)
     node.stop()
     assert any(len(paths) > 1 for paths in node.segments().values())
     return Archived(node, stored, url)
@@ -68,7 +55,7 @@ def test_a_restore_has_all_events(start: Start, archived: Archived) -> None:
     assert node.verify()[0]
     with node.start().client() as client:
         assert read_all(client) == archived.stored
-        assert append(client, spread(1))[0].position > archived.stored[-1].position
+        assert append(client, order_events(1))[0].position > archived.stored[-1].position
     assert "archived" not in node.children()
     assert "archive" not in node.status() and "\nsierradb_archive_" not in node.cli("metrics", "-d", node.dir).stdout
 
@@ -123,7 +110,7 @@ def test_damage_is_named_and_never_restored_silently(start: Start, archived: Arc
     named = "bucket 1 has no objects" if damage == "no bucket" else f"entries {first} to"
     done = archived.node.cli("verify", str(copy), check=False)
     assert done.returncode == 1 and named in done.stdout and "bucket 1" in done.stdout
-    code, said = refused(archived.node, copy.parent, copy)
+    code, said = refused_restore(archived.node, copy.parent, copy)
     assert code == 1 and named in said and "--truncate 1" in said
     node, said = restore(start, copy, "--truncate", 1)
     assert "warning: bucket 1 is" in said and "incomplete" in said
@@ -134,17 +121,17 @@ def test_damage_is_named_and_never_restored_silently(start: Start, archived: Arc
 @pytest.mark.slow
 def test_the_leader_fills_a_gap(start: Start, tmp_path: Path) -> None:
     node = start(archiving(tmp_path))
-    stored = fill(node, 3, 100)
+    stored = fill_archive(node, 3, 100)
     middle(tmp_path, 1).unlink()
     node.kill_child("archived")
     wait_for("the gap is filled", lambda: node.cli("verify", str(tmp_path), check=False).returncode == 0, every=0.1)
-    assert events_of(start, tmp_path) == stored
+    assert restored_events(start, tmp_path) == stored
 
 
 @pytest.mark.slow
 def test_an_idle_store_writes_no_object(start: Start, tmp_path: Path) -> None:
     node = start(archiving(tmp_path))
-    fill(node, 1, 100)
+    fill_archive(node, 1, 100)
     before, since = objects(tmp_path), gauge(node, "last_backup_timestamp_seconds")
     wait_for("40 intervals", lambda: gauge(node, "last_backup_timestamp_seconds") > since + 2, every=0.2)
     assert objects(tmp_path) == before
@@ -157,9 +144,9 @@ def test_a_stop_ships_the_last_events(start: Start, tmp_path: Path) -> None:
     node = start(archiving(tmp_path, interval_ms=3600000))
     wait_for("the first upload", lambda: state_of(node).get("position"), every=0.05)
     with node.client() as client:
-        stored = append(client, spread(100))
+        stored = append(client, order_events(100))
     node.stop()
-    assert events_of(start, tmp_path) == sorted(stored)
+    assert restored_events(start, tmp_path) == sorted(stored)
 
 
 @pytest.mark.slow
@@ -188,7 +175,7 @@ def test_groups_schedules_and_transactions_come_back(start: Start, tmp_path: Pat
 def test_until_equals_a_restore_from_a_backup_while_merges_run(start: Start, tmp_path: Path) -> None:
     url, chance = tmp_path / "archive", random.Random(1)
     node = start(archiving(url) | {"segment.size_bytes": 1 << 20})
-    with load(node, 0.08, 300) as stored:
+    with under_load(node, 0.08, 300) as stored:
         wait_for("merged objects", lambda: any(name_of(path).level for path in objects(url)), every=0.2)
         made = backup(node, tmp_path / "backups")
         wait_for("that cut", lambda: int(state_of(node)["position"]) >= int(made["position"]), every=0.05)
@@ -210,7 +197,7 @@ def test_until_equals_a_restore_from_a_backup_while_merges_run(start: Start, tmp
 @pytest.mark.slow
 def test_until_beyond_the_cut_is_refused(archived: Archived, tmp_path: Path) -> None:
     later = archived.stored[-1].position + 3600000 * PER_MS
-    code, said = refused(archived.node, tmp_path, archived.url, "--until", later)
+    code, said = refused_restore(archived.node, tmp_path, archived.url, "--until", later)
     assert code == 1 and "the archive ends at position" in said
 
 
@@ -221,7 +208,7 @@ def test_without_positions_a_restore_needs_all(start: Start, tmp_path: Path) -> 
     wait_for("a note", lambda: "positions are off" in node.cli("cluster", "status", "-d", node.dir).stdout, every=0.1)
     node.stop()
     events = sum(bucket["events"] for bucket in json.loads(node.cli("verify", "--json", node.dir).stdout)["buckets"])
-    assert "--all restores every entry" in refused(node, tmp_path, url)[1]
+    assert "--all restores every entry" in refused_restore(node, tmp_path, url)[1]
     assert f"restored {events} events" in restore(start, url, "--all", config={})[1]
     with node.start().client() as client:
         client.ok("EPOSITION")
@@ -232,19 +219,19 @@ def test_without_positions_a_restore_needs_all(start: Start, tmp_path: Path) -> 
 @pytest.mark.slow
 def test_an_encrypted_archive_needs_its_key(start: Start, archived: Archived, tmp_path: Path) -> None:
     url, key = tmp_path / "archive", tmp_path / "key"
-    key.write_text(KEY + "\n")
+    key.write_text(ARCHIVE_KEY + "\n")
     node = start(archiving(url, key_file=key))
-    stored = fill(node, 2, 50, "a secret that isn't compressed")
+    stored = fill_archive(node, 2, 50, "a secret that isn't compressed")
     node.stop()
     assert not any(b"secret" in path.read_bytes() or b"order-" in path.read_bytes() for path in objects(url))
-    assert "set archive.key_file" in refused(archived.node, tmp_path, url)[1]
-    assert "aren't encrypted" in refused(node, tmp_path, archived.url)[1]
-    for text, named in (KEY[::-1], "another key"), ("short", "at least 32 random characters"):
+    assert "set archive.key_file" in refused_restore(archived.node, tmp_path, url)[1]
+    assert "aren't encrypted" in refused_restore(node, tmp_path, archived.url)[1]
+    for text, named in (ARCHIVE_KEY[::-1], "another key"), ("short", "at least 32 random characters"):
         key.write_text(text)
-        assert named in refused(node, tmp_path, url)[1]
+        assert named in refused_restore(node, tmp_path, url)[1]
         assert node.cli("verify", str(url), check=False).returncode == 2
 
-    key.write_text(KEY[::-1])
+    key.write_text(ARCHIVE_KEY[::-1])
     before = objects(url)
     node.start()
     wait_for("the alert's metric", lambda: gauge(node, "archive_diverged") == 4, every=0.1)
@@ -252,62 +239,62 @@ def test_an_encrypted_archive_needs_its_key(start: Start, archived: Archived, tm
     node.stop()
     assert objects(url) == before
 
-    key.write_bytes(b"\xef\xbb\xbf" + KEY.encode() + b"\r\n")  # as an editor on Windows saves it
-    assert events_of(start, url, config=CONFIG | {"archive.key_file": key}) == stored
+    key.write_bytes(b"\xef\xbb\xbf" + ARCHIVE_KEY.encode() + b"\r\n")  # as an editor on Windows saves it
+    assert restored_events(start, url, config=SMALL_SEGMENTS | {"archive.key_file": key}) == stored
 
 
 @pytest.mark.slow
 def test_a_drill_on_the_same_prefix_destroys_nothing(start: Start, archived: Archived, copy: Path) -> None:
     before = objects(copy)
     drill = restore(start, copy, config=archiving(copy))[0].start()
-    more = fill(drill, 1, 20)
+    more = fill_archive(drill, 1, 20)
     generations = [json.loads(line) for line in drill.cli("archive", "--json", "-d", drill.dir).stdout.splitlines()]
     assert [(row["generation"] == "initial", row["own"]) for row in generations] == [(True, False), (False, True)]
     own = generations[1]["generation"]
-    assert f"{copy}/{own}" in refused(drill, copy.parent, copy)[1]
+    assert f"{copy}/{own}" in refused_restore(drill, copy.parent, copy)[1]
     for generation, reason in (own, "this node writes to"), ("initial", "in the last hour"):
         done = drill.cli("archive", "remove", generation, "-d", drill.dir, check=False)
         assert done.returncode == 1 and reason in done.stderr
     assert set(before) < set(objects(copy))
-    assert events_of(start, copy / "initial") == archived.stored
-    assert events_of(start, copy / own) == archived.stored + more
+    assert restored_events(start, copy / "initial") == archived.stored
+    assert restored_events(start, copy / own) == archived.stored + more
 
 
 @pytest.mark.slow
 def test_an_old_disk_image_ships_nothing(start: Start, tmp_path: Path) -> None:
     url = tmp_path / "archive"
     node, image = start(archiving(url)), start(archiving(url), wait=None)
-    stored = fill(node, 1, 100)
+    stored = fill_archive(node, 1, 100)
     node.stop()
     shutil.copytree(node.dir, image.dir, ignore=shutil.ignore_patterns("run"))
-    stored += fill(node.start(), 1, 100)
+    stored += fill_archive(node.start(), 1, 100)
     node.stop()
     before = objects(url)
     with image.start().client() as client:
-        append(client, spread(300))
+        append(client, order_events(300))
     wait_for("the alert's metric", lambda: gauge(image, "archive_diverged") == 4, every=0.1)
     said = image.cli("cluster", "status", "-d", image.dir).stdout
     assert "note: archive:" in said and "nothing is wrong" in said
     wait_for("the log", lambda: "event=archive.diverged" in image.log_text())
     image.stop()
     assert objects(url) == before
-    assert events_of(start, url) == stored
+    assert restored_events(start, url) == stored
 
 
 @pytest.mark.slow
 def test_two_stores_on_one_prefix_keep_both_histories(start: Start, tmp_path: Path) -> None:
     url = tmp_path / "archive"
     nodes = [start(archiving(url)), start(archiving(url), wait=None)]
-    shared = fill(nodes[0], 1, 100)
+    shared = fill_archive(nodes[0], 1, 100)
     nodes[0].stop()
     shutil.copytree(nodes[0].dir, nodes[1].dir, ignore=shutil.ignore_patterns("run"))
     for node in nodes:
         wait_archived(node.start())
-    histories = [shared + fill(node, 2, 50 + number) for number, node in enumerate(nodes)]
+    histories = [shared + fill_archive(node, 2, 50 + number) for number, node in enumerate(nodes)]
     for node in nodes:
         node.stop()
     assert "more than one history" in nodes[0].cli("verify", str(url), check=False).stdout
-    code, said = refused(nodes[0], tmp_path, url)
+    code, said = refused_restore(nodes[0], tmp_path, url)
     assert code == 1 and "--end CHAIN" in said
     first_ends = histories[1][len(shared)].position
     chains: dict[bool, list[str]] = {False: [], True: []}  # by whether it is the later history
@@ -319,21 +306,21 @@ def test_two_stores_on_one_prefix_keep_both_histories(start: Start, tmp_path: Pa
         said = nodes[0].cli("restore", str(url), "--end", ",".join(chains[True]), "-d", str(tmp_path / "tried"),
                             check=False).stderr
     for history, is_later in zip(histories, (False, True), strict=True):
-        assert events_of(start, url, "--end", ",".join(chains[is_later])) == history
+        assert restored_events(start, url, "--end", ",".join(chains[is_later])) == history
 
 
 @pytest.mark.slow
 def test_the_lag_grows_while_archived_is_away(start: Start, tmp_path: Path) -> None:
     node = start(archiving(tmp_path))
-    stored = fill(node, 1, 10)
+    stored = fill_archive(node, 1, 10)
     node.kill_child("archived", signal.SIGSTOP)
     with node.client() as client:
-        stored += append(client, spread(100))
+        stored += append(client, order_events(100))
     wait_for("the lag", lambda: gauge(node, "archive_lag_seconds") > 1, every=0.1)
     assert gauge(node, "archive_pending_bytes") > 0
     node.kill_child("archived")
     wait_archived(node)
-    assert events_of(start, tmp_path) == sorted(stored)
+    assert restored_events(start, tmp_path) == sorted(stored)
 
 
 @pytest.mark.slow
@@ -360,8 +347,8 @@ def test_a_directory_that_is_not_mounted_begins_no_store(start: Start, tmp_path:
     wait_for("the log", lambda: "until it can list its archive" in node.log_text())
     assert not (tmp_path / "mount").exists()
     (tmp_path / "mount/shop").mkdir(parents=True)
-    stored = fill(node.wait_ready(), 1, 10)
-    assert events_of(start, tmp_path / "mount/shop") == stored
+    stored = fill_archive(node.wait_ready(), 1, 10)
+    assert restored_events(start, tmp_path / "mount/shop") == stored
 
 
 @pytest.mark.parametrize(("config", "named"), [
@@ -379,4 +366,4 @@ def test_commands_name_what_is_missing(archived: Archived, tmp_path: Path) -> No
     node = archived.node
     done = node.cli("backup", "s3://shop/events", "-d", node.dir, check=False)
     assert done.returncode == 2 and "archive.url" in done.stderr
-    assert "archive.endpoint" in refused(node, tmp_path, "s3://shop/events")[1]
+    assert "archive.endpoint" in refused_restore(node, tmp_path, "s3://shop/events")[1]

@@ -8,18 +8,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.archive import deletions, marks_in, objects, wait_archived
+from shared.archive_erasure import PEOPLE, QUICK_ERASURE, wait_erasure_blocked
+from shared.backups import restore
+from support.archive import archiving, deletions, marks_in, objects, wait_archived
+from support.cluster import Cluster
 from support.marks import Marks, on_disk
-from support.node import Node, wait_for
-from support.ordered import read_all
-from test_archive import archiving
-from test_cluster import Cluster
-from test_order_backup import restore, spread
+from support.node import Node, Start, wait_for
+from support.ordered import order_events, read_all
 
 pytestmark = pytest.mark.slow
-Start = Callable[..., Node]
-ERASING = {"deletion.streams": "*", "deletion.within_ms": 200}
-STREAMS = [f"person-{number}" for number in range(8)]
 HOUR_MS = 3600000
 
 
@@ -29,17 +26,8 @@ def wait_gone(node: Node, url: Path, erased: set[int]) -> None:
     assert not marks_in(url) & erased
 
 
-def wait_reason(node: Node, text: str) -> None:
-    def is_the_reason() -> bool:
-        rows = deletions(node)
-        assert all(row["on_disk"] == "waits" for row in rows)
-        return bool(rows) and all(row["waits_for"] == [] and text in row["archive"] for row in rows)
-
-    wait_for(f"the deletions wait for {text}", is_the_reason, every=0.05)
-
-
 def marked(start: Start, url: Path, **more: Any) -> tuple[Node, Marks]:
-    node, marks = start(archiving(url, **more) | ERASING), Marks(STREAMS, 2000)
+    node, marks = start(archiving(url, **more) | QUICK_ERASURE), Marks(PEOPLE, 2000)
     with node.client() as client:
         marks.store(client)
     wait_archived(node)
@@ -75,16 +63,16 @@ def test_until_undoes_a_mistaken_deletion(start: Start, tmp_path: Path) -> None:
     node, marks = marked(start, tmp_path, undo_ms=HOUR_MS)
     before = wait_archived(node)
     with node.client() as client:
-        client.ok("DEL", STREAMS[0])
-    lost = set(range(0, 2000, len(STREAMS)))
-    wait_reason(node, "archive.undo_ms")
+        client.ok("DEL", PEOPLE[0])
+    lost = set(range(0, 2000, len(PEOPLE)))
+    wait_erasure_blocked(node, "archive.undo_ms")
     assert not on_disk(node.dir) & lost
     assert "waits: archive" in node.cli("deletions", "-d", node.dir).stdout
     wait_archived(node)
     with restore(start, tmp_path, "--until", before)[0].start() as undone, undone.client() as client:
         assert marks.shown(client) == marks.kept()
     with restore(start, tmp_path)[0].start() as latest, latest.client() as client:
-        assert client.ok("XLEN", STREAMS[0]) == 0
+        assert client.ok("XLEN", PEOPLE[0]) == 0
     node.stop()
     node.config["archive.undo_ms"] = 0
     wait_gone(node.start(), tmp_path, lost)
@@ -94,7 +82,7 @@ def test_the_storage_s_own_retention_counts(start: Start, tmp_path: Path) -> Non
     node, marks = marked(start, tmp_path, undo_ms=0, storage_keeps_ms=HOUR_MS)
     with node.client() as client:
         marks.erase(client, [5])
-    wait_reason(node, "archive.storage_keeps_ms")
+    wait_erasure_blocked(node, "archive.storage_keeps_ms")
     assert marks_in(tmp_path) == marks.kept()
     node.stop()
     age(tmp_path)
@@ -114,7 +102,7 @@ def test_an_old_generation_keeps_an_erasure_open(start: Start, tmp_path: Path) -
     wait_archived(node)
     with node.client() as client:
         marks.erase(client, [5])
-    wait_reason(node, "another generation")
+    wait_erasure_blocked(node, "another generation")
     age(tmp_path / "initial")
     assert json.loads(node.cli("archive", "remove", "initial", "--json", "-d", node.dir).stdout)["objects"] > 0
     wait_gone(node, tmp_path, marks.erased)
@@ -122,10 +110,10 @@ def test_an_old_generation_keeps_an_erasure_open(start: Start, tmp_path: Path) -
 
 def test_retention_shrinks_the_archive(start: Start, tmp_path: Path) -> None:
     url, fresh = tmp_path / "archive", tmp_path / "fresh"
-    node = start(archiving(url, undo_ms=0) | ERASING)
+    node = start(archiving(url, undo_ms=0) | QUICK_ERASURE)
     with node.client() as client:
         for _ in range(100):
-            client.pipeline(("EAPPEND", *event, "PAYLOAD", os.urandom(2000)) for event in spread(50))
+            client.pipeline(("EAPPEND", *event, "PAYLOAD", os.urandom(2000)) for event in order_events(50))
         wait_archived(node)
         full = size_of(url)
         for number in range(50):
@@ -150,10 +138,10 @@ def size_of(url: Path) -> int:
 
 
 def test_an_erasure_outlasts_a_failover_and_waits_for_a_node(tmp_path: Path, next_port: Callable[[], int]) -> None:
-    url, ports, marks = tmp_path / "archive", [next_port() for _ in range(6)], Marks(STREAMS, 2000)
+    url, ports, marks = tmp_path / "archive", [next_port() for _ in range(6)], Marks(PEOPLE, 2000)
     cluster = Cluster(str(tmp_path), ports[:3], ports[3:])
     for node in cluster.nodes:
-        node.config = archiving(url, undo_ms=0) | ERASING
+        node.config = archiving(url, undo_ms=0) | QUICK_ERASURE
     try:
         cluster.start()
         away = cluster.nodes[cluster.leaders(0)[0]]

@@ -8,13 +8,12 @@ from pathlib import Path
 import pytest
 from support.archive import QUICK, gauge, objects, state_of, wait_archived
 from support.loopback import LoopbackCluster, Ports
-from support.node import Node, wait_for
+from support.node import Node, Start, wait_for
 from support.ordered import append
 from support.s3 import Proxy, refusal
 from support.s3_folder import FolderServer
 
 pytestmark = pytest.mark.slow
-Start = Callable[..., Node]
 EVENTS = [(f"order-{number}", "Placed") for number in range(40)]
 SCRUBBING = QUICK | {"archive.scrub_interval_ms": 500, "archive.scrub_bytes_per_s": "4MiB"}
 

@@ -3,13 +3,12 @@
 import shutil
 
 import pytest
-from support.archive import QUICK, name_of, objects, state_of
+from shared.backups import SMALL_SEGMENTS, refused_restore, restored_events
+from support.archive import ARCHIVE_KEY, QUICK, fill_archive, name_of, objects, state_of
 from support.node import wait_for
-from test_archive import KEY, events_of, fill
-from test_order_backup import CONFIG, refused
 
 pytestmark = pytest.mark.slow
-NEW_KEY = KEY[::-1]
+NEW_KEY = ARCHIVE_KEY[::-1]
 
 
 def key_ids(url):
@@ -19,17 +18,17 @@ def key_ids(url):
 def test_a_key_is_rotated_and_retired(start, tmp_path):
     url, key, others = tmp_path / "archive", tmp_path / "key", tmp_path / "others"
     keys = {"archive.key_file": key, "archive.old_keys_file": others}
-    key.write_text(KEY)
+    key.write_text(ARCHIVE_KEY)
     others.write_text(NEW_KEY)
-    node = start(CONFIG | QUICK | keys | {"archive.url": url, "bucket.count": 4})
-    stored = fill(node, 3, 300)
+    node = start(SMALL_SEGMENTS | QUICK | keys | {"archive.url": url, "bucket.count": 4})
+    stored = fill_archive(node, 3, 300)
     node.stop()
     (old_id,) = key_ids(url)
     mixed = shutil.copytree(url, tmp_path / "mixed")
 
     key.write_text(NEW_KEY)
-    others.write_text(f"# retired soon\n{KEY}")
-    stored += fill(node.start(), 1, 1)
+    others.write_text(f"# retired soon\n{ARCHIVE_KEY}")
+    stored += fill_archive(node.start(), 1, 1)
     wait_for("the old key has no object", lambda: old_id not in key_ids(url), every=0.1)
     assert f"{old_id:08x}" not in node.cli("archive", "list").stdout
     node.stop()
@@ -42,10 +41,10 @@ def test_a_key_is_rotated_and_retired(start, tmp_path):
                 shutil.copy(path, mixed / path.relative_to(url))
     assert f"{old_id:08x}" in node.cli("archive", "list", str(mixed)).stdout
     assert "All is well" in node.cli("verify", str(mixed)).stdout
-    assert events_of(start, mixed, config=CONFIG | keys) == stored
+    assert restored_events(start, mixed, config=SMALL_SEGMENTS | keys) == stored
 
     others.write_text("")
-    assert "another key" in refused(node, tmp_path, mixed)[1]
-    stored += fill(node.start(), 1, 10)
+    assert "another key" in refused_restore(node, tmp_path, mixed)[1]
+    stored += fill_archive(node.start(), 1, 10)
     assert state_of(node)["errors"] == []
-    assert events_of(start, url, config=CONFIG | {"archive.key_file": key}) == stored
+    assert restored_events(start, url, config=SMALL_SEGMENTS | {"archive.key_file": key}) == stored

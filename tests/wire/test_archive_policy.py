@@ -9,11 +9,10 @@ import pytest
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
+from shared.archive_erasure import erase_some, wait_erasure_blocked
 from support import s3
-from support.archive import state_of
+from support.archive import state_of, wait_archive_error
 from support.node import ROOT
-from test_archive_erasure import wait_reason
-from test_archive_s3 import erase_some, wait_error
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not s3.program_of("minio"), reason="minio isn't installed")]
 URL = "s3://my-bucket/shop"
@@ -38,7 +37,7 @@ def test_the_printed_policy_is_enough_and_read_only_credentials_restore(start, t
         path = write_session(server, policy, tmp_path / "credentials")
         config = server.config("my-bucket") | {"archive.url": URL, "archive.credentials_file": path}
         node, _ = erase_some(start, server, config | {"archive.interval_ms": 50}, keeps_versions=True)
-        wait_reason(node, "a lifecycle rule must expire them")
+        wait_erasure_blocked(node, "a lifecycle rule must expire them")
         assert state_of(node)["errors"] == []
         node.stop()
 
@@ -49,5 +48,5 @@ def test_the_printed_policy_is_enough_and_read_only_credentials_restore(start, t
         node.cli("restore", URL, "-d", str(tmp_path / "drill"))
         with node.start().client() as client:
             client.ok("XADD", "order-1", "*", "event_name", "Placed")
-        wait_error(node, "AccessDenied")
+        wait_archive_error(node, "AccessDenied")
         assert server.keys("my-bucket") == keys

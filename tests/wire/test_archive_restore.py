@@ -15,11 +15,10 @@ import pytest
 from support.archive import QUICK, marks_of, name_of, objects, wait_archived
 from support.folder_s3 import URL, Answer, Asked, FolderServer, refusal
 from support.marks import Marks, on_disk, wait_gone
-from support.node import Node, StartError, process_alive, process_children, wait_for
+from support.node import Node, Start, StartError, process_alive, process_children, wait_for
 from support.ordered import Stored, append, read_all
 from support.timing import DEADLINE_S
 
-Start = Callable[..., Node]
 pytestmark = pytest.mark.slow
 ERASING = {"deletion.streams": "*", "deletion.within_ms": 200}
 ROUNDS, EACH = 12, 100

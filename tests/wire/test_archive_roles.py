@@ -7,12 +7,10 @@ from pathlib import Path
 
 import pytest
 from support import cloud, s3
-from support.archive import QUICK, state_of, wait_archived
+from support.archive import QUICK, fill_archive, state_of, wait_archive_error, wait_archived
 from support.certificate import Certificate
 from support.node import wait_for
-from support.ordered import append
-from test_archive import fill
-from test_order_backup import spread
+from support.ordered import append, order_events
 
 pytestmark = pytest.mark.slow
 URL = "s3://backups/shop"
@@ -74,11 +72,7 @@ def start_with_role(start, config, provider, kind, tmp_path, **options):
 
 def append_some(node):
     with node.client() as client:
-        append(client, spread(10))
-
-
-def wait_error(node, text):
-    wait_for(f"the status names {text}", lambda: text in str(state_of(node).get("errors")), every=0.05)
+        append(client, order_events(10))
 
 
 def write_credentials(path, credentials):
@@ -91,13 +85,13 @@ def write_credentials(path, credentials):
 @pytest.mark.parametrize("kind", ["web_identity", "container", "instance"])
 def test_a_role_is_renewed_at_once_when_it_has_expired(start, config, server, provider, kind, tmp_path):
     node, run = start_with_role(start, config, provider, kind, tmp_path)
-    fill(node, 1, 10)
+    fill_archive(node, 1, 10)
     count = len(provider.issued)
-    fill(node, 1, 10)
+    fill_archive(node, 1, 10)
     provider.token = "hush-identity-of-the-second-hour"
     mount(tmp_path, provider.token)
     provider.expire()
-    fill(node, 1, 10)
+    fill_archive(node, 1, 10)
     assert len(provider.issued) == count + 1 and "archive.failed" not in node.log_text()
     node.stop()
     once = threading.Lock()
@@ -115,7 +109,7 @@ def test_a_role_is_renewed_at_once_when_it_has_expired(start, config, server, pr
 def test_old_credentials_serve_while_the_provider_fails(start, config, storage, provider, tmp_path):
     provider.lasts_s = 4
     node, run = start_with_role(start, config, provider, "web_identity", tmp_path)
-    fill(node, 1, 10)
+    fill_archive(node, 1, 10)
     token = provider.token
 
     def is_warned():
@@ -131,7 +125,8 @@ def test_old_credentials_serve_while_the_provider_fails(start, config, storage, 
     wait_for("an upload", lambda: append_some(node) or len(storage.objects) > count, every=0.2)
     provider.expire()
     append_some(node)
-    wait_error(node, f"refuses the credentials, and the credentials provider {provider.url} refuses: 400 InvalidIdent")
+    wait_archive_error(node, f"refuses the credentials, and the credentials provider {provider.url} refuses: "
+                             "400 InvalidIdent")
     said = run("verify", URL)
     assert "InvalidIdentityToken" in said
     assert "hush" not in said + run("status", "-d", node.dir) + run("config", "show") + node.log_text()
@@ -146,14 +141,14 @@ def test_a_node_waits_for_its_provider(start, config, storage, provider, tmp_pat
     assert not storage.requests
     provider.is_down = False
     node.wait_ready()
-    fill(node, 1, 10)
+    fill_archive(node, 1, 10)
 
 
 def test_a_command_reads_a_replaced_file(start, config, storage, server, provider, tmp_path):
     provider.issue("Token")
     path = write_credentials(tmp_path / "credentials", provider.issued[0])
     node = start(config | {"archive.credentials_file": path})
-    fill(node, 2, 10)
+    fill_archive(node, 2, 10)
     node.stop()
     once = threading.Lock()
 
@@ -178,7 +173,7 @@ def test_only_sts_and_the_storage_are_behind_the_proxy(start, config, storage, p
         config["archive.ca_file"] = certificate.cert
         config["archive.proxy"] = f"http://me:hush-proxy@127.0.0.1:{proxy.port}"
         node, run = start_with_role(start, config, provider, kind, tmp_path)
-        fill(node, 1, 10)
+        fill_archive(node, 1, 10)
         behind = {f"127.0.0.1:{provider.port}"} if kind == "web_identity" else set()
         assert proxy.asked == behind | {f"localhost:{server.port}"}
         for name, pid in node.children().items():

@@ -8,19 +8,27 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from shared.archive_erasure import erase_some, wait_erasure_blocked
+from shared.backups import SMALL_SEGMENTS, refused_restore, restored_events
 from support import s3
-from support.archive import QUICK, gauge, marks_of, name_of, state_of, wait_archived
+from support.archive import (
+    ARCHIVE_KEY,
+    QUICK,
+    bucket_of,
+    fill_archive,
+    gauge,
+    marks_of,
+    name_of,
+    state_of,
+    wait_archive_error,
+    wait_archived,
+)
 from support.certificate import Certificate
-from support.marks import Marks
-from support.node import Node, process_peak, sanitized, wait_for
-from support.ordered import append
+from support.node import Node, Start, process_peak, sanitized, wait_for
+from support.ordered import append, order_events, under_load
 from support.s3 import Proxy, Reply, Request, Server, refusal
-from test_archive import KEY, events_of, fill
-from test_archive_erasure import ERASING, STREAMS, wait_reason
-from test_order_backup import CONFIG, load, refused, spread
 
 pytestmark = pytest.mark.slow
-Start = Callable[..., Node]
 
 
 @pytest.fixture(scope="module", params=list(s3.PROGRAMS))
@@ -42,28 +50,20 @@ def config(server: Server, proxy: Proxy) -> dict[str, Any]:
     return QUICK | server.config(server.make_bucket(), proxy.port)
 
 
-def bucket_of(config: dict[str, Any]) -> str:
-    return config["archive.url"].split("/")[2]
-
-
 def restored(start: Start, config: dict[str, Any]) -> list[Any]:
     reach = {key: value for key, value in config.items() if key != "archive.url"}
-    return events_of(start, config["archive.url"], config=CONFIG | reach)
-
-
-def wait_error(node: Node, text: str) -> None:
-    wait_for(f"the status names {text}", lambda: text in str(state_of(node).get("errors")), every=0.05)
+    return restored_events(start, config["archive.url"], config=SMALL_SEGMENTS | reach)
 
 
 def test_a_restore_by_pages_of_three_keys(start: Start, proxy: Proxy, config: dict[str, Any], tmp_path: Path) -> None:
     config["archive.key_file"] = tmp_path / "key"
-    config["archive.key_file"].write_text(KEY)
+    config["archive.key_file"].write_text(ARCHIVE_KEY)
     config["archive.scrub_bytes_per_s"] = 0
     with proxy.behaving(proxy.page):
         node = start(config)
-        stored = fill(node, 5, 100)
+        stored = fill_archive(node, 5, 100)
         node.stop()
-        stored += fill(node.start(), 1, 100)
+        stored += fill_archive(node.start(), 1, 100)
         node.kill()
         assert proxy.requests["GET"] == 0
         assert "All is well" in node.cli("verify", config["archive.url"]).stdout
@@ -87,14 +87,14 @@ def test_appends_go_on_whatever_the_storage_does(start: Start, proxy: Proxy, con
         (proxy.hang, None),
     ]
     node = start(config)
-    with load(node, 0.005, 1000) as stored:
+    with under_load(node, 0.005, 1000) as stored:
         for behaviour, named in troubles:
             wait_for("no error", lambda: (state := state_of(node))["errors"] == [] and state["lag_ms"] < 500, every=0.1)
             with proxy.behaving(behaviour):
                 count = len(stored)
                 wait_for("the alert's metric", lambda: gauge(node, "archive_lag_seconds") > 1, every=0.1)
                 if named:
-                    wait_error(node, named)
+                    wait_archive_error(node, named)
                 assert len(stored) > count
                 assert "nothing is wrong" in node.cli("cluster", "status", "-d", node.dir).stdout
         while not late.empty():
@@ -109,11 +109,11 @@ def test_appends_go_on_whatever_the_storage_does(start: Start, proxy: Proxy, con
 
 def test_a_storage_that_hangs_delays_no_stop(start: Start, proxy: Proxy, config: dict[str, Any]) -> None:
     node = start(config)
-    stored = fill(node, 1, 10)
+    stored = fill_archive(node, 1, 10)
     with proxy.behaving(proxy.hang):
         for _ in range(2):
             with node.client() as client:
-                stored += append(client, spread(10))
+                stored += append(client, order_events(10))
             node.stop()
             node.start()
     wait_archived(node)
@@ -125,12 +125,13 @@ def test_new_credentials_need_no_restart(start: Start, server: Server, config: d
     right = server.credentials.read_text()
     path.write_text(right)
     node = start(config)
-    stored = fill(node, 1, 10)
+    stored = fill_archive(node, 1, 10)
     pid = node.child("archived")
     path.write_text(right.replace(s3.SECRET_KEY, "expired"))
     with node.client() as client:
-        wait_for("a refusal", lambda: stored.extend(append(client, spread(4))) or state_of(node)["errors"], every=0.05)
-    wait_error(node, "SignatureDoesNotMatch")
+        wait_for("a refusal", lambda: stored.extend(append(client, order_events(4))) or state_of(node)["errors"],
+                 every=0.05)
+    wait_archive_error(node, "SignatureDoesNotMatch")
     (tmp_path / "new").write_bytes(b"\xef\xbb\xbf# renewed\r\n" + right.replace("\n", "\r\n").encode())
     (tmp_path / "new").rename(path)
     wait_archived(node)
@@ -142,7 +143,7 @@ def test_credentials_from_variables_reach_only_archived(start: Start, config: di
     del config["archive.credentials_file"]
     variables = ["env", f"AWS_ACCESS_KEY_ID={s3.ACCESS_KEY}", f"AWS_SECRET_ACCESS_KEY={s3.SECRET_KEY}"]
     node = start(config, prefix=variables)
-    fill(node, 1, 10)
+    fill_archive(node, 1, 10)
     having = {name for name, pid in node.children().items() if b"AWS_" in Path(f"/proc/{pid}/environ").read_bytes()}
     assert having == {"archived"}
     assert "needs credentials" in node.cli("verify", config["archive.url"], check=False).stderr
@@ -158,27 +159,27 @@ def test_certificates_are_verified(start: Start, server: Server, config: dict[st
         assert not proxy.requests
         node.stop()
         config["archive.ca_file"] = node.config["archive.ca_file"] = certificate.cert
-        stored = fill(node.start(), 1, 10)
+        stored = fill_archive(node.start(), 1, 10)
         assert restored(start, config) == stored
 
 
 def test_a_missing_bucket_is_named(start: Start, config: dict[str, Any], tmp_path: Path) -> None:
     node = start(config | {"archive.url": "s3://missing/shop"}, wait=False)
     wait_for("the log", lambda: "create the bucket first" in node.log_text())
-    assert "create the bucket first" in refused(node, tmp_path, "s3://missing/shop")[1]
-    assert "has no archive" in refused(node, tmp_path, config["archive.url"])[1]
+    assert "create the bucket first" in refused_restore(node, tmp_path, "s3://missing/shop")[1]
+    assert "has no archive" in refused_restore(node, tmp_path, config["archive.url"])[1]
 
 
 def test_a_damaged_object_is_named(start: Start, server: Server, config: dict[str, Any], tmp_path: Path) -> None:
     node = start(config)
-    fill(node, 2, 100)
+    fill_archive(node, 2, 100)
     node.stop()
     key = next(key for key in server.keys(bucket_of(config)) if name_of(key).size > 1000)
     target = f"/{bucket_of(config)}/{key}"
     server.ok("PUT", target, server.ok("GET", target)[:-1])
-    assert Path(key).name in refused(node, tmp_path, config["archive.url"])[1]
+    assert Path(key).name in refused_restore(node, tmp_path, config["archive.url"])[1]
     server.ok("DELETE", target)
-    assert "no object has the entries" in refused(node, tmp_path, config["archive.url"])[1]
+    assert "no object has the entries" in refused_restore(node, tmp_path, config["archive.url"])[1]
 
 
 def versions_of(server: Server, bucket: str) -> dict[str, bool]:
@@ -196,19 +197,6 @@ def is_gone(node: Node) -> bool:
     return "waits" not in node.cli("deletions", "-d", node.dir).stdout
 
 
-def erase_some(start: Start, server: Server, config: dict[str, Any], *, keeps_versions: bool) -> tuple[Node, Marks]:
-    marks = Marks(STREAMS, 500)
-    if keeps_versions:
-        enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
-        server.ok("PUT", f"/{bucket_of(config)}?versioning=", enabled)
-    node = start(config | ERASING | {"archive.undo_ms": 0})
-    with node.client() as client:
-        marks.store(client)
-        wait_archived(node)
-        marks.erase(client, range(0, 500, 41))
-    return node, marks
-
-
 @pytest.mark.parametrize("hides_versions", [False, True])
 def test_erasure(start: Start, server: Server, proxy: Proxy, config: dict[str, Any], hides_versions: bool) -> None:
     def hide(request: Request) -> Reply | None:
@@ -217,7 +205,7 @@ def test_erasure(start: Start, server: Server, proxy: Proxy, config: dict[str, A
     with proxy.behaving(hide):
         node, marks = erase_some(start, server, config, keeps_versions=hides_versions)
         if hides_versions:
-            wait_reason(node, "set archive.storage_keeps_ms")
+            wait_erasure_blocked(node, "set archive.storage_keeps_ms")
             node.stop()
             node.config["archive.storage_keeps_ms"] = 1000
             node.start()
@@ -243,7 +231,7 @@ def test_gone_waits_for_old_versions(
 
     with proxy.behaving(proxy.page):
         node, marks = erase_some(start, server, config | {"archive.storage_keeps_ms": keeps_ms}, keeps_versions=True)
-        wait_reason(node, "a lifecycle rule must expire them")
+        wait_erasure_blocked(node, "a lifecycle rule must expire them")
         spared = max(target for target, found in versions_now().items() if found - marks.kept())
         count = proxy.requests["LIST"]
         wait_for("further scans", lambda: is_gone_after_expiry() or proxy.requests["LIST"] > count + 12, every=0.2)

@@ -1,11 +1,11 @@
 """The signature of each kind of request to S3, as botocore computes it. This needs no real server."""
 
 import pytest
+from shared.archive_erasure import PEOPLE, QUICK_ERASURE
 from support import cloud, s3
 from support.archive import QUICK, wait_archived
 from support.marks import Marks
 from support.node import wait_for
-from test_archive_erasure import ERASING, STREAMS
 
 KMS = {"archive.sse": "aws:kms", "archive.sse_kms_key_id": "arn:aws:kms:eu-west-3:123456789012:alias/shop"}
 OF_UPLOADS = {
@@ -44,9 +44,9 @@ def test_the_signature_covers_all_headers_that_describe_a_request(start, tmp_pat
 @pytest.mark.slow
 @pytest.mark.parametrize("is_virtual_hosted", [False, True])
 def test_each_kind_of_request_through_a_proxy(start, tmp_path, is_virtual_hosted):
-    storage, marks = cloud.Storage(), Marks(STREAMS, 50)
+    storage, marks = cloud.Storage(), Marks(PEOPLE, 50)
     with s3.Proxy(storage) as server, cloud.ForwardProxy("me:hush@1", {server.port}) as proxy:
-        config = settings(tmp_path, storage, "") | ERASING | {
+        config = settings(tmp_path, storage, "") | QUICK_ERASURE | {
             "archive.endpoint": f"http://localhost:{server.port}",
             "archive.proxy": f"http://me:hush%401@127.0.0.1:{proxy.port}",
             "archive.virtual_hosted": is_virtual_hosted,

@@ -7,14 +7,13 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from shared.backups import SMALL_SEGMENTS, restored_events
 from support import cloud, s3
-from support.archive import reach_of, state_of
+from support.archive import archiving, reach_of, state_of
+from support.cluster import Cluster
 from support.node import wait_for
-from support.ordered import append
+from support.ordered import append, order_events
 from support.resp import Closed
-from test_archive import archiving, events_of
-from test_cluster import Cluster
-from test_order_backup import CONFIG, spread
 
 pytestmark = pytest.mark.slow
 URL = "s3://backups/shop"
@@ -50,7 +49,7 @@ def cluster(tmp_path, next_port):
 
 def store(node, count=100, payload=""):
     with node.client() as client:
-        return append(client, spread(count), payload)
+        return append(client, order_events(count), payload)
 
 
 def started(start, config):
@@ -80,7 +79,7 @@ def writing(nodes):
     def write(node):
         with contextlib.suppress(OSError, Closed, AssertionError), node.client() as client:
             while True:
-                stored.extend(append(client, spread(1)))
+                stored.extend(append(client, order_events(1)))
 
     threads = [threading.Thread(target=write, args=(node,), daemon=True) for node in nodes]
     for thread in threads:
@@ -95,7 +94,7 @@ def test_a_node_under_load_takes_no_append_after_its_last_cut(start, tmp_path):
     node = started(start, archiving(tmp_path) | AT_STOPS)
     with writing([node] * 3) as stored:
         assert not stop(node, "signal")
-    assert set(events_of(start, tmp_path)) >= set(stored)
+    assert set(restored_events(start, tmp_path)) >= set(stored)
 
 
 @pytest.mark.parametrize("refusal", [(503, "SlowDown"), (403, "AccessDenied")])
@@ -110,7 +109,7 @@ def test_a_stop_outlasts_errors_and_ends_a_backoff(start, server, reach, refusal
 
     with server.behaving(refuse):
         assert not stop(node)
-    assert events_of(start, URL, config=CONFIG | reach) == sorted(stored)
+    assert restored_events(start, URL, config=SMALL_SEGMENTS | reach) == sorted(stored)
 
 
 @pytest.mark.parametrize(("fault", "reason"), [("errors", "SlowDown"), ("hang", "supervisor.stop_timeout_ms")])
@@ -121,7 +120,7 @@ def test_a_storage_that_stays_down_is_named_and_the_next_start_uploads(start, se
         assert reason in stop(node)
     node.config |= AT_STOPS
     assert not stop(node.start())
-    assert events_of(start, URL, config=CONFIG | reach) == sorted(stored)
+    assert restored_events(start, URL, config=SMALL_SEGMENTS | reach) == sorted(stored)
 
 
 def test_a_backlog_that_takes_too_long_is_named(start, tmp_path):
@@ -143,7 +142,7 @@ def test_a_stop_starts_an_archived_that_has_crashed(start, tmp_path):
     node.kill_child("archived")
     wait_for("the crash is noticed", lambda: "again_in_ms" in node.log_text())
     assert not stop(node, "signal")
-    assert events_of(start, tmp_path) == sorted(stored)
+    assert restored_events(start, tmp_path) == sorted(stored)
 
 
 @pytest.mark.parametrize("by", ["command", "signal"])
@@ -152,20 +151,20 @@ def test_a_cluster_that_stops_in_turn_is_complete(start, cluster, tmp_path, by):
     for node in cluster.nodes:
         stored += store(node) if node is not cluster.nodes[-1] else []
         assert not stop(node, by)
-    assert events_of(start, tmp_path / "archive") == sorted(stored)
+    assert restored_events(start, tmp_path / "archive") == sorted(stored)
 
 
 def test_a_cluster_under_load_that_stops_at_once_is_complete(start, cluster, tmp_path):
     with writing(cluster.nodes) as stored, ThreadPoolExecutor() as pool:
         assert not any(list(pool.map(lambda node: stop(node, "signal"), cluster.nodes)))
-    assert set(events_of(start, tmp_path / "archive")) >= set(stored)
+    assert set(restored_events(start, tmp_path / "archive")) >= set(stored)
 
 
 def test_a_cluster_under_load_that_stops_in_turn_loses_nothing_silently(start, cluster, tmp_path):
     with writing(cluster.nodes) as stored:
         warnings = [stop(node) for node in cluster.nodes]
     assert not warnings[0]
-    assert warnings[-1] or set(events_of(start, tmp_path / "archive")) >= set(stored)
+    assert warnings[-1] or set(restored_events(start, tmp_path / "archive")) >= set(stored)
 
 
 def test_the_last_node_knows_what_killed_ones_have_left_out(start, cluster, tmp_path):
@@ -179,4 +178,4 @@ def test_the_last_node_knows_what_killed_ones_have_left_out(start, cluster, tmp_
         return sum(node["alive"] for node in json.loads(said)["nodes"]) == 1
 
     wait_for("the others are missed", is_alone, every=0.05)
-    assert "no quorum" in stop(last) or events_of(start, tmp_path / "archive") == sorted(stored)
+    assert "no quorum" in stop(last) or restored_events(start, tmp_path / "archive") == sorted(stored)

@@ -9,7 +9,7 @@ import subprocess
 import threading
 
 import pytest
-
+from shared.data_files import flip
 from support import history, workload
 from support.node import Node, wait_for
 from support.script import Script
@@ -171,14 +171,6 @@ def test_a_flipped_bit_is_named_and_nothing_is_made(stored, tmp_path):
         flip(name, at, bit)
     os.unlink(os.path.join(path, "SHA256SUMS"))
     assert node.cli("restore", path, "-d", str(tmp_path / "data"), check=False).returncode == 1
-
-
-def flip(path, at, bit):
-    with open(path, "r+b") as file:
-        file.seek(at)
-        byte = file.read(1)[0]
-        file.seek(at)
-        file.write(bytes([byte ^ bit]))
 
 
 def test_nothing_restored_meets_a_cluster(stored, tmp_path, next_port):

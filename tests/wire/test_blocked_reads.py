@@ -6,11 +6,13 @@ import threading
 import time
 
 import pytest
-
+from shared.metrics import blocked_clients
+from shared.replies import assert_refused as refused
+from shared.replies import fields
+from shared.replies import is_null as nothing
 from support import ids, resp
 from support.node import process_stat, wait_for
 from support.resp import Error
-from test_streams import blocked_clients, fields, nothing, refused
 
 
 def wakes_of(pid):

@@ -5,10 +5,9 @@ import threading
 
 import pytest
 import redis
-
+from shared.replies import fields
 from support import ids, resp
 from support.resp import as_dict
-from test_streams import fields
 
 
 def scanned(client, *options):

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from shared.replies import is_refused
+from shared.users import Users, digest
 from support import ids
-from support.node import Node, wait_for
+from support.cluster import Cluster
+from support.node import Node, Start, wait_for
 from support.resp import Client, Error, as_dict
-from test_cluster import Cluster
-from test_users import Users, digest, refused
 
-Start = Callable[..., Node]
 Words = tuple[object, ...]
 KINDS = "stream", "partition", "all", "category", "type", "tag"
 PARTITION = 7
@@ -238,9 +238,9 @@ def test_the_word_needs_no_permission_unless_it_is_a_stream(start: Start, tmp_pa
         for words in ("FROM", 0), ("FROM", "MAP", "order-1=0"):
             assert until_caught_up(client, subscribe(client, "ESUB", "order-1", *words, "CAUGHTUP")) == []
         until_caught_up(client, subscribe(client, "EPSUB", "*", "FROM", 0, "CAUGHTUP", "MATCH", "order-*"))
-        assert refused(client.cmd("ESUB", "order-1", "CAUGHTUP", "FROM", 0))
+        assert is_refused(client.cmd("ESUB", "order-1", "CAUGHTUP", "FROM", 0))
         for words in ("ESUB", "cart-1"), ("ESUB", "$all"), ("EPSUB", "*"):
-            assert refused(client.cmd(*words, "FROM", 0, "CAUGHTUP"))
+            assert is_refused(client.cmd(*words, "FROM", 0, "CAUGHTUP"))
 
 
 @pytest.mark.slow

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 from support import resp
+from support.command_line import WITH_SIERRADB
 from support.node import Node
 from support.shell import Shell
-from test_operator import WITH_SIERRADB
 
 # (what is typed, the name): a shell reads something else than itself from most of these.
 NAMES = [("t-\\$\\(", "t-$(touch made)"), ("t-\\`", "t-`touch made`"), ("t-\\$H", "t-$HOME"), ("t-17\\ ", "t-17 b"),

@@ -12,15 +12,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from shared.metrics import metrics_of
+from shared.replies import assert_refused, is_null
+from shared.transactions import encode_multi, transaction
 from support import ids
+from support.cluster import Cluster
 from support.groups import Group
 from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict
-from test_cluster import Cluster
-from test_monitoring import figures
-from test_streams import nothing, refused
-from test_transactions import encoded, transaction
-from test_users import users  # noqa: F401
 
 NUMBERS = itertools.count()
 DECIDING = 3
@@ -56,7 +55,7 @@ def fill(client: Client, key: str) -> None:
 
 def counted(node: Node) -> list[float]:
     """Conditions that held, failed, and needed a read."""
-    now = figures(node)
+    now = metrics_of(node)
     return [*(now[f'conditions_total{{outcome="{it}"}}'] for it in ("held", "failed")), now["condition_reads_total"]]
 
 
@@ -86,8 +85,8 @@ def test_only_a_match_above_after_aborts(either: Client, keys: tuple[str, str]) 
     either.ok(*add(key, "course:2"))
     assert transaction(either, *decide) == [b"OK", b"0-1"]
     either.ok(*add(key, "course:1"))
-    assert nothing(transaction(either, *decide))
-    assert nothing(transaction(either, unless(key, "AFTER", position(either, key) - 1), decide[1]))
+    assert is_null(transaction(either, *decide))
+    assert is_null(transaction(either, unless(key, "AFTER", position(either, key) - 1), decide[1]))
     assert transaction(either, decide[1], unless(key, "AFTER", position(either, key))) == [b"1-1", b"OK"]
 
 
@@ -95,7 +94,7 @@ def test_a_name_is_unique_and_its_own_events_do_not_count(either: Client) -> Non
     key = new_key()
     claim = add(key, "name:ann"), unless(key, "TAGS", "name:ann"), add(key, "name:ann")
     assert transaction(either, *claim) == [b"0-1", b"OK", b"1-1"]
-    assert nothing(transaction(either, *claim))
+    assert is_null(transaction(either, *claim))
     assert either.ok("XLEN", key) == 2
 
 
@@ -119,7 +118,7 @@ def test_what_matches(client: Client, query: Command, *, matches: bool) -> None:
     client.pipeline([add(f"order{key}", "a,b", name="Joined"), add(key, name="Plain")])
     client.ok(*add(new_key(), "c", name="Foreign"))  # in the same partition
     for spelled in key, str(ids.default_key(key[1:-1])):
-        assert nothing(transaction(client, unless(spelled, *query), add(key))) == matches
+        assert is_null(transaction(client, unless(spelled, *query), add(key))) == matches
 
 
 def test_each_of_several_conditions_counts(either: Client) -> None:
@@ -128,7 +127,7 @@ def test_each_of_several_conditions_counts(either: Client) -> None:
     assert transaction(either, *conditions, add(made[1])) == [b"OK"] * 8 + [b"0-1"]
     for key, tag in itertools.product(made, "ab"):
         entry = either.ok(*add(f"match{key}", tag))
-        assert nothing(transaction(either, *conditions, add(made[1])))
+        assert is_null(transaction(either, *conditions, add(made[1])))
         either.ok("XDEL", f"match{key}", entry)
     assert either.ok("XLEN", made[1]) == 1
 
@@ -139,8 +138,8 @@ def test_with_watch_and_an_expected_version(node: Node, either: Client, keys: tu
     either.ok("WATCH", target)
     with node.client() as other:
         other.ok(*add(target))
-    assert nothing(transaction(either, condition, add(target)))
-    refused(transaction(either, condition, add(target, at="7-1")), "WRONGVER ")
+    assert is_null(transaction(either, condition, add(target)))
+    assert_refused(transaction(either, condition, add(target, at="7-1")), "WRONGVER ")
     either.ok("WATCH", target)
     assert transaction(either, ("XLEN", target), condition, add(target, at="1-1")) == [1, b"OK", b"1-1"]
 
@@ -152,9 +151,9 @@ def test_with_an_acknowledgement(either: Client, keys: tuple[str, str]) -> None:
     group = Group(either, source).create()
     [(entry, _)] = group.read("worker")
     work = add(f"result{target}"), ("XACK", source, group.name, entry)
-    assert nothing(transaction(either, unless(key, "TAGS", "a"), *work))
+    assert is_null(transaction(either, unless(key, "TAGS", "a"), *work))
     assert transaction(either, unless(key, "TAGS", "b"), *work) == [b"OK", b"0-1", 1]
-    assert nothing(transaction(either, unless(key, "TAGS", "b"), *work))
+    assert is_null(transaction(either, unless(key, "TAGS", "b"), *work))
 
 
 def test_a_repeated_token_gets_its_first_answer(either: Client, keys: tuple[str, str]) -> None:
@@ -163,7 +162,7 @@ def test_a_repeated_token_gets_its_first_answer(either: Client, keys: tuple[str,
     assert transaction(either, *claim) == [b"OK", b"0-1"]
     either.ok(*add(key, "a"))
     assert transaction(either, *claim) == [b"OK", b"0-1"]
-    assert nothing(transaction(either, claim[0], add(f"result{target}", "a", "IDMP", "p", "second")))
+    assert is_null(transaction(either, claim[0], add(f"result{target}", "a", "IDMP", "p", "second")))
 
 
 @pytest.mark.parametrize("deletion", [("XDEL", "0-1"), ("DEL",), ("XTRIM", "MAXLEN", 0)], ids=lambda it: it[0])
@@ -191,7 +190,7 @@ def test_a_condition_alone_raises_the_format(start: Callable[..., Node]) -> None
     with node.client() as client:
         client.ok(*add("{k}"))
         assert node.data_format() < TAGS_FORMAT
-        assert nothing(transaction(client, unless("{k}"), add("{k}")))
+        assert is_null(transaction(client, unless("{k}"), add("{k}")))
         assert node.data_format() == TAGS_FORMAT
 
 
@@ -207,8 +206,8 @@ def test_in_a_pipeline_it_says_that_it_guards_nothing(either: Client) -> None:
 
 def test_it_needs_multi_and_an_append(either: Client) -> None:
     key = new_key()
-    refused(either.cmd(*unless(key)), "ERR EUNLESS without MULTI")
-    refused(transaction(either, unless(key), ("XLEN", key)), "ERR EUNLESS without an append")
+    assert_refused(either.cmd(*unless(key)), "ERR EUNLESS without MULTI")
+    assert_refused(transaction(either, unless(key), ("XLEN", key)), "ERR EUNLESS without an append")
     assert transaction(either, add(key)) == [b"0-1"]
 
 
@@ -236,9 +235,10 @@ def test_the_two_keys_that_a_uuid_can_spell_are_not_confused(either: Client) -> 
     for right, wrong, stream in cases:
         claim = add(stream, stream)
         assert transaction(either, unless(right, "TAGS", stream), claim) == [b"OK", b"0-1"]
-        assert nothing(transaction(either, unless(right, "TAGS", stream), claim))
+        assert is_null(transaction(either, unless(right, "TAGS", stream), claim))
         reply = transaction(either, unless(wrong, "TAGS", stream), claim)
-        refused(reply, f"INVALIDARG EUNLESS {wrong} is not the partition key of the appended events: write {right}")
+        assert_refused(reply,
+                       f"INVALIDARG EUNLESS {wrong} is not the partition key of the appended events: write {right}")
     both = add(bare), add(keyed)
     assert transaction(either, unless(bare, "TAGS", "a"), unless(braced, "TAGS", "a"), *both)[2:] == [b"1-1"] * 2
 
@@ -248,7 +248,7 @@ def test_an_after_from_elsewhere_is_an_error(either: Client, keys: tuple[str, st
     either.ok(*add(key, "a"))
     future = position(either, key) + 3600 * 10**9
     reply = transaction(either, unless(key, "TAGS", "a"), unless(key, "AFTER", future), add(f"result{target}"))
-    refused(reply, f"INVALIDARG AFTER {future} is above all positions")
+    assert_refused(reply, f"INVALIDARG AFTER {future} is above all positions")
     assert transaction(either, unless(key, "AFTER", 2**57, "TAGS", "b"), add(f"result{target}")) == [b"OK", b"0-1"]
 
 
@@ -263,11 +263,11 @@ def test_the_limits_count_all_conditions_together(either: Client, what: str) -> 
     }[what]
     assert transaction(either, *half, *half, add(key))[-1] == b"0-1"
     reply = transaction(either, *half, *half, unless(key, "EVENT", 1, "N", "TAGS", "a"), add(key))
-    refused(reply, f"INVALIDARG too many {what}")
+    assert_refused(reply, f"INVALIDARG too many {what}")
 
 
 @pytest.mark.slow
-def test_it_needs_the_right_to_read_what_may_match(users: Callable[..., Any]) -> None:  # noqa: F811
+def test_it_needs_the_right_to_read_what_may_match(users: Callable[..., Any]) -> None:
     with users("user shop on >secret ~*{acme} +@all -@admin\n").client("shop", "secret") as shop:
         replies = shop.pipeline([("MULTI",), unless("{acme}", "TAGS", "a"), add("x{acme}"), ("EXEC",)])
         assert [replies[1].code, replies[3].code] == ["NOPERM", "EXECABORT"]
@@ -282,12 +282,12 @@ def test_a_far_condition_is_read_and_keeps_its_place(node: Node, either: Client,
     result = f"result{target}"
     fill(either, key)
     before = counted(node)
-    either.send_raw(encoded(unless(key, *FAR), add(result)))
+    either.send_raw(encode_multi(unless(key, *FAR), add(result)))
     assert either.pipeline([add(result)] * 5)[3:] == [[b"OK", b"0-1"], b"1-1"]
     assert [either.reply() for _ in range(4)] == [b"2-1", b"3-1", b"4-1", b"5-1"]
     either.ok(*add(f"rare{key}"))
     fill(either, key)
-    assert nothing(transaction(either, unless(key, "TAGS", "a"), unless(key, *FAR), add(result)))
+    assert is_null(transaction(either, unless(key, "TAGS", "a"), unless(key, *FAR), add(result)))
     assert [now - then for now, then in zip(counted(node), before, strict=True)] == [1, 1, 3]
     either.ok("DEL", f"rare{key}")
     assert transaction(either, unless(key, *FAR), add(result)) == [b"OK", b"6-1"]
@@ -341,7 +341,7 @@ def test_what_cannot_be_read_is_an_error(start: Callable[..., Node]) -> None:
     shutil.rmtree(Path(node.segments()[0][1]).parent)
     with node.start().client() as client:
         for query in ("TAGS", "b"), FAR:
-            refused(transaction(client, unless(key, *query), add(key)), "READERR ")
+            assert_refused(transaction(client, unless(key, *query), add(key)), "READERR ")
         assert transaction(client, unless(key, "AFTER", after, "TAGS", "a"), add(key))[0] == b"OK"
 
 
@@ -359,7 +359,7 @@ def test_a_prepare_holds_its_key(node: Node, client: Client, *, writes: bool) ->
     with node.client() as holder, node.client() as waiter:
         try:
             for sender, commands in (holder, first), (waiter, [unless(key, "TAGS", "a"), add(key, "a")]):
-                sender.send_raw(encoded(*commands))
+                sender.send_raw(encode_multi(*commands))
                 assert [sender.reply() for _ in commands] + [sender.reply()] == [b"OK"] + [b"QUEUED"] * len(commands)
                 client.pipeline([add(free)])
                 client.pipeline([add(free)])  # behind the request in the bucket's log

@@ -6,9 +6,9 @@ import signal
 
 import pytest
 from support import ids, resp
+from support.cluster import BUCKETS, Cluster
 from support.node import freeze, wait_for
 from support.resp import Error
-from test_cluster import BUCKETS, Cluster
 
 SETTINGS = "deletion: {streams: '*'}\nreplication: {stale_after_ms: 2000}\n"
 ROUNDS = 4

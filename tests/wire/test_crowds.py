@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 from support.addresses import beside_loopback
 from support.certificate import Certificate
+from support.cluster import Cluster
 from support.crowds import flood, netd_returns, recorded_hello, storm, terms
 from support.node import Node, sanitized
-from test_cluster import Cluster, make_cluster  # noqa: F401
 
 
 @pytest.mark.slow
-def test_a_crowd_causes_no_election(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:  # noqa: F811
+def test_a_crowd_causes_no_election(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
     """As after a restart, and all from one machine: nobody is taken for a stranger that only lingers."""
     cluster, certificate = make_cluster(), Certificate(tmp_path)
     for node in cluster.nodes:
@@ -37,7 +37,7 @@ def test_ten_thousand_logins(start: Callable[..., Node], tmp_path: Path) -> None
 
 
 @pytest.mark.slow
-def test_recorded_hellos_keep_no_node_out(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:  # noqa: F811
+def test_recorded_hellos_keep_no_node_out(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
     cluster = make_cluster()
     port = cluster.cluster_ports[0]
     hello = recorded_hello(port, cluster.nodes[1])

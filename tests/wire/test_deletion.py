@@ -1,6 +1,5 @@
 """XDEL, DEL, XTRIM, XADD's MAXLEN and rules: who may delete, and what everybody reads afterwards."""
 
-import itertools
 import json
 import select
 import subprocess
@@ -11,11 +10,14 @@ from typing import Any
 
 import pytest
 import redis
+from shared.replies import error_of, is_null
+from shared.streams import STREAM_NUMBERS, entry_versions, filled_stream, versions
+from support.cluster import Cluster
+from support.command_line import json_lines, output_of
 from support.groups import Group
 from support.node import Node, wait_for
-from support.resp import Client, Error, NullArray, as_dict, event, scan
+from support.resp import Client, as_dict, event, scan
 from support.timing import DEADLINE_S
-from test_cluster import Cluster
 
 USERS = """user default on nopass ~* +@all
 user writer on nopass ~* +@all -xtrim
@@ -23,7 +25,6 @@ user reader on nopass %R~* +@all
 user officer on nopass %R~$deletions-1 %R~$deletions +@all
 """
 ERASED = b"$erased"
-_numbers = itertools.count()
 
 
 @pytest.fixture(scope="module")
@@ -45,35 +46,8 @@ def db(store: Node, request: pytest.FixtureRequest) -> Iterator[Client]:
         yield connection
 
 
-def filled(client: Client, count: int = 6, prefix: str = "open") -> str:
-    """A new stream with so many events. It has been read, so it is in memory."""
-    stream = f"{prefix}-{next(_numbers)}"
-    client.pipeline(("XADD", stream, "*", "event_name", "Made", "payload", f"secret-{i}", "metadata", "private")
-                    for i in range(count))
-    assert versions(client, stream) == list(range(count)) and client.ok("XLEN", stream) == count
-    return stream
-
-
-def numbers(entries: list[Any]) -> list[int]:
-    return [int(id.partition(b"-")[0]) for id, _ in entries]
-
-
-def versions(client: Client, stream: str) -> list[int]:
-    return numbers(client.ok("XRANGE", stream, "-", "+"))
-
-
 def names(client: Client, stream: str) -> list[bytes]:
     return [as_dict(fields)["event_name"] for _, fields in client.ok("XRANGE", stream, "-", "+")]
-
-
-def error(client: Client, *command: object) -> str:
-    reply = client.cmd(*command)
-    assert isinstance(reply, Error), reply
-    return reply.text
-
-
-def is_null(reply: object) -> bool:
-    return reply is None or isinstance(reply, NullArray)
 
 
 def first_event(client: Client, stream: str) -> dict[str, Any]:
@@ -86,14 +60,6 @@ def as_user(node: Node, user: str) -> Client:
     return client
 
 
-def cli(node: Node, *args: str) -> str:
-    return node.cli("-d", node.dir, *args).stdout
-
-
-def json_lines(node: Node, *args: str) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in cli(node, *args, "--json").splitlines()]
-
-
 def wait_blocked(client: Client, count: int) -> None:
     wait_for("reads wait", lambda: b"blocked_clients:%d\r" % count in client.ok("INFO", "clients"))
 
@@ -101,7 +67,7 @@ def wait_blocked(client: Client, count: int) -> None:
 # --- the commands ---
 
 def test_xdel_leaves_the_head(db: Client) -> None:
-    stream = filled(db)
+    stream = filled_stream(db)
     before = scan(db.ok("ESCAN", stream, 3, 3))[1][0]
     assert db.ok("XDEL", stream, "5-1", "3-1", "3-1", "9-1", "2-0", "2") == 2
     assert db.ok("XDEL", stream, "3-1") == db.ok("XDEL", stream, "1-2") == db.ok("XDEL", "open-none", "0-1") == 0
@@ -123,7 +89,7 @@ def test_xdel_leaves_the_head(db: Client) -> None:
 
 @pytest.mark.parametrize("command", ["DEL", "UNLINK"])
 def test_a_deleted_stream_is_no_stream(db: Client, command: str) -> None:
-    stream, other = filled(db), filled(db, 1)
+    stream, other = filled_stream(db), filled_stream(db, 1)
     first, size = first_event(db, stream), db.ok("DBSIZE")
     assert db.ok(command, stream, "open-none", other, stream) == 2
     assert db.ok(command, stream) == 0
@@ -131,7 +97,7 @@ def test_a_deleted_stream_is_no_stream(db: Client, command: str) -> None:
                         ("XRANGE", stream, "-", "+"), ("XREVRANGE", stream, "+", "-"), ("DBSIZE",)]
                        ) == [0, b"none", -2, None, 0, [], [], size]
     assert scan(db.ok("ESCAN", stream, "-", "+")) == (False, [])
-    assert error(db, "XINFO", "STREAM", stream) == "ERR no such key"
+    assert error_of(db, "XINFO", "STREAM", stream) == "ERR no such key"
     assert db.ok("SCAN", 0, "MATCH", stream) == [b"0", []]
     listed = db.ok("SCAN", 0, "COUNT", 10000)[1]
     assert stream.encode() not in listed and not any(b"$deletions" in name for name in listed)
@@ -139,22 +105,22 @@ def test_a_deleted_stream_is_no_stream(db: Client, command: str) -> None:
 
 
 def test_versions_go_on(db: Client) -> None:
-    stream = filled(db)
+    stream = filled_stream(db)
     db.ok("DEL", stream)
-    assert error(db, "XADD", stream, "0-1", "a", "b") == (
+    assert error_of(db, "XADD", stream, "0-1", "a", "b") == (
         "WRONGVER The ID specified in XADD is equal or smaller than the target stream top item: the next one is 6-1")
     assert db.ok("XADD", stream, "NOMKSTREAM", "*", "a", "b") is None
     for wrong in "exists", 4, 6:
-        assert error(db, "EAPPEND", stream, "Again", "EXPECTED_VERSION", wrong).startswith("WRONGVER")
+        assert error_of(db, "EAPPEND", stream, "Again", "EXPECTED_VERSION", wrong).startswith("WRONGVER")
     for version, expected in (6, "empty"), (7, 6), (8, "any"):
         assert as_dict(db.ok("EAPPEND", stream, "Again", "EXPECTED_VERSION", expected))["stream_version"] == version
         assert versions(db, stream) == [version] and db.ok("DEL", stream) == 1
     assert db.ok("XADD", stream, "9-1", "a", "b") == b"9-1"
-    assert error(db, "EAPPEND", stream, "Again", "EXPECTED_VERSION", "empty").startswith("WRONGVER")
+    assert error_of(db, "EAPPEND", stream, "Again", "EXPECTED_VERSION", "empty").startswith("WRONGVER")
 
 
 def test_xtrim_is_exact(db: Client) -> None:
-    stream = filled(db, 12)
+    stream = filled_stream(db, 12)
     for words, went, first in [("MAXLEN 20", 0, 0), ("MINID 2", 2, 2), ("MINID = 3-1", 1, 3), ("minid 3-2", 1, 4),
                                ("MINID 1", 0, 4), ("MAXLEN = 7", 1, 5), ("MAXLEN ~ 5 LIMIT 1", 2, 7),
                                ("LIMIT 0 MINID ~ 9-0", 2, 9), ("MINID 500", 3, 12), ("MAXLEN 0", 0, 12)]:
@@ -165,7 +131,7 @@ def test_xtrim_is_exact(db: Client) -> None:
 
 
 def test_xadd_trims(db: Client) -> None:
-    stream = filled(db)
+    stream = filled_stream(db)
     for version, (words, first) in enumerate([("MAXLEN 100", 0), ("MAXLEN 6", 2), ("MAXLEN ~ 5 LIMIT 1", 4),
                                               ("NOMKSTREAM MINID = 7", 7), ("MINID ~ 1700000000000-0", 7),
                                               ("MAXLEN 1", 11), ("MAXLEN 0", 13)], 6):
@@ -176,35 +142,35 @@ def test_xadd_trims(db: Client) -> None:
                            ("XADD", stream, "MAXLEN", 5, "*", "a", "b"), ("XADD", tagged, "MAXLEN", 2, "*", "a", "b"),
                            ("XLEN", tagged), ("EXEC",)])
     assert replies[-1] == [b"0-1", b"1-1", b"2-1", b"13-1", b"3-1", 2] and versions(db, stream) == [13]
-    assert error(db, "XADD", tagged, "MAXLEN", 0, "9-1", "a", "b").startswith("WRONGVER")
+    assert error_of(db, "XADD", tagged, "MAXLEN", 0, "9-1", "a", "b").startswith("WRONGVER")
     assert versions(db, tagged) == [2, 3]
 
 
 def test_a_rule_keeps_the_newest_events(db: Client) -> None:
-    stream = f"last-{next(_numbers)}"
+    stream = f"last-{next(STREAM_NUMBERS)}"
     # Rules begin when the data directory has the format for them: a moment after the start.
     wait_for("the rule counts", lambda: db.ok("EAPPEND", stream, "Made") and versions(db, stream)[0] > 0)
     last = int(db.ok("XADD", stream, "*", "a", "b").partition(b"-")[0])
     assert versions(db, stream) == [last - 2, last - 1, last]
-    assert error(db, "XTRIM", stream, "MAXLEN", 1).startswith("NOPERM")
+    assert error_of(db, "XTRIM", stream, "MAXLEN", 1).startswith("NOPERM")
 
 
 def test_commands_keep_their_order(db: Client) -> None:
-    streams = [f"open-{next(_numbers)}" for _ in range(100)]
+    streams = [f"open-{next(STREAM_NUMBERS)}" for _ in range(100)]
     add = [("XADD", stream, "*", "a", "b") for stream in streams]
     replies = db.pipeline([*add, ("DEL", *streams), *reversed(add), ("EXISTS", *streams), ("XLEN", streams[-1])])
     assert replies == [b"0-1"] * 100 + [100] + [b"1-1"] * 100 + [100, 1]
 
 
 def test_a_deletion_goes_on_without_its_client(store: Node, db: Client) -> None:
-    streams = [filled(db, 1) for _ in range(3)]
+    streams = [filled_stream(db, 1) for _ in range(3)]
     with store.client() as leaving:
         leaving.send("DEL", *streams)
     wait_for("the streams are deleted", lambda: db.ok("EXISTS", *streams) == 0)
 
 
 def test_wrong_arguments(db: Client) -> None:
-    stream = filled(db)
+    stream = filled_stream(db)
     for command, text in [
         ("XDEL S", "ERR wrong number of arguments for 'xdel' command"),
         ("XDEL S 0-1 x", "ERR Invalid stream ID specified as stream command argument"),
@@ -219,7 +185,7 @@ def test_wrong_arguments(db: Client) -> None:
         ("XRANGE $deletions-4 - +", "ERR no such virtual stream"), ("EXPIRE S 1", "ERR unknown command"),
     ]:
         words = [stream if word == "S" else word for word in command.split()]
-        assert error(db, *words).startswith(text), command[:40]
+        assert error_of(db, *words).startswith(text), command[:40]
     for words in ("XDEL", stream, "0-1"), ("DEL", stream), ("UNLINK", stream), ("XTRIM", stream, "MAXLEN", 0):
         _, refusal, outcome = db.pipeline([("MULTI",), words, ("EXEC",)])
         assert refusal.text.startswith("ERR Command not allowed inside a transaction: send ")
@@ -228,7 +194,7 @@ def test_wrong_arguments(db: Client) -> None:
 
 
 def test_a_late_retry_brings_nothing_back(db: Client) -> None:
-    stream = f"open-{next(_numbers)}"
+    stream = f"open-{next(STREAM_NUMBERS)}"
     add = "XADD", stream, "IDMP", "shop", "payment 1", "*", "event_name", "Paid", "payload", "secret"
     assert db.pipeline([add, ("XDEL", stream, "0-1"), add]) == [b"0-1", 1, b"0-1"] and names(db, stream) == [ERASED]
     assert db.pipeline([("DEL", stream), add, ("EXISTS", stream)]) == [1, b"0-1", 0]
@@ -236,7 +202,7 @@ def test_a_late_retry_brings_nothing_back(db: Client) -> None:
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_redis_py(store: Node, protocol: int) -> None:
-    stream = f"open-{next(_numbers)}"
+    stream = f"open-{next(STREAM_NUMBERS)}"
     with redis.Redis(port=store.port, protocol=protocol, decode_responses=True) as r:
         ids = [r.xadd(stream, {"a": "b"}, maxlen=8) for _ in range(10)]
         assert r.xlen(stream) == 8 and r.xdel(stream, ids[0], ids[9]) == 1
@@ -249,48 +215,48 @@ def test_redis_py(store: Node, protocol: int) -> None:
 # --- who may ---
 
 def test_other_streams_are_protected(store: Node, db: Client) -> None:
-    stream, other = filled(db, prefix="invoice"), filled(db)
+    stream, other = filled_stream(db, prefix="invoice"), filled_stream(db)
     for words in [("XDEL", stream, "0-1"), ("DEL", other, stream), ("UNLINK", stream), ("XTRIM", stream, "MAXLEN", 5),
                   ("XTRIM", stream, "MAXLEN", "~", 5), ("XADD", stream, "MAXLEN", 1, "*", "a", "b"),
                   ("XADD", stream, "MINID", "=", 1, "*", "a", "b")]:
-        assert error(db, *words) == f"NOPERM {stream} matches none of deletion.streams"
+        assert error_of(db, *words) == f"NOPERM {stream} matches none of deletion.streams"
     replies = db.pipeline([("MULTI",), ("XADD", stream, "MAXLEN", 1, "*", "a", "b"), ("EXEC",)])
     assert [reply.code for reply in replies[1:]] == ["NOPERM", "EXECABORT"]
     assert db.ok("XADD", stream, "MAXLEN", "~", 1, "*", "a", "b") == b"6-1"
     assert versions(db, stream) == list(range(7)) and db.ok("XLEN", other) == 6
-    assert cli(store, "run", "XTRIM", stream, "MAXLEN", "2") == "5\n" and versions(db, stream) == [5, 6]
+    assert output_of(store, "run", "XTRIM", stream, "MAXLEN", "2") == "5\n" and versions(db, stream) == [5, 6]
 
 
 def test_users_need_rights(store: Node) -> None:
     with as_user(store, "writer") as writer, as_user(store, "reader") as reader:
-        stream = filled(writer)
+        stream = filled_stream(writer)
         for words in ("XDEL", stream, "0-1"), ("DEL", stream), ("UNLINK", stream), ("XTRIM", stream, "MAXLEN", 0):
-            assert error(reader, *words).startswith("NOPERM this user has no permissions to access")
+            assert error_of(reader, *words).startswith("NOPERM this user has no permissions to access")
         for words in ("XTRIM", stream, "MAXLEN", 0), ("XADD", stream, "MAXLEN", 1, "*", "a", "b"):
-            assert error(writer, *words).startswith("NOPERM this user has no permissions to run the 'xtrim' command")
+            assert error_of(writer, *words).startswith("NOPERM this user has no permissions to run the 'xtrim' command")
         assert writer.ok("XADD", stream, "MAXLEN", "~", 1, "*", "a", "b") == b"6-1"
         assert writer.ok("XLEN", stream) == 7 and writer.ok("XDEL", stream, "0-1") == 1
     with as_user(store, "officer") as officer:
         officer.ok("XRANGE", "$deletions-01", "-", "+")
         officer.ok("EPSCAN", 2, "-", "+", "MATCH", "$deletions")
         for key in "$deletions-2", "$partition-1", stream:
-            assert error(officer, "XRANGE", key, "-", "+").startswith("NOPERM")
+            assert error_of(officer, "XRANGE", key, "-", "+").startswith("NOPERM")
 
 
 # --- readers ---
 
 def test_reads_begin_at_the_first_event_that_is_left(db: Client) -> None:
-    stream = filled(db)
+    stream = filled_stream(db)
     db.ok("XTRIM", stream, "MINID", 4)
-    assert numbers(db.ok("XRANGE", stream, 1, "+", "COUNT", 1)) == [4] and db.ok("XRANGE", stream, 0, 3) == []
-    assert numbers(db.ok("XREVRANGE", stream, "+", "-")) == [5, 4] and db.ok("XREVRANGE", stream, 3, "-") == []
-    assert numbers(db.ok("XREAD", "STREAMS", stream, "0-1")[0][1]) == [4, 5]
+    assert entry_versions(db.ok("XRANGE", stream, 1, "+", "COUNT", 1)) == [4] and db.ok("XRANGE", stream, 0, 3) == []
+    assert entry_versions(db.ok("XREVRANGE", stream, "+", "-")) == [5, 4] and db.ok("XREVRANGE", stream, 3, "-") == []
+    assert entry_versions(db.ok("XREAD", "STREAMS", stream, "0-1")[0][1]) == [4, 5]
     for words, more, wanted in [("1 +", False, [4, 5]), ("0 + COUNT 1", True, [4]), ("+ - COUNT 2", False, [5, 4]),
                                 ("0 3 BLOCK 0", False, [])]:
         has_more, events = scan(db.ok("ESCAN", stream, *words.split()))
         assert (has_more, [found["stream_version"] for found in events]) == (more, wanted), words
     info = as_dict(db.ok("XINFO", "STREAM", stream))
-    assert numbers([info["first-entry"], info["last-entry"]]) == [4, 5]
+    assert entry_versions([info["first-entry"], info["last-entry"]]) == [4, 5]
     assert [info[name] for name in ("length", "entries-added", "max-deleted-entry-id", "recorded-first-entry-id",
                                     "last-generated-id")] == [2, 6, b"3-1", b"4-1", b"5-1"]
     db.ok("ESUB", stream, "FROM", 1)
@@ -299,7 +265,7 @@ def test_reads_begin_at_the_first_event_that_is_left(db: Client) -> None:
 
 
 def test_who_waits_at_a_deleted_stream_gets_its_next_event(store: Node, db: Client) -> None:
-    stream = filled(db)
+    stream = filled_stream(db)
     db.ok("DEL", stream)
     reads = [store.client() for _ in range(3)]
     for client, start in zip(reads, ["0", "$", "+"]):
@@ -312,13 +278,13 @@ def test_who_waits_at_a_deleted_stream_gets_its_next_event(store: Node, db: Clie
         assert [found["stream_version"] for _, _, found in subscriber.messages(2)] == [6, 6]
     for client in reads:
         with client:
-            assert numbers(client.reply()[0][1]) == [6]
+            assert entry_versions(client.reply()[0][1]) == [6]
 
 
 @pytest.mark.parametrize(("deletion", "wanted"), [("XTRIM S MINID 4", [4, 5, 6]), ("DEL S", [6])])
 def test_a_subscriber_is_overtaken(store: Node, deletion: str, wanted: list[int]) -> None:
     with store.client() as db, store.client() as subscriber:
-        stream = filled(db)
+        stream = filled_stream(db)
         subscription = subscriber.ok("ESUB", stream, "FROM", 0, "WINDOW", 1)
         assert subscriber.messages(1)[0][2]["stream_version"] == 0
         db.ok(*deletion.replace("S", stream).split())
@@ -329,7 +295,7 @@ def test_a_subscriber_is_overtaken(store: Node, deletion: str, wanted: list[int]
 
 def test_a_stream_of_one_event_is_never_empty(store: Node) -> None:
     with store.client() as writer, store.client() as reader, store.client() as subscriber:
-        stream, count, seen = filled(writer, 1), 200, [0]
+        stream, count, seen = filled_stream(writer, 1), 200, [0]
         subscriber.ok("ESUB", stream, "FROM", 1, "WINDOW", 2)
         writing = threading.Thread(target=lambda: [writer.ok("XADD", stream, "MAXLEN", 1, "*", "a", "b")
                                                    for _ in range(count)])
@@ -337,7 +303,7 @@ def test_a_stream_of_one_event_is_never_empty(store: Node) -> None:
         while seen[-1] < count:
             length, entries = reader.pipeline([("XLEN", stream), ("XRANGE", stream, "-", "+")])
             assert length == len(entries) == 1
-            seen += numbers(reader.ok("XREAD", "BLOCK", 0, "STREAMS", stream, f"{seen[-1]}-1")[0][1])
+            seen += entry_versions(reader.ok("XREAD", "BLOCK", 0, "STREAMS", stream, f"{seen[-1]}-1")[0][1])
         writing.join()
         pushed = [0]
         while pushed[-1] < count:
@@ -348,7 +314,7 @@ def test_a_stream_of_one_event_is_never_empty(store: Node) -> None:
 @pytest.mark.slow
 def test_long_replies_keep_their_length(store: Node) -> None:
     """They are longer than what netd and the sockets hold, so most of their events are read after the trim."""
-    stream, count, first = f"open-{next(_numbers)}", 6000, 5900
+    stream, count, first = f"open-{next(STREAM_NUMBERS)}", 6000, 5900
     reads = [("XRANGE", stream, "-", "+"), ("XREVRANGE", stream, "+", 1), ("XREAD", "STREAMS", stream, 0)]
     clients = [store.client(rcvbuf=4096) for _ in reads]
     with store.client() as db:
@@ -363,7 +329,7 @@ def test_long_replies_keep_their_length(store: Node) -> None:
         with client:
             reply = client.reply()
             entries = reply[0][1] if read[0] == "XREAD" else reply[::-1] if read[0] == "XREVRANGE" else reply
-            assert numbers(entries) == list(range(10, count)) and client.ok("PING") == b"PONG"
+            assert entry_versions(entries) == list(range(10, count)) and client.ok("PING") == b"PONG"
             found = [fields[1] for _, fields in entries]
             assert found.count(ERASED) > 2000 and found[first - 10:] == [b"Made"] * (count - first)
 
@@ -379,17 +345,17 @@ def test_watch(store: Node, db: Client, appends: bool) -> None:
         return is_null(db.pipeline([("MULTI",), inside, ("EXEC",)])[-1])
 
     with store.client() as other:
-        stream = filled(db)
+        stream = filled_stream(db)
         assert not is_changed_by(stream, "XDEL S 5-1", "XTRIM S MAXLEN 2")
         assert is_changed_by(stream, "XADD S MAXLEN 2 * a b")
         assert is_changed_by(stream, "XTRIM S MAXLEN 0")
         assert not is_changed_by(stream, "DEL S")
         assert is_changed_by(stream, "XADD S * a b", "DEL S")
-        assert is_changed_by(filled(db), "DEL S")
+        assert is_changed_by(filled_stream(db), "DEL S")
 
 
 def test_deletions_are_events(db: Client) -> None:
-    stream = filled(db)
+    stream = filled_stream(db)
     partition = first_event(db, stream)["partition_id"]
     key, before = f"$deletions-{partition}", db.ok("XLEN", f"$deletions-{partition}")
     db.ok("EPSUB", "*", "MATCH", "$deletions")
@@ -418,7 +384,7 @@ def test_deletions_are_events(db: Client) -> None:
 # --- groups ---
 
 def test_deleted_events_count_as_acknowledged(db: Client) -> None:
-    stream = filled(db, 8)
+    stream = filled_stream(db, 8)
     group = Group(db, stream).create()
     assert len(group.read("ann", "COUNT", 4)) == 4
     db.pipeline([("XDEL", stream, "2-1", "5-1"), ("XTRIM", stream, "MINID", 1)])
@@ -434,8 +400,8 @@ def test_deleted_events_count_as_acknowledged(db: Client) -> None:
 
 
 def test_an_ordered_group_goes_on_behind_an_erased_event(db: Client) -> None:
-    group = Group(db, "$all", f"g{next(_numbers)}").create("$")
-    stream = filled(db, 2)
+    group = Group(db, "$all", f"g{next(STREAM_NUMBERS)}").create("$")
+    stream = filled_stream(db, 2)
     assert [fields["payload"] for _, fields in group.read("ann", "COUNT", 1)] == [b"secret-0"]
     db.ok("XDEL", stream, "0-1")
     found: list[bytes] = []
@@ -453,23 +419,23 @@ def test_an_ordered_group_goes_on_behind_an_erased_event(db: Client) -> None:
 
 def test_the_operator_sees_what_waits(store: Node) -> None:
     with store.client() as db:
-        stream, spaced = filled(db, prefix="person"), "person-ann [b]"
+        stream, spaced = filled_stream(db, prefix="person"), "person-ann [b]"
         db.pipeline([("XDEL", stream, "3-1", "5-1"), ("XTRIM", stream, "MAXLEN", 4), ("XADD", spaced, "*", "a", "b")])
         address = "127.0.0.1:%d" % db.sock.getsockname()[1]
-    cli(store, "run", "DEL", spaced)
-    assert [line.split()[2:] for line in cli(store, "deletions", "--stream", stream).splitlines()] == [
+    output_of(store, "run", "DEL", spaced)
+    assert [line.split()[2:] for line in output_of(store, "deletions", "--stream", stream).splitlines()] == [
         ["ADDRESS", "ON", "DISK", "COMMAND"], ["default", address, "waits:", "node", "0", "XDEL", stream, "3-1", "5-1"],
         ["default", address, "-", "XTRIM", stream, "MINID", "2"]]
-    assert cli(store, "deletions", "--stream", spaced).endswith(f'  DEL "{spaced}"\n')
+    assert output_of(store, "deletions", "--stream", spaced).endswith(f'  DEL "{spaced}"\n')
     rows = json_lines(store, "deletions", "--stream", "person-*")
     waits = [{"node": 0, "away": False}]
     assert sorted(tuple(map(row.get, ("command", "user", "stream", "on_disk", "waits_for"))) for row in rows) == [
         ("DEL", "operator", spaced, "waits", waits), ("XDEL", "default", stream, "waits", waits),
         ("XTRIM", "default", stream, None, None)]
     assert store.cli("-d", store.dir, "deletions", "--stream", "none").stderr.startswith("Nothing was deleted")
-    wait_for("status tells of them", lambda: " since 20" in cli(store, "status"), every=0.1)
-    assert "erasures pending in " in cli(store, "cluster", "status")
-    figures = dict(line.rsplit(" ", 1) for line in cli(store, "metrics").splitlines() if line[0] != "#")
+    wait_for("status tells of them", lambda: " since 20" in output_of(store, "status"), every=0.1)
+    assert "erasures pending in " in output_of(store, "cluster", "status")
+    figures = dict(line.rsplit(" ", 1) for line in output_of(store, "metrics").splitlines() if line[0] != "#")
     [erasure] = [row for row in rows if row["command"] == "XDEL"]
     bucket = '{bucket="%d"}' % (erasure["partition"] % 2)
     assert int(figures["sierradb_erasures_waiting" + bucket]) >= 2 and figures["sierradb_erasing_late" + bucket] == "0"
@@ -479,7 +445,7 @@ def test_the_operator_sees_what_waits(store: Node) -> None:
 
 def test_tail_streams_and_append(store: Node) -> None:
     with store.client() as db:
-        stream, gone = filled(db, prefix="open-copied"), filled(db, prefix="open-copied")
+        stream, gone = filled_stream(db, prefix="open-copied"), filled_stream(db, prefix="open-copied")
         db.pipeline([("XDEL", stream, "4-1"), ("XTRIM", stream, "MINID", 3), ("DEL", gone)])
     for start in ("--from", "start"), ("-n", "5"):
         lines = json_lines(store, "tail", stream, gone, *start, "--no-follow")
@@ -500,7 +466,7 @@ def test_tail_streams_and_append(store: Node) -> None:
 def test_tail_ends_when_its_stream_is_deleted(store: Node) -> None:
     """It can't print more than a pipe holds, so it is far from the end then."""
     with store.client() as db:
-        stream = f"open-{next(_numbers)}"
+        stream = f"open-{next(STREAM_NUMBERS)}"
         db.pipeline([("XADD", stream, "*", "a", "x" * 200)] * 3000)
         with subprocess.Popen([store.binary, "tail", "-d", store.dir, stream, "--from", "start", "--no-follow"],
                               env=store.environment(), stdout=subprocess.PIPE) as tail:
@@ -520,7 +486,7 @@ def test_gone_means_all_disks(tmp_path: Path, next_port: Callable[[], int]) -> N
     here, _, away = cluster.nodes
 
     def disk_of(stream: str) -> str:
-        return " ".join(cli(here, "deletions", "--stream", stream).partition("\n")[2].split()[4:-2])
+        return " ".join(output_of(here, "deletions", "--stream", stream).partition("\n")[2].split()[4:-2])
 
     def holders(stream: str) -> list[int]:
         files = [[Path(path) for path in node.segments()[0]] for node in cluster.nodes]

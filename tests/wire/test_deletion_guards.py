@@ -6,9 +6,11 @@ import uuid
 from pathlib import Path
 
 import pytest
+from shared.replies import error_of
+from shared.streams import filled_stream, versions
+from support.command_line import json_lines, output_of
 from support.node import Node, wait_for
 from support.resp import Error
-from test_deletion import cli, error, filled, json_lines, versions
 
 SMALL = {"bucket.count": 1, "partition.count": 2}
 TIMES = [1_700_000_000 * 1000**i for i in range(4)]  # s, ms, µs, ns
@@ -38,11 +40,11 @@ def transaction(db, *commands):
 @pytest.mark.parametrize("time", TIMES)
 @pytest.mark.parametrize("ending", ["", "-0"])
 def test_a_time_as_minid_trims_nothing(db, time, ending):
-    stream, minid = filled(db, 3), f"{time}{ending}"
+    stream, minid = filled_stream(db, 3), f"{time}{ending}"
     for how in [], ["="], ["~"]:
-        assert f"{time} is a time" in error(db, "XTRIM", stream, "MINID", *how, minid)
+        assert f"{time} is a time" in error_of(db, "XTRIM", stream, "MINID", *how, minid)
     for how in [], ["="]:
-        assert f"{time} is a time" in error(db, "XADD", stream, "MINID", *how, minid, "*", "a", "b")
+        assert f"{time} is a time" in error_of(db, "XADD", stream, "MINID", *how, minid, "*", "a", "b")
     add = ("XADD", stream, "*", "a", "b")
     assert isinstance(transaction(db, add, ("XADD", stream, "MINID", minid, "*", "a", "b")), Error)
     assert versions(db, stream) == [0, 1, 2]
@@ -54,7 +56,7 @@ def test_a_time_as_minid_trims_nothing(db, time, ending):
 
 
 def test_a_minid_beyond_the_end_that_is_no_time_empties_the_stream(db):
-    stream = filled(db, 3)
+    stream = filled_stream(db, 3)
     assert db.ok("XTRIM", stream, "MINID", 999_999_999) == 3
     assert db.ok("XADD", stream, "*", "a", "b") == b"3-1" and versions(db, stream) == [3]
 
@@ -80,9 +82,9 @@ def test_each_reason_for_an_ignored_trim_is_logged_once(start):
 
 @pytest.mark.parametrize("removal", [("DEL",), ("XTRIM", "MAXLEN", 0)])
 def test_nomkstream_with_an_id_revives_no_stream(db, removal):
-    stream = filled(db, 2)
+    stream = filled_stream(db, 2)
     assert db.ok("XADD", stream, "NOMKSTREAM", "2-1", "a", "b") == b"2-1"
-    assert error(db, "XADD", stream, "NOMKSTREAM", "7-1", "a", "b").startswith("WRONGVER")
+    assert error_of(db, "XADD", stream, "NOMKSTREAM", "7-1", "a", "b").startswith("WRONGVER")
     db.ok(removal[0], stream, *removal[1:])
     for id in "*", "0-1", "3-1", "7-1":
         add = ("XADD", stream, "NOMKSTREAM", id, "a", "b")
@@ -105,12 +107,12 @@ def test_nomkstream_makes_no_stream(db, id):
 
 @pytest.mark.parametrize("word", ["PARTITION_KEY", "partition_key"])
 def test_partition_key_as_an_option_names_the_form_that_works(db, word):
-    stream, key = filled(db, 1), str(uuid.uuid4())
+    stream, key = filled_stream(db, 1), str(uuid.uuid4())
     keyed = f"{{{key}}}keyed-{next(_numbers)}"
     db.ok("XADD", keyed, "*", "a", "b")
     for command, *rest in ["DEL"], ["UNLINK"], ["EXISTS"], ["WATCH"], ["XDEL", "0-1"], ["XTRIM", "MAXLEN", 0]:
         for words in (word, key, *rest), (*rest, word, key):
-            text = error(db, command, stream, *words)
+            text = error_of(db, command, stream, *words)
             assert text.upper().startswith(f"ERR {command} ") and text.endswith(f"{{{key}}}name"), text
     assert db.ok("EXISTS", stream, keyed) == 2
     assert db.ok("DEL", keyed) == 1
@@ -118,7 +120,7 @@ def test_partition_key_as_an_option_names_the_form_that_works(db, word):
 
 @pytest.mark.parametrize("delete", ["DEL", "UNLINK"])
 def test_a_stream_may_be_named_partition_key(db, delete):
-    name, other, by_uuid = "PARTITION_KEY", filled(db, 1), str(uuid.uuid4())
+    name, other, by_uuid = "PARTITION_KEY", filled_stream(db, 1), str(uuid.uuid4())
     ids = [db.ok("XADD", name, "*", "a", "b") for _ in range(3)]
     db.ok("XADD", by_uuid, "*", "a", "b")
     for keys in [name], [name, by_uuid], [other, name], [by_uuid, name, other]:
@@ -130,7 +132,7 @@ def test_a_stream_may_be_named_partition_key(db, delete):
 
 
 def test_three_streams_that_look_like_an_option_can_be_asked_for_in_another_order(db):
-    first, by_uuid = filled(db, 1), str(uuid.uuid4())
+    first, by_uuid = filled_stream(db, 1), str(uuid.uuid4())
     for stream in "Partition_Key", by_uuid:
         db.ok("XADD", stream, "*", "a", "b")
     assert db.ok("DEL", first, by_uuid, "Partition_Key") == 3
@@ -149,7 +151,7 @@ def test_deletions_are_listed_around_a_corrupt_record(start):
         for person in people:
             db.ok("XADD", person, "*", "a", "b")
             db.ok("DEL", person)
-    wait_for("all is erased", lambda: "waits" not in cli(node, "deletions"), every=0.1)
+    wait_for("all is erased", lambda: "waits" not in output_of(node, "deletions"), every=0.1)
     assert sorted(row["stream"] for row in json_lines(node, "deletions")) == people
     node.stop()
     record = b'"stream":"person-3"'
@@ -184,7 +186,7 @@ def test_each_pattern_of_a_list_applies(start, tmp_path, section):
     assert done.returncode == 0 and "warning" not in done.stderr, done
     with start(SMALL, args=["-c", str(tmp_path / "node.yaml")]).client() as db:
         db.pipeline(("XADD", f"{prefix}-1", "*", "a", "b") for prefix in "abcd" * 3)
-        assert db.ok("DEL", "a-1", "b-1") == 2 and error(db, "DEL", "c-1").startswith("NOPERM")
+        assert db.ok("DEL", "a-1", "b-1") == 2 and error_of(db, "DEL", "c-1").startswith("NOPERM")
         assert (versions(db, "c-1"), versions(db, "d-1")) == ([2], [1, 2])
 
 

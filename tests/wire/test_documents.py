@@ -13,7 +13,6 @@ import doc_tables
 from support.groups import Group
 from support.node import Node, wait_for
 from support.page import OWN_NODES, RUNNERS, Page
-from test_moving import postgresql  # noqa: F401
 
 
 def test_every_snippet_has_a_runner():
@@ -56,7 +55,7 @@ def test_snippets(document, tmp_path, request):
 
 
 @pytest.mark.slow
-def test_the_projection_counts_once(tmp_path, postgresql):  # noqa: F811
+def test_the_projection_counts_once(tmp_path, postgresql):
     """The first program of docs/guides/groups.md. Its workers are killed, or so slow that others get their events,
     too."""
     page, chance = Page(tmp_path), random.Random(1)

@@ -2,13 +2,10 @@
 
 import json
 import re
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.node import Node, wait_for
-
-Start = Callable[..., Node]
+from support.node import Node, Start, wait_for
 
 
 @pytest.mark.slow

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 from support import ids
+from support.cluster import start_as_upgraded
 from support.node import Node, wait_for
 from support.resp import Closed, Error
-from test_cluster import start_as_upgraded
 
 SECRET = "4bd1f8c9273a6e50"
 TLS_HANDSHAKE = 0x16

@@ -10,9 +10,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from shared.streams import all_events
+from shared.terminal import in_terminal
 from support import resp
+from support.command_line import BINARY, operate, run
 from support.node import Node, freeze, wait_for
-from test_operator import BINARY, content, in_terminal, operate, run
 
 FIELDS = [b"type", b"OrderPlaced", b"note", "Grüner Tee".encode(), b"city", "Zürich".encode(),
           b"none", b"", b"icon", b"\xff\x00", b"order", b"\x1b[2J"]
@@ -84,7 +86,7 @@ def test_all_that_is_stored_can_be_copied(start: Callable[..., Node]) -> None:
     assert '"payload":{"n":18446744073709551616}' in lines and "\x9b" not in lines
     for _ in range(2):
         assert operate(target, "append", lines=[lines]).stdout == f"{len(payloads) + 1} events stored\n"
-        assert content(target) == content(source)
+        assert all_events(target) == all_events(source)
     source.stop()
     target.stop()
 

@@ -6,15 +6,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from shared.backups import backup, restore
+from shared.data_files import RUNS_FORMAT
 from support.groups import Group
 from support.marks import on_disk, wait_gone
-from support.node import Node, wait_for
+from support.node import Node, Start, wait_for
 from support.ordered import start_old
 from support.resp import EVENT_KEYS, Client, Error, as_dict
-from test_order_backup import backup, restore
-from test_runs import RUNS_FORMAT
 
-Start = Callable[..., Node]
 TAGS = "student:7,course:1,größe 4,course:1".encode()
 TAGS_FORMAT = 12
 SMALL = {"segment.size_bytes": 128 << 10}

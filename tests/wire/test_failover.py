@@ -10,14 +10,13 @@ import time
 
 import pytest
 import redis
+from shared.console import Web
 from support import sentinel
 from support.loopback import LoopbackCluster, Ports
 from support.node import wait_for
 from support.resp import Client, Closed, as_dict
+from support.sentinel import GET_MASTER, address_reply
 from support.timing import DEADLINE_S, seconds_for
-from test_growth import machines  # noqa: F401
-from test_sentinel import ADDRESS, told
-from test_web import Web
 
 pytestmark = pytest.mark.slow
 CHANNEL = b"+switch-master"
@@ -47,12 +46,12 @@ def cluster(three):
 
 
 def own_address(node):
-    return told(node.listen, node.port)
+    return address_reply(node.listen, node.port)
 
 
 def named(node):
     with node.client() as client:
-        return client.ok(*ADDRESS)
+        return client.ok(*GET_MASTER)
 
 
 def status(node, path):
@@ -106,7 +105,7 @@ def news_of(other, port, node):
 def test_each_node_names_itself(cluster):
     for node in cluster.nodes:
         with node.client() as client:
-            assert client.ok(*ADDRESS) == own_address(node)
+            assert client.ok(*GET_MASTER) == own_address(node)
             assert client.ok("SENTINEL", "REPLICAS", "sierradb") == []
 
 
@@ -160,7 +159,7 @@ def test_announced_addresses_are_named(make):
             wait_for_others(at_sentinel_port, {("db2.example", 7102): UP})
 
 
-def test_a_node_that_joins_is_named_until_it_is_removed(machines):  # noqa: F811
+def test_a_node_that_joins_is_named_until_it_is_removed(machines):
     """It listens everywhere, as in a container."""
     first = machines.first
     first.cli("cluster", "add", "-d", first.dir)
@@ -294,7 +293,7 @@ def test_writez_fails_while_netd_is_gone(start, next_port):
     wait_for("/writez", lambda: web.get("/writez") == (200, "ok\n"))
 
 
-def test_the_first_of_two_nodes_is_not_cut_off(machines):  # noqa: F811
+def test_the_first_of_two_nodes_is_not_cut_off(machines):
     """A single node has got a second one, which has no vote."""
     first = machines.first
     first.cli("cluster", "add", "-d", first.dir)
@@ -302,11 +301,11 @@ def test_the_first_of_two_nodes_is_not_cut_off(machines):  # noqa: F811
     address = "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "the shop"
     with first.client() as client, second.client() as other:
         wait_for("they have met", lambda: b"cluster_nodes_alive:2" in client.ok("INFO", "cluster"))
-        wait_for("the second names itself", lambda: other.ok(*address) == told("127.0.0.1", second.port))
+        wait_for("the second names itself", lambda: other.ok(*address) == address_reply("127.0.0.1", second.port))
         with listen(first) as listener:
             second.kill()
             assert listener.read()[0] == b"message"
-        assert client.ok(*address) == told("127.0.0.1", first.port)
+        assert client.ok(*address) == address_reply("127.0.0.1", first.port)
         client.ok("XADD", "order-17", "*", "event_name", "Paid")
     with second.start().client() as other:
         wait_for("the second names itself", lambda: other.ok(*address) is not None)

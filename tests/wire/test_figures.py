@@ -8,11 +8,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from shared.console import Web, console_is_ready, log_in
+from shared.users import write_users
 from support import past
+from support.cluster import Cluster
 from support.node import Node, build_dir, wait_for
-from test_cluster import Cluster
-from test_users_console import answers, log_in, write
-from test_web import Web
 
 DAY_MS = 86400_000
 
@@ -32,7 +32,7 @@ def figures(web: Web, period: str = "hour") -> dict:
 
 def measuring(port: int) -> Web:
     """A sample has been taken since now, so there is one to compare the next one with."""
-    wait_for("the console answers", lambda: answers(port))
+    wait_for("the console answers", lambda: console_is_ready(port))
     before = total(Web(port), "measured")
     wait_for("a sample", lambda: total(Web(port), "measured") > before, every=0.1)
     return Web(port)
@@ -68,7 +68,8 @@ def test_they_outlive_processes_and_the_node(console: tuple[Node, Web]) -> None:
     for process, name in (1, "bucketd-1"), ("netd", "netd"), ("webd", "webd"):
         node.wait_child_replaced(process, node.kill_child(process))
         node.wait_ready()
-        wait_for(name, lambda name=name: answers(web.port) and marks(web)[-1] == f"{name} was restarted", every=0.1)
+        wait_for(name, lambda name=name: console_is_ready(web.port) and marks(web)[-1] == f"{name} was restarted",
+                 every=0.1)
         work(node, web, 400, 80)
     node.stop()
     node.start()
@@ -116,10 +117,10 @@ def test_without_a_file(console: tuple[Node, Web]) -> None:
 
 def test_who_may_see_them(start: Callable[..., Node], next_port: Callable[[], int], tmp_path: Path) -> None:
     port, path = next_port(), tmp_path / "users.acl"
-    write(path, "user reader on >one ~* +@read +@connection\n")
+    write_users(path, "user reader on >one ~* +@read +@connection\n")
     start({"bucket.count": 1, "http.address": f"127.0.0.1:{port}", "network.users_file": path,
            "network.password": "right"}, password="right")
-    wait_for("the console answers", lambda: answers(port))
+    wait_for("the console answers", lambda: console_is_ready(port))
     assert Web(port).get("/api/figures?period=day")[0] == 401
     assert figures(log_in(port, "reader", "one")) == {"login": True, "user": "reader", "missing": "+ecluster"}
     assert "slots" in figures(log_in(port, "default", "right"))

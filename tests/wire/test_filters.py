@@ -7,11 +7,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from shared.users import Users, digest
 from support import ids
 from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict, event
 from support.timing import DEADLINE_S
-from test_users import Users, digest
 
 
 class Partition:

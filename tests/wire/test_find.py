@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from shared.data_files import wait_names_files
+from shared.users import Users
 from support import ids
+from support.cluster import Cluster
 from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict
-from test_cluster import Cluster
-from test_names import wait_named
-from test_users import Users
 
 SMALL = {"segment.size_bytes": 131072, "bucket.count": 2, "partition.count": 8}
 BEGIN_MS = 1_700_000_000_000
@@ -104,7 +104,7 @@ def shop(start: Callable[..., Node]) -> tuple[Node, list[Stored]]:
     with node.client() as client:
         events = store(client, 12_000)
     assert all(len(files) > 3 for files in node.segments().values())
-    wait_named(node)
+    wait_names_files(node)
     return node, events
 
 
@@ -167,7 +167,7 @@ def test_sealed_segments_are_not_read_for_names_and_times(start: Callable[..., N
     node = start({**SMALL, "bucket.count": 1, "segment.scrub_bytes_per_s": 0})
     with node.client() as client:
         events = store(client, 4000)
-        wait_named(node)
+        wait_names_files(node)
         with open(node.segments()[0][1], "r+b") as file:
             file.seek(60_000)
             file.write(b"\xff" * 2000)
@@ -217,7 +217,7 @@ def test_lost_index_files(start: Callable[..., Node]) -> None:
     node = start({**SMALL, "bucket.count": 1})
     with node.client() as client:
         events = store(client, 4000)
-    wait_named(node)
+    wait_names_files(node)
     node.stop()
     os.remove(glob.glob(f"{node.dir}/buckets/*/segments/*0/name.nidx")[0])
     with open(glob.glob(f"{node.dir}/buckets/*/segments/*1/partition.pidx")[0], "r+b") as file:
@@ -227,7 +227,7 @@ def test_lost_index_files(start: Callable[..., Node]) -> None:
     with node.client() as client:
         assert_counted(client, events)
         assert found(client, "COUNT", 1000) == newest_first(events)
-    wait_named(node)
+    wait_names_files(node)
 
 
 @pytest.mark.slow

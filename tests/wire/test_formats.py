@@ -1,31 +1,25 @@
 """Names over 64 bytes, which 0.1.0 can't read: the data directory says so before the first one is stored."""
 
-import json
 import os
 from collections.abc import Callable
 
 import pytest
+from support.cluster import Cluster, start_as_upgraded
 from support.node import Node, wait_for
 from support.ordered import start_old
 from support.resp import Error
-from test_cluster import Cluster, start_as_upgraded
 
 LONG = "tenant-7/order/" + "x" * 240
 assert len(LONG) == 255
-
-
-def format_of(node: Node) -> int:
-    with open(os.path.join(node.dir, "meta.json"), encoding="utf-8") as file:
-        return json.load(file)["format"]
 
 
 def test_the_first_long_name_raises_the_format(start: Callable[..., Node]) -> None:
     node = start_old(start)
     with node.client() as client:
         assert client.cmd("XADD", "s" * 64, "*", "event_name", "Short") == b"0-1"
-        assert format_of(node) == 1
+        assert node.data_format() == 1
         assert client.cmd("XADD", LONG, "0-1", "event_name", "First") == b"0-1"
-        assert format_of(node) == 2
+        assert node.data_format() == 2
         assert "between 1 and 255" in client.cmd("XADD", LONG + "y", "*", "event_name", "E").text
 
 
@@ -67,7 +61,7 @@ def test_a_backup_keeps_its_format(start: Callable[..., Node], tmp_path: str) ->
     restored = node.dir + "-restored"
     node.cli("restore", "-d", restored, os.path.join(tmp_path, name))
     node.dir = restored
-    assert format_of(node) == 2
+    assert node.data_format() == 2
     node.start()
     with node.client() as client:
         assert client.cmd("XLEN", LONG) == 1
@@ -93,16 +87,16 @@ def test_all_nodes_must_know_long_names(cluster: Cluster) -> None:
         answer = client.cmd("XADD", LONG, "*", "event_name", "E")
         assert isinstance(answer, Error) and answer.text.startswith(
             "TRYAGAIN node 2 hasn't been reachable since this one was started: this needs 0.2.0 or newer"), answer
-        assert [format_of(node) for node in cluster.nodes[:2]] == [1, 1]
+        assert [node.data_format() for node in cluster.nodes[:2]] == [1, 1]
         cluster.nodes[2].start(wait=False)
         cluster.wait_ok()
         assert client.cmd("XADD", LONG, "*", "event_name", "E") == b"0-1"
-        assert [format_of(node) for node in cluster.nodes] == [2, 2, 2]
+        assert [node.data_format() for node in cluster.nodes] == [2, 2, 2]
     # A node whose directory was lost learns it from the others.
     cluster.nodes[1].kill()
     cluster.nodes[1].dir += "-new"
     cluster.nodes[1].start(wait=False)
     cluster.wait_ok()
-    wait_for("the new directory has the cluster's format", lambda: format_of(cluster.nodes[1]) == 2)
+    wait_for("the new directory has the cluster's format", lambda: cluster.nodes[1].data_format() == 2)
     with cluster.nodes[1].client() as client:
         assert client.cmd("XLEN", LONG) == 1

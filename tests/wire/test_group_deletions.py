@@ -23,11 +23,6 @@ def node(start):
         yield made
 
 
-@pytest.fixture
-def category(name):
-    return name.replace("-", "")
-
-
 def add(client, stream, count=1, *options):
     client.pipeline([("XADD", stream, *options, "*", "a", "b")] * count)
 

@@ -18,11 +18,6 @@ def node(start):
         yield made
 
 
-@pytest.fixture
-def category(name):
-    return name.replace("-", "")
-
-
 def add(client, stream, type="E", *fields):
     return client.ok("XADD", stream, "*", "event_name", type, *fields).decode()
 

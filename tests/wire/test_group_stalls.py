@@ -1,13 +1,13 @@
 """A group never stands still in silence, and its figures count only what a consumer can get (docs/guides/groups.md)."""
 
 import pytest
+from shared.metrics import metrics_of
+from shared.ordered_groups import PARTITION, Orders, finish_orders
+from shared.replies import error_of
 from support import ids
 from support.groups import PARKED, Group, overview
 from support.node import wait_for
 from support.resp import as_dict, scan
-from test_groups import category, error  # noqa: F401
-from test_groups_ordered import PARTITION, Orders, finish
-from test_monitoring import figures
 
 
 @pytest.fixture(scope="module")
@@ -18,7 +18,7 @@ def node(start):
 
 
 @pytest.fixture
-def orders(client, category):  # noqa: F811
+def orders(client, category):
     return Orders(client, category)
 
 
@@ -31,7 +31,7 @@ def counts(group):
 
 @pytest.mark.parametrize("key", ["$ce-{}", "$et-{}", f"$partition-{PARTITION}"])
 @pytest.mark.parametrize("trim", [("MAXLEN", 1), ("MINID", "1-1"), ()], ids=["maxlen", "minid", "rule"])
-def test_a_parked_event_goes_when_an_append_trims_it(client, category, key, trim):  # noqa: F811
+def test_a_parked_event_goes_when_an_append_trims_it(client, category, key, trim):
     orders = Orders(client, category if trim else f"last{category}", key)
     orders.add("a0 b0")
     assert orders.read() == "a0 b0" and orders.nack("FATAL", "a0 b0") == 2
@@ -44,12 +44,12 @@ def test_a_trimmed_event_stays_with_its_consumer_until_it_is_parked(orders):
     orders.add("a0 a1")
     assert orders.read() == "a0 a1"
     orders.client.ok("XADD", orders.stream("a0"), "MAXLEN", 1, "*", "payload", "a2")
-    assert finish(orders, "a0") == [b"0-1", 1]
+    assert finish_orders(orders, "a0") == [b"0-1", 1]
     assert orders.nack("FATAL", "a1") == 1
     assert wait_for("the stream goes on", orders.read) == "a2" and orders.pending(PARKED) == []
 
 
-def test_a_deletion_takes_more_parked_events_than_fit_its_entry(client, category):  # noqa: F811
+def test_a_deletion_takes_more_parked_events_than_fit_its_entry(client, category):
     groups = [Group(client, f"$ce-{category}", name).create("$") for name in "abc"]
     client.pipeline([("XADD", f"{category}-1", "*", "a", "b")] * 700)
     for group in groups:
@@ -99,7 +99,7 @@ def test_no_event_is_more_idle_than_the_first_one_of_its_stream(orders):
 
 
 @pytest.mark.parametrize("key", ["$ce-{}", "$et-{}"])
-def test_lag_counts_only_the_events_of_the_key(client, category, key):  # noqa: F811
+def test_lag_counts_only_the_events_of_the_key(client, category, key):
     def others():
         client.pipeline([("EAPPEND", f"other-{number}", "Other") for number in range(100)])
 
@@ -123,7 +123,7 @@ def test_the_metric_of_lag_falls_without_a_request(start):
     with start() as node, node.client() as client:
         Group(client, "$et-Refunded").create("$")
         client.pipeline([("EAPPEND", f"cart-{number}", "Added" if number else "Refunded") for number in range(100)])
-        wait_for("one event", lambda: figures(node).get('group_lag_events{group="$et-Refunded g"}') == 1, every=0.1)
+        wait_for("one event", lambda: metrics_of(node).get('group_lag_events{group="$et-Refunded g"}') == 1, every=0.1)
 
 
 # --- limits ---
@@ -142,7 +142,7 @@ def test_a_hung_group_stops_no_other(start):
         client.pipeline([("EAPPEND", f"order-{number}", "Paid") for number in range(250)])
         assert len(billing.drain()) == 250
         client.ok("XADD", "meter", "*", "a", "b")
-        assert error(client, *hung.reading("c")).startswith("MAXSIZE the groups of a bucket have 100000")
+        assert error_of(client, *hung.reading("c")).startswith("MAXSIZE the groups of a bucket have 100000")
 
 
 @pytest.mark.slow
@@ -156,10 +156,10 @@ def test_status_log_and_metrics_tell_of_a_full_partition(start):
         *_, note, verdict = node.cli("-d", node.dir, "cluster", "status").stdout.splitlines()
         assert note.startswith("note: ") and "1 consumer group delivers no new" in note
         assert verdict == "nothing is wrong"
-        assert figures(node)['groups_full{bucket="0"}'] == 1 == overview(client)[b"$ce-order", b"g"]["full"]
+        assert metrics_of(node)['groups_full{bucket="0"}'] == 1 == overview(client)[b"$ce-order", b"g"]["full"]
         wait_for("the log", lambda: node.log_text().count("group=$ce-order,g pending=2") == 1)
         group.ack(*given)
-        wait_for("it is over", lambda: figures(node)['groups_full{bucket="0"}'] == 0)
+        wait_for("it is over", lambda: metrics_of(node)['groups_full{bucket="0"}'] == 0)
         assert "full" not in overview(client)[b"$ce-order", b"g"]
         wait_for("no note", lambda: "note:" not in node.cli("-d", node.dir, "cluster", "status").stdout)
 
@@ -167,7 +167,7 @@ def test_status_log_and_metrics_tell_of_a_full_partition(start):
 # --- the deletion log ---
 
 
-def test_event_types_of_the_deletion_log_are_the_clients(client, category):  # noqa: F811
+def test_event_types_of_the_deletion_log_are_the_clients(client, category):
     def streams(*words):
         return [event["stream_id"] for event in scan(client.ok("EPSCAN", PARTITION, first, "+", *words))[1]]
 

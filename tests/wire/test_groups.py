@@ -7,13 +7,14 @@ import struct
 from collections.abc import Callable, Iterator
 
 import pytest
+from shared.metrics import blocked_clients, metrics_of, metrics_text, promtool
+from shared.replies import error_of
+from shared.streams import append_each
+from shared.users import Users
 from support import ids
 from support.groups import PARKED, Group, Held, entries_of, overview
 from support.node import Node, wait_for
-from support.resp import Client, Error, as_dict, encode
-from test_monitoring import figures, printed, promtool
-from test_streams import blocked_clients
-from test_users import Users, users  # noqa: F401
+from support.resp import Client, Error, encode
 
 REPLY_BYTES = 1 << 20
 
@@ -23,27 +24,6 @@ def node(start: Callable[..., Node]) -> Iterator[Node]:
     node = start({"network.reply_bytes": REPLY_BYTES})
     yield node
     node.stop()
-
-
-@pytest.fixture
-def category(name: str) -> str:
-    return name.replace("-", "")
-
-
-@pytest.fixture(params=[2, 3], ids=["resp2", "resp3"])
-def either(node: Node, request: pytest.FixtureRequest) -> Iterator[Client]:
-    with node.client(request.param) as client:
-        yield client
-
-
-def error(client: Client, *command: object) -> str:
-    reply = client.cmd(*command)
-    assert isinstance(reply, Error), (command, reply)
-    return reply.text
-
-
-def append(client: Client, *streams: str, event: str = "Happened") -> list[dict[str, object]]:
-    return [as_dict(reply) for reply in client.pipeline(("EAPPEND", stream, event) for stream in streams)]
 
 
 def streams_of(entries: list[tuple[str, dict[str, bytes]]]) -> list[str]:
@@ -59,7 +39,7 @@ def test_each_key_has_its_events_and_ids(either: Client, category: str) -> None:
     partition = ids.partition_of(ids.default_key(inside[0]))
     keys = "$all", f"$ce-{category}", f"$et-{category}", f"$partition-{partition}"
     everything, of_category, of_name, of_partition = (Group(either, key, category).create("$") for key in keys)
-    stored = append(either, *inside, *outside) + append(either, f"other{category}", event=category)
+    stored = append_each(either, *inside, *outside) + append_each(either, f"other{category}", event=category)
     names = [*inside, *outside, f"other{category}"]
     places = [(event["partition_id"], event["partition_sequence"]) for event in stored]
     many = {f"{number}-{sequence + 1}": name for (number, sequence), name in zip(places, names)}
@@ -92,19 +72,19 @@ def test_events_have_the_fields_that_xread_gives(either: Client, category: str) 
 
 def test_a_pattern_in_a_category_is_plain_text(client: Client, category: str) -> None:
     group = Group(client, f"$ce-{category}*[a]").create("$")
-    append(client, f"{category}xa-1", f"{category}*[a]-1")
+    append_each(client, f"{category}xa-1", f"{category}*[a]-1")
     assert streams_of(group.read_all("c")) == [f"{category}*[a]-1"]
 
 
 def test_a_group_of_many_partitions_begins_first_or_last(either: Client, category: str) -> None:
     key, streams = f"$ce-{category}", [f"{category}-{number}" for number in range(20)]
-    append(either, *streams)
-    assert error(either, "XGROUP", "CREATE", key, "g", "3-1").startswith("ERR ")
+    append_each(either, *streams)
+    assert error_of(either, "XGROUP", "CREATE", key, "g", "3-1").startswith("ERR ")
     assert either.ok("XGROUP", "CREATE", key, "g", 0, "ENTRIESREAD", 7) == b"OK"
-    assert error(either, "XGROUP", "CREATE", key, "g", "$") == "BUSYGROUP Consumer Group name already exists"
+    assert error_of(either, "XGROUP", "CREATE", key, "g", "$") == "BUSYGROUP Consumer Group name already exists"
     group = Group(either, key)
     assert streams_of(group.read_all("c")) == sorted(streams)
-    assert error(either, "XGROUP", "SETID", key, "g", "3-1").startswith("ERR ")
+    assert error_of(either, "XGROUP", "SETID", key, "g", "3-1").startswith("ERR ")
     assert len(group.pending()) == 20
 
     assert either.ok("XGROUP", "SETID", key, "g", "$") == b"OK"
@@ -115,12 +95,12 @@ def test_a_group_of_many_partitions_begins_first_or_last(either: Client, categor
 
     assert [either.ok("XGROUP", "DESTROY", key, "g") for _ in range(2)] == [1, 0]
     assert either.ok("XINFO", "GROUPS", key) == []
-    assert error(either, *group.reading("c")).startswith(f"NOGROUP No such key '{key}' or consumer group 'g'")
+    assert error_of(either, *group.reading("c")).startswith(f"NOGROUP No such key '{key}' or consumer group 'g'")
     assert group.create().pending() == [], "a group of the same name is a new one"
 
 
 def test_a_group_of_a_partition_begins_anywhere(client: Client, name: str) -> None:
-    first, second, third = (f"{event['partition_sequence']}-1" for event in append(client, name, name, name))
+    first, second, third = (f"{event['partition_sequence']}-1" for event in append_each(client, name, name, name))
     group = Group(client, f"$partition-{ids.partition_of(ids.default_key(name))}", name).create(first)
     assert [id for id, _ in group.read("c")] == [second, third]
     client.ok("XGROUP", "SETID", group.key, name, second)
@@ -130,7 +110,7 @@ def test_a_group_of_a_partition_begins_anywhere(client: Client, name: str) -> No
 
 def test_what_is_pending_in_many_partitions_is_one_list(either: Client, category: str) -> None:
     group = Group(either, f"$ce-{category}").create("$")
-    append(either, *(f"{category}-{number}" for number in range(60)))
+    append_each(either, *(f"{category}-{number}" for number in range(60)))
     anns = [id for id, _ in group.read("ann")]
     bobs = [id for id, _ in group.read_all("bob")]
     everything = sorted(anns + bobs, key=lambda id: [int(part) for part in id.split("-")])
@@ -163,13 +143,13 @@ def test_what_is_pending_in_many_partitions_is_one_list(either: Client, category
 
 @pytest.mark.parametrize("key", ["$unknown", "$partition-32", "$partition-x", "$ce-", "$et-"])
 def test_a_key_that_is_none(client: Client, key: str) -> None:
-    assert "$all, $partition-N" in error(client, "XGROUP", "CREATE", key, "g", 0, "MKSTREAM")
-    error(client, *Group(client, key).reading("c"))
+    assert "$all, $partition-N" in error_of(client, "XGROUP", "CREATE", key, "g", 0, "MKSTREAM")
+    error_of(client, *Group(client, key).reading("c"))
 
 
 def test_names_of_consumers_have_no_dollar_first(either: Client, name: str) -> None:
     group = Group(either, name).create()
-    append(either, name)
+    append_each(either, name)
     group.read("c")
     for consumer in PARKED, "$other":
         for command in (
@@ -178,15 +158,15 @@ def test_names_of_consumers_have_no_dollar_first(either: Client, name: str) -> N
             ("XCLAIM", name, "g", consumer, 0, "0-1"),
             ("XAUTOCLAIM", name, "g", consumer, 0, 0),
         ):
-            assert "$" in error(either, *command)
+            assert "$" in error_of(either, *command)
     assert group.consumers() == {"c": 1}
 
 
 def test_names_that_are_too_long(client: Client, name: str) -> None:
     group = Group(client, name).create()
-    error(client, "XGROUP", "CREATE", name, "g" * 100000, 0)
-    error(client, *group.reading("c" * 100000))
-    error(client, "XGROUP", "CREATE", "$ce-" + "c" * 100000, "g", 0)
+    error_of(client, "XGROUP", "CREATE", name, "g" * 100000, 0)
+    error_of(client, *group.reading("c" * 100000))
+    error_of(client, "XGROUP", "CREATE", "$ce-" + "c" * 100000, "g", 0)
     assert len(client.ok("XINFO", "GROUPS", name)) == 1
 
 
@@ -213,15 +193,16 @@ def test_several_keys(either: Client, category: str) -> None:
     keys = [f"{category}-1", f"quiet{category}", f"$ce-{category}"]
     for key in keys:
         Group(either, key).create("$")
-    append(either, keys[0])
+    append_each(either, keys[0])
     reply = either.ok("XREADGROUP", "GROUP", "g", "c", "STREAMS", *keys, ">", ">", ">")
     assert [(key.decode(), len(entries)) for key, entries in reply] == [(keys[0], 1), (keys[2], 1)]
 
 
 def test_a_missing_group_hides_no_events_of_another_key(client: Client, name: str) -> None:
     group = Group(client, name).create()
-    append(client, name)
-    assert error(client, "XREADGROUP", "GROUP", "g", "c", "STREAMS", name, f"{name}-b", ">", ">").startswith("NOGROUP")
+    append_each(client, name)
+    error = error_of(client, "XREADGROUP", "GROUP", "g", "c", "STREAMS", name, f"{name}-b", ">", ">")
+    assert error.startswith("NOGROUP")
     assert [id for id, _ in group.read("c")] == ["0-1"]
 
 
@@ -245,7 +226,7 @@ def test_an_approximate_limit_removes_nothing(either: Client, name: str) -> None
         either.send("XADD", name, *limit, "*", "a", "b")
     assert [either.reply() for _ in range(300)] == [b"%d-1" % version for version in range(300)]
     for limit in ("MAXLEN", 1), ("MAXLEN", "=", 1), ("MINID", 1):
-        assert "deletion.streams" in error(either, "XADD", name, *limit, "*", "a", "b")
+        assert "deletion.streams" in error_of(either, "XADD", name, *limit, "*", "a", "b")
     assert len(either.ok("XRANGE", name, "-", "+")) == 300
 
 
@@ -259,7 +240,7 @@ def group(client: Client, category: str, request: pytest.FixtureRequest) -> Grou
 
 
 def happen(group: Group) -> None:
-    append(group.client, f"{group.name}-1", event=group.name)
+    append_each(group.client, f"{group.name}-1", event=group.name)
 
 
 def wait(node: Node, group: Group, *consumers: Client) -> None:
@@ -271,7 +252,7 @@ def wait(node: Node, group: Group, *consumers: Client) -> None:
 def test_an_append_wakes_a_consumer(node: Node, group: Group, either: Client) -> None:
     assert entries_of(either.ok(*group.reading("c0", "BLOCK", 1))) == []
     wait(node, group, either)
-    append(group.client, f"other{group.name}")
+    append_each(group.client, f"other{group.name}")
     happen(group)
     [(id, fields)] = entries_of(either.reply())
     assert fields["event_name"] == group.name.encode() and group.pending() == [Held(id, "c0", 1)]
@@ -282,7 +263,7 @@ def test_each_waiting_consumer_gets_an_event_of_its_own(node: Node, client: Clie
     consumers = [node.client() for _ in range(12)]
     wait(node, group, *consumers)
     streams = [f"{category}-{number}" for number in range(12)]
-    append(client, *streams)
+    append_each(client, *streams)
     assert streams_of([entry for consumer in consumers for entry in entries_of(consumer.reply())]) == sorted(streams)
     for consumer in consumers:
         consumer.close()
@@ -314,7 +295,7 @@ def test_a_consumer_that_has_left_gets_nothing(node: Node, group: Group) -> None
 
 def test_an_answer_that_nobody_takes_is_given_back(node: Node, client: Client, name: str) -> None:
     group = Group(client, name).create()
-    bucket = append(client, name)[0]["partition_id"] % 4
+    bucket = append_each(client, name)[0]["partition_id"] % 4
     node.kill_child(bucket, signal.SIGSTOP)
     try:
         with node.client() as leaving:
@@ -349,11 +330,11 @@ RIGHTS = {
 
 
 @pytest.mark.slow
-def test_rights_count_for_the_key(users: Callable[..., Users]) -> None:  # noqa: F811
+def test_rights_count_for_the_key(users: Callable[..., Users]) -> None:
     rules = {"R": "%R~order-1 %R~$ce-order", "W": "%W~order-1 %W~$ce-order", "RW": "~order-1 ~$ce-order", "": ""}
     ours = users("".join(f"user has{has} on nopass +@all ~open ~order-2 {keys}\n" for has, keys in rules.items()))
     with ours.client() as admin:
-        append(admin, "order-1")
+        append_each(admin, "order-1")
         for key in "order-1", "$ce-order", "open":
             Group(admin, key).create()
             Group(admin, key, "STREAMS").create()
@@ -365,16 +346,16 @@ def test_rights_count_for_the_key(users: Callable[..., Users]) -> None:  # noqa:
                     code = reply.code if isinstance(reply, Error) else None
                     assert code == (None if needs in has else "NOPERM"), (has, line, key, reply)
             for key in "$all", "$et-Happened", "$partition-0":
-                assert error(client, *Group(client, key).reading("c")).startswith("NOPERM")
+                assert error_of(client, *Group(client, key).reading("c")).startswith("NOPERM")
             seen = {key for key, _ in overview(client)}
             assert seen == ({b"open", b"order-1", b"$ce-order"} if has else {b"open"}), "as SCAN shows names"
 
 
 @pytest.mark.slow
-def test_an_acknowledgement_in_a_transaction_needs_its_right(users: Callable[..., Users]) -> None:  # noqa: F811
+def test_an_acknowledgement_in_a_transaction_needs_its_right(users: Callable[..., Users]) -> None:
     ours = users("user worker on nopass +@all ~invoice-* %R~$ce-order\n")
     with ours.client() as admin, ours.client("worker", "any") as client:
-        append(admin, "order-1")
+        append_each(admin, "order-1")
         Group(admin, "$ce-order").create()
         [(id, _)] = Group(client, "$ce-order").read("c")
         replies = client.pipeline(
@@ -390,15 +371,15 @@ def test_an_acknowledgement_in_a_transaction_needs_its_right(users: Callable[...
 @pytest.mark.slow
 def test_figures_show_a_parked_event(start: Callable[..., Node]) -> None:
     def figure(name: str) -> float | None:
-        return figures(node).get(f'group_{name}{{group="$ce-order billing"}}')
+        return metrics_of(node).get(f'group_{name}{{group="$ce-order billing"}}')
 
     with start() as node, node.client() as client:
         assert overview(client) == {}
         group = Group(client, "$ce-order", "billing").create()
-        append(client, *(f"order-{number}" for number in range(20)))
+        append_each(client, *(f"order-{number}" for number in range(20)))
         done, parked, *_ = given = group.read("ann") + group.read_all("bob")
         assert len(given) == 20 and group.ack(done[0]) == group.nack("FATAL", parked[0]) == 1
-        append(client, parked[1]["stream_id"].decode(), "order-20", "order-21")
+        append_each(client, parked[1]["stream_id"].decode(), "order-20", "order-21")
         line = overview(client)[b"$ce-order", b"billing"]
         assert line.pop("oldest_ms") >= 0 and line == {"consumers": 2, "lag": 3, "pending": 18, "parked": 1}
         wanted = {"lag_events": 3, "pending_events": 18, "parked_events": 1, "acknowledged_events_total": 1}
@@ -415,5 +396,5 @@ def test_names_stay_text_in_figures(node: Node, client: Client) -> None:
     key, name = 'a b,c=d%41"\\é'.encode(), b'x\r\ngroup9:key=y "} 1\\\x00\xff'
     client.ok("XGROUP", "CREATE", key, name, "$", "MKSTREAM")
     assert overview(client)[key, name] == {"consumers": 0, "lag": 0, "pending": 0, "parked": 0, "oldest_ms": 0}
-    wait_for("its figures", lambda: 'group="a b,c=d' in printed(node) or 'group="a%20b' in printed(node))
-    promtool("check", "metrics", text=printed(node))
+    wait_for("its figures", lambda: 'group="a b,c=d' in metrics_text(node) or 'group="a%20b' in metrics_text(node))
+    promtool("check", "metrics", text=metrics_text(node))

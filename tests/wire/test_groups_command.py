@@ -7,36 +7,11 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from shared.group_commands import groups_error, job_queue, parked_group, show_group
 from support.command_line import json_lines, sierradb
 from support.groups import PARKED, Group
 from support.node import Node
 from support.resp import Client
-
-
-def park(client: Client, category: str, count: int, name: str = "g") -> tuple[Group, list[str]]:
-    """The first event of `count` streams is parked, and a second one waits behind each."""
-    group = Group(client, f"$ce-{category}", name).create()
-    client.pipeline([("EAPPEND", f"{category}-{i}", "Paid") for i in range(count)])
-    ids = [id for id, _ in group.read_all("ann")]
-    assert group.nack("FATAL", *ids) == count
-    client.pipeline([("EAPPEND", f"{category}-{i}", "Sent") for i in range(count)])
-    return group, [held.id for held in group.pending(PARKED)]
-
-
-def queue(client: Client, key: str, count: int) -> Group:
-    client.pipeline([("EAPPEND", key, "Job")] * count)
-    return Group(client, key).create()
-
-
-def shown(node: Node, group: Group, *options: object) -> dict[str, Any]:
-    [found] = json_lines(node, "groups", "show", group.key, group.name, *options)
-    return found
-
-
-def fails(node: Node, *args: object, status: int = 1) -> str:
-    done = sierradb(node, "groups", *args)
-    assert (done.returncode, done.stdout) == (status, ""), done
-    return done.stderr
 
 
 @pytest.mark.slow
@@ -59,8 +34,8 @@ def test_an_incomplete_list_is_an_error(start: Callable[..., Node]) -> None:
 
 
 def test_list(node: Node, client: Client) -> None:
-    park(client, "listed", 2)
-    queue(client, "listed_jobs", 3).read("bob", "COUNT", 1)
+    parked_group(client, "listed", 2)
+    job_queue(client, "listed_jobs", 3).read("bob", "COUNT", 1)
     titles, *rows = (line.split() for line in sierradb(node, "groups").stdout.splitlines())
     assert titles == ["KEY", "GROUP", "CONSUMERS", "LAG", "PENDING", "DELAYED", "PARKED", "OLDEST"]
     assert [row[:-1] for row in rows if "listed" in row[0]] == [
@@ -78,18 +53,18 @@ def test_list(node: Node, client: Client) -> None:
 
 
 def test_show(node: Node, client: Client) -> None:
-    group, parked = park(client, "shown", 2)
+    group, parked = parked_group(client, "shown", 2)
     client.pipeline([("EAPPEND", f"shown-{i}", "Made") for i in ("a", "b")])
     held, released = (id for id, _ in group.read_all("bob"))
     group.nack("FAIL", released)
-    found = shown(node, group)
+    found = show_group(node, group)
     assert [(one["name"], one["pending"]) for one in found["consumer_list"]] == [("ann", 0), ("bob", 1)]
     assert [(one["id"], one["consumer"], one["deliveries"]) for one in found["pending_events"]] == [(held, "bob", 1)]
     assert found["delayed_events"] == [{"id": released, "deliveries": 1}]
     assert [one["id"] for one in found["parked_events"]] == parked
     events = sorted((one["stream"], one["version"], one["name"]) for one in found["parked_events"])
     assert events == [("shown-0", 0, "Paid"), ("shown-1", 0, "Paid")]
-    assert not found["truncated"] and shown(node, group, "-n", 1)["truncated"]
+    assert not found["truncated"] and show_group(node, group, "-n", 1)["truncated"]
     text = sierradb(node, "groups", "show", group.key, "g", "-n", 1).stdout
     head, consumers, holds, waits, stuck = text.split("\n\n")
     assert head.startswith("g on $ce-shown: lag 2, 2 pending, 0 of them delayed, 2 parked\n")
@@ -100,13 +75,13 @@ def test_show(node: Node, client: Client) -> None:
 
 
 def test_a_stream_may_be_named_with_its_partition_key(node: Node, client: Client) -> None:
-    group = queue(client, "keyed", 1)
+    group = job_queue(client, "keyed", 1)
     [[key]] = dict(client.ok("ESCAN", "keyed", 0, 0, "FIELDS", 1, "partition_key"))[b"events"]
-    assert shown(node, Group(client, f"{{{key.decode()}}}keyed"))["lag"] == shown(node, group)["lag"] == 1
+    assert show_group(node, Group(client, f"{{{key.decode()}}}keyed"))["lag"] == show_group(node, group)["lag"] == 1
 
 
 def test_rewind(node: Node, client: Client) -> None:
-    group = queue(client, "rewound", 3)
+    group = job_queue(client, "rewound", 3)
     for to, text, ids in [
         ("end", "with new events; its lag is 0", []),
         ("0-1", "after 0-1; its lag is 2", ["1-1", "2-1"]),
@@ -118,12 +93,12 @@ def test_rewind(node: Node, client: Client) -> None:
     moved = json_lines(node, "groups", "rewind", "rewound", "g", "1-1")
     assert moved == [{"key": "rewound", "name": "g", "after": "1-1", "lag": 1}]
     for to in "yesterday", "2026", "2026-12", "1797511338", "1-", "1-1-1", "":
-        assert "expected start, end, an id" in fails(node, "rewind", "rewound", "g", to, status=2)
+        assert "expected start, end, an id" in groups_error(node, "rewind", "rewound", "g", to, status=2)
     assert group.drain() == ["2-1"]
 
 
 def test_delete(node: Node, client: Client) -> None:
-    group = queue(client, "deleted", 1)
+    group = job_queue(client, "deleted", 1)
     assert sierradb(node, "groups", "delete", "deleted", "g").stdout == "g on deleted is deleted\n"
     assert client.ok("XINFO", "GROUPS", "deleted") == [] and client.ok("XLEN", "deleted") == 1
     group.create()
@@ -134,31 +109,31 @@ def test_delete(node: Node, client: Client) -> None:
 def test_a_missing_group_is_an_error(node: Node, client: Client, words: list[str]) -> None:
     client.ok("EAPPEND", "groupless", "Made")
     for key in "groupless", "no_such_stream", "$all":
-        said = fails(node, words[0], key, "nobody", *words[1:])
+        said = groups_error(node, words[0], key, "nobody", *words[1:])
         assert said == f"sierradb: there is no group nobody on {key}; `sierradb groups` lists all\n"
 
 
 def test_wrong_arguments(node: Node) -> None:
-    assert "`sierradb groups show KEY GROUP`" in fails(node, "show", "g", status=2)
-    assert "`sierradb groups rewind KEY GROUP TO`" in fails(node, "rewind", "k", "g", status=2)
-    assert "`sierradb groups delete KEY GROUP`" in fails(node, "delete", "k", "g", "h", status=2)
-    assert "`sierradb groups skip KEY GROUP [ID ...]`" in fails(node, "skip", status=2)
-    assert "unexpected argument 'g'" in fails(node, "list", "g", status=2)
-    assert "expected `sierradb groups list`" in fails(node, "destroy", "k", "g", status=2)
+    assert "`sierradb groups show KEY GROUP`" in groups_error(node, "show", "g", status=2)
+    assert "`sierradb groups rewind KEY GROUP TO`" in groups_error(node, "rewind", "k", "g", status=2)
+    assert "`sierradb groups delete KEY GROUP`" in groups_error(node, "delete", "k", "g", "h", status=2)
+    assert "`sierradb groups skip KEY GROUP [ID ...]`" in groups_error(node, "skip", status=2)
+    assert "unexpected argument 'g'" in groups_error(node, "list", "g", status=2)
+    assert "expected `sierradb groups list`" in groups_error(node, "destroy", "k", "g", status=2)
 
 
 def test_retry(node: Node, client: Client) -> None:
-    group, (first, *others) = park(client, "retried", 3)
+    group, (first, *others) = parked_group(client, "retried", 3)
     done = sierradb(node, "groups", "retry", group.key, "g", first, first)
     assert (done.returncode, done.stdout) == (0, f"g on $ce-retried retries 1 event: {first}\n")
     assert group.drain()[0] == first and [held.id for held in group.pending(PARKED)] == others
     assert json_lines(node, "groups", "retry", group.key, "g") == [{"key": group.key, "name": "g", "retried": others}]
     assert len(group.drain()) == 4
-    assert fails(node, "retry", group.key, "g") == "sierradb: this group has no parked events\n"
+    assert groups_error(node, "retry", group.key, "g") == "sierradb: this group has no parked events\n"
 
 
 def test_skip(node: Node, client: Client) -> None:
-    group, (first, *others) = park(client, "skipped", 3)
+    group, (first, *others) = parked_group(client, "skipped", 3)
     done = sierradb(node, "groups", "skip", group.key, "g", first)
     assert (done.returncode, done.stdout) == (0, f"g on $ce-skipped has skipped 1 event: {first}\n")
     assert json_lines(node, "groups", "skip", group.key, "g") == [{"key": group.key, "name": "g", "skipped": others}]
@@ -167,26 +142,26 @@ def test_skip(node: Node, client: Client) -> None:
 
 @pytest.mark.parametrize("action", ["retry", "skip"])
 def test_an_id_that_is_not_parked_changes_nothing(node: Node, client: Client, action: str) -> None:
-    group, [parked] = park(client, f"un{action}", 1)
+    group, [parked] = parked_group(client, f"un{action}", 1)
     client.ok("EAPPEND", f"un{action}-other", "Made")
     [(held, _)] = group.read_all("bob")
     for wrong in held, parked.split("-")[0], "+":
-        said = fails(node, action, group.key, "g", parked, wrong)
+        said = groups_error(node, action, group.key, "g", parked, wrong)
         assert f"no parked event has the id '{wrong}'\nNothing was changed" in said
     assert group.pending() == [(held, "bob", 1)] and len(group.pending(PARKED)) == 1
 
 
 @pytest.mark.slow
 def test_more_parked_events_than_one_request_takes(node: Node, client: Client) -> None:
-    group, parked = park(client, "many", 2100)
-    assert [one["id"] for one in shown(node, group, "-n", 5000)["parked_events"]] == parked
+    group, parked = parked_group(client, "many", 2100)
+    assert [one["id"] for one in show_group(node, group, "-n", 5000)["parked_events"]] == parked
     assert json_lines(node, "groups", "skip", group.key, "g")[0]["skipped"] == parked
     assert group.pending(PARKED) == []
 
 
 def test_names_cannot_garble_a_terminal(node: Node, client: Client) -> None:
     name = "-a\x1b[2J\n\u009b'b, c=%41"
-    group, _ = park(client, "garbled\x07", 1, name)
+    group, _ = parked_group(client, "garbled\x07", 1, name)
     client.ok("XGROUP", "CREATECONSUMER", group.key, name, b"\xff\x1b")
     for words in ["list"], ["show", "--", group.key, name], ["show", "--", "x\x1b", name]:
         for form in [], ["--json"]:
@@ -195,7 +170,7 @@ def test_names_cannot_garble_a_terminal(node: Node, client: Client) -> None:
             assert "[2J" in text and not set(text) & set("\x07\x1b\u009b")
     [found] = json.loads("[" + sierradb(node, "--json", "groups", "show", "--", group.key, name).stdout + "]")
     assert found["name"] == name and found["consumer_list"][1]["name"] == {"hex": "ff1b"}
-    hint = fails(node, "retry", "--", group.key, name, "0-0").split("`")[1]
+    hint = groups_error(node, "retry", "--", group.key, name, "0-0").split("`")[1]
     command = hint.replace("sierradb", f"{node.binary} -d {node.dir}", 1)
     done = subprocess.run(["bash", "-c", command], env=node.environment(), capture_output=True, text=True, check=False)
     assert "1 parked" in done.stdout, done.stderr
@@ -208,7 +183,7 @@ def test_on_another_machine_and_with_few_permissions(start: Callable[..., Node],
     users.chmod(0o600)
     node = start({"bucket.count": 1, "network.users_file": users})
     with node.client() as client:
-        group, parked = park(client, "far", 1)
+        group, parked = parked_group(client, "far", 1)
 
         def as_viewer(*words: str) -> subprocess.CompletedProcess[str]:
             login = "--connect", f"127.0.0.1:{node.port}", "--user", "viewer", "--json"

@@ -8,14 +8,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from shared.metrics import problems
+from shared.replies import error_of
+from shared.streams import append_each
+from support.cluster import Cluster
 from support.groups import PARKED, Group, entries_of, overview
 from support.node import ROOT, Node, build_dir, wait_for
 from support.resp import Client, Error
 from support.wrapper import wrapped_build
-from test_cluster import Cluster, make_cluster  # noqa: F401
-from test_formats import format_of
-from test_groups import append, error
-from test_monitoring import problems
 from upgrade import released
 
 CONFIG = {"segment.size_bytes": 131072, "bucket.count": 1, "partition.count": 4, "groups.lease_ms": 3600000}
@@ -155,7 +155,7 @@ def test_a_backup_has_the_groups(used: Used, start: Callable[..., Node], tmp_pat
         path = node.cli("backup", str(tmp_path), "-d", node.dir, "--rate", "0").stdout.split(":")[0]
         node.cli("verify", path)
         node.cli("restore", path, "-d", restored.dir)
-        assert format_of(restored) == format_of(node)
+        assert restored.data_format() == node.data_format()
         used.check(restored.start())
         before = state(restored)
         restored.stop()
@@ -200,7 +200,7 @@ def test_a_bucket_that_is_away(start: Callable[..., Node], tmp_path: Path) -> No
     with start({"bucket.count": 2}) as node:
         with node.client() as client:
             Group(client, "$all", "old").create()
-            stored = append(client, *(f"order-{number}" for number in range(20)))
+            stored = append_each(client, *(f"order-{number}" for number in range(20)))
         node.stop()
         segment = os.path.dirname(node.segments()[1][-1])
         shutil.move(segment, tmp_path / "segment")
@@ -210,7 +210,7 @@ def test_a_bucket_that_is_away(start: Callable[..., Node], tmp_path: Path) -> No
         with node.client() as client:
             old, reachable = Group(client, "$all", "old"), sum(event["partition_id"] % 2 == 0 for event in stored)
             assert len(old.read("c", "COUNT", 1) + old.read("c")) == reachable
-            assert "again" in error(client, "XGROUP", "CREATE", "$all", "new", 0)
+            assert "again" in error_of(client, "XGROUP", "CREATE", "$all", "new", 0)
         node.stop()
         shutil.move(tmp_path / "segment", segment)
         with node.start().client() as client:
@@ -241,8 +241,8 @@ def test_a_full_disk(start: Callable[..., Node], tmp_path: Path) -> None:
                     break
                 held.remove(id)
             assert isinstance(reply, Error) and reply.code == "WRITEERR", reply
-            assert error(client, *group.reading("a-new-consumer")).startswith("WRITEERR")
-            assert error(client, "XGROUP", "CREATE", "jobs", "another-group", 0).startswith("WRITEERR")
+            assert error_of(client, *group.reading("a-new-consumer")).startswith("WRITEERR")
+            assert error_of(client, "XGROUP", "CREATE", "jobs", "another-group", 0).startswith("WRITEERR")
             assert {line.id for line in group.pending()} == held
         node.stop()
         node.build = build_dir()
@@ -265,11 +265,11 @@ def test_a_directory_of_the_first_release_takes_groups(tmp_path: Path, next_port
             partitions = int(client.ok("CONFIG", "GET", "partition.count")["partition.count"])
             stored = {f"{number}-{sequence + 1}" for number in range(partitions)
                       for sequence in range(client.ok("XLEN", f"$partition-{number}"))}
-            group, first = Group(client, "$all"), format_of(node)
-            assert error(client, *group.reading("c")).startswith("NOGROUP") and group.ack("0-1") == 0
-            assert format_of(node) == first, "only a group bars the way back"
+            group, first = Group(client, "$all"), node.data_format()
+            assert error_of(client, *group.reading("c")).startswith("NOGROUP") and group.ack("0-1") == 0
+            assert node.data_format() == first, "only a group bars the way back"
             given = [id for id, _ in group.create().read("c", "COUNT", 10)]
-            assert format_of(node) > first and group.ack(*given) == 10
+            assert node.data_format() > first and group.ack(*given) == 10
         node.kill()
         with node.start().client() as client:
             group = Group(client, "$all")
@@ -283,22 +283,22 @@ def test_a_directory_of_the_first_release_takes_groups(tmp_path: Path, next_port
 
 @pytest.mark.slow
 @pytest.mark.skipif(bool(released.FIRST.why_not()), reason=released.FIRST.why_not())
-def test_a_cluster_takes_groups_when_all_nodes_know_them(make_cluster: Callable[..., Cluster]) -> None:  # noqa: F811
+def test_a_cluster_takes_groups_when_all_nodes_know_them(make_cluster: Callable[..., Cluster]) -> None:
     cluster = make_cluster()
     new, other, old = cluster.nodes
     build, old.build = old.build, released.FIRST.build()
     cluster.start()
     with new.client() as client:
         group = Group(client, "$ce-order")
-        append(client, *(f"order-{number}" for number in range(20)))
-        assert error(client, "XGROUP", "CREATE", group.key, "g", 0) == "TRYAGAIN node 2 runs 0.1.0: upgrade it first"
-        assert error(client, *group.reading("c")).startswith("NOGROUP")
+        append_each(client, *(f"order-{number}" for number in range(20)))
+        assert error_of(client, "XGROUP", "CREATE", group.key, "g", 0) == "TRYAGAIN node 2 runs 0.1.0: upgrade it first"
+        assert error_of(client, *group.reading("c")).startswith("NOGROUP")
         replies = client.pipeline(
             [("MULTI",), ("XADD", "order-1", "*", "a", "b"), ("XACK", "order-1", "g", "0-1"), ("EXEC",)]
         )
         assert not isinstance(replies[-1], list) and client.ok("XLEN", "order-1") == 1
         assert client.ok("XINFO", "GROUPS", "order-1") == [] and overview(client) == {}
-        assert format_of(new) == format_of(other) == 1
+        assert new.data_format() == other.data_format() == 1
 
         old.stop()
         old.build = build

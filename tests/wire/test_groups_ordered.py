@@ -5,14 +5,15 @@ import time
 from collections.abc import Callable, Iterator
 
 import pytest
+from shared.metrics import blocked_clients
+from shared.ordered_groups import PARTITION, Orders, finish_orders
+from shared.replies import error_of
+from shared.transactions import exec_or_none
 from support import ids
 from support.groups import PARKED, Group, Held, entries_of
 from support.node import Node, wait_for
-from support.resp import Client, NullArray, as_dict
-from test_groups import category, either, error  # noqa: F401
-from test_streams import blocked_clients
+from support.resp import Client
 
-PARTITION = 5
 LEASE_S = 0.05
 DELIVERIES = 10
 PENDING = 20
@@ -33,74 +34,18 @@ def hasty(start: Callable[..., Node]) -> Iterator[Node]:
     node.stop()
 
 
-class Orders:
-    """Streams of one partition, and a group that follows them. Events are called by stream and version: a0, a1, b0."""
-
-    def __init__(self, client: Client, name: str, key: str = "$ce-{}") -> None:
-        self.client, self.name = client, name
-        self.group = Group(client, key.format(name), name).create("$")
-        self.ids: dict[str, str] = {}
-
-    def stream(self, event: str) -> str:
-        return ids.stream_in_partition(f"{self.name}-{event[:-1]}", PARTITION)
-
-    def add(self, events: str) -> None:
-        replies = self.client.pipeline(("EAPPEND", self.stream(e), self.name, "PAYLOAD", e) for e in events.split())
-        many = not self.group.key.startswith("$partition-")
-        for event, reply in zip(events.split(), replies):
-            sequence = as_dict(reply)["partition_sequence"]
-            self.ids[event] = f"{PARTITION}-{sequence + 1}" if many else f"{sequence}-1"
-
-    def read(self, consumer: str = "c", *options: object, start: str = ">") -> str:
-        return " ".join(fields["payload"].decode() for _, fields in self.group.read(consumer, *options, start=start))
-
-    def of(self, events: str) -> list[str]:
-        return [self.ids[event] for event in events.split()]
-
-    def named(self, found: list[bytes]) -> str:
-        names = {id.encode(): event for event, id in self.ids.items()}
-        return " ".join(names[id] for id in found)
-
-    def ack(self, events: str) -> int:
-        return self.group.ack(*self.of(events))
-
-    def nack(self, mode: str, events: str) -> int:
-        return self.group.nack(mode, *self.of(events))
-
-    def claim(self, consumer: str, events: str, *options: str) -> str:
-        found = self.client.ok("XCLAIM", self.group.key, self.name, consumer, 0, *self.of(events), *options)
-        return self.named(found if options else [id for id, _ in found])
-
-    def claim_all(self, consumer: str) -> str:
-        return self.named(self.client.ok("XAUTOCLAIM", self.group.key, self.name, consumer, 0, 0, "JUSTID")[1])
-
-    def pending(self, *consumer: str) -> list[tuple[str, str, int]]:
-        return [(self.named([id.encode()]), *rest) for id, *rest in self.group.pending(*consumer)]
-
-    def acknowledgement(self, events: str) -> tuple[str, ...]:
-        return "XACK", self.group.key, self.name, *self.of(events)
-
-    def result(self, event: str, *token: str) -> tuple[str, ...]:
-        """The append that an event leads to."""
-        return "XADD", f"invoice-{{{self.stream(event)}}}", *token, "*", "for", event
-
-    def results(self, event: str) -> str:
-        found = self.client.ok("XRANGE", self.result(event)[1], "-", "+")
-        return " ".join(fields[1].decode() for _, fields in found)
-
-
 @pytest.fixture(params=["$ce-{}", "$et-{}", "$all", f"$partition-{PARTITION}"])
-def any_key(client: Client, category: str, request: pytest.FixtureRequest) -> Orders:  # noqa: F811
+def any_key(client: Client, category: str, request: pytest.FixtureRequest) -> Orders:
     return Orders(client, category, request.param)
 
 
 @pytest.fixture
-def orders(either: Client, category: str) -> Orders:  # noqa: F811
+def orders(either: Client, category: str) -> Orders:
     return Orders(either, category)
 
 
 @pytest.fixture
-def leased(hasty: Node, category: str) -> Iterator[Orders]:  # noqa: F811
+def leased(hasty: Node, category: str) -> Iterator[Orders]:
     with hasty.client() as client:
         yield Orders(client, category)
 
@@ -196,14 +141,15 @@ def test_claims_keep_the_order(orders: Orders) -> None:
     assert orders.ack("a0") == 1 and orders.claim("bob", "a1") == "a1"
 
 
-def test_a_group_with_too_much_pending_says_so(start: Callable[..., Node], category: str) -> None:  # noqa: F811
+def test_a_group_with_too_much_pending_says_so(start: Callable[..., Node], category: str) -> None:
     with start({"groups.max_pending": PENDING, "bucket.count": 1}) as node, node.client() as client:
         one, many = Orders(client, category, f"$partition-{PARTITION}"), Group(client, "$all").create()
         one.add(" ".join(f"s{number}x0" for number in range(PENDING + 5)))
         assert len(one.read().split()) == len(many.read("c")) == PENDING
         full = f"MAXSIZE group '{category}' has {PENDING} unacknowledged events: XACK them (groups.max_pending)"
         full += "; parked events count too, and those that wait behind them"
-        assert error(client, *one.group.reading("c")) == error(client, *one.group.reading("c", "BLOCK", 0)) == full
+        assert error_of(client, *one.group.reading("c")) == full
+        assert error_of(client, *one.group.reading("c", "BLOCK", 0)) == full
         assert many.read("c") == [], "its other partitions have room"
         assert one.nack("FAIL", "s0x0") == 1 and one.read() == "s0x0"
         assert one.ack("s0x0 s1x0") == 2 and one.read() == f"s{PENDING}x0 s{PENDING + 1}x0"
@@ -322,44 +268,33 @@ def test_a_parked_event_is_skipped(stuck: Orders) -> None:
 # --- XACK beside appends ---
 
 
-def transaction(client: Client, *commands: tuple[object, ...]) -> object:
-    """What EXEC answers; None in both protocols."""
-    *queued, reply = client.pipeline([("MULTI",), *commands, ("EXEC",)])
-    assert queued == [b"OK"] + [b"QUEUED"] * len(commands)
-    return None if isinstance(reply, NullArray) else reply
-
-
-def finish(orders: Orders, events: str) -> object:
-    return transaction(orders.client, *map(orders.result, events.split()), orders.acknowledgement(events))
-
-
 def test_an_event_takes_effect_once(any_key: Orders) -> None:
     any_key.add("a0")
-    assert finish(any_key, "a0") is None, "it wasn't given yet"
+    assert finish_orders(any_key, "a0") is None, "it wasn't given yet"
     any_key.read("slow")
     any_key.claim("quick", "a0")
-    assert finish(any_key, "a0") == [b"0-1", 1]
-    assert finish(any_key, "a0") is None
+    assert finish_orders(any_key, "a0") == [b"0-1", 1]
+    assert finish_orders(any_key, "a0") is None
     assert any_key.results("a0") == "a0" and any_key.pending() == []
 
 
 def test_events_take_effect_in_their_order(orders: Orders) -> None:
     orders.add("a0 a1 a2 a3")
     orders.read()
-    assert finish(orders, "a1") is None and finish(orders, "a0 a2") is None
-    assert finish(orders, "a0") == [b"0-1", 1]
-    assert finish(orders, "a0 a1") is None
+    assert finish_orders(orders, "a1") is None and finish_orders(orders, "a0 a2") is None
+    assert finish_orders(orders, "a0") == [b"0-1", 1]
+    assert finish_orders(orders, "a0 a1") is None
     both = orders.acknowledgement("a2"), orders.result("a1"), orders.acknowledgement("a1"), orders.result("a2")
-    assert transaction(orders.client, *both) == [1, b"1-1", 1, b"2-1"]
+    assert exec_or_none(orders.client, *both) == [1, b"1-1", 1, b"2-1"]
     assert orders.results("a0") == "a0 a1 a2" and orders.pending() == [("a3", "c", 1)]
 
 
-def test_in_a_group_of_a_stream_any_pending_event_may_be_first(either: Client, name: str) -> None:  # noqa: F811
+def test_in_a_group_of_a_stream_any_pending_event_may_be_first(either: Client, name: str) -> None:
     group = Group(either, name).create()
     either.pipeline([("XADD", name, "*", "a", "b")] * 2)
     group.read("c")
     done = ("EAPPEND", f"done-{{{name}}}", "Done"), ("XACK", name, "g", "1-1")
-    assert transaction(either, *done)[1] == 1 and transaction(either, *done) is None
+    assert exec_or_none(either, *done)[1] == 1 and exec_or_none(either, *done) is None
     assert either.ok("XLEN", f"done-{{{name}}}") == 1 and group.pending() == [Held("0-1", "c", 1)]
 
 
@@ -367,11 +302,11 @@ def test_a_refused_append_acknowledges_nothing(orders: Orders) -> None:
     orders.add("a0")
     orders.read()
     invoice = orders.result("a0")[1]
-    reply = transaction(orders.client, ("XADD", invoice, "7-1", "a", "b"), orders.acknowledgement("a0"))
+    reply = exec_or_none(orders.client, ("XADD", invoice, "7-1", "a", "b"), orders.acknowledgement("a0"))
     assert reply.code == "WRONGVER"
     orders.client.ok("WATCH", orders.stream("a0"))
     orders.add("a1")
-    assert finish(orders, "a0") is None
+    assert finish_orders(orders, "a0") is None
     assert orders.pending() == [("a0", "c", 1)] and orders.results("a0") == ""
 
 
@@ -379,17 +314,17 @@ def test_the_event_may_have_another_partition_key_than_the_appends(orders: Order
     orders.add("a0 a1 b0 c0")
     orders.read()
     elsewhere = "XADD", ids.stream_in_partition(f"elsewhere{orders.name}", PARTITION + 1), "*", "a", "b"
-    assert transaction(orders.client, elsewhere, orders.acknowledgement("a1")) is None, "a0 must come first"
+    assert exec_or_none(orders.client, elsewhere, orders.acknowledgement("a1")) is None, "a0 must come first"
     for append, event in (orders.result("b0"), "a0"), (elsewhere, "a1"):
-        assert transaction(orders.client, append, orders.acknowledgement(event)) == [b"0-1", 1]
-    assert transaction(orders.client, orders.acknowledgement("c0"), orders.acknowledgement("b0 c0")) == [1, 1]
+        assert exec_or_none(orders.client, append, orders.acknowledgement(event)) == [b"0-1", 1]
+    assert exec_or_none(orders.client, orders.acknowledgement("c0"), orders.acknowledgement("b0 c0")) == [1, 1]
 
 
 def test_a_group_that_is_gone_stores_nothing(orders: Orders) -> None:
     orders.add("a0")
     orders.read()
     orders.client.ok("XGROUP", "DESTROY", orders.group.key, orders.name)
-    reply = finish(orders, "a0")
+    reply = finish_orders(orders, "a0")
     assert reply is None or reply.code == "NOGROUP"
     assert orders.results("a0") == ""
 
@@ -398,7 +333,7 @@ def test_a_repeated_transaction_gets_its_first_answer(orders: Orders) -> None:
     orders.add("a0")
     orders.read()
     commands = orders.result("a0", "IDMP", "billing", "a0"), orders.acknowledgement("a0")
-    assert transaction(orders.client, *commands) == transaction(orders.client, *commands) == [b"0-1", 1]
+    assert exec_or_none(orders.client, *commands) == exec_or_none(orders.client, *commands) == [b"0-1", 1]
     assert orders.results("a0") == "a0"
 
 
@@ -407,7 +342,7 @@ def test_events_with_acknowledgements_are_read_like_others(orders: Orders) -> No
     orders.read()
     invoice = orders.result("a0")[1]
     append = "XADD", invoice, "*", "event_name", "Sent", "payload", "12.50", "metadata", "{}"
-    transaction(orders.client, append, orders.acknowledgement("a0"))
+    exec_or_none(orders.client, append, orders.acknowledgement("a0"))
     [(_, fields)] = Group(orders.client, invoice).create().read("c")
     assert [fields[name] for name in ("event_name", "payload", "metadata")] == [b"Sent", b"12.50", b"{}"]
     assert orders.client.ok("EGET", fields["event_id"]) is not None

@@ -4,54 +4,13 @@ import json
 import os
 import shutil
 import subprocess
-from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
-from support.node import Node, StartError, wait_for
+from support.growth import GrowingCluster
+from support.node import Node, wait_for
 from support.timing import DEADLINE_S
-
-Start = Callable[..., Node]
-
-
-class Machines:
-    """A single node with an event in it, and others that join it."""
-
-    def __init__(self, start: Start, next_port: Callable[[], int]) -> None:
-        self.start, self.next_port = start, next_port
-        self.address = f"127.0.0.1:{next_port()}"
-        self.first = start({"network.cluster_address": self.address, "bucket.count": 2, "cluster.name": "the shop"})
-        self.nodes = [self.first]
-        with self.first.client() as client:
-            client.ok("EAPPEND", "order-17", "OrderPlaced")
-
-    def make(self, index: int, **more: object) -> Node:
-        """Not started yet."""
-        config = {
-            "node.index": index,
-            "network.peers": self.address,
-            "network.cluster_address": f"0.0.0.0:{self.next_port()}",
-            "cluster.name": "the shop",
-            "cluster.secret_file": os.path.join(self.first.dir, "secret"),
-        }
-        self.nodes.append(self.start(config | {k.replace("_", ".", 1): v for k, v in more.items()}, wait=None))
-        return self.nodes[-1]
-
-    def refusal(self, index: int, **more: object) -> str:
-        node = self.make(index, **more)
-        with pytest.raises(StartError, match="ended with 1") as error:
-            node.start()
-        assert not os.path.exists(os.path.join(node.dir, "meta.json"))
-        return str(error.value)
-
-
-@pytest.fixture
-def machines(start: Start, next_port: Callable[[], int]) -> Iterator[Machines]:
-    made = Machines(start, next_port)
-    yield made
-    for node in made.nodes:
-        node.kill()
 
 
 def cluster(node: Node, *words: str) -> tuple[int, str]:
@@ -68,7 +27,7 @@ def has_the_event(node: Node) -> bool:
         return client.cmd("XLEN", "order-17") == 1
 
 
-def test_who_cannot_join_is_told_why_and_changes_nothing(machines: Machines) -> None:
+def test_who_cannot_join_is_told_why_and_changes_nothing(machines: GrowingCluster) -> None:
     first = machines.first
     assert cluster(first, "remove", "0") == (
         1,
@@ -97,7 +56,7 @@ def test_who_cannot_join_is_told_why_and_changes_nothing(machines: Machines) -> 
 
 @pytest.mark.slow
 def test_the_second_of_two_has_the_events_and_a_backup_of_it_is_a_single_node(
-    machines: Machines, tmp_path: Path
+    machines: GrowingCluster, tmp_path: Path
 ) -> None:
     first = machines.first
     cluster(first, "add")
@@ -129,7 +88,7 @@ def test_the_second_of_two_has_the_events_and_a_backup_of_it_is_a_single_node(
 
 
 @pytest.mark.slow
-def test_a_script_adds_a_node_keeps_it_and_removes_it(machines: Machines) -> None:
+def test_a_script_adds_a_node_keeps_it_and_removes_it(machines: GrowingCluster) -> None:
     first = machines.first
 
     def said(*words: str) -> list[Any]:
@@ -151,7 +110,7 @@ def test_a_script_adds_a_node_keeps_it_and_removes_it(machines: Machines) -> Non
 
 
 @pytest.mark.slow
-def test_a_netd_that_has_heard_nobody_calls_no_node_empty(machines: Machines) -> None:
+def test_a_netd_that_has_heard_nobody_calls_no_node_empty(machines: GrowingCluster) -> None:
     first = machines.first
     assert cluster(first, "add")[0] == 0
     others = [machines.make(index).start() for index in (1, 2, 3)]

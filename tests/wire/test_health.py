@@ -11,16 +11,15 @@ import ssl
 import subprocess
 
 import pytest
+from shared.console import Web
+from shared.metrics import metrics_of
+from shared.users import SHOP_USERS, write_users
 from support.certificate import Certificate
 from support.held import SOURCE, TARGET
 from support.node import build_dir, wait_for
 from support.resp import Client, Error
 from support.timing import DEADLINE_S
 from support.wrapper import wrapped_build
-from test_cluster import make_cluster  # noqa: F401
-from test_monitoring import figures
-from test_users_nodes import USERS, write
-from test_web import Web
 
 WRONG_USERS = "usr shop on >secret\n"
 
@@ -31,7 +30,7 @@ def cluster_status(node):
 
 
 def faults(node):
-    return {name.split('"')[1] for name, value in figures(node).items() if name.startswith("fault{") and value}
+    return {name.split('"')[1] for name, value in metrics_of(node).items() if name.startswith("fault{") and value}
 
 
 def check_shown(node, waits_for, problem, fault=None):
@@ -39,14 +38,15 @@ def check_shown(node, waits_for, problem, fault=None):
     expected = [waits_for] if waits_for else []
     wait_for(f"cluster status says: {problem}", lambda: problem in cluster_status(node), every=0.05)
     wait_for(f"the node waits for {expected}",
-             lambda: figures(node)["ready"] == (not expected) and node.status()["waits_for"] == expected, every=0.05)
+             lambda: metrics_of(node)["ready"] == (not expected) and node.status()["waits_for"] == expected, every=0.05)
     assert "nothing is wrong" not in cluster_status(node)
     assert json.loads(node.cli("cluster", "status", "--json", "-d", node.dir).stdout)["state"] != "ok"
     assert faults(node) == ({fault} if fault else set())
 
 
 def wait_well(node):
-    wait_for("all is well", lambda: "nothing is wrong" in cluster_status(node) and figures(node)["ready"], every=0.05)
+    wait_for("all is well", lambda: "nothing is wrong" in cluster_status(node) and metrics_of(node)["ready"],
+             every=0.05)
     assert node.status()["state"] == "up" and not faults(node)
 
 
@@ -59,10 +59,10 @@ def replace_netd(node):
 @pytest.mark.slow
 def test_a_wrong_users_file_is_harmless_until_netd_restarts(start, next_port, tmp_path):
     path, web = tmp_path / "users", Web(next_port())
-    write(path, USERS)
+    write_users(path, SHOP_USERS)
     node = start({"bucket.count": 1, "network.users_file": path, "http.address": f"127.0.0.1:{web.port}"})
     wait_well(node)
-    write(path, WRONG_USERS)
+    write_users(path, WRONG_USERS)
     check_shown(node, None, f"the users file can't be loaded: {path}: line 1", "users_stale")
     assert web.get("/readyz") == (200, "ready\n")
 
@@ -71,15 +71,15 @@ def test_a_wrong_users_file_is_harmless_until_netd_restarts(start, next_port, tm
     check_shown(node, "nobody can log in", f"): nobody can log in: {path}: line 1", "locked_out")
     assert web.get("/readyz") == (503, "nobody can log in\n"), "anybody may ask, so it names no file"
     assert web.get("/healthz")[0] == 200, "a restart wouldn't help"
-    write(path, USERS)
+    write_users(path, SHOP_USERS)
     wait_well(node)
 
 
 @pytest.mark.slow
 def test_a_users_file_that_admits_nobody(start, tmp_path):
-    write(tmp_path / "users", USERS)
+    write_users(tmp_path / "users", SHOP_USERS)
     node = start({"bucket.count": 1, "network.users_file": tmp_path / "users"})
-    write(tmp_path / "users", "user default off\nuser shop off nopass ~* +@all\n")
+    write_users(tmp_path / "users", "user default off\nuser shop off nopass ~* +@all\n")
     check_shown(node, "nobody can log in", "nobody can log in", "locked_out")
 
 
@@ -134,7 +134,7 @@ def test_no_connection_is_left(start):
 
 
 @pytest.mark.slow
-def test_other_nodes_name_a_node_that_cannot_serve(make_cluster, tmp_path):  # noqa: F811
+def test_other_nodes_name_a_node_that_cannot_serve(make_cluster, tmp_path):
     cluster = make_cluster()
     certificate = Certificate(tmp_path / "tls")
     cluster.nodes[1].config.update(certificate.config)
@@ -143,7 +143,7 @@ def test_other_nodes_name_a_node_that_cannot_serve(make_cluster, tmp_path):  # n
     name = cluster.report(0)["nodes"][1]["name"]
     for other in (cluster.nodes[0], cluster.nodes[2]):
         check_shown(other, None, f"node 1 ({name}): the TLS certificate has expired")
-        assert figures(other)['problems{reason="node_fault"}'] == 1
+        assert metrics_of(other)['problems{reason="node_fault"}'] == 1
     assert [node["health"] for node in cluster.report(0)["nodes"]] == ["healthy", "degraded", "healthy"]
     certificate.renew()
     cluster.wait_ok()
@@ -219,7 +219,7 @@ def test_a_node_is_ready_while_any_bucket_takes_appends(start):
         shutil.rmtree(os.path.dirname(node.segments()[bucket][-1]))
         node.start(wait=False)
         check_shown(node, waits_for, f"bucket {bucket} takes no appends: the end of its log is lost")
-        assert figures(node)[f'log_damaged{{bucket="{bucket}"}}'] == 1
+        assert metrics_of(node)[f'log_damaged{{bucket="{bucket}"}}'] == 1
 
 
 @pytest.mark.slow
@@ -228,10 +228,10 @@ def test_an_idle_bucket_counts_no_slow_flush(start):
     node = start({"bucket.count": 1})
     with node.client() as client:
         client.ok("EAPPEND", "s", "E")
-    before = figures(node)
+    before = metrics_of(node)
     count, total = (f'fsync_seconds_{name}{{bucket="0"}}' for name in ("count", "sum"))
-    wait_for("the idle bucket flushes", lambda: figures(node)[count] > before[count], every=0.05)
-    assert figures(node)[total] - before[total] < 1
+    wait_for("the idle bucket flushes", lambda: metrics_of(node)[count] > before[count], every=0.05)
+    assert metrics_of(node)[total] - before[total] < 1
     with subprocess.Popen([node.binary, "top", "--json", "-d", node.dir], stdout=subprocess.PIPE, text=True,
                           env=node.environment()) as top:
         def latency():
@@ -259,7 +259,7 @@ def test_buckets_that_do_not_start(start, tmp_path):
         (tmp_path / f"broken--index={bucket}").touch()
         node.kill_child(bucket)
         check_shown(node, waits_for, f"bucket {bucket}: its process on node 0 is down")
-        assert figures(node)[f'process_up{{process="bucketd-{bucket}"}}'] == 0
+        assert metrics_of(node)[f'process_up{{process="bucketd-{bucket}"}}'] == 0
     for path in tmp_path.glob("broken*"):
         path.unlink()
     wait_well(node)
@@ -291,16 +291,16 @@ def test_without_netd(start, tmp_path):
     wait_for("the node isn't ready", lambda: not node.status()["ready"])
     done = node.cli("cluster", "status", "-d", node.dir, check=False)
     assert done.returncode == 1 and "netd" in done.stderr
-    assert figures(node)['process_up{process="netd"}'] == 0
+    assert metrics_of(node)['process_up{process="netd"}'] == 0
     broken.unlink()
     wait_well(node)
 
 
 @pytest.mark.slow
-def test_a_lost_majority_leaves_readiness(make_cluster):  # noqa: F811
+def test_a_lost_majority_leaves_readiness(make_cluster):
     cluster = make_cluster()
     cluster.start()
     for node in cluster.nodes[1:]:
         node.kill()
     check_shown(cluster.nodes[0], None, "bucket 0 takes no appends: 1 of its 3 replicas can vote")
-    wait_for("the alert's metric", lambda: figures(cluster.nodes[0])['problems{reason="no_leader"}'] == 4)
+    wait_for("the alert's metric", lambda: metrics_of(cluster.nodes[0])['problems{reason="no_leader"}'] == 4)

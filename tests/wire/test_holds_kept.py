@@ -11,11 +11,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
+from shared.data_files import flip
 from support.marks import on_disk, send, wait_gone
 from support.node import wait_for
 from support.resp import Error, as_dict
-from test_backup import flip
-from test_cluster import make_cluster  # noqa: F401
 
 CONFIG = {"segment.size_bytes": 131072, "segment.compression": False, "deletion.streams": "*",
           "deletion.within_ms": 1000, "network.request_timeout_ms": 600_000}
@@ -201,7 +200,7 @@ def test_a_single_node_names_a_damaged_prepare_and_its_remedy(start):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("harm", "after_leader"), [("damaged", 1), ("damaged without files", 2), ("new disk", 1)])
-def test_a_replica_gets_a_hold_from_the_others_and_knows_it_as_leader(make_cluster, harm, after_leader):  # noqa: F811
+def test_a_replica_gets_a_hold_from_the_others_and_knows_it_as_leader(make_cluster, harm, after_leader):
     cluster = make_cluster(SETTINGS)
     cluster.start()
     transfer = Transfer(cluster.nodes)

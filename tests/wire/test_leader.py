@@ -4,13 +4,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from shared.metrics import blocked_clients
+from shared.users import Users
 from support import ids
+from support.cluster import BUCKETS, Cluster
 from support.groups import Group, entries_of
 from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict
-from test_cluster import BUCKETS, Cluster, cluster, make_cluster  # noqa: F401
-from test_streams import blocked_clients
-from test_users import Users
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
@@ -48,7 +48,7 @@ def ports_of_leaders(node: Node) -> list[int | None]:
 
 
 @pytest.mark.slow
-def test_every_node_names_the_leaders_and_follows_a_failover(cluster: Cluster) -> None:  # noqa: F811
+def test_every_node_names_the_leaders_and_follows_a_failover(cluster: Cluster) -> None:
     def agree(nodes: list[Node], asked: int) -> bool:
         leaders = cluster.leaders(asked)
         ports = [cluster.nodes[leaders[bucket]].port if leaders[bucket] is not None else 0 for bucket in range(BUCKETS)]
@@ -66,7 +66,7 @@ def test_every_node_names_the_leaders_and_follows_a_failover(cluster: Cluster) -
 
 @pytest.mark.slow
 @pytest.mark.parametrize("cause", ["append", "XNACK", "XACK", "SETID"])
-def test_another_nodes_command_wakes_a_consumer(cluster: Cluster, name: str, cause: str) -> None:  # noqa: F811
+def test_another_nodes_command_wakes_a_consumer(cluster: Cluster, name: str, cause: str) -> None:
     """Its BLOCK ends before it would ask by itself."""
     with cluster.nodes[0].client() as here, cluster.nodes[1].client() as there:
         group = Group(here, f"$ce-{name}", name)

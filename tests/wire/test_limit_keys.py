@@ -3,8 +3,8 @@
 import contextlib
 
 import pytest
+from support.command_line import operate
 from support.node import wait_for
-from test_operator import operate
 
 MB = 10**6
 

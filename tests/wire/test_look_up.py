@@ -5,8 +5,8 @@ import time
 from collections.abc import Callable
 
 import pytest
+from shared.terminal import Terminal
 from support.node import Node
-from test_terminal import Terminal
 
 HOUR_MS = 3600_000
 LONG = "customer-" + "0123456789" * 6

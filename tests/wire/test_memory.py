@@ -7,10 +7,10 @@ import signal
 import threading
 
 import pytest
+from shared.metrics import blocked_clients
 from support.node import Node, process_rss, wait_for
 from support.resp import Client, Error, encode
 from support.timing import quickest
-from test_streams import blocked_clients
 
 MIB = 1 << 20
 

@@ -5,44 +5,21 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 
 import doc_tables
 import pytest
+from shared.metrics import metrics_of as figures
+from shared.metrics import metrics_text as printed
+from shared.metrics import problems, promtool
 from support.node import ROOT, build_dir, freeze, process_stat, wait_for
 from support.resp import Error
-from support.timing import DEADLINE_S
 from support.wrapper import wrapped_build
-from test_cluster import make_cluster  # noqa: F401
 
 METRICS = {row[0]: row for _, row in doc_tables.rows(doc_tables.read("common", "metrics.def"), "METRIC")}
 # Those that have values only on a node of several, and after an error.
 OF_CLUSTERS = {name for name in METRICS if name.startswith("peer_")}
 OF_GROUPS = {name for name in METRICS if name.startswith("group_")}  # test_groups.py has these
 OF_ARCHIVES = {name for name in METRICS if name.startswith("archive_")}
-REASONS = ("node_away", "no_leader", "replica_behind", "process_down", "log_damaged", "disk_full")
-
-
-def promtool(*args, text=None):
-    """Prometheus's own checks, of Debian's package prometheus."""
-    done = subprocess.run(["promtool", *args], input=text, capture_output=True, text=True, timeout=DEADLINE_S,
-                          check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-
-
-def printed(node):
-    return node.cli("metrics", "-d", node.dir).stdout
-
-
-def figures(node):
-    """{"ready": 1.0, 'process_up{process="netd"}': 1.0, ...}"""
-    return {name: float(value) for name, value in re.findall(r"^sierradb_(.+) (\S+)$", printed(node), re.M)}
-
-
-def problems(node):
-    """The reasons, each with its number, of which there are any."""
-    now = figures(node)
-    return {reason: now[name] for reason in REASONS if now.get(name := f'problems{{reason="{reason}"}}')}
 
 
 def total(now, name):
@@ -168,7 +145,7 @@ def test_a_full_disk_is_a_problem(start, tmp_path):
 
 
 @pytest.mark.slow
-def test_three_nodes(make_cluster):  # noqa: F811
+def test_three_nodes(make_cluster):
     cluster = make_cluster()
     cluster.start()
     first, second, third = cluster.nodes

@@ -2,15 +2,11 @@
 also when they are run again."""
 
 import contextlib
-import glob
 import json
-import os
 import re
 import shlex
-import shutil
 import subprocess
 import sys
-import tempfile
 import time
 import uuid
 from collections.abc import Callable, Iterator
@@ -19,10 +15,10 @@ from pathlib import Path
 
 import pytest
 from support import resp
+from support.command_line import BINARY, run
 from support.groups import entries_of
 from support.node import ROOT, Node, wait_for
 from support.redis_server import RedisServer
-from test_operator import BINARY, run
 
 PROGRAMS = Path(ROOT, "examples", "moving")
 EVENT = ("event_name", "payload", "metadata", "timestamp")
@@ -154,32 +150,6 @@ def test_all_shards_of_a_redis_cluster(node: Node, client: resp.Client, name: st
             assert move(node, sys.executable, str(PROGRAMS / "from_redis.py"), f"redis://127.0.0.1:{port}") == \
                 "30 events stored\n"
     assert all(client.ok("XRANGE", key, "-", "+") == [[b"0-1", [b"tag", b"a", b"tag", b"b"]]] for key in keys)
-
-
-@pytest.fixture
-def postgresql() -> Iterator[list[str]]:
-    """psql and its options for a server of our own, which listens only on a socket in its folder."""
-    programs = sorted(glob.glob("/usr/lib/postgresql/*/bin"))
-    if not programs:
-        pytest.skip("no PostgreSQL: Debian's package postgresql has it")
-    folder = tempfile.mkdtemp(prefix="sierradb-postgresql-")
-    user = []
-    if os.geteuid() == 0:  # it refuses to run as root
-        shutil.chown(folder, "postgres", "postgres")
-        user = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"]
-    made = run(*user, f"{programs[-1]}/initdb", "-D", f"{folder}/data", "-A", "trust", "-U", "ann", "-E", "UTF8", "-N",
-               cwd=folder)
-    assert made.returncode == 0, made.stderr
-    server = subprocess.Popen([*user, f"{programs[-1]}/postgres", "-D", f"{folder}/data", "-k", folder, "-h", "", "-F"],
-                              cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    psql = [f"{programs[-1]}/psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-h", folder, "-U", "ann", "-d", "postgres"]
-    try:
-        wait_for("PostgreSQL answers", lambda: run(*psql, "-c", "SELECT 1").returncode == 0)
-        yield psql
-    finally:
-        server.terminate()
-        server.wait()
-        shutil.rmtree(folder)
 
 
 @pytest.mark.slow

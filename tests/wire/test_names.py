@@ -1,24 +1,14 @@
 """Files with the names of events, beside the indexes of full segments: who makes them, and what damage to them does."""
 
-import glob
 import os
 from collections.abc import Callable
 
+from shared.data_files import names_files, wait_names_files
 from support import ids
 from support.node import Node, wait_for
 from support.resp import Client, as_dict
 
 CONFIG = {"segment.size_bytes": 131072, "bucket.count": 1}
-
-
-def names_files(node: Node) -> list[str]:
-    return sorted(glob.glob(os.path.join(node.dir, "buckets", "00000", "segments", "*", "name.nidx")))
-
-
-def wait_named(node: Node) -> None:
-    indexes = glob.glob(os.path.join(node.dir, "buckets", "00000", "segments", "*", "index.eidx"))
-    assert len(indexes) >= 2
-    wait_for("all names files", lambda: len(names_files(node)) == len(indexes))
 
 
 def found(client: Client, key: str) -> list[object]:
@@ -34,7 +24,7 @@ def test_files_with_names_are_made_again(start: Callable[..., Node], name: str) 
         for i in range(400):
             event_name = "Rare" if i == 200 else "Usual"
             client.ok("EAPPEND", name, event_name, "PARTITION_KEY", key, "PAYLOAD", os.urandom(900))
-        wait_named(node)
+        wait_names_files(node)
         assert found(client, key) == [200]
     node.stop()
     clean, output = node.verify()

@@ -1,57 +1,24 @@
 """The operator's commands that speak with a node as a client does: run, top, tail, append; config show; the man page
 and the completions."""
 
-import contextlib
 import json
 import os
-import pty
 import re
 import shutil
 import subprocess
 import threading
 
 import pytest
-
+from shared.other_machine import Elsewhere
+from shared.streams import all_events as content
+from shared.terminal import in_terminal
 from support import ids, resp
-from support.node import ROOT, build_dir, process_argv, process_children, wait_for
+from support.command_line import BINARY, ENV, WITH_SIERRADB, following, operate, run
+from support.node import ROOT, process_argv, process_children, wait_for
 from support.shell import Shell
 from support.timing import DEADLINE_S
 
-ENV = {"PATH": os.environ["PATH"], "TERM": "xterm", "TZ": "UTC"}
-BINARY = os.path.join(build_dir(), "supervisor", "sierradb")
-WITH_SIERRADB = {**ENV, "PATH": f"{os.path.dirname(BINARY)}:{ENV['PATH']}"}
 PASSWORD = "not-to-be-seen-anywhere"
-
-
-def in_terminal(argv, env=None):
-    """(output, exit code) of a program that runs on a terminal."""
-    pid, fd = pty.fork()
-    if pid == 0:
-        os.execvpe(argv[0], argv, {**ENV, **(env or {})})
-    out = b""
-    while True:
-        try:
-            data = os.read(fd, 65536)
-        except OSError:
-            break
-        if not data:
-            break
-        out += data
-    os.close(fd)
-    return out.replace(b"\r\n", b"\n").decode("utf-8", "replace"), os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-
-
-def run(*argv, **options):
-    return subprocess.run(argv, **{"capture_output": True, "text": True, "timeout": 60, "env": ENV, "check": False,
-                                   **options})
-
-
-def operate(node, *args, lines=(), check=True):
-    """`sierradb ARGS` on this node, with these lines as its input."""
-    text = "".join(line if isinstance(line, str) else json.dumps(line) + "\n" for line in lines)
-    done = run(BINARY, "-d", node.dir, *args, input=text)
-    assert not check or done.returncode == 0, (args, done.stdout, done.stderr)
-    return done
 
 
 def show(*args):
@@ -59,19 +26,6 @@ def show(*args):
     done = run(BINARY, *args)
     assert (done.returncode, done.stderr) == (0, ""), args
     return done.stdout
-
-
-@contextlib.contextmanager
-def following(node, *args):
-    """A function that returns the next line of `sierradb ARGS`, which goes on until the block ends."""
-    with subprocess.Popen([BINARY, "-d", node.dir, *args], stdout=subprocess.PIPE, text=True, env=ENV) as process:
-        guard = threading.Timer(30, process.kill)
-        guard.start()
-        try:
-            yield process.stdout.readline
-        finally:
-            guard.cancel()
-            process.kill()
 
 
 @pytest.fixture(scope="module")
@@ -110,7 +64,6 @@ def test_the_key_is_the_operators_alone(locked):
 
 @pytest.mark.slow
 def test_the_key_is_of_no_use_elsewhere_and_new_at_each_start(start):
-    from test_safe import Elsewhere
     node = start({"bucket.count": 1, "network.password": PASSWORD}, password=PASSWORD)
     path = os.path.join(node.dir, "run", "operator.key")
     with open(path, encoding="ascii") as file:
@@ -257,21 +210,6 @@ def test_tail_says_what_is_wrong(node):
 PAYLOADS = [b"", b"plain", b'{"amount": 12.50, "n": [1,  2]}', b'{"a":1}\n', b"{no json}", b"[", b'"quoted"', b"12",
             b"null", b'{"a":"\\u0000\\ud83d\\ude00"}', b"\x00\xff\x80", "Zürich \u2028 😀".encode(), b'{"a":1,"a":2}',
             b"a\x00b\x1b\r\n", b'[{"payload":"}"},"]\\"",{}]', b'{"big":123456789012345678901234567890}']
-
-
-def content(node):
-    """All events as (stream, version, id, name, payload, metadata, timestamp), in each stream's order."""
-    events = []
-    with node.client() as client:
-        for partition in range(int(node.config.get("partition.count", 32))):
-            more, at = True, 0
-            while more:
-                more, page = resp.scan(client.ok("EPSCAN", partition, at, "+"))
-                at = page[-1]["partition_sequence"] + 1 if page else at
-                events += page
-    fields = ("partition_key", "stream_id", "stream_version", "event_id", "event_name", "payload", "metadata",
-              "timestamp")
-    return sorted(tuple(event[field] for field in fields) for event in events)
 
 
 @pytest.mark.slow

@@ -9,16 +9,15 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 
 import pytest
+from shared.data_files import RUNS_FORMAT
 from support import ids
-from support.node import Node, port_free, wait_for
+from support.cluster import Cluster, start_as_upgraded
+from support.node import Node, Start, port_free, wait_for
 from support.ordered import FLOOR, PER_MS, append, shop, start_old
 from support.resp import Client, Error, as_dict, encode
-from test_cluster import Cluster, start_as_upgraded
-from test_runs import RUNS_FORMAT
 
 ORDER_FORMAT = 9
 LANE = 1024  # of 4 buckets
-Start = Callable[..., Node]
 
 
 def position(reply: object) -> int:

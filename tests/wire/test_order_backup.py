@@ -2,76 +2,19 @@
 
 import datetime
 import json
-import random
 import shutil
-import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
+from shared.backups import ERASABLE, SMALL_SEGMENTS, backup, refused_restore, restore
+from shared.data_files import dump_file, flip
+from support.cluster import Cluster
 from support.groups import Group
-from support.node import Node, wait_for
-from support.ordered import FLOOR, PER_MS, Stored, append, read_all, start_old
+from support.node import Node, Start, wait_for
+from support.ordered import FLOOR, PER_MS, Stored, append, order_events, read_all, start_old, under_load
 from support.resp import as_dict
-from test_backup import flip
-from test_cluster import Cluster
-
-Start = Callable[..., Node]
-CONFIG = {"segment.size_bytes": 131072, "segment.compression": False}
-ERASING = CONFIG | {"deletion.streams": "*"}
-
-
-def backup(node: Node, target: Path, *args: str, rate: str = "0") -> dict[str, Any]:
-    return json.loads(node.cli("backup", str(target), "-d", node.dir, "--json", "--rate", rate, *args).stdout)
-
-
-def restore(start: Start, *args: object, config: dict[str, Any] = CONFIG) -> tuple[Node, str]:
-    """The node, which doesn't run yet, and all that the command has said."""
-    node = start(config, wait=None)
-    done = node.cli("restore", *map(str, args), "-d", node.dir)
-    return node, done.stdout + done.stderr
-
-
-def refused(node: Node, folder: Path, *args: object) -> tuple[int, str]:
-    done = node.cli("restore", *map(str, args), "-d", str(folder / "refused"), check=False)
-    assert not list(folder.glob("refused/*"))
-    return done.returncode, done.stderr
-
-
-def dumped(node: Node, path: object) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in node.cli("dump", "--json", str(path)).stdout.splitlines()]
-
-
-def spread(count: int) -> Iterator[tuple[str, str]]:
-    return ((f"order-{number % 50}", "Placed") for number in range(count))
-
-
-@contextmanager
-def load(node: Node, pause_s: float, payload_bytes: int) -> Iterator[list[Stored]]:
-    """Two writers. The list has all their events afterwards."""
-    stored: list[Stored] = []
-    done = threading.Event()
-
-    def write(seed: int) -> None:
-        rng = random.Random(seed)
-        with node.client() as client:
-            while not done.wait(pause_s):
-                events = [(f"order-{rng.randrange(50)}", "Placed") for _ in range(3)]
-                stored.extend(append(client, events, "x" * payload_bytes))
-
-    writers = [threading.Thread(target=write, args=(seed,)) for seed in range(2)]
-    for writer in writers:
-        writer.start()
-    try:
-        wait_for("the first events", lambda: stored)
-        yield stored
-    finally:
-        done.set()
-        for writer in writers:
-            writer.join()
-        stored.sort()
 
 
 def assert_cut(made: dict[str, Any], stored: list[Stored]) -> None:
@@ -87,9 +30,9 @@ def assert_cut(made: dict[str, Any], stored: list[Stored]) -> None:
 @pytest.fixture(scope="module")
 def saved(start: Start, tmp_path_factory: pytest.TempPathFactory) -> tuple[Node, list[Stored], str]:
     """A node with several segments in each bucket, its events, and a backup of all of them."""
-    node = start(CONFIG)
+    node = start(SMALL_SEGMENTS)
     with node.client() as client:
-        stored = append(client, spread(1500), "x" * 1000)
+        stored = append(client, order_events(1500), "x" * 1000)
         client.ok("EPOSITION")  # which writes bounds
     assert all(len(paths) > 1 for paths in node.segments().values())
     made = backup(node, tmp_path_factory.mktemp("backups"))
@@ -99,8 +42,8 @@ def saved(start: Start, tmp_path_factory: pytest.TempPathFactory) -> tuple[Node,
 
 @pytest.mark.slow
 def test_100_backups_under_load_are_each_a_beginning_of_all(start: Start, tmp_path: Path) -> None:
-    node = start(CONFIG)
-    with load(node, 0.01, 100) as stored:
+    node = start(SMALL_SEGMENTS)
+    with under_load(node, 0.01, 100) as stored:
         made = [backup(node, tmp_path) for _ in range(100)]
     with node.client() as client:
         assert read_all(client) == stored
@@ -115,8 +58,8 @@ def test_100_backups_under_load_are_each_a_beginning_of_all(start: Start, tmp_pa
 
 @pytest.mark.slow
 def test_segments_that_are_sealed_during_a_backup_end_at_the_cut(start: Start, tmp_path: Path) -> None:
-    node = start(CONFIG)
-    with load(node, 0.02, 8000) as stored:
+    node = start(SMALL_SEGMENTS)
+    with under_load(node, 0.02, 8000) as stored:
         wait_for("sealed segments", lambda: all(len(paths) > 2 for paths in node.segments().values()))
         while True:
             made = backup(node, tmp_path, rate="1MiB")
@@ -139,7 +82,7 @@ def test_each_node_of_a_cluster_makes_a_cut(
     cluster = Cluster(str(tmp_path), ports[:3], ports[3:])
     try:
         cluster.start()
-        with load(cluster.nodes[0], 0.01, 100) as stored:
+        with under_load(cluster.nodes[0], 0.01, 100) as stored:
             made = [backup(node, tmp_path / "backups") for node in cluster.nodes]
     finally:
         cluster.close()
@@ -159,7 +102,7 @@ def test_buckets_of_different_times_are_told(start: Start, tmp_path: Path, next_
         holders = {replica["node"] for bucket in cluster.report(0)["buckets"] for replica in bucket["replicas"]}
         for index in sorted(holders):
             with cluster.nodes[0].client() as client:
-                stored += append(client, spread(100))
+                stored += append(client, order_events(100))
             made.append(backup(cluster.nodes[index], tmp_path / "backups"))
     finally:
         cluster.close()
@@ -167,7 +110,7 @@ def test_buckets_of_different_times_are_told(start: Start, tmp_path: Path, next_
     said = restore(start, *paths)[1]
     assert "different times" in said and f"--until {lowest}." in said and "XGROUP SETID" in said
     assert "incomplete" not in said
-    code, said = refused(cluster.nodes[0], tmp_path, *paths, "--until", int(lowest) + 1)
+    code, said = refused_restore(cluster.nodes[0], tmp_path, *paths, "--until", int(lowest) + 1)
     assert code == 1 and f"{paths[0]} ends at position {lowest}" in said
     restored, said = restore(start, *paths, "--until", lowest)
     assert "different times" not in said
@@ -186,7 +129,7 @@ def test_until_gives_exactly_the_events_up_to_there(start: Start, saved: Any, co
     assert restored.verify()[0]
     with restored.start().client() as client:
         assert read_all(client) == stored[:count]
-        later = append(client, spread(50))
+        later = append(client, order_events(50))
         assert later[0].position > stored[-1].position
         assert read_all(client) == stored[:count] + sorted(later)
     restored.stop()
@@ -211,26 +154,26 @@ def test_until_says_why_it_refuses(saved: Any, tmp_path: Path) -> None:
     node, stored, path = saved
     end = stored[-1].position
     for late in end + 1, "2199-01-01", "9999-01-01":
-        code, said = refused(node, tmp_path, path, "--until", late)
+        code, said = refused_restore(node, tmp_path, path, "--until", late)
         assert code == 1 and f"--until {end}\n" in said and "Nothing was restored" in said
     for early in FLOOR - 1, end // PER_MS, "1971-01-01":
-        code, said = refused(node, tmp_path, path, "--until", early)
+        code, said = refused_restore(node, tmp_path, path, "--until", early)
         assert code == 2 and "below all stored positions" in said
     for wrong in "", "17", "yesterday", "-1", 1 << 63, 1 << 64, f"{end}x", f"{end}-0", f"{end // PER_MS}-{PER_MS}":
-        code, said = refused(node, tmp_path, path, f"--until={wrong}")
+        code, said = refused_restore(node, tmp_path, path, f"--until={wrong}")
         assert code == 2 and "expected a position or a time" in said, wrong
 
 
 @pytest.mark.slow
 def test_each_restored_log_begins_above_all_that_was_read(start: Start, saved: Any) -> None:
     node, stored, path = saved
-    lines = [line for file in Path(path).rglob("data.evts") for line in dumped(node, file)]
+    lines = [line for file in Path(path).rglob("data.evts") for line in dump_file(node, file)]
     high = max(int(line["position"]) for line in lines if "position" in line)
     assert high > stored[-1].position  # a bound
     for args in (), ("--until", stored[10].position):
         restored = restore(start, path, *args)[0]
         for paths in restored.segments().values():
-            entries = [line for line in dumped(node, paths[-1]) if line["type"] == "entry"]
+            entries = [line for line in dump_file(node, paths[-1]) if line["type"] == "entry"]
             assert [(entry["kind"], entry["position"]) for entry in entries] == [("bound", str(high))]
             assert f", position {high}\n" in node.cli("dump", paths[-1]).stdout
 
@@ -239,21 +182,21 @@ def test_each_restored_log_begins_above_all_that_was_read(start: Start, saved: A
 def test_dump_shows_positions(saved: Any) -> None:
     node, stored, _ = saved
     first, second = node.segments()[0][:2]
-    positions = [int(line["position"]) for line in dumped(node, first) if line["type"] == "event"]
+    positions = [int(line["position"]) for line in dump_file(node, first) if line["type"] == "event"]
     assert positions == [event.position for event in stored if event.position % 4096 < 1024][: len(positions)]
     assert f", position {positions[0]}\n" in node.cli("dump", first).stdout
-    assert "high" not in dumped(node, first)[1]
-    checkpoint = dumped(node, second)[1]
+    assert "high" not in dump_file(node, first)[1]
+    checkpoint = dump_file(node, second)[1]
     assert int(checkpoint["reached"]) == positions[-1] <= int(checkpoint["high"])
     assert f"positions: reached {positions[-1]}, high {checkpoint['high']}\n" in node.cli("dump", second).stdout
 
 
 @pytest.mark.slow
 def test_a_transaction_is_never_cut(start: Start, tmp_path: Path) -> None:
-    node = start(CONFIG)
+    node = start(SMALL_SEGMENTS)
     with node.client() as client:
         client.pipeline([("MULTI",), *[("EAPPEND", "order-1", "Placed")] * 3, ("EXEC",)])
-        append(client, spread(10))
+        append(client, order_events(10))
         stored = read_all(client)
     path = backup(node, tmp_path)["path"]
     with restore(start, path, "--until", stored[0].position)[0].start().client() as client:
@@ -262,7 +205,7 @@ def test_a_transaction_is_never_cut(start: Start, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_groups_are_as_they_were_at_the_cut(start: Start, tmp_path: Path) -> None:
-    node = start(CONFIG)
+    node = start(SMALL_SEGMENTS)
     with node.client() as client:
         client.ok("XGROUP", "CREATE", "$all", "workers", "0")
         [first] = append(client, [("order-1", "Placed")])
@@ -280,11 +223,11 @@ def test_groups_are_as_they_were_at_the_cut(start: Start, tmp_path: Path) -> Non
 @pytest.mark.slow
 def test_a_group_is_restored_in_all_buckets_or_in_none(start: Start, tmp_path: Path) -> None:
     """Only one bucket has an event between these changes of groups and the cut."""
-    node = start(CONFIG)
+    node = start(SMALL_SEGMENTS)
     with node.client() as client:
         Group(client, "$all", "retired").create()
         Group(client, "$all", "renewed").create()
-        append(client, spread(50))
+        append(client, order_events(50))
         Group(client, "$all", "renewed").drain()
         client.ok("XGROUP", "DESTROY", "$all", "retired")
         client.ok("XGROUP", "DESTROY", "$all", "renewed")
@@ -294,10 +237,10 @@ def test_a_group_is_restored_in_all_buckets_or_in_none(start: Start, tmp_path: P
         Group(client, "$all", "renewed").drain()
         Group(client, "$all", "late").create()
         client.ok("XGROUP", "DESTROY", "$all", "fresh")
-        append(client, spread(50))
+        append(client, order_events(50))
     restored = restore(start, backup(node, tmp_path)["path"], "--until", last.position)[0]
     with restored.start().client() as client:
-        append(client, spread(50))
+        append(client, order_events(50))
         assert len(Group(client, "$all", "fresh").drain()) == 1 + 50
         assert len(Group(client, "$all", "renewed").drain()) == 50 + 1 + 50
         assert [client.ok("XGROUP", "DESTROY", "$all", name) for name in ("retired", "late")] == [0, 0]
@@ -308,7 +251,7 @@ def test_a_group_is_restored_in_all_buckets_or_in_none(start: Start, tmp_path: P
 @pytest.mark.slow
 @pytest.mark.parametrize("compacted", [False, True])
 def test_erasures_that_until_undoes_are_listed(start: Start, tmp_path: Path, compacted: bool) -> None:
-    node = start(ERASING | ({"deletion.within_ms": 1000} if compacted else {}))
+    node = start(ERASABLE | ({"deletion.within_ms": 1000} if compacted else {}))
     with node.client() as client:
         append(client, [(f"person-{number}", "Moved") for number in (6, 7, 7, 8, 9, 9)], "the secret")
         client.ok("DEL", "person-6")
@@ -320,7 +263,7 @@ def test_erasures_that_until_undoes_are_listed(start: Start, tmp_path: Path, com
         wait_for("compaction", lambda: "waits" not in node.cli("deletions", "-d", node.dir).stdout, every=0.1)
     path = backup(node, tmp_path)["path"]
     assert "warning" not in restore(start, path)[1]
-    restored, said = restore(start, path, "--until", until, config=ERASING)
+    restored, said = restore(start, path, "--until", until, config=ERASABLE)
     listed = sorted(line for line in said.splitlines() if line.startswith("  stream"))
     assert listed == ['  stream "person-7": versions 1', '  stream "person-8": versions below 1']
     assert "are undone" in said and "XDEL" in said
@@ -341,7 +284,7 @@ def test_an_upgraded_store_keeps_its_format(start: Start, tmp_path: Path) -> Non
     done = node.cli("backup", str(tmp_path), "-d", node.dir)
     assert done.stdout.endswith("no consistent cut, because positions are off\n") and not done.stderr
     old = done.stdout.split(":")[0]
-    code, said = refused(node, tmp_path, old, "--until", "1h")
+    code, said = refused_restore(node, tmp_path, old, "--until", "1h")
     assert code == 1 and f"{old} is none" in said
     restored = restore(start, old, config=node.config)[0]
     assert node.data_format() == restored.data_format() == data_format
@@ -349,7 +292,7 @@ def test_an_upgraded_store_keeps_its_format(start: Start, tmp_path: Path) -> Non
     with node.client() as client:
         before = read_all(client)
         assert backup(node, tmp_path)["position"] == str(FLOOR - 1)
-        stored = append(client, spread(3))
+        stored = append(client, order_events(3))
     restored = restore(start, backup(node, tmp_path)["path"], "--until", stored[0].position, config=node.config)[0]
     with restored.start().client() as client:
         assert read_all(client) == [*before, stored[0]]
@@ -357,9 +300,9 @@ def test_an_upgraded_store_keeps_its_format(start: Start, tmp_path: Path) -> Non
 
 @pytest.mark.slow
 def test_a_stopped_single_node_is_a_cut(start: Start, tmp_path: Path) -> None:
-    node = start(CONFIG)
+    node = start(SMALL_SEGMENTS)
     with node.client() as client:
-        stored = append(client, spread(100))
+        stored = append(client, order_events(100))
     node.stop()
     made = backup(node, tmp_path, "--offline")
     assert_cut(made, stored)
@@ -368,15 +311,15 @@ def test_a_stopped_single_node_is_a_cut(start: Start, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_until_in_a_corrupt_log(start: Start, tmp_path: Path) -> None:
-    node = start(CONFIG)
+    node = start(SMALL_SEGMENTS)
     with node.client() as client:
-        stored = append(client, spread(2500), "x" * 1000)
+        stored = append(client, order_events(2500), "x" * 1000)
     flip(node.segments()[0][1], 60000, 1)
     done = node.cli("backup", str(tmp_path / "to"), "-d", node.dir, "--rate", "0", check=False)
     path = done.stdout.split(":")[0]
     assert done.returncode == 1 and "incomplete" in path
     assert "restored 2400 events" in restore(start, path, "--until", stored[2399].position)[1]
-    code, said = refused(node, tmp_path, path, "--until", stored[99].position)
+    code, said = refused_restore(node, tmp_path, path, "--until", stored[99].position)
     assert code == 1 and "add --truncate 0" in said
     with restore(start, path, "--until", stored[99].position, "--truncate", 0)[0].start().client() as client:
         assert read_all(client) == stored[:100]
@@ -391,7 +334,7 @@ def test_a_backup_is_made_while_another_node_is_down(tmp_path: Path, next_port: 
         holders = {replica["node"] for bucket in cluster.report(0)["buckets"] for replica in bucket["replicas"]}
         node, other = (cluster.nodes[index] for index in sorted(holders)[:2])
         with node.client() as client:
-            append(client, spread(100))
+            append(client, order_events(100))
         other.kill()
         done = node.cli("backup", str(tmp_path / "backups"), "-d", node.dir)
     finally:

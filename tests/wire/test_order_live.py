@@ -3,16 +3,15 @@
 import json
 import os
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support import ids
-from support.node import Node, wait_for
+from support.node import Node, Start, wait_for
 from support.ordered import Stored, append, id_of, of_event, of_key, of_xread, pushed, read_all, scan_all, shop
 from support.resp import EVENT_KEYS, Client, Error, as_dict
 
-Start = Callable[..., Node]
 KEYS = "$all", "$ce-order", "$et-Paid"
 
 

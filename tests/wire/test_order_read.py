@@ -3,12 +3,14 @@
 import os
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from shared.replies import error_of
+from shared.users import Users
 from support import ids
-from support.node import Node, build_dir, wait_for
+from support.node import Node, Start, build_dir, wait_for
 from support.ordered import (
     FLOOR,
     PER_MS,
@@ -27,9 +29,7 @@ from support.ordered import (
 )
 from support.resp import EVENT_KEYS, Client, Error, as_dict, encode
 from support.wrapper import wrapped_build
-from test_users import Users
 
-Start = Callable[..., Node]
 KEYS = "$all", "$ce-order", "$et-Paid"
 
 
@@ -52,12 +52,6 @@ def reader(filled: tuple[Node, list[Stored]], request: pytest.FixtureRequest) ->
         yield client
 
 
-def refusal(client: Client, *command: object) -> str:
-    reply = client.cmd(*command)
-    assert isinstance(reply, Error), (command, reply)
-    return reply.text
-
-
 def in_bucket(bucket: int) -> tuple[str, str]:
     return ids.stream_in_partition("order-", bucket), "Placed"
 
@@ -65,7 +59,7 @@ def in_bucket(bucket: int) -> tuple[str, str]:
 def test_a_pipeline_keeps_its_order_and_eposition_is_the_newest(reader: Client, stored: list[Stored]) -> None:
     assert stored == sorted(stored) and len({one.position for one in stored}) == len(stored)
     assert reader.ok("EPOSITION") == reader.ok("eposition") == b"%d" % stored[-1].position
-    assert "expected end of input" in refusal(reader, "EPOSITION", "$all")
+    assert "expected end of input" in error_of(reader, "EPOSITION", "$all")
 
 
 @pytest.mark.parametrize("key", KEYS)
@@ -179,31 +173,31 @@ def test_other_reads_tell_positions_on_request(reader: Client, stored: list[Stor
 @pytest.mark.parametrize("key", KEYS)
 def test_mistakes(reader: Client, stored: list[Stored], key: str) -> None:
     for group_id in "1-0", "65535-7", "(20-1":
-        assert "group" in refusal(reader, "XRANGE", key, group_id, "+")
-        assert "group" in refusal(reader, "XREVRANGE", key, group_id, "-")
-    assert "group" in refusal(reader, "XREAD", "STREAMS", key, "20-1")
+        assert "group" in error_of(reader, "XRANGE", key, group_id, "+")
+        assert "group" in error_of(reader, "XREVRANGE", key, group_id, "-")
+    assert "group" in error_of(reader, "XREAD", "STREAMS", key, "20-1")
     for wrong in "", "x", "-1", "1797501025919-", "1797501025919-1-2", "1797501025919.5", " 0", "(-", "(+", "$", ">":
-        assert refusal(reader, "XRANGE", key, wrong, "+") == refusal(reader, "XRANGE", "order-0", wrong, "+")
+        assert error_of(reader, "XRANGE", key, wrong, "+") == error_of(reader, "XRANGE", "order-0", wrong, "+")
     for others in (key, "order-0"), ("order-0", key), (key, "$all"), ("$partition-0", key):
-        assert "the only key" in refusal(reader, "XREAD", "STREAMS", *others, "0", "0")
+        assert "the only key" in error_of(reader, "XREAD", "STREAMS", *others, "0", "0")
     for wrong in "x", "-1", 1 << 64:
-        refusal(reader, "ESCAN", key, wrong, "+")
-    refusal(reader, "ESCAN", key, "-", "+", "PARTITION_KEY", ids.default_key("order-0"))
-    refusal(reader, "ESCAN", key, "-", "+", "EVENT", 2, "Paid")
-    refusal(reader, "ESCAN", "order-0", "-", "+", "MATCH", "order-*")
-    refusal(reader, "XADD", key, "*", "event_name", "Paid")
+        error_of(reader, "ESCAN", key, wrong, "+")
+    error_of(reader, "ESCAN", key, "-", "+", "PARTITION_KEY", ids.default_key("order-0"))
+    error_of(reader, "ESCAN", key, "-", "+", "EVENT", 2, "Paid")
+    error_of(reader, "ESCAN", "order-0", "-", "+", "MATCH", "order-*")
+    error_of(reader, "XADD", key, "*", "event_name", "Paid")
     assert reader.ok("EPOSITION") == b"%d" % stored[-1].position
 
 
 def test_a_position_for_an_id_never_reads_as_nothing(reader: Client, stored: list[Stored]) -> None:
     """As milliseconds it would be in the far future, and a reader with this checkpoint would wait for ever."""
-    assert f"its ID is {stored[0].id}" in refusal(reader, "XREAD", "STREAMS", "$all", stored[0].position)
-    assert "position" in refusal(reader, "XRANGE", "$all", stored[0].position, "+")
+    assert f"its ID is {stored[0].id}" in error_of(reader, "XREAD", "STREAMS", "$all", stored[0].position)
+    assert "position" in error_of(reader, "XRANGE", "$all", stored[0].position, "+")
 
 
 def test_keys_without_a_name_are_refused(reader: Client) -> None:
     for key in "$ce-", "$et-", "$ALL", "$all-1":
-        refusal(reader, "XRANGE", key, "-", "+")
+        error_of(reader, "XRANGE", key, "-", "+")
 
 
 @pytest.mark.parametrize("key", KEYS)
@@ -372,7 +366,7 @@ def test_permissions_count_for_the_key(start: Start, tmp_path: Path) -> None:
     with users.client("types", "p") as client:
         assert read_all(client, "$et-Deleted") == scan_all(client, "$et-Deleted", "MATCH", "$deletions") == []
     with users.client("writer", "p") as client:
-        assert refusal(client, "EPOSITION").startswith("NOPERM")
+        assert error_of(client, "EPOSITION").startswith("NOPERM")
 
 
 @pytest.mark.slow
@@ -383,7 +377,7 @@ def test_a_bucket_that_stands_still_is_named_and_nothing_is_answered_short(start
         pid = node.kill_child(2, signal.SIGSTOP)
         stored += append(client, [in_bucket(1)])
         for read in ("XRANGE", "$all", "-", "+"), ("XREVRANGE", "$et-Paid", "+", "-"), ("EPOSITION",):
-            assert "bucket 2" in refusal(client, *read)
+            assert "bucket 2" in error_of(client, *read)
         os.kill(pid, signal.SIGKILL)
         node.wait_child_replaced(2, pid)
         node.wait_ready()

@@ -8,11 +8,11 @@ import pytest
 from support.certificate import Certificate
 from support.node import Node, wait_for
 from support.resp import Client
-from test_tls import WANTS_TLS
 
 sys.path.append(str(Path(__file__).parent.parent / "cluster"))
 
 from network import Namespaces, why_not  # noqa: E402
+from support.certificate import WANTS_TLS
 
 
 @pytest.fixture

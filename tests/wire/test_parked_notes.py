@@ -3,10 +3,10 @@
 from collections.abc import Callable
 
 import pytest
+from shared.group_commands import parked_group
+from support.cluster import Cluster
 from support.groups import Group
 from support.node import Node, wait_for
-from test_cluster import Cluster, make_cluster  # noqa: F401
-from test_groups_command import park
 
 pytestmark = pytest.mark.slow
 
@@ -28,7 +28,7 @@ def test_a_note_comes_and_goes(start: Callable[..., Node]) -> None:
     node = start()
     with node.client() as client:
         Group(client, "$all", "healthy").create()
-        group, parked = park(client, "order", 20, "bill\x1b ing")  # in all buckets
+        group, parked = parked_group(client, "order", 20, "bill\x1b ing")  # in all buckets
         expected = [note("bill\\x1b ing", "$ce-order", "20 parked events", "'$ce-order' $'bill\\x1b\\x20ing'")]
         wait_for("the note", lambda: notes(node, "status") == expected, every=0.1)
         assert lines(node, "cluster", "status")[-2:] == [*expected, "nothing is wrong"]
@@ -43,17 +43,17 @@ def test_many_groups_are_counted(start: Callable[..., Node]) -> None:
     node = start({"bucket.count": 1})
     with node.client() as client:
         for number in range(7):
-            park(client, f"kind{number}", 1)
+            parked_group(client, f"kind{number}", 1)
     rest = "note: 2 more groups have parked events; see `sierradb groups`"
     wait_for("the notes", lambda: notes(node, "status")[5:] == [rest], every=0.1)
 
 
-def test_every_node_of_a_cluster_names_the_group(make_cluster: Callable[..., Cluster]) -> None:  # noqa: F811
+def test_every_node_of_a_cluster_names_the_group(make_cluster: Callable[..., Cluster]) -> None:
     cluster = make_cluster()
     cluster.start()
     with cluster.nodes[0].client() as client:
         wait_for("groups", lambda: client.cmd("XGROUP", "CREATE", "$all", "first", "$") == b"OK", every=0.1)
-        park(client, "order", 1)  # one node leads its bucket
+        parked_group(client, "order", 1)  # one node leads its bucket
     expected = [note("g", "$ce-order", "1 parked event", "'$ce-order' g")]
     wait_for("the notes", lambda: all(notes(node, "cluster", "status") == expected for node in cluster.nodes))
     cluster.close()

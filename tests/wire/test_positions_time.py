@@ -6,20 +6,19 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from shared.backups import backup, restore
 from support import ids
-from support.node import Node, freeze, wait_for
+from support.cluster import Cluster
+from support.node import Node, Start, freeze, wait_for
 from support.ordered import PER_MS, read_all
 from support.resp import Client, Closed, Error, Map, as_dict
-from test_cluster import Cluster, make_cluster  # noqa: F401
-from test_order_backup import backup, restore
 
 pytestmark = pytest.mark.slow
-Start = Callable[..., Node]
 Make = Callable[[str], Cluster]
 
 
 @pytest.fixture
-def make(make_cluster: Make) -> Iterator[Make]:  # noqa: F811
+def make(make_cluster: Make) -> Iterator[Make]:
     made = []
 
     def start(settings: str) -> Cluster:

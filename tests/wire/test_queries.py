@@ -8,12 +8,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from shared.replies import error_of
+from shared.users import Users, digest
 from support import ids, ordered
+from support.cluster import Cluster
 from support.groups import Group, entries_of
 from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict
-from test_cluster import Cluster
-from test_users import Users, digest
 
 NUMBERS = itertools.count()
 BOTH_PROTOCOLS = pytest.mark.parametrize("protocol", [2, 3])
@@ -82,12 +83,6 @@ def matching(events: Iterable[Event], items: Sequence[Item]) -> list[int]:
 
 def positions(events: Iterable[Event | ordered.Stored]) -> list[int]:
     return [event.position for event in events]
-
-
-def refusal(client: Client, *command: object) -> str:
-    reply = client.cmd(*command)
-    assert isinstance(reply, Error), reply
-    return reply.text
 
 
 def neighbour_of(text: str) -> str:
@@ -288,7 +283,7 @@ ERRORS: list[tuple[Sequence[object], str]] = [
 def test_wrong_queries(node: Node, protocol: int) -> None:
     with node.client(protocol) as client:
         for arguments, text in ERRORS:
-            assert refusal(client, "EQUERY", *arguments) == f"INVALIDARG {text}"
+            assert error_of(client, "EQUERY", *arguments) == f"INVALIDARG {text}"
 
 
 def test_the_largest_query(client: Client, school: School) -> None:
@@ -353,17 +348,17 @@ def test_tags_filter_ordered_keys(node: Node, client: Client, tag: str) -> None:
 @pytest.mark.parametrize("command", [("EPSCAN", 7, "-", "+"), ("EPSUB", "*"), ("ESCAN", "$all", "-", "+"),
                                      ("ESUB", "$all")])
 def test_wrong_tags_filters(client: Client, command: tuple[object, ...]) -> None:
-    assert refusal(client, *command, "TAGS", "") == f"INVALIDARG unexpected string '': {NO_TAGS}"
-    assert refusal(client, *command, "TAGS", "a,").startswith("INVALIDARG tag 2 is empty")
-    assert refusal(client, *command, "TAGS", "a", "TAGS", "b").startswith("INVALIDARG tags already specified")
+    assert error_of(client, *command, "TAGS", "") == f"INVALIDARG unexpected string '': {NO_TAGS}"
+    assert error_of(client, *command, "TAGS", "a,").startswith("INVALIDARG tag 2 is empty")
+    assert error_of(client, *command, "TAGS", "a", "TAGS", "b").startswith("INVALIDARG tags already specified")
 
 
 def test_behind_streams_tags_is_a_stream(client: Client, name: str) -> None:
     client.ok("ESUB", name, "TAGS", "a")
     client.ok("EAPPEND", "TAGS", "Paid")
     assert client.messages(1)[0][2]["stream_id"] == b"TAGS"
-    assert refusal(client, "ESUB", name, "FROM", 0, "TAGS", "a").startswith("INVALIDARG unexpected string 'TAGS'")
-    assert refusal(client, "ESCAN", name, "-", "+", "TAGS", "a").startswith("INVALIDARG unexpected string 'TAGS'")
+    assert error_of(client, "ESUB", name, "FROM", 0, "TAGS", "a").startswith("INVALIDARG unexpected string 'TAGS'")
+    assert error_of(client, "ESCAN", name, "-", "+", "TAGS", "a").startswith("INVALIDARG unexpected string 'TAGS'")
 
 
 # --- $tag- ---
@@ -402,10 +397,10 @@ def test_wrong_tag_keys(client: Client) -> None:
                       ("$tag-", "no such virtual stream")]:
         for command in (("XRANGE", key, "-", "+"), ("XREAD", "STREAMS", key, 0), ("XGROUP", "CREATE", key, "g", 0),
                         ("XREADGROUP", "GROUP", "g", "a", "BLOCK", 1, "STREAMS", key, ">")):
-            assert refusal(client, *command).startswith(f"ERR {text}"), command
+            assert error_of(client, *command).startswith(f"ERR {text}"), command
     for command in ("XADD", "{}", "*", "a", "b"), ("EAPPEND", "{}", "Paid"), ("XLEN", "{}"), ("ESUB", "order-1", "{}"):
-        as_for_types = refusal(client, *(word.format("$et-a") for word in command)).replace("$et-a", "$tag-a")
-        assert refusal(client, *(word.format("$tag-a") for word in command)) == as_for_types
+        as_for_types = error_of(client, *(word.format("$et-a") for word in command)).replace("$et-a", "$tag-a")
+        assert error_of(client, *(word.format("$tag-a") for word in command)) == as_for_types
 
 
 def test_a_group_shares_the_events_of_a_tag(node: Node, client: Client, tag: str) -> None:
@@ -519,10 +514,10 @@ def test_permissions(start: Callable[..., Node], tmp_path: Path) -> None:
             assert (reply.code if isinstance(reply, Error) else None) == (None if permitted else "NOPERM"), command
     with users.client("acme", PASSWORD) as client:
         assert query(client, "{acme}", "MATCH", "*{acme}", "TAGS", "customer:42").events == positions(stored[:1])
-        assert refusal(client, "EQUERY", "{acme}") == (
+        assert error_of(client, "EQUERY", "{acme}") == (
             "NOPERM this user has no permissions to read all that the query may match: it needs the key "
             f"$partition-{ids.partition_of(ids.default_key('acme'))}, or MATCH patterns that are among the user's own")
-        assert refusal(client, "EQUERY", "{acme}", "TAGS").startswith("INVALIDARG")
+        assert error_of(client, "EQUERY", "{acme}", "TAGS").startswith("INVALIDARG")
 
 
 # --- Much data, several nodes ---

@@ -8,10 +8,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.node import Node, build_dir, wait_for
+from support.command_line import BINARY, REMOTE_ENV, run_remote
+from support.node import Node, wait_for
 
-BINARY = os.path.join(build_dir(), "supervisor", "sierradb")
-ENV = {"PATH": os.environ["PATH"], "TZ": "UTC"}
 PASSWORD = "spoken-only-to-the-node"
 
 
@@ -43,27 +42,20 @@ def node(folder: Path, start) -> Node:
                   "network.tls_key_file": folder / "server.key"}, password=PASSWORD)
 
 
-def sierradb(folder: Path, *args: object, **options: object) -> subprocess.CompletedProcess:
-    """In a folder without a node."""
-    return subprocess.run([BINARY, *map(str, args)], check=False, **{
-        "cwd": folder, "env": ENV, "capture_output": True, "text": True, "timeout": 60,
-        "start_new_session": True, **options})  # without a terminal
-
-
 @pytest.mark.slow
 def test_events_go_and_come_encrypted(folder, node):
     login = ("--connect", f"localhost:{node.port}", "--cacert", "server.crt", "--password-file", "password")
     lines = "".join(f'{{"name":"Made","payload":"{"x" * 1000}{i}"}}\n' for i in range(3000))
-    done = sierradb(folder, "append", *login, "far", input=lines)
+    done = run_remote(folder, "append", *login, "far", input=lines)
     assert (done.returncode, done.stderr) == (0, "3000 events stored\n") or "3000 events stored" in done.stdout, done
-    done = sierradb(folder, "tail", *login, "--from", "start", "--no-follow", "--json", "far")
+    done = run_remote(folder, "tail", *login, "--from", "start", "--no-follow", "--json", "far")
     assert done.returncode == 0, done.stderr
     assert len(done.stdout.splitlines()) == 3000
     assert f'{"x" * 1000}2999"' in done.stdout.splitlines()[-1]
-    done = sierradb(folder, "run", *login, "CLIENT", "LIST")
+    done = run_remote(folder, "run", *login, "CLIENT", "LIST")
     assert "tls=1" in done.stdout
     assert "user=default" in done.stdout
-    done = sierradb(folder, "run", *login[:4], "XLEN", "far", env={**ENV, "REDISCLI_AUTH": PASSWORD})
+    done = run_remote(folder, "run", *login[:4], "XLEN", "far", env={**REMOTE_ENV, "REDISCLI_AUTH": PASSWORD})
     assert (done.stdout, done.returncode) == ("3000\n", 0), done.stderr
 
 
@@ -76,13 +68,13 @@ def test_events_go_and_come_encrypted(folder, node):
     (("--cacert", "server.crt"), "it requires a password: name a file with --password-file"),
 ])
 def test_refusals_say_what_to_do(folder, node, args, wanted):
-    done = sierradb(folder, "run", "--connect", f"localhost:{node.port}", *args, "PING")
+    done = run_remote(folder, "run", "--connect", f"localhost:{node.port}", *args, "PING")
     assert (done.returncode, done.stdout) == (1, "")
     assert wanted in done.stderr, done.stderr
 
 
 def test_another_name_is_refused(folder, node):
-    done = sierradb(folder, "run", "--connect", f"127.0.0.1:{node.port}", "--cacert", "server.crt", "PING")
+    done = run_remote(folder, "run", "--connect", f"127.0.0.1:{node.port}", "--cacert", "server.crt", "PING")
     assert "certificate isn't trusted: IP address mismatch" in done.stderr
 
 
@@ -90,17 +82,17 @@ def test_another_name_is_refused(folder, node):
 def test_addresses(folder, start):
     plain = start({"bucket.count": 1})
     for address in (f"localhost:{plain.port}", f"[::1]:{plain.port}", f"127.0.0.1:{plain.port}"):
-        done = sierradb(folder, "run", "--connect", address, "PING")
+        done = run_remote(folder, "run", "--connect", address, "PING")
         assert (done.stdout, done.returncode) == ("PONG\n", 0), done.stderr
-    done = sierradb(folder, "run", "--connect", f"localhost:{plain.port}", "--cacert", "server.crt", "PING")
+    done = run_remote(folder, "run", "--connect", f"localhost:{plain.port}", "--cacert", "server.crt", "PING")
     assert done.returncode == 1
     assert "TLS" in done.stderr, done.stderr
     for address in ("", ":1", "localhost:", "::1", "[::1", "a:b:c"):
-        done = sierradb(folder, "run", "--connect", address, "PING")
+        done = run_remote(folder, "run", "--connect", address, "PING")
         assert "expected HOST:PORT" in done.stderr, (address, done.stderr)
-    done = sierradb(folder, "run", "--tls", "PING")
+    done = run_remote(folder, "run", "--tls", "PING")
     assert (done.returncode, done.stderr) == (2, "sierradb: --tls needs --connect HOST:PORT\n")
-    done = sierradb(folder, "stop", "--connect", "localhost")
+    done = run_remote(folder, "stop", "--connect", "localhost")
     assert "--connect means nothing here" in done.stderr
 
 
@@ -109,7 +101,7 @@ def test_the_terminal_is_asked_for_a_password(folder, node):
     if pid == 0:
         os.chdir(folder)
         os.execve(BINARY, [BINARY, "run", "--connect", f"localhost:{node.port}", "--cacert", "server.crt", "--user",
-                           "default", "PING"], ENV)
+                           "default", "PING"], REMOTE_ENV)
     shown = b""
 
     def appears(text: bytes) -> bool:
@@ -129,11 +121,11 @@ def test_the_terminal_is_asked_for_a_password(folder, node):
 def test_tail_goes_on_after_a_lost_connection(folder, node):
     login = ["--connect", f"localhost:{node.port}", "--cacert", "server.crt", "--password-file", "password"]
     with open(folder / "followed", "w+b") as output:
-        tail = subprocess.Popen([BINARY, "tail", *login, "--from", "start", "--json", "followed"], cwd=folder, env=ENV,
-                                stdout=output, stderr=subprocess.DEVNULL)
+        tail = subprocess.Popen([BINARY, "tail", *login, "--from", "start", "--json", "followed"], cwd=folder,
+                                env=REMOTE_ENV, stdout=output, stderr=subprocess.DEVNULL)
         try:
             for i in range(2):
-                done = sierradb(folder, "run", *login, "XADD", "followed", "*", "number", i)
+                done = run_remote(folder, "run", *login, "XADD", "followed", "*", "number", i)
                 assert done.returncode == 0, done.stderr
                 wait_for("the event", lambda i=i: (folder / "followed").read_text().count("\n") == i + 1)
                 old = node.kill_child("netd", signal.SIGKILL)

@@ -9,15 +9,15 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from shared.group_commands import parked_group
+from support.cluster import Cluster
+from support.command_line import REMOTE_ENV, run_remote
 from support.node import Node, freeze, wait_for
 from support.resp import Error
-from test_cluster import Cluster, make_cluster  # noqa: F401
-from test_groups_command import park
-from test_remote import ENV, sierradb
 
 
 def remote(node: Node, *words: str, **options: object) -> subprocess.CompletedProcess:
-    return sierradb(Path("/"), *words, "--connect", f"localhost:{node.port}", **options)
+    return run_remote(Path("/"), *words, "--connect", f"localhost:{node.port}", **options)
 
 
 def local(node: Node, *words: str) -> str:
@@ -43,13 +43,13 @@ def test_wrong_arguments(node: Node) -> None:
 
 
 @pytest.mark.slow
-def test_a_cluster_its_notes_and_its_deletions(make_cluster: Callable[..., Cluster]) -> None:  # noqa: F811
+def test_a_cluster_its_notes_and_its_deletions(make_cluster: Callable[..., Cluster]) -> None:
     cluster = make_cluster("deletion: {streams: person-*}\n")
     cluster.start()
     first, second, third = cluster.nodes
     with first.client() as client:
         wait_for("groups", lambda: client.cmd("XGROUP", "CREATE", "$all", "first", "$") == b"OK", every=0.1)
-        park(client, "order", 1)
+        parked_group(client, "order", 1)
         client.ok("XADD", "person-7", "*", "name", "Ann")
         note = "note: the group g on $ce-order has 1 parked event"
         wait_for("the notes", lambda: all(note in remote(node, "cluster", "status").stdout for node in cluster.nodes))
@@ -71,7 +71,7 @@ def test_permissions(start: Callable[..., Node], tmp_path: Path) -> None:
     node = start({"bucket.count": 1, "network.password": "right", "network.users_file": users}, password="right")
 
     def asks(user: str, *command: str) -> tuple[int, str]:
-        done = remote(node, *command, "--user", user, env={**ENV, "REDISCLI_AUTH": "one"})
+        done = remote(node, *command, "--user", user, env={**REMOTE_ENV, "REDISCLI_AUTH": "one"})
         return done.returncode, done.stderr
 
     for command in ("status",), ("cluster", "status"), ("deletions",):

@@ -14,23 +14,22 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from shared.backups import ERASABLE, SMALL_SEGMENTS, backup, refused_restore, restore
+from shared.data_files import dump_file, flip
+from support.cluster import Cluster
 from support.groups import Group
 from support.marks import Marks, on_disk, send, wait_gone
-from support.node import ROOT, Node, StartError, wait_for
-from support.ordered import Stored, append, read_all, shop
+from support.node import ROOT, Node, Start, StartError, wait_for
+from support.ordered import Stored, append, order_events, read_all, shop
 from support.resp import Client
 from support.timing import DEADLINE_S
-from test_backup import flip
-from test_cluster import Cluster
-from test_order_backup import CONFIG, ERASING, backup, dumped, refused, restore, spread
 from upgrade.answers import Answer, ask, difference, everything
 
-Start = Callable[..., Node]
 GROUP_KEYS = "$all", "$ce-order", "$et-Paid", "$partition-5", "order-3"
 pytestmark = pytest.mark.slow
 
 
-def divided(start: Start, count: int, *args: object, config: dict[str, Any] = CONFIG) -> Node:
+def divided(start: Start, count: int, *args: object, config: dict[str, Any] = SMALL_SEGMENTS) -> Node:
     """It is intact, and doesn't run yet."""
     node, said = restore(start, *args, "--buckets", count, config=config | {"bucket.count": count})
     assert f"(bucket.count {count}," in said and f"Set it to {count}" in said
@@ -123,7 +122,7 @@ def fixture_saved(tmp_path_factory: pytest.TempPathFactory, next_port: Callable[
     finally:
         cluster.close()
     for bucket in Path(path, "buckets").iterdir():
-        lines = [line for file in bucket.rglob("data.evts") for line in dumped(first, file)]
+        lines = [line for file in bucket.rglob("data.evts") for line in dump_file(first, file)]
         assert len({line["term"] for line in lines if line["type"] == "entry" and line["idx"] > 1}) > 1
     assert all(left.values()) and sum(words[0] == "XPENDING" and bool(held) for words, held in answers) >= 3
     return Shop(path, answers, ordered, appends, left)
@@ -144,10 +143,10 @@ def test_a_count_that_cannot_be_is_refused_before_a_file_is_made(start: Start, s
     """R1"""
     node = start(wait=None)
     for count in 0, 2, 12, 64, 1 << 32 | 16:
-        code, said = refused(node, tmp_path, saved.backup, "--buckets", count)
+        code, said = refused_restore(node, tmp_path, saved.backup, "--buckets", count)
         assert code == 1 and f"expected a power of two from 4 to 32, got {count}" in said
     for text in "", "many", "-16", "16x":
-        code, said = refused(node, tmp_path, saved.backup, f"--buckets={text}")
+        code, said = refused_restore(node, tmp_path, saved.backup, f"--buckets={text}")
         assert code == 2 and "expected a number after --buckets" in said
     assert not (tmp_path / "refused").exists()
     assert "Set it" not in restore(start, saved.backup, "--buckets", 4)[1]
@@ -159,7 +158,7 @@ def test_clients_find_all_as_it_was_and_go_on(start: Start, saved: Shop, tmp_pat
     """R1 to R3; then the result is divided again."""
     node = divided(start, 16, saved.backup)
     with pytest.raises(StartError, match="bucket.count"):
-        Node(node.dir, node.port, CONFIG)
+        Node(node.dir, node.port, SMALL_SEGMENTS)
     node.start()
     assert set(node.children()) == {"netd", *range(16)}
     assert_goes_on(node, saved)
@@ -177,9 +176,9 @@ def test_it_grows_to_three_nodes_that_do_without_the_first(
 ) -> None:
     """R5"""
     address = f"127.0.0.1:{next_port()}"
-    first = divided(start, 16, saved.backup, config=CONFIG | {"network.cluster_address": address}).start()
+    first = divided(start, 16, saved.backup, config=SMALL_SEGMENTS | {"network.cluster_address": address}).start()
     first.cli("cluster", "add", "-d", first.dir)
-    joining = CONFIG | {"network.peers": address, "cluster.secret_file": os.path.join(first.dir, "secret")}
+    joining = SMALL_SEGMENTS | {"network.peers": address, "cluster.secret_file": os.path.join(first.dir, "secret")}
     others = [
         start(joining | {"node.index": index, "network.cluster_address": f"127.0.0.1:{next_port()}"}, wait=False)
         for index in (1, 2)
@@ -237,7 +236,7 @@ def test_memory_does_not_grow_with_the_data(start: Start, tmp_path: Path, memory
     for megabytes in 8, 56:
         with node.client() as client:
             for _ in range(megabytes):
-                append(client, spread(100), "x" * 10000)
+                append(client, order_events(100), "x" * 10000)
         words = [node.binary, "restore", backup(node, tmp_path)["path"], "--buckets", "4", "-d", "restored"]
         shutil.rmtree(tmp_path / "restored", ignore_errors=True)
         with subprocess.Popen(words, cwd=tmp_path, env=node.environment(), stdout=subprocess.DEVNULL) as process:
@@ -252,7 +251,7 @@ def test_memory_does_not_grow_with_the_data(start: Start, tmp_path: Path, memory
 
 def test_erasures_are_carried_out_and_told_as_gone(start: Start, tmp_path: Path) -> None:
     """R4"""
-    eager, marks = ERASING | {"deletion.within_ms": 1000}, Marks([f"person-{number}" for number in range(40)], 2000)
+    eager, marks = ERASABLE | {"deletion.within_ms": 1000}, Marks([f"person-{number}" for number in range(40)], 2000)
     old = start(eager)
     with old.client() as client:
         marks.store(client)
@@ -261,7 +260,7 @@ def test_erasures_are_carried_out_and_told_as_gone(start: Start, tmp_path: Path)
         client.ok("XTRIM", "log", "MAXLEN", 3)
     wait_gone(old)
     old.stop()
-    old.config = ERASING
+    old.config = ERASABLE
     with old.start().client() as client:
         marks.erase(client, range(1800, 2000, 7))
     path = backup(old, tmp_path)["path"]
@@ -289,27 +288,27 @@ def test_with_until(start: Start, saved: Shop, count: int) -> None:
     assert wanted[:count] == saved.ordered[:count] and len(wanted) < len(saved.ordered)
     with divided(start, 8, saved.backup, "--until", until).start().client() as client:
         assert read_all(client) == wanted
-        assert min(append(client, spread(50))).position > saved.ordered[-1].position
+        assert min(append(client, order_events(50))).position > saved.ordered[-1].position
 
 
 def test_a_corrupt_bucket_is_divided_only_up_to_its_corruption(start: Start, tmp_path: Path) -> None:
-    old = start(CONFIG)
+    old = start(SMALL_SEGMENTS)
     with old.client() as client:
-        stored = append(client, spread(2000), "x" * 1000)
+        stored = append(client, order_events(2000), "x" * 1000)
     old.stop()
     flip(old.segments()[0][1], 60000, 1)
     shutil.rmtree(Path(old.dir, "buckets", "00002"))
     path = old.cli("backup", str(tmp_path), "-d", old.dir, "--offline", "--rate", "0", check=False).stdout.split(":")[0]
-    code, said = refused(old, tmp_path, path, "--buckets", 8, "--truncate", 2)
+    code, said = refused_restore(old, tmp_path, path, "--buckets", 8, "--truncate", 2)
     assert code == 1 and "bucket 0 is corrupt, and can't be divided" in said and "--truncate 0" in said
     with restore(start, path, "--truncate", "0,2")[0].start().client() as client:
         wanted = read_all(client)
     assert 0 < len(wanted) < len(stored)
-    node, said = restore(start, path, "--truncate", "0,2", "--buckets", 8, config=CONFIG | {"bucket.count": 8})
+    node, said = restore(start, path, "--truncate", "0,2", "--buckets", 8, config=SMALL_SEGMENTS | {"bucket.count": 8})
     assert "bucket 0 is truncated" in said and "incomplete" in said
     with node.start().client() as client:
         assert read_all(client) == wanted
-        append(client, spread(50))
+        append(client, order_events(50))
     node.stop()
     assert_intact(node)
 
@@ -321,7 +320,7 @@ def test_backups_of_several_nodes(start: Start, tmp_path: Path, next_port: Calla
         cluster.start()
         holders = {replica["node"] for bucket in cluster.report(0)["buckets"] for replica in bucket["replicas"]}
         with cluster.nodes[0].client() as client:
-            stored = append(client, spread(200))
+            stored = append(client, order_events(200))
         paths = [backup(cluster.nodes[index], tmp_path / "backups")["path"] for index in holders]
     finally:
         cluster.close()
@@ -352,12 +351,12 @@ def test_data_of_older_versions_keeps_its_format_and_its_answers(start: Start, t
 
 
 def test_more_buckets_than_are_written_at_a_time(start: Start, tmp_path: Path) -> None:
-    config = CONFIG | {"bucket.count": 1, "partition.count": 200}
+    config = SMALL_SEGMENTS | {"bucket.count": 1, "partition.count": 200}
     old = start(config)
     with old.client() as client:
         append(client, [(f"order-{number}", "Placed") for number in range(1000)])
     path = backup(old, tmp_path)["path"]
-    assert "from 1 to 128, got 256" in refused(old, tmp_path, path, "--buckets", 256)[1]
+    assert "from 1 to 128, got 256" in refused_restore(old, tmp_path, path, "--buckets", 256)[1]
     node = divided(start, 128, path, config=config)
     buckets = json.loads(node.cli("verify", "--json", node.dir).stdout)["buckets"]
     assert len(buckets) == 128 and sum(bucket["events"] for bucket in buckets) == 1000

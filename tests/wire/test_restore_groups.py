@@ -8,12 +8,11 @@ from typing import Any
 import pytest
 from support.archive import QUICK, wait_archived
 from support.groups import Group
-from support.node import Node
+from support.node import Node, Start
 from support.ordered import append
 from support.resp import Client, as_dict
 
 pytestmark = pytest.mark.slow
-Start = Callable[..., Node]
 KEY, EVENTS = "$ce-order", 200
 
 

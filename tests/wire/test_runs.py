@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
+from shared.data_files import RUNS_CONFIG, RUNS_FORMAT, run_files, runs_folder, wait_merged
 from support.loopback import LoopbackCluster, Ports
 from support.marks import Marks, on_disk, wait_gone
 from support.node import StartError, wait_for
@@ -16,24 +17,7 @@ from support.resp import Error
 from support.timing import DEADLINE_S
 
 MIB = 1 << 20
-RUNS_FORMAT = 13
 KEY = "0198a0c0-0000-7000-8000-000000000001"
-# Without compression, marks can be found in files.
-SMALL = {"bucket.count": 1, "segment.size_bytes": 128 << 10, "segment.compression": False, "deletion.streams": "*",
-         "deletion.within_ms": 1000}
-
-
-def folder_of(node):
-    return Path(node.dir) / "buckets/00000/segments/runs"
-
-
-def files_of(node):
-    return sorted(folder_of(node).glob("*.run"))
-
-
-def wait_merged(node):
-    wait_for("the merges have ended", lambda: node.total("runs") and not node.is_merging(), every=0.05)
-    wait_for("their inputs are removed", lambda: len(files_of(node)) == node.total("runs"), every=0.05)
 
 
 def filled(node, count=2400):
@@ -64,17 +48,17 @@ def dumped(node, path):
 
 
 def test_a_new_store_copies_its_events_and_erases_them_there_too(start):
-    node = start(SMALL)
+    node = start(RUNS_CONFIG)
     marks = filled(node)
     assert node.data_format() == RUNS_FORMAT
-    assert node.total("run_bytes") == sum(path.stat().st_size for path in files_of(node))
+    assert node.total("run_bytes") == sum(path.stat().st_size for path in run_files(node))
     assert node.total("merges_total") > 0 and node.total("uncovered_segments") < 2
-    assert set(range(600)) <= on_disk(folder_of(node))
+    assert set(range(600)) <= on_disk(runs_folder(node))
     with node.client() as client:
         marks.erase(client, range(0, marks.count, 7))
     wait_gone(node)
     assert on_disk(node.dir) == marks.kept()
-    assert set(range(600)) - marks.erased <= on_disk(folder_of(node))
+    assert set(range(600)) - marks.erased <= on_disk(runs_folder(node))
     restart(node)
     assert shown(node, marks) == marks.kept()
     assert node.total("runs_damaged_total") == 0
@@ -83,22 +67,22 @@ def test_a_new_store_copies_its_events_and_erases_them_there_too(start):
 @pytest.mark.slow
 def test_the_key_chooses_what_runs_hold(start):
     # The first compaction after a start seals a segment, and so causes a merge.
-    node = start(SMALL | {"runs.content": "addresses", "deletion.within_ms": 86_400_000})
+    node = start(RUNS_CONFIG | {"runs.content": "addresses", "deletion.within_ms": 86_400_000})
     marks = filled(node)
-    assert node.data_format() < RUNS_FORMAT and not on_disk(folder_of(node))
+    assert node.data_format() < RUNS_FORMAT and not on_disk(runs_folder(node))
     address_bytes = node.total("run_bytes")
     restart(node, runs__content="auto")
     assert shown(node, marks) == marks.kept()
     assert node.data_format() < RUNS_FORMAT and node.total("merges_total") == 0
 
     restart(node, runs__content="events")
-    wait_for("runs of events", lambda: on_disk(folder_of(node)))
+    wait_for("runs of events", lambda: on_disk(runs_folder(node)))
     wait_merged(node)
     assert node.data_format() == RUNS_FORMAT and node.total("run_bytes") > 4 * address_bytes
     assert shown(node, marks) == marks.kept()
 
     restart(node, runs__content="none")
-    wait_for("no runs", lambda: not files_of(node))
+    wait_for("no runs", lambda: not run_files(node))
     assert shown(node, marks) == marks.kept()
     assert "note:" not in node.cli("status", "-d", node.dir).stdout
 
@@ -110,7 +94,7 @@ def test_a_wrong_word_names_the_right_ones(start):
 
 @pytest.mark.slow
 def test_status_shows_a_merge(start):
-    node = start(SMALL | {"runs.bytes_per_s": "64KiB"})
+    node = start(RUNS_CONFIG | {"runs.bytes_per_s": "64KiB"})
     with node.client() as client:
         Marks([f"person-{number}" for number in range(500)], 10_000).store(client)
     line = r"bucketd-0: merging a sorted run of \d+ segments, \d+ % done; \d+ not yet in a run"
@@ -120,7 +104,7 @@ def test_status_shows_a_merge(start):
 
 @pytest.mark.slow
 def test_merges_that_are_behind_are_noted_on_every_node(tmp_path, next_port):
-    config = SMALL | {"runs.bytes_per_s": "64KiB"}
+    config = RUNS_CONFIG | {"runs.bytes_per_s": "64KiB"}
     with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=config) as cluster:
         cluster.start()
         first = cluster.nodes[0]
@@ -143,7 +127,7 @@ def test_merges_that_are_behind_are_noted_on_every_node(tmp_path, next_port):
 def test_one_bucket_gets_the_whole_limit_and_no_more(start):
     """With a sixteenth of it, the wait would time out."""
     limit = 512 << 10
-    node = start(SMALL | {"bucket.count": 16, "runs.content": "none", "runs.bytes_per_s": limit})
+    node = start(RUNS_CONFIG | {"bucket.count": 16, "runs.content": "none", "runs.bytes_per_s": limit})
     with node.client() as client:
         for number in range(3000):
             client.ok("EAPPEND", f"s-{number}", "E", "PARTITION_KEY", KEY, "PAYLOAD", "x" * 3000)
@@ -156,23 +140,23 @@ def test_one_bucket_gets_the_whole_limit_and_no_more(start):
 
 @pytest.mark.slow
 def test_dump_lists_the_streams_of_a_run(start):
-    node = start(SMALL)
+    node = start(RUNS_CONFIG)
     marks = filled(node)
-    header, *bundles = dumped(node, files_of(node)[0])
+    header, *bundles = dumped(node, run_files(node)[0])
     assert (header["type"], header["content"], header["first_segment"]) == ("run", "events", 0)
     assert sorted(bundle["stream"] for bundle in bundles) == sorted(marks.streams)
     assert sum(bundle["events"] for bundle in bundles) == header["items"]
-    assert node.cli("dump", files_of(node)[0]).stdout.startswith("sorted run of events: bucket 0, segments 0..")
+    assert node.cli("dump", run_files(node)[0]).stdout.startswith("sorted run of events: bucket 0, segments 0..")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("damage", ["header", "bundle", "directory", "end", "removed"])
 def test_a_damaged_run_is_rebuilt_and_no_reader_notices(start, damage):
-    node = start(SMALL)
+    node = start(RUNS_CONFIG)
     marks = filled(node)
     node.stop()
     assert node.verify()[0]
-    path = files_of(node)[0]
+    path = run_files(node)[0]
     data = bytearray(path.read_bytes())
     if damage == "removed":
         path.unlink()
@@ -195,23 +179,23 @@ def test_a_damaged_run_is_rebuilt_and_no_reader_notices(start, damage):
 
 @pytest.mark.slow
 def test_a_backup_has_no_runs_and_a_restored_node_builds_its_own(start, tmp_path):
-    node = start(SMALL)
+    node = start(RUNS_CONFIG)
     marks = filled(node)
     node.cli("backup", "-d", node.dir, tmp_path / "backups")
     assert not list(tmp_path.rglob("*.run"))
-    restored = start(SMALL, wait=None)
+    restored = start(RUNS_CONFIG, wait=None)
     node.cli("restore", "-d", restored.dir, next(tmp_path.glob("backups/2*")))
     wait_merged(restored.start())
-    assert on_disk(folder_of(restored)) and shown(restored, marks) == marks.kept()
+    assert on_disk(runs_folder(restored)) and shown(restored, marks) == marks.kept()
 
 
 @pytest.mark.slow
 def test_each_replica_of_a_new_cluster_has_runs_and_erases_from_them(tmp_path, next_port):
-    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=SMALL) as cluster:
+    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=RUNS_CONFIG) as cluster:
         cluster.start()
         marks = filled(cluster.nodes[0])
         for node in cluster.nodes:
-            wait_for("runs of events", lambda node=node: set(range(600)) <= on_disk(folder_of(node)))
+            wait_for("runs of events", lambda node=node: set(range(600)) <= on_disk(runs_folder(node)))
         with cluster.nodes[1].client() as client:
             marks.erase(client, range(0, marks.count, 7))
         wait_gone(cluster.nodes[1])

@@ -8,26 +8,12 @@ import time
 
 import pytest
 import redis
-
+from shared.other_machine import Elsewhere, second_address
 from support import resp
-from support.addresses import beside_loopback
 from support.node import ROOT, build_dir, process_rss, wait_for
-from support.resp import Error
 from support.timing import DEADLINE_S, quickest
 
 DENIED = b"DENIED this node serves only its own machine until network.password is set"
-
-
-def second_address():
-    """Who connects to 127.0.0.1 from it looks like another machine."""
-    return beside_loopback() or pytest.skip("this machine has no address but loopback")
-
-
-class Elsewhere(resp.Client):
-    """A client whose address isn't this machine's, as the node sees it."""
-
-    def __init__(self, port):
-        super().__init__(port, None, source=second_address())
 
 
 @pytest.fixture(scope="module")

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from support import acts, old_kernel
+from support.acts import try_all
 from support.certificate import Certificate
 from support.node import Node, build_dir, sanitized, wait_for
 
@@ -42,13 +43,6 @@ def start_spied(tmp_path_factory: pytest.TempPathFactory,
     yield start
     for node in nodes:
         node.kill()
-
-
-def try_all(node: Node) -> dict[str, set[str]]:
-    """What worked, by program: of bucket 0, netd and webd."""
-    for process in (0, "netd", "webd"):
-        os.kill(node.child(process), signal.SIGUSR1)
-    return wait_for("all have tried", lambda: len(found := acts.done(node.log_text())) == 3 and found)
 
 
 def test_each_process_has_only_the_rights_that_it_needs(start_spied):

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 from support import acts
+from support.acts import try_all
 from support.certificate import Certificate, Secure
 from support.node import ROOT, Node, build_dir, sanitized, wait_for
-from test_sandbox import try_all
 
 NEWEST = ctypes.CDLL(None).syscall(444, 0, 0, 1)
 

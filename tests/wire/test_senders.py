@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from shared.streams import subscribe
 from support.certificate import Certificate, Secure
 from support.node import Node, freeze, wait_for
 from support.processors import build_for
 from support.resp import Client, Error
-from test_subscribe import subscribe
 
 CLIENTS = 60
 

@@ -4,23 +4,18 @@ import socket
 
 import pytest
 import redis
+from shared.users import write_users
 from support.certificate import Certificate
 from support.node import StartError
 from support.resp import NULL_ARRAY, Client, Error, Push
+from support.sentinel import GET_MASTER, address_reply
 from support.timing import DEADLINE_S
-from test_users_nodes import write
-
-ADDRESS = "SENTINEL", "get-master-addr-by-name", "sierradb"
-
-
-def told(host, port):
-    return [host.encode(), str(port).encode()]
 
 
 @pytest.mark.parametrize("proto", [2, 3])
 def test_a_node_names_itself(node, proto):
     with node.client(proto) as client:
-        assert client.ok(*ADDRESS) == told("127.0.0.1", node.port)
+        assert client.ok(*GET_MASTER) == address_reply("127.0.0.1", node.port)
         assert client.ok("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster") is (None if proto == 3 else NULL_ARRAY)
         master = client.ok("SENTINEL", "MASTER", "sierradb")
         assert client.ok("SENTINEL", "MASTERS") == [master]
@@ -115,7 +110,7 @@ def test_a_node_that_listens_everywhere_names_the_ip_that_was_dialled(start, nex
     for host in "127.0.0.1", "127.0.0.7":
         for port in node.port, sentinel_port:
             with Client(port, host=host) as client:
-                assert client.ok(*ADDRESS) == told(host, node.port)
+                assert client.ok(*GET_MASTER) == address_reply(host, node.port)
 
 
 @pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="there is no IPv6")
@@ -123,7 +118,7 @@ def test_ipv4_clients_of_an_ipv6_socket_get_an_ipv4_address(start):
     node = start({"bucket.count": 1}, wait=None)
     node.listen = "[::]"
     with node.start().client() as client:
-        assert client.ok(*ADDRESS) == told("127.0.0.1", node.port)
+        assert client.ok(*GET_MASTER) == address_reply("127.0.0.1", node.port)
 
 
 @pytest.mark.parametrize(("announced", "host"), [("db1.example:7001", "db1.example"), ("[fd00::1]:7001", "fd00::1")])
@@ -134,8 +129,8 @@ def test_the_announced_address_is_told_after_a_login(start, announced, host):
         for command in "SENTINEL MASTERS", "ROLE", "SUBSCRIBE +switch-master", "UNSUBSCRIBE", "PSUBSCRIBE *":
             assert client.cmd(*command.split()).code == "NOAUTH"
         client.ok("AUTH", "secret")
-        assert client.ok("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "shop") == told(host, 7001)
-        assert client.ok(*ADDRESS) is NULL_ARRAY
+        assert client.ok("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "shop") == address_reply(host, 7001)
+        assert client.ok(*GET_MASTER) is NULL_ARRAY
 
 
 def test_the_further_port_is_a_sentinel(start, next_port):
@@ -144,7 +139,8 @@ def test_the_further_port_is_a_sentinel(start, next_port):
     for _ in range(2):
         with Client(port, host="127.0.0.7") as sentinel, node.client() as client:
             assert sentinel.ok("ROLE") == [b"sentinel", [b"sierradb"]]
-            assert sentinel.ok(*ADDRESS) == told("127.0.0.1", node.port), "clients can't connect to its own IP"
+            assert sentinel.ok(*GET_MASTER) == address_reply("127.0.0.1", node.port), (
+                "clients can't connect to its own IP")
             for connection, mode in (sentinel, b"sentinel"), (client, b"standalone"):
                 assert connection.ok("HELLO", 3)[b"mode"] == mode
                 assert b"\r\nredis_mode:%s\r\n" % mode in connection.ok("INFO", "server")
@@ -180,7 +176,7 @@ def test_a_taken_sentinel_port_is_named(start, next_port):
 def test_users_and_tls(start, next_port, tmp_path):
     """A library's whole way: it asks the further port, and goes to the name that the certificate has."""
     certificate, port = Certificate(tmp_path), next_port()
-    write(tmp_path / "users", "user default on nopass +@all ~*\n"
+    write_users(tmp_path / "users", "user default on nopass +@all ~*\n"
                               "user shop on >one ~order-* +@write +@connection\n"
                               "user writer on >two ~order-* +xadd\n"
                               "user finder on >three +sentinel|get-master-addr-by-name +sentinel|myid\n")
@@ -195,8 +191,8 @@ def test_users_and_tls(start, next_port, tmp_path):
         assert db.client_info()["tls"] in (1, "1")
     with node.client() as client:
         client.ok("AUTH", "writer", "two")
-        for command in ADDRESS, ("ROLE",), ("SUBSCRIBE", "+switch-master"):
+        for command in GET_MASTER, ("ROLE",), ("SUBSCRIBE", "+switch-master"):
             assert client.cmd(*command).code == "NOPERM"
         client.ok("AUTH", "finder", "three")
-        assert client.ok(*ADDRESS) == told("localhost", node.port)
+        assert client.ok(*GET_MASTER) == address_reply("localhost", node.port)
         assert client.cmd("SENTINEL", "MASTERS").code == "NOPERM"

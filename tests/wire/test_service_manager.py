@@ -8,7 +8,6 @@ import pytest
 from support.node import ROOT, build_dir, wait_for
 from support.timing import DEADLINE_S
 from support.wrapper import wrapped_build
-from test_cluster import make_cluster  # noqa: F401
 
 
 def manager(address):
@@ -55,7 +54,7 @@ def test_a_start_that_fails_sends_nothing(start, tmp_path):
         check_silent(sock)
 
 
-def test_a_cluster_node_does_not_wait_for_the_others(make_cluster, tmp_path):  # noqa: F811
+def test_a_cluster_node_does_not_wait_for_the_others(make_cluster, tmp_path):
     node = make_cluster().nodes[0]
     node.prefix = ["env", f"NOTIFY_SOCKET={tmp_path}/notify"]
     with manager(str(tmp_path / "notify")) as sock, node.start(wait=False):

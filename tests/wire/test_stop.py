@@ -7,10 +7,10 @@ import pytest
 import redis
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry
+from shared.metrics import blocked_clients
 from support.node import Node, wait_for
 from support.resp import Client, Closed
 from support.timing import DEADLINE_S
-from test_streams import blocked_clients
 
 
 def wait_for_an_event(node: Node, *command: object) -> Client:

@@ -6,32 +6,14 @@ import time
 
 import pytest
 import redis
-
+from shared.metrics import blocked_clients
+from shared.replies import assert_refused as refused
+from shared.replies import fields
 from support import ids, resp
 from support.node import process_rss, wait_for
-from support.resp import Error, NullArray
+from support.resp import Error
 
 OWN_FIELDS = [b"event_name", b"payload", b"metadata", b"event_id", b"timestamp"]
-
-
-def fields(entry):
-    """An entry of XRANGE or XREAD, [id, [name, value, ...]], as a dict."""
-    flat = entry[1]
-    return {name.decode(): value for name, value in zip(flat[0::2], flat[1::2])}
-
-
-def refused(reply, start=""):
-    assert isinstance(reply, Error) and reply.text.startswith(start), reply
-
-
-def nothing(reply):
-    """The null that stands for an array, of either protocol."""
-    return reply is None or isinstance(reply, NullArray)
-
-
-def blocked_clients(node):
-    with node.client() as client:
-        return int(client.ok("INFO", "clients").split(b"blocked_clients:")[1].split(b"\r\n")[0])
 
 
 # --- fields ---

@@ -6,10 +6,10 @@ import time
 import uuid
 
 import pytest
-
+from shared.streams import subscribe
 from support import ids, resp
 from support.node import process_rss, wait_for
-from support.resp import Error, Simple
+from support.resp import Error
 
 NO_UUID = "is not a UUID: expected 32 hexadecimal digits, with or without dashes"
 
@@ -29,15 +29,6 @@ def append(client, stream, count, start=0, key=None, payload=b""):
                      "PAYLOAD", payload, *tail) for i in range(at, min(at + 500, start + count))]
         for reply in client.pipeline(commands):
             assert not isinstance(reply, Error), reply
-
-
-def subscribe(client, *args):
-    """The subscription's id, with its confirmation taken off the wire."""
-    reply = client.cmd(*args)
-    assert type(reply) is Simple, reply
-    push = client.push()
-    assert push[0] == b"subscribe" and push[1] == reply
-    return reply.decode()
 
 
 def versions(messages):

@@ -3,11 +3,11 @@
 from contextlib import ExitStack
 
 import pytest
+from shared.metrics import blocked_clients
 from support import ids
+from support.command_line import following
 from support.node import wait_for
 from support.resp import Error, as_dict
-from test_operator import following
-from test_streams import blocked_clients
 
 LARGE_FILTER = [*[word for i in range(100) for word in ("MATCH", f"{i:x<250}")],
                 "EVENT", 100, *[f"{i:n<250}" for i in range(100)]]

@@ -4,9 +4,9 @@ import json
 from collections.abc import Callable
 
 import pytest
+from support.command_line import following, operate
 from support.node import Node
 from support.resp import Client
-from test_operator import following, operate
 
 ODD = ['say "hi" \\', "a/b#c%{d}<e>", "Zoë 😀", "-n", "x" * 255]
 

@@ -11,13 +11,13 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 import pytest
+from shared.terminal import Terminal
+from shared.users import Users, digest
 from support import ids
+from support.command_line import BINARY, ENV, following, operate
 from support.node import Node, wait_for
 from support.resp import Client, Parser
 from support.timing import DEADLINE_S
-from test_operator import BINARY, ENV, following, operate
-from test_terminal import Terminal
-from test_users import Users, digest
 
 EVENTS = ("ItemAdded", "Paid", "Seen")
 

@@ -10,11 +10,11 @@ import threading
 from collections import defaultdict
 
 import pytest
+from shared.terminal import Terminal, in_terminal
+from support.command_line import BINARY, ENV, following, operate
 from support.node import Node, wait_for
 from support.resp import Client
 from support.timing import DEADLINE_S
-from test_operator import BINARY, ENV, following, in_terminal, operate
-from test_terminal import Terminal
 
 
 def versions(lines: list[str]) -> dict[str, list[int]]:

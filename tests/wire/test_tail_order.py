@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from shared.users import Users, digest
+from support.command_line import following, operate
 from support.node import Node, wait_for
 from support.ordered import start_old
 from support.resp import Client, as_dict
-from test_operator import following, operate
-from test_users import Users, digest
 
 EXPORT = ("--all", "--from", "start")
 

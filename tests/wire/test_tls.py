@@ -12,15 +12,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.certificate import Certificate, Secure
+from shared.other_machine import second_address
+from support.certificate import WANTS_TLS, Certificate, Secure
 from support.crowds import compiled, waits
 from support.node import Node, wait_for
 from support.resp import Client, Closed
 from support.timing import DEADLINE_S
-from test_safe import second_address
 
 HERE = Path(__file__).parent
-WANTS_TLS = b"DENIED this node requires TLS (network.tls_only)"
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,5 @@
 """MULTI, EXEC, DISCARD, WATCH: the appends of a transaction are stored together or not at all."""
 
-import itertools
 import os
 import select
 import signal
@@ -9,23 +8,13 @@ import time
 
 import pytest
 import redis
-
+from shared.replies import assert_refused as refused
+from shared.replies import is_null as nothing
+from shared.transactions import encode_multi as encoded
+from shared.transactions import transaction
 from support import ids, resp
 from support.node import process_rss
 from support.resp import Error
-from test_streams import nothing, refused
-
-
-def encoded(*commands):
-    """The bytes of a transaction."""
-    return b"".join(itertools.starmap(resp.encode, [("MULTI",), *commands, ("EXEC",)]))
-
-
-def transaction(client, *commands):
-    """EXEC's reply; all of the commands must have been queued."""
-    replies = client.pipeline([("MULTI",), *commands, ("EXEC",)])
-    assert replies[:-1] == [b"OK", *[b"QUEUED"] * len(commands)], replies
-    return replies[-1]
 
 
 @pytest.fixture

@@ -2,32 +2,18 @@
 halfway."""
 
 import concurrent.futures
-import itertools
 import random
 
 import pytest
 import redis
+from shared.replies import assert_refused, is_null
+from shared.streams import lengths, streams_in, xadd
+from shared.transactions import transaction
 from support import ids
 from support.groups import Group
 from support.resp import as_dict, scan
-from test_streams import nothing, refused
-from test_transactions import transaction
-from test_users import users  # noqa: F401
 
-NUMBERS = itertools.count()
 LAYOUTS = {"one partition": (3, 3, 3), "one bucket": (3, 7, 11), "three buckets": (2, 0, 1)}
-
-
-def streams_in(*partitions):
-    return [ids.stream_in_partition(f"across{next(NUMBERS)}", partition) for partition in partitions]
-
-
-def add(stream, *options, at="*"):
-    return "XADD", stream, *options, at, "event_name", "E"
-
-
-def lengths(client, streams):
-    return client.pipeline(("XLEN", stream) for stream in streams)
 
 
 def fields(client, stream, *names):
@@ -57,9 +43,9 @@ def streams(request):
 
 def test_replies_are_in_the_order_of_the_commands(either, streams):
     a, b, c = streams
-    either.ok(*add(b))
+    either.ok(*xadd(b))
     many = "EMAPPEND", ids.default_key(c), c, "E", c, "E"
-    replies = transaction(either, ("XLEN", b), add(b), many, add(a, at="0-1"), ("PING",), ("EAPPEND", b, "E"), many,
+    replies = transaction(either, ("XLEN", b), xadd(b), many, xadd(a, at="0-1"), ("PING",), ("EAPPEND", b, "E"), many,
                           ("XLEN", b))
     assert [replies[i] for i in (0, 1, 3, 4, 7)] == [1, b"1-1", b"0-1", b"PONG", 3]
     single, stored = as_dict(replies[5]), scan(either.ok("ESCAN", b, 2, 2))[1][0]
@@ -74,7 +60,7 @@ def test_replies_are_in_the_order_of_the_commands(either, streams):
 
 
 def test_all_parts_have_one_id_and_count_all_events(either, streams):
-    transaction(either, *map(add, streams), add(streams[0]))
+    transaction(either, *map(xadd, streams), xadd(streams[0]))
     found = [tuple(row) for stream in streams for row in fields(either, stream, "transaction_id", "transaction_events")]
     assert len(found) == 4 and set(found) == {(found[0][0], 4)}
 
@@ -90,16 +76,16 @@ def test_transaction_events_of_one_key(client, name, count):
 @pytest.mark.parametrize("wrong", range(3))
 def test_a_wrong_version_stores_nothing_and_names_its_stream(either, streams, wrong):
     bad = streams[wrong]
-    reply = transaction(either, *map(add, streams), add(bad, at="7-1"))
+    reply = transaction(either, *map(xadd, streams), xadd(bad, at="7-1"))
     assert reply.text == f"WRONGVER The ID specified in XADD leaves a gap: the next one is 1-1, in stream '{bad}'"
-    reply = transaction(either, *map(add, streams), ("EAPPEND", bad, "E", "EXPECTED_VERSION", 7), add(bad))
+    reply = transaction(either, *map(xadd, streams), ("EAPPEND", bad, "E", "EXPECTED_VERSION", 7), xadd(bad))
     assert reply.code == "WRONGVER" and "XADD" not in reply.text
     assert lengths(either, streams) == [0, 0, 0]
-    assert transaction(either, *map(add, streams)) == [b"0-1"] * 3
+    assert transaction(either, *map(xadd, streams)) == [b"0-1"] * 3
 
 
 def test_nomkstream(either, streams):
-    reply = transaction(either, add(streams[0], "NOMKSTREAM"), add(streams[1]))
+    reply = transaction(either, xadd(streams[0], "NOMKSTREAM"), xadd(streams[1]))
     assert reply.text == f"WRONGVER the stream doesn't exist (NOMKSTREAM), in stream '{streams[0]}'"
 
 
@@ -107,13 +93,13 @@ def test_nomkstream(either, streams):
 def test_a_stream_that_is_only_watched(node, either, streams, watched):
     guard, written = streams[watched], streams[:watched] + streams[watched + 1:]
     with node.client() as other:
-        for appends in [add(written[0])], [*map(add, written)]:
+        for appends in [xadd(written[0])], [*map(xadd, written)]:
             either.ok("WATCH", guard)
-            other.ok(*add(guard))
-            assert nothing(transaction(either, *appends))
+            other.ok(*xadd(guard))
+            assert is_null(transaction(either, *appends))
     assert lengths(either, written) == [0, 0]
     either.ok("WATCH", *streams)
-    assert transaction(either, *map(add, written)) == [b"0-1", b"0-1"]
+    assert transaction(either, *map(xadd, written)) == [b"0-1", b"0-1"]
 
 
 def test_a_snapshot_of_several_keys(node, either, streams):
@@ -121,65 +107,66 @@ def test_a_snapshot_of_several_keys(node, either, streams):
     assert transaction(either) == []
     either.ok("WATCH", *streams)
     with node.client() as other:
-        other.ok(*add(streams[1]))
-    assert nothing(transaction(either, ("PING",)))
+        other.ok(*xadd(streams[1]))
+    assert is_null(transaction(either, ("PING",)))
 
 
 def test_a_unique_address(either):
     address, first, second = streams_in(1, 2, 0)
-    assert transaction(either, add(address, at="0-1"), add(first)) == [b"0-1", b"0-1"]
-    refused(transaction(either, add(address, at="0-1"), add(second)), "WRONGVER The ID specified in XADD is equal or")
+    assert transaction(either, xadd(address, at="0-1"), xadd(first)) == [b"0-1", b"0-1"]
+    assert_refused(transaction(either, xadd(address, at="0-1"), xadd(second)),
+                   "WRONGVER The ID specified in XADD is equal or")
     assert either.ok("EXISTS", second) == 0
 
 
 def test_each_trim_goes_with_its_own_event(client, streams):
     a, b, c = streams
-    client.pipeline(map(add, streams * 5))
-    transaction(client, add(c), add(a), add(b), add(a, "MAXLEN", 2), add(c, "MAXLEN", 4), add(c))
+    client.pipeline(map(xadd, streams * 5))
+    transaction(client, xadd(c), xadd(a), xadd(b), xadd(a, "MAXLEN", 2), xadd(c, "MAXLEN", 4), xadd(c))
     assert lengths(client, streams) == [2, 6, 5]
 
 
 def test_a_deletion_changes_a_watched_stream(node, client, streams):
     a, b, _ = streams
-    transaction(client, add(a), add(b))
+    transaction(client, xadd(a), xadd(b))
     client.ok("WATCH", a)
     with node.client() as other:
         assert other.ok("DEL", a) == 1
-    assert nothing(transaction(client, add(b)))
-    assert transaction(client, add(a), add(b)) == [b"1-1", b"1-1"]
+    assert is_null(transaction(client, xadd(b)))
+    assert transaction(client, xadd(a), xadd(b)) == [b"1-1", b"1-1"]
     assert lengths(client, [a, b]) == [1, 2]
 
 
 def test_the_same_tokens_get_the_first_answer(node, either, streams):
-    appends = [add(stream, "IDMP", "p", "t", at="0-1") for stream in streams[:2]]
+    appends = [xadd(stream, "IDMP", "p", "t", at="0-1") for stream in streams[:2]]
     assert transaction(either, *appends) == [b"0-1", b"0-1"]
     either.ok("WATCH", streams[2])
     with node.client() as other:
-        other.pipeline(map(add, streams))
+        other.pipeline(map(xadd, streams))
     assert transaction(either, *appends) == [b"0-1", b"0-1"]
     assert lengths(either, streams) == [2, 2, 1] and holds(either) == 0
 
 
 @pytest.mark.parametrize("new", range(3))
 def test_only_some_tokens_are_known(either, streams, new):
-    transaction(either, *(add(stream, "IDMP", "p", "t") for stream in streams))
-    mixed = [add(stream, "IDMP", "p", "u" if i == new else "t") for i, stream in enumerate(streams)]
-    refused(transaction(either, *mixed), "EXISTS ")
+    transaction(either, *(xadd(stream, "IDMP", "p", "t") for stream in streams))
+    mixed = [xadd(stream, "IDMP", "p", "u" if i == new else "t") for i, stream in enumerate(streams)]
+    assert_refused(transaction(either, *mixed), "EXISTS ")
     assert lengths(either, streams) == [1, 1, 1]
 
 
 def test_tokens_of_different_transactions(client, streams):
     a, b, _ = streams
     for token in "tu":
-        transaction(client, add(a, "IDMP", "p", token), add(b, "IDMP", "p", token))
-    refused(transaction(client, add(a, "IDMP", "p", "t"), add(b, "IDMP", "p", "u")), "EXISTS ")
+        transaction(client, xadd(a, "IDMP", "p", token), xadd(b, "IDMP", "p", token))
+    assert_refused(transaction(client, xadd(a, "IDMP", "p", "t"), xadd(b, "IDMP", "p", "u")), "EXISTS ")
 
 
 def test_a_retry_needs_no_watch(client, streams):
     a, b, _ = streams
     client.ok("WATCH", b)
-    assert transaction(client, add(a, "IDMP", "p", "t")) == [b"0-1"]
-    assert transaction(client, add(a, "IDMP", "p", "t")) == [b"0-1"]
+    assert transaction(client, xadd(a, "IDMP", "p", "t")) == [b"0-1"]
+    assert transaction(client, xadd(a, "IDMP", "p", "t")) == [b"0-1"]
 
 
 def test_an_event_id_twice(client):
@@ -193,12 +180,12 @@ def test_an_event_id_twice(client):
 def test_a_process_manager_acknowledges_with_its_appends(either, streams, key):
     source, a, b = streams
     group = Group(either, key.format(source), source).create("$") if key == "$all" else None
-    either.pipeline([add(source)] * 2)
+    either.pipeline([xadd(source)] * 2)
     group = group or Group(either, source, source).create()
-    for (entry, _), appends in zip(group.read("worker"), ([add(a)], [add(a), add(b)]), strict=True):
+    for (entry, _), appends in zip(group.read("worker"), ([xadd(a)], [xadd(a), xadd(b)]), strict=True):
         work = *appends, ("XACK", group.key, group.name, entry)
         assert transaction(either, *work)[-1] == 1
-        assert nothing(transaction(either, *work)), "it takes effect once"
+        assert is_null(transaction(either, *work)), "it takes effect once"
     assert lengths(either, [a, b]) == [2, 1] and group.pending() == []
 
 
@@ -206,10 +193,10 @@ def test_an_acknowledgement_can_be_the_first_to_need_two_phases(start):
     """Only the bucket can tell that the event has another key, and the data format is raised after that."""
     source, target = streams_in(3, 3)
     with start().client() as client:
-        client.ok(*add(source))
+        client.ok(*xadd(source))
         group = Group(client, source).create()
         (entry, _), = group.read("worker")
-        work = add(target, "IDMP", "p", "t"), ("XACK", source, "g", entry)
+        work = xadd(target, "IDMP", "p", "t"), ("XACK", source, "g", entry)
         assert transaction(client, *work) == [b"0-1", 1]
         assert transaction(client, *work) == [b"0-1", 1], "its first answer"
         assert group.pending() == []
@@ -218,7 +205,7 @@ def test_an_acknowledgement_can_be_the_first_to_need_two_phases(start):
 def test_an_unknown_group_stores_nothing(client, streams):
     source, a, b = streams
     client.ok("XGROUP", "CREATE", source, "g", "0", "MKSTREAM")
-    refused(transaction(client, add(a), add(b), ("XACK", source, "other", "0-1")), "NOGROUP ")
+    assert_refused(transaction(client, xadd(a), xadd(b), ("XACK", source, "other", "0-1")), "NOGROUP ")
     assert lengths(client, [a, b]) == [0, 0]
 
 
@@ -227,7 +214,8 @@ def test_feeds_show_each_part_once_and_nothing_of_a_failed_transaction(node, cli
     with node.client() as live:
         live.ok("ESUB", streams[1], "FROM", 0)
         for wrong in streams:
-            refused(transaction(client, *(("EAPPEND", s, "Failed") for s in streams), add(wrong, at="9-1")), "WRONGVER")
+            assert_refused(transaction(client, *(("EAPPEND", s, "Failed") for s in streams), xadd(wrong, at="9-1")),
+                           "WRONGVER")
         transaction(client, *(("EAPPEND", stream, "Stored") for stream in streams))
         client.ok("EAPPEND", streams[1], "End")
         assert [event["event_name"] for _, _, event in live.messages(2)] == [b"Stored", b"End"]
@@ -237,7 +225,7 @@ def test_feeds_show_each_part_once_and_nothing_of_a_failed_transaction(node, cli
 
 def test_a_connection_reads_what_it_has_written(client, streams):
     for count in range(1, 6):
-        replies = client.pipeline([("MULTI",), *map(add, streams), ("EXEC",),
+        replies = client.pipeline([("MULTI",), *map(xadd, streams), ("EXEC",),
                                    *(("XREVRANGE", stream, "+", "-") for stream in streams)])
         assert [len(reply) for reply in replies[-3:]] == [count] * 3
 
@@ -289,35 +277,36 @@ def test_the_most_keys(client):
     many = [f"many{number}" for number in range(10001)]
     for first in range(0, 10000, 2000):
         client.ok("WATCH", *many[first:first + 2000])
-    refused(transaction(client, add(many[-1])),
-            "MAXSIZE the transaction writes or watches 10001 partition keys: expected at most 10000. Nothing was")
+    assert_refused(transaction(client, xadd(many[-1])),
+                   "MAXSIZE the transaction writes or watches 10001 partition keys: expected at most 10000. "
+                   "Nothing was")
     client.ok("WATCH", *many[2:])
-    assert transaction(client, add(many[1])) == [b"0-1"]
+    assert transaction(client, xadd(many[1])) == [b"0-1"]
 
 
 def test_the_limit_of_bytes_is_for_all_parts(start):
     with start({"append.max_transaction_bytes": 65536, "append.max_event_bytes": 40000}).client() as client:
         targets = streams_in(0, 1)
         replies = client.pipeline([("MULTI",), *(("XADD", s, "*", "a", "x" * 35000) for s in targets), ("EXEC",)])
-        refused(replies[2], "MAXSIZE the transaction exceeds 65536 bytes (append.max_transaction_bytes)")
-        refused(replies[3], "EXECABORT")
+        assert_refused(replies[2], "MAXSIZE the transaction exceeds 65536 bytes (append.max_transaction_bytes)")
+        assert_refused(replies[3], "EXECABORT")
         assert lengths(client, targets) == [0, 0]
 
 
 @pytest.mark.slow
-def test_a_user_needs_the_right_to_each_stream(users):  # noqa: F811
+def test_a_user_needs_the_right_to_each_stream(users):
     with users("user shop on >secret ~order-* +@all -@admin\n").client("shop", "secret") as shop:
-        replies = shop.pipeline([("MULTI",), add("order-1"), add("salary-1"), ("EXEC",)])
+        replies = shop.pipeline([("MULTI",), xadd("order-1"), xadd("salary-1"), ("EXEC",)])
         assert [reply.code for reply in replies[2:]] == ["NOPERM", "EXECABORT"]
-        assert transaction(shop, add("order-1"), add("order-2")) == [b"0-1", b"0-1"]
-        refused(shop.cmd("ETRANSACTIONS"), "NOPERM ")
+        assert transaction(shop, xadd("order-1"), xadd("order-2")) == [b"0-1", b"0-1"]
+        assert_refused(shop.cmd("ETRANSACTIONS"), "NOPERM ")
 
 
 def test_etransactions_without_holds(either):
     for words in (), ("LIST",), ("list", "COUNT", 5), ("COUNT", 1000):
         assert as_dict(either.ok("ETRANSACTIONS", *words)) == {"total": 0, "unreachable": [], "transactions": []}
     some = ids.default_key("some")
-    refused(either.cmd("ETRANSACTIONS", "SETTLE", some, "ABORT"), "NOTFOUND this transaction holds nothing")
+    assert_refused(either.cmd("ETRANSACTIONS", "SETTLE", some, "ABORT"), "NOTFOUND this transaction holds nothing")
     for words, expected in [(("foo",), "expected LIST, COUNT or SETTLE"), (("LIST", 1), "expected COUNT or end of"),
                             (("COUNT", 0), "COUNT 0: expected 1 to 1000"), (("COUNT", 1, 1), "expected end of input"),
                             (("SETTLE", "x", "ABORT"), "transaction id"),

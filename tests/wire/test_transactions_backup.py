@@ -18,6 +18,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from shared.backups import ERASABLE, backup, restore
+from shared.data_files import dump_file, flip
+from support.cluster import Cluster
 from support.groups import Group
 from support.held import held_transfer
 from support.ids import stream_in_partition
@@ -25,12 +28,9 @@ from support.marks import on_disk, wait_gone
 from support.node import wait_for
 from support.resp import as_dict
 from support.timing import DEADLINE_S
-from test_backup import flip
-from test_cluster import Cluster
-from test_order_backup import ERASING, backup, dumped, restore
 
 CUTS = int(os.environ.get("TEST_CUTS", "100"))
-CONFIG = ERASING | {"deletion.within_ms": 1000}
+CONFIG = ERASABLE | {"deletion.within_ms": 1000}
 DIVIDED = 8
 TRANSACTIONS_PER_BACKUP = 50
 # A restored node waits a second before it settles its holds, so several run at a time.
@@ -133,7 +133,7 @@ def assert_cuts(start, stored, cuts, erased=lambda event: False):
         nodes = []
         for number, (until, args) in enumerate(cuts[at : at + AT_ONCE], at):
             count = DIVIDED if number % 3 == 2 else 4
-            node, said = restore(start, *args, "--buckets", count, config=ERASING | {"bucket.count": count})
+            node, said = restore(start, *args, "--buckets", count, config=ERASABLE | {"bucket.count": count})
             assert "in part" not in said and "incomplete" not in said
             assert node.verify()[0]
             nodes.append((node.start(), until))
@@ -153,7 +153,7 @@ def critical(stored, path):
 
 
 def lines_of(node, folder):
-    return [line for file in sorted(Path(folder).rglob("data.evts")) for line in dumped(node, file)]
+    return [line for file in sorted(Path(folder).rglob("data.evts")) for line in dump_file(node, file)]
 
 
 def prepares(lines):
@@ -279,7 +279,7 @@ def test_backups_that_are_not_one_cut_are_named(start, tmp_path, next_port):
 
 @pytest.mark.slow
 def test_dump_and_verify_know_prepares(start):
-    node = start(ERASING)
+    node = start(ERASABLE)
     with node.client() as client:
         events = transact(client, [f"account-{number}" for number in range(20)])
     node.stop()
@@ -304,7 +304,7 @@ def test_dump_and_verify_know_prepares(start):
 
 @pytest.mark.slow
 def test_dump_and_verify_know_the_file_of_holds(start):
-    node = start(ERASING)
+    node = start(ERASABLE)
     filled = stream_in_partition("filled", 4)
     with held_transfer(node), node.client() as client:
         while len(node.segments()[0]) < 3:
@@ -313,8 +313,8 @@ def test_dump_and_verify_know_the_file_of_holds(start):
         holds = Path(first).with_name("holds")
         wait_for("the file", holds.exists)
     node.stop()
-    prepare = prepares(dumped(node, first))[-1]
-    head, hold = dumped(node, holds)
+    prepare = prepares(dump_file(node, first))[-1]
+    head, hold = dump_file(node, holds)
     assert (head["type"], hold["type"], hold["segment"]) == ("holds", "hold", 0)
     assert all(hold[field] == prepare[field] for field in ("idx", "transaction", "commit_event", "deadline"))
     text = node.cli("dump", str(holds)).stdout

@@ -4,14 +4,14 @@ import os
 import signal
 
 import pytest
+from shared.replies import assert_refused, is_null
+from shared.streams import lengths, streams_in, xadd
+from shared.transactions import encode_multi, transaction
 from support import ids
+from support.cluster import Cluster
 from support.groups import Group
 from support.node import wait_for
 from support.resp import Client, as_dict
-from test_cluster import Cluster
-from test_streams import nothing, refused
-from test_transactions import encoded, transaction
-from test_transactions_across_keys import add, lengths, streams_in
 
 DECIDING = 3
 PREPARED = b"only in the prepare"
@@ -24,12 +24,12 @@ class Halfway:
         self.node, self.clients = node, []
         self.held, self.free, self.last = streams_in(0, 0, DECIDING)
         self.writer, self.other = self.client(), self.client()
-        transaction(self.writer, add(self.held), add(self.last))
+        transaction(self.writer, xadd(self.held), xadd(self.last))
         self.other.ok("XRANGE", self.held, "-", "+")  # it is in the cache from now on
         self.pid = node.kill_child(DECIDING, signal.SIGSTOP)
-        self.writer.send_raw(encoded((*add(self.held), "payload", PREPARED), add(self.last)))
+        self.writer.send_raw(encode_multi((*xadd(self.held), "payload", PREPARED), xadd(self.last)))
         assert [self.writer.reply() for _ in range(3)] == [b"OK", b"QUEUED", b"QUEUED"]
-        self.other.ok(*add(self.free))  # behind the prepare in the bucket's log
+        self.other.ok(*xadd(self.free))  # behind the prepare in the bucket's log
 
     def client(self):
         self.clients.append(self.node.client())
@@ -41,7 +41,7 @@ class Halfway:
         for client, command in zip(clients, commands):
             client.send(*command)
         for _ in range(2):
-            self.other.ok(*add(self.free))
+            self.other.ok(*xadd(self.free))
         assert all(client.silent(0.001) for client in clients)
         return clients
 
@@ -86,15 +86,15 @@ def test_a_read_of_an_event_waits_for_its_part(node):
     held, free, last = streams_in(0, 0, DECIDING)
     wanted = ids.event_id(ids.default_key(held), 1)
     with node.client() as writer, node.client() as reader, node.client() as other:
-        transaction(writer, add(held), add(last))
+        transaction(writer, xadd(held), xadd(last))
         paused = node.kill_child(DECIDING, signal.SIGSTOP)
         try:
-            writer.send_raw(encoded(("EAPPEND", held, "Known", "EVENT_ID", wanted), add(last)))
+            writer.send_raw(encode_multi(("EAPPEND", held, "Known", "EVENT_ID", wanted), xadd(last)))
             assert [writer.reply() for _ in range(3)] == [b"OK", b"QUEUED", b"QUEUED"]
-            other.ok(*add(free))
+            other.ok(*xadd(free))
             reader.send("EGET", wanted)
             for _ in range(2):
-                other.ok(*add(free))
+                other.ok(*xadd(free))
         finally:
             os.kill(paused, signal.SIGCONT)
         assert as_dict(reader.reply())["event_name"] == b"Known"
@@ -108,7 +108,7 @@ def test_many_waiting_reads_hold_up_nothing_else(halfway):
 
 
 def test_appends_and_deletions_wait_in_their_order(halfway):
-    appender, = halfway.waiting(add(halfway.held))
+    appender, = halfway.waiting(xadd(halfway.held))
     deleter, = halfway.waiting(("XTRIM", halfway.held, "MAXLEN", 1))
     halfway.go_on()
     assert (halfway.writer.reply(), appender.reply(), deleter.reply()) == ([b"1-1", b"1-1"], b"2-1", 2)
@@ -136,13 +136,13 @@ def test_a_client_that_leaves_changes_nothing(halfway):
 @pytest.mark.slow
 def test_an_overdue_hold_is_named_and_listed(halfway):
     held = halfway.held
-    waiting = halfway.waiting(("XLEN", held), add(held))
+    waiting = halfway.waiting(("XLEN", held), xadd(held))
     listed = as_dict(halfway.other.ok("ETRANSACTIONS"))
     assert (listed["total"], listed["unreachable"]) == (1, [DECIDING])
     hold = as_dict(listed["transactions"][0])
     assert (hold["bucket"], hold["deciding_bucket"], hold["keys"], hold["streams"]) == (0, DECIDING, 1, [held.encode()])
     for reply in (client.reply() for client in waiting):
-        refused(reply, "TRYAGAIN ")
+        assert_refused(reply, "TRYAGAIN ")
         assert hold["transaction_id"].decode() in reply.text and f"bucket {DECIDING}" in reply.text
     halfway.go_on()
     assert halfway.writer.reply() == [b"1-1", b"1-1"]
@@ -163,8 +163,8 @@ def test_the_operator_cannot_contradict_the_commit_record(start):
     node = start({"append.max_transaction_bytes": 64 << 20})
     first, second, last = streams_in(0, 2, DECIDING)
     with node.client() as writer, node.client() as operator:
-        transaction(writer, add(first), add(last))
-        writer.pipeline([("MULTI",), add(first), add(second), *[("XADD", last, "*", "a", bytes(1 << 19))] * 120])
+        transaction(writer, xadd(first), xadd(last))
+        writer.pipeline([("MULTI",), xadd(first), xadd(second), *[("XADD", last, "*", "a", bytes(1 << 19))] * 120])
         node.kill_child(2, signal.SIGSTOP)  # as late as can be: the supervisor soon replaces a process that hangs
         writer.send("EXEC")
         hold = wait_for("a hold", lambda: as_dict(operator.ok("ETRANSACTIONS"))["transactions"])[0]
@@ -213,10 +213,10 @@ def check_reads(writer, neighbour, stranger):
     stranger.ok("ECONSISTENCY", "LINEARIZABLE")
     for count in range(1, 40):
         neighbour.ok("WATCH", *streams)
-        writer.send_raw(encoded(*map(add, streams)))
+        writer.send_raw(encode_multi(*map(xadd, streams)))
         wait_for("the commit", lambda: stranger.ok("XLEN", streams[2]) == count, every=0)  # noqa: B023
         assert lengths(stranger, streams) == [count] * 3, "who has seen one part sees the others"
-        assert nothing(transaction(neighbour)), "the snapshot is out of date"
+        assert is_null(transaction(neighbour)), "the snapshot is out of date"
         assert max(lengths(neighbour, streams)) == count
         assert len([writer.reply() for _ in range(5)][-1]) == 3
         assert lengths(writer, streams) == [count] * 3

@@ -3,12 +3,11 @@
 from pathlib import Path
 
 import pytest
-from support.archive import marks_in, wait_archived
+from shared.data_files import RUNS_CONFIG, runs_folder, wait_merged
+from support.archive import archiving, marks_in, wait_archived
 from support.loopback import LoopbackCluster, Ports
 from support.marks import on_disk, send, wait_gone
 from support.node import wait_for
-from test_archive import archiving
-from test_runs import SMALL, folder_of, wait_merged
 
 pytestmark = pytest.mark.slow
 KEPT = 10**6
@@ -33,11 +32,11 @@ def found(client):
 
 
 def test_runs_have_only_what_a_tag_finds(start):
-    node = start(SMALL)
+    node = start(RUNS_CONFIG)
     with node.client() as client:
         fill(client)
         wait_merged(node)
-        assert 0 in on_disk(folder_of(node))
+        assert 0 in on_disk(runs_folder(node))
         trim(client)
         wait_for("compaction", lambda: not client.ok("XRANGE", "$tag-mark:0", "-", "+"))
         assert 0 not in on_disk(node.dir)
@@ -46,7 +45,7 @@ def test_runs_have_only_what_a_tag_finds(start):
 
 
 def test_the_archive_loses_it_with_the_next_erasure_of_its_bucket(start, tmp_path):
-    node = start(archiving(tmp_path, undo_ms=0) | SMALL)
+    node = start(archiving(tmp_path, undo_ms=0) | RUNS_CONFIG)
     with node.client() as client:
         fill(client)
         wait_archived(node)
@@ -59,7 +58,7 @@ def test_the_archive_loses_it_with_the_next_erasure_of_its_bucket(start, tmp_pat
 
 
 def test_the_tag_on_every_node_finds_what_any_disk_has(tmp_path, next_port):
-    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=SMALL) as cluster:
+    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=RUNS_CONFIG) as cluster:
         early, _, late = cluster.nodes
         late.config = late.config | {"deletion.within_ms": 3_600_000}
         cluster.start()
@@ -70,20 +69,20 @@ def test_the_tag_on_every_node_finds_what_any_disk_has(tmp_path, next_port):
             assert 0 in on_disk(late.dir) and 0 in found(other)
             other.ok("XDEL", "session-0", "0-1")
         late.stop()
-        late.config |= SMALL
+        late.config |= RUNS_CONFIG
         cluster.start()
         wait_gone(early)
         assert not any(0 in on_disk(node.dir) for node in cluster.nodes)
 
 
 def test_a_repair_leaves_nothing_in_the_runs_that_the_others_have_compacted(tmp_path, next_port):
-    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=SMALL) as cluster:
+    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=RUNS_CONFIG) as cluster:
         *others, late = cluster.nodes
         late.config = late.config | {"deletion.within_ms": 3_600_000}
         cluster.start()
         with others[0].client() as client:
             fill(client)
-            wait_for("its runs", lambda: 0 in on_disk(folder_of(late)), every=0.1)
+            wait_for("its runs", lambda: 0 in on_disk(runs_folder(late)), every=0.1)
             trim(client)
         wait_for("compaction", lambda: not any(0 in on_disk(node.dir) for node in others), every=0.2)
         for node in cluster.nodes:  # the others still have the content in memory

@@ -1,78 +1,25 @@
 """Users with rights, from network.users_file: who gets in, who may do what, and changes while all is running."""
 
-import hashlib
-import os
 import random
 import re
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from shared.other_machine import Elsewhere
+from shared.replies import is_refused
+from shared.users import PASSWORD, Users, digest
 from support.node import Node, wait_for
 from support.redis_server import RedisServer
-from support.resp import Client, Closed, Error, Parser, as_dict, encode
+from support.resp import Client, Closed, Parser, as_dict, encode
 from support.timing import DEADLINE_S
-from test_safe import Elsewhere
-
-PASSWORD = "the-common-password"
-
-
-def digest(password: str) -> str:
-    return "#" + hashlib.sha256(password.encode()).hexdigest()
-
-
-class Users:
-    """A node with a file of users."""
-
-    def __init__(self, start: Callable[..., Node], folder: Path, text: str, **config: object) -> None:
-        self.path = folder / "users.acl"
-        self.write(text)
-        self.node = start({"network.password": PASSWORD, "network.users_file": self.path, **config}, password=PASSWORD)
-
-    def write(self, text: str) -> None:
-        """As tools do that renew secrets: the new file takes the old one's place."""
-        new = self.path.with_suffix(".new")
-        new.write_text(text)
-        new.chmod(0o600)
-        os.replace(new, self.path)
-
-    def change(self, text: str) -> None:
-        """Returns when it counts."""
-        seen = self.logged("users.read") + self.logged("users.refused")
-        self.write(text)
-        wait_for("netd has read the users", lambda: self.logged("users.read") + self.logged("users.refused") > seen)
-
-    def logged(self, event: str) -> int:
-        return self.node.log_text().count(f"event={event} ")
-
-    def client(self, user: str = "default", password: str = PASSWORD, hello: int = 3) -> Client:
-        client = Client(self.node.port, hello)
-        client.ok("AUTH", user, password)
-        return client
-
-
-@pytest.fixture
-def users(start: Callable[..., Node], tmp_path: Path) -> Iterator[Callable[..., Users]]:
-    made = []
-
-    def make(text: str, **config: object) -> Users:
-        made.append(Users(start, tmp_path, text, **config))
-        return made[-1]
-
-    yield make
-    for one in made:
-        one.node.kill()
 
 
 def status(node: Node) -> str:
     """Without the ends of its lines."""
     printed = node.cli("status", "-d", node.dir, check=False)
     return " ".join(printed.stdout.split())
-
-
-def refused(reply: object, text: str = "NOPERM") -> bool:
-    return isinstance(reply, Error) and reply.text.startswith(text)
 
 
 # --- the same rights as in Redis ---
@@ -277,7 +224,7 @@ def test_a_user_sees_only_own_streams(users: Callable[..., Users], hello: int) -
         with ours.client("reader", "any") as client:
             assert len(client.ok("XRANGE", "order-1", "-", "+")) == 1
             assert client.ok("SCAN", 0, "COUNT", 1000) == [b"0", [b"order-1"]]
-            assert refused(client.cmd("XADD", "order-1", "*", "a", "b"))
+            assert is_refused(client.cmd("XADD", "order-1", "*", "a", "b"))
 
 
 def test_errors_are_those_of_redis(users: Callable[..., Users], tmp_path: Path, next_port: Callable[[], int]) -> None:
@@ -330,7 +277,7 @@ def test_only_those_end_who_lose_a_right(users: Callable[..., Users], goal: Call
         ours.write(f"{reader}\n")
         assert writer.closed()
         with Client(ours.node.port) as late:
-            assert refused(late.cmd("AUTH", "shop", "two"), "WRONGPASS")
+            assert is_refused(late.cmd("AUTH", "shop", "two"), "WRONGPASS")
         assert admin.ok("PING") == b"PONG"
 
 
@@ -377,8 +324,8 @@ def test_with_a_wrong_file_at_the_start_only_the_operator_gets_in(start: Callabl
     node = start({"network.password": PASSWORD, "network.users_file": path}, wait=False)
     wait_for("the users are refused", lambda: "until it is right, only the operator" in node.log_text())
     with Client(node.port, None) as client:
-        assert refused(client.cmd("AUTH", PASSWORD), "WRONGPASS")
-        assert refused(client.cmd("AUTH", "reader", "x"), "WRONGPASS")
+        assert is_refused(client.cmd("AUTH", PASSWORD), "WRONGPASS")
+        assert is_refused(client.cmd("AUTH", "reader", "x"), "WRONGPASS")
     assert node.cli("-d", node.dir, "run", "PING").stdout.strip() == "PONG"
     wait_for("status says why", lambda: "rule 2" in status(node))
     path.write_text("user reader on nopass\n")
@@ -396,30 +343,30 @@ def test_default(users: Callable[..., Users]) -> None:
     """Without a line it is everything that it was; with one, the common password no longer counts."""
     ours = users("user reader on nopass\n")
     with Client(ours.node.port, None) as client:
-        assert refused(client.cmd("XLEN", "a"), "NOAUTH")
+        assert is_refused(client.cmd("XLEN", "a"), "NOAUTH")
         assert client.ok("AUTH", PASSWORD) == b"OK"
         assert client.ok("ACL", "WHOAMI") == b"default"
         client.ok("XADD", "a", "*", "a", "b")
     ours.change(f"user default on {digest('other')} ~a +@read\n")
     with Client(ours.node.port, None) as client:
-        assert refused(client.cmd("AUTH", PASSWORD), "WRONGPASS")
+        assert is_refused(client.cmd("AUTH", PASSWORD), "WRONGPASS")
         assert client.ok("AUTH", "other") == b"OK"
         assert client.ok("XLEN", "a") == 1
-        assert refused(client.cmd("XADD", "a", "*", "a", "b"))
+        assert is_refused(client.cmd("XADD", "a", "*", "a", "b"))
         assert client.ok("RESET") == b"RESET"
-        assert refused(client.cmd("XLEN", "a"), "NOAUTH")
+        assert is_refused(client.cmd("XLEN", "a"), "NOAUTH")
     ours.change("user default on nopass ~a +@read\n")
     with Client(ours.node.port, None) as client:  # on this machine
         assert client.ok("XLEN", "a") == 1
-        assert refused(client.cmd("XLEN", "b"))
-        assert refused(client.cmd("HELLO", 3, "AUTH", "reader", "x"), "WRONGPASS")
+        assert is_refused(client.cmd("XLEN", "b"))
+        assert is_refused(client.cmd("HELLO", 3, "AUTH", "reader", "x"), "WRONGPASS")
     with Elsewhere(ours.node.port) as client:  # from another machine, unless network.protected is false
-        assert refused(client.cmd("XLEN", "a"), "NOAUTH")
-        assert refused(client.cmd("AUTH", "default", "x"), "WRONGPASS")
+        assert is_refused(client.cmd("XLEN", "a"), "NOAUTH")
+        assert is_refused(client.cmd("AUTH", "default", "x"), "WRONGPASS")
     ours.change("user default off\n")
     with Client(ours.node.port, None) as client:
-        assert refused(client.cmd("XLEN", "a"), "NOAUTH")
-        assert refused(client.cmd("AUTH", PASSWORD), "WRONGPASS")
+        assert is_refused(client.cmd("XLEN", "a"), "NOAUTH")
+        assert is_refused(client.cmd("AUTH", PASSWORD), "WRONGPASS")
 
 
 @pytest.mark.slow
@@ -441,8 +388,8 @@ def test_default_without_any_password_is_off(start: Callable[..., Node], tmp_pat
     node = start({"network.users_file": path}, wait=False)
     wait_for("it listens", lambda: node.log_text().count("users.read"))
     with Client(node.port, None) as client:
-        assert refused(client.cmd("PING"), "NOAUTH")
-        assert refused(client.cmd("AUTH", "default", ""), "WRONGPASS")
+        assert is_refused(client.cmd("PING"), "NOAUTH")
+        assert is_refused(client.cmd("AUTH", "default", ""), "WRONGPASS")
         assert client.ok("AUTH", "reader", "x") == b"OK"
 
 
@@ -458,10 +405,10 @@ def test_what_is_shown_and_logged(users: Callable[..., Users]) -> None:
             assert reply.text == (f"ERR users are kept in {ours.path} on each node; "
                                   "a change there takes effect within a second")
         for _ in range(100):
-            assert refused(reader.cmd("INFO"))
+            assert is_refused(reader.cmd("INFO"))
         for name in ("reader", "a-password-typed-as-a-name"):
             with Client(ours.node.port, None) as client:
-                assert refused(client.cmd("AUTH", name, "wrong-password"), "WRONGPASS")
+                assert is_refused(client.cmd("AUTH", name, "wrong-password"), "WRONGPASS")
         settings = admin.ok("CONFIG", "GET", "*")
     log = ours.node.log_text()
     assert log.count("event=command.refused user=reader address=127.0.0.1 command=INFO count=1") == 1

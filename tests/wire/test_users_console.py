@@ -5,46 +5,26 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from shared.console import JSON, Web, console_is_ready, log_in
+from shared.other_machine import second_address
+from shared.users import write_users
 from support.node import Node, wait_for
-from test_safe import second_address
-from test_web import JSON, Web
 
 Console = tuple[Node, int, Path]
-
-
-def write(path: Path, text: str) -> None:
-    new = path.with_suffix(".new")
-    new.write_text(text)
-    new.chmod(0o600)
-    new.replace(path)
 
 
 @pytest.fixture
 def console(start: Callable[..., Node], next_port: Callable[[], int], tmp_path: Path) -> Callable[[str], Console]:
     def make(text: str) -> Console:
         port, path = next_port(), tmp_path / "users.acl"
-        write(path, text)
+        write_users(path, text)
         node = start({"bucket.count": 1, "http.address": f"127.0.0.1:{port}", "network.users_file": path,
                       "network.password": "right"}, password="right" if "default" not in text else None,
                      wait="default" not in text)
-        wait_for("the console answers", lambda: answers(port))
+        wait_for("the console answers", lambda: console_is_ready(port))
         return node, port, path
 
     return make
-
-
-def answers(port: int) -> bool:
-    try:
-        return Web(port).get("/readyz")[0] == 200
-    except OSError:
-        return False
-
-
-def log_in(port: int, user: str, password: str, **options: str) -> Web:
-    web = Web(port)
-    status, text = web.post("/api/login", {"user": user, "password": password}, **options)
-    assert status == 200, text
-    return web
 
 
 def test_each_browser_has_its_users_rights(console: Callable[[str], Console]) -> None:
@@ -61,7 +41,7 @@ def test_each_browser_has_its_users_rights(console: Callable[[str], Console]) ->
     watched = json.loads(web.get("/api/watch")[1])
     assert watched == {"login": True, "user": "reader", "missing": "+ecluster"}
     # Its password is another one now: the page asks for it.
-    write(path, reader.replace(">one", ">two"))
+    write_users(path, reader.replace(">one", ">two"))
     wait_for("the session ends", lambda: web.post("/api/run", ["XLEN", "order-1"])[0] == 401)
     assert web.get("/api/watch")[0] == 401
     assert web.post("/api/login", {"user": "reader", "password": "one"})[0] == 403

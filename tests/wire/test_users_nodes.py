@@ -4,17 +4,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from shared.users import SHOP_USERS, write_users
+from support.cluster import Cluster
 from support.node import wait_for
-from test_cluster import Cluster, make_cluster  # noqa: F401
-
-USERS = "user shop on nopass ~order-* +@all\nuser default on nopass ~* +@all\n"
-
-
-def write(path: Path, text: str) -> None:
-    new = path.with_suffix(".new")
-    new.write_text(text)
-    new.chmod(0o600)
-    new.rename(path)
 
 
 def wait_problems(cluster: Cluster, node: int, expected: list[str]) -> None:
@@ -22,14 +14,14 @@ def wait_problems(cluster: Cluster, node: int, expected: list[str]) -> None:
 
 
 @pytest.mark.slow
-def test_a_node_with_other_users_is_named(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:  # noqa: F811
+def test_a_node_with_other_users_is_named(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
     cluster = make_cluster()
     files = [tmp_path / f"users{index}" for index in range(3)]
     for node, file in zip(cluster.nodes, files, strict=True):
-        write(file, USERS)
+        write_users(file, SHOP_USERS)
         node.config["network.users_file"] = file
     cluster.start()
-    write(files[1], USERS.replace("~order-*", "~*"))
+    write_users(files[1], SHOP_USERS.replace("~order-*", "~*"))
     name = cluster.report(0)["nodes"][1]["name"]
     problem = f"node 1 ({name}) has other users than node {{}}: deploy the same network.users_file on all nodes"
     for index in range(3):
@@ -38,7 +30,7 @@ def test_a_node_with_other_users_is_named(make_cluster: Callable[..., Cluster], 
     printed = " ".join(node.cli("cluster", "status", "-d", node.dir).stdout.split())
     assert f"node 1 ({name}) has other users than node 2" in printed
     assert 'sierradb_problems{reason="users_differ"} 1' in node.cli("metrics", "-d", node.dir).stdout
-    write(files[1], USERS)
+    write_users(files[1], SHOP_USERS)
     for index in range(3):
         wait_problems(cluster, index, [])
     # One that has none of the cluster's users is named, too.

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from time import time_ns
 
 import pytest
+from shared.group_commands import groups_error, job_queue, show_group
 from support.command_line import export, json_lines, sierradb
 from support.groups import PARKED, Group
 from support.node import Node, wait_for
 from support.resp import Client
-from test_groups_command import fails, queue, shown
 
 DUE = 2_000_000_000_000  # 2033-05-18T03:33:20Z
 SETTINGS = "LEASE", 90000, "MAXDELIVERIES", 3, "BACKOFF", 600500, 3600000
@@ -22,7 +22,7 @@ def test_settings_and_delayed_events(node: Node, client: Client) -> None:
     client.ok("EAPPEND", "set-1", "Paid")
     [(id, _)] = group.read_all("ann")
     group.nack("FAIL", id)
-    found = shown(node, group)
+    found = show_group(node, group)
     keys = "lease_ms", "max_deliveries", "backoff_first_ms", "backoff_max_ms", "order", "filter", "pending", "delayed"
     assert [found[key] for key in keys] == [90000, 3, 600500, 3600000, "stream", "MATCH set-*", 1, 1]
     assert (found["pending_events"], found["delayed_events"]) == ([], [{"id": id, "deliveries": 1}])
@@ -39,11 +39,11 @@ def test_settings_and_delayed_events(node: Node, client: Client) -> None:
 
 
 def test_parked_events_of_a_stream_group(node: Node, client: Client) -> None:
-    group = queue(client, "parking", 2)
+    group = job_queue(client, "parking", 2)
     client.ok("XGROUP", "CONFIG", "parking", "g", "MAXDELIVERIES", 1)
     group.nack("FAIL", *(id for id, _ in group.read("ann")))
     event = {"id": "1-1", "deliveries": 1, "stream": "parking", "version": 1, "name": "Job"}
-    assert shown(node, group)["parked_events"][1] == event
+    assert show_group(node, group)["parked_events"][1] == event
     assert json_lines(node, "groups", "skip", "parking", "g", "0-1")[0]["skipped"] == ["0-1"]
     assert json_lines(node, "groups", "retry", "parking", "g")[0]["retried"] == ["1-1"]
     assert group.pending(PARKED) == [] and group.drain() == ["1-1"]
@@ -62,7 +62,7 @@ def test_rewind_to_a_time_includes_that_time(node: Node, client: Client, key: st
     done = sierradb(node, "groups", "rewind", key, "g", time)
     assert done.stdout == f"g on {key} continues at {time}; its lag is 1\n", done.stderr
     assert len(group.drain()) == 1
-    assert "future" in fails(node, "rewind", key, "g", "2090-01-01")
+    assert "future" in groups_error(node, "rewind", key, "g", "2090-01-01")
 
 
 def test_rewind_to_a_position_or_an_id_of_the_global_order(node: Node, client: Client) -> None:
@@ -71,7 +71,7 @@ def test_rewind_to_a_position_or_an_id_of_the_global_order(node: Node, client: C
     own, *_ = group.drain()
     for to, lag in (positions[0], 2), ("{}-{}".format(*divmod(positions[1], 10**6)), 1):
         assert json_lines(node, "groups", "rewind", group.key, "g", to)[0]["lag"] == lag == len(group.drain())
-    assert "ERR" in fails(node, "rewind", group.key, "g", own)
+    assert "ERR" in groups_error(node, "rewind", group.key, "g", own)
 
 
 def test_tail_shows_what_is_due(node: Node, client: Client) -> None:
@@ -128,7 +128,7 @@ def test_append_does_not_pretend_to_schedule(node: Node, client: Client) -> None
 def test_deletions_by_workers_and_retention(start: Callable[..., Node]) -> None:
     node = start({"bucket.count": 1, "deletion.streams": "*"})
     with node.client() as client:
-        queue(client, "q", 6).read("ann")
+        job_queue(client, "q", 6).read("ann")
         client.ok("XACKDEL", "q", "g", "IDS", 1, "0-1")
         client.ok("XDELEX", "q", "IDS", 2, "1-1", "3-1")
         client.ok("XCFGSET", "q", "MAXLEN", 100, "MAXAGE", 3600, "ACKED")

@@ -5,11 +5,11 @@ import os
 from pathlib import Path
 
 import pytest
+from support.cluster import Cluster
 from support.groups import Group, entries
 from support.node import wait_for
 from support.resp import Closed, Error
 from support.timing import now_ms, wait_until_ms
-from test_cluster import Cluster
 
 pytestmark = pytest.mark.slow
 HOUR_MS = 3_600_000

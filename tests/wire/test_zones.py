@@ -6,9 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.node import Node, wait_for
-
-Start = Callable[..., Node]
+from support.node import Node, Start, wait_for
 
 
 def status(node: Node, *words: str) -> str:

@@ -1,0 +1,77 @@
+"""Three nodes on ports of 127.0.0.1, and their status. In loopback.py, each node has an IP of its own."""
+
+import json
+import os
+
+from .node import Node, StartError, build_dir, wait_for
+from .timing import DEADLINE_S
+from .wrapper import wrapped_build
+
+BUCKETS = 4
+SECRET = "4bd1f8c9273a6e50"
+
+
+class Cluster:
+    def __init__(self, base, client_ports, cluster_ports, settings=""):
+        self.nodes, self.cluster_ports = [], cluster_ports
+        self.slow = os.path.join(base, "slow")  # while it exists, a bucket's process takes 4 s to begin its work
+        build = wrapped_build(os.path.abspath(build_dir()), os.path.join(base, "build"),
+                              f'if [ -e {self.slow} ]; then sleep 4; fi\nexec "$REAL" "$@"\n')
+        peers = ",".join(f"127.0.0.1:{port}" for port in cluster_ports)
+        for index, port in enumerate(client_ports):
+            path = os.path.join(base, f"node{index}.yaml")
+            with open(path, "w", encoding="utf-8") as file:
+                file.write(f"node: {{index: {index}}}\n"
+                           f"network: {{peers: '{peers}', cluster_address: '127.0.0.1:{cluster_ports[index]}'}}\n"
+                           f"cluster: {{name: tests, secret: {SECRET}}}\n{settings}")
+            self.nodes.append(Node(os.path.join(base, f"node{index}"), port, args=["-c", path], build=build,
+                                   wait=None))
+
+    def start(self):
+        for node in self.nodes:
+            node.start(wait=False)
+        self.wait_ok()
+
+    def report(self, index):
+        node = self.nodes[index]
+        return json.loads(node.cli("cluster", "status", "--json", "-d", node.dir).stdout)
+
+    def is_ok(self, index):
+        node = self.nodes[index]
+        if node.process.poll() is not None:
+            raise StartError(node.log_tail())
+        done = node.cli("cluster", "status", "--json", "-d", node.dir, check=False)
+        return done.returncode == 0 and json.loads(done.stdout)["state"] == "ok"
+
+    def wait_ok(self, timeout=DEADLINE_S):
+        """Every node sees all of them, a leader for each bucket, and all replicas up to date."""
+        for index, node in enumerate(self.nodes):
+            if node.process is not None:
+                wait_for(f"node {index} sees a whole cluster", lambda i=index: self.is_ok(i), timeout, 0.05)
+
+    def leaders(self, index):
+        return {bucket["bucket"]: bucket["leader"] for bucket in self.report(index)["buckets"]}
+
+    def close(self):
+        for node in self.nodes:
+            node.kill()
+
+
+def start_as_upgraded(nodes, wait_ok):
+    """Three nodes with the first data format and one event: an append keeps the format while a node is away."""
+    for node in nodes:
+        node.start(wait=False)
+    wait_ok()
+    wait_for("a new store has raised its format", lambda: all(node.data_format() > 1 for node in nodes))
+    for node in nodes:
+        node.kill()
+        path = os.path.join(node.dir, "meta.json")
+        with open(path, encoding="utf-8") as file:
+            meta = json.load(file)
+        with open(path, "w", encoding="utf-8") as file:
+            json.dump(meta | {"format": 1}, file)
+    nodes[1].start(wait=False)
+    with nodes[0].start().client() as client:
+        client.ok("XADD", "first", "*", "event_name", "E")
+    nodes[2].start(wait=False)
+    wait_ok()

@@ -1,0 +1,74 @@
+"""Programs that run on a terminal."""
+
+import fcntl
+import os
+import pty
+import re
+import signal
+import struct
+import subprocess
+import termios
+
+from support.command_line import ENV
+from support.node import Node
+from support.timing import DEADLINE_S
+
+
+def in_terminal(argv, env=None):
+    """(output, exit code) of a program that runs on a terminal."""
+    pid, fd = pty.fork()
+    if pid == 0:
+        os.execvpe(argv[0], argv, {**ENV, **(env or {})})
+    out = b""
+    while True:
+        try:
+            data = os.read(fd, 65536)
+        except OSError:
+            break
+        if not data:
+            break
+        out += data
+    os.close(fd)
+    return out.replace(b"\r\n", b"\n").decode("utf-8", "replace"), os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+
+
+def own_terminal() -> None:
+    """Of the new process. Whoever began these tests in the background ignores Ctrl-C, and hands that down."""
+    fcntl.ioctl(0, termios.TIOCSCTTY, 0)
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+
+
+class Terminal:
+    """A program on a terminal of its own, of this size."""
+
+    def __init__(self, node: Node, *args: str, rows: int = 40, columns: int = 80) -> None:
+        self.fd, self.theirs = pty.openpty()
+        fcntl.ioctl(self.fd, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
+        self.printed = ""
+        self.before = self.settings()
+        self.process = subprocess.Popen(
+            [node.binary, "-d", node.dir, *args], env=node.environment(), stdin=self.theirs, stdout=self.theirs,
+            stderr=self.theirs, start_new_session=True,
+            preexec_fn=own_terminal)
+        os.set_blocking(self.fd, False)
+
+    def read(self) -> str:
+        """All that was printed so far, without what moves the cursor."""
+        try:
+            while data := os.read(self.fd, 65536):
+                self.printed += data.decode()
+        except BlockingIOError:
+            pass
+        return re.sub(r"\x1b\[[0-9;?]*[A-Za-z]|\r", "", self.printed)
+
+    def wait(self) -> int:
+        status = self.process.wait(DEADLINE_S)
+        self.read()
+        return status
+
+    def settings(self) -> list:
+        return termios.tcgetattr(self.theirs)
+
+    def close(self) -> None:
+        os.close(self.fd)
+        os.close(self.theirs)
