@@ -11,30 +11,20 @@ BUCKETS = 4
 SECRET = "4bd1f8c9273a6e50"
 
 
-class Cluster:
-    def __init__(self, base, client_ports, cluster_ports, settings=""):
-        self.nodes, self.cluster_ports = [], cluster_ports
-        self.slow = os.path.join(base, "slow")  # while it exists, a bucket's process takes 4 s to begin its work
-        build = wrapped_build(os.path.abspath(build_dir()), os.path.join(base, "build"),
-                              f'if [ -e {self.slow} ]; then sleep 4; fi\nexec "$REAL" "$@"\n')
-        peers = ",".join(f"127.0.0.1:{port}" for port in cluster_ports)
-        for index, port in enumerate(client_ports):
-            path = os.path.join(base, f"node{index}.yaml")
-            with open(path, "w", encoding="utf-8") as file:
-                file.write(f"node: {{index: {index}}}\n"
-                           f"network: {{peers: '{peers}', cluster_address: '127.0.0.1:{cluster_ports[index]}'}}\n"
-                           f"cluster: {{name: tests, secret: {SECRET}}}\n{settings}")
-            self.nodes.append(Node(os.path.join(base, f"node{index}"), port, args=["-c", path], build=build,
-                                   wait=None))
+class BaseCluster:
+    """Starts, watches and kills the nodes that a subclass has configured."""
+
+    nodes: list[Node]
 
     def start(self):
         for node in self.nodes:
             node.start(wait=False)
         self.wait_ok()
 
-    def report(self, index):
+    def report(self, index, check=True):
+        """`cluster status` at this node. Without check, the command may fail, and the report may be empty."""
         node = self.nodes[index]
-        return json.loads(node.cli("cluster", "status", "--json", "-d", node.dir).stdout)
+        return json.loads(node.cli("cluster", "status", "--json", "-d", node.dir, check=check).stdout or "{}")
 
     def is_ok(self, index):
         node = self.nodes[index]
@@ -55,6 +45,25 @@ class Cluster:
     def close(self):
         for node in self.nodes:
             node.kill()
+
+
+class Cluster(BaseCluster):
+    """Each node has a configuration file. settings: more YAML for all of them."""
+
+    def __init__(self, base, client_ports, cluster_ports, settings=""):
+        self.nodes, self.cluster_ports = [], cluster_ports
+        self.slow = os.path.join(base, "slow")  # while it exists, a bucket's process takes 4 s to begin its work
+        build = wrapped_build(os.path.abspath(build_dir()), os.path.join(base, "build"),
+                              f'if [ -e {self.slow} ]; then sleep 4; fi\nexec "$REAL" "$@"\n')
+        peers = ",".join(f"127.0.0.1:{port}" for port in cluster_ports)
+        for index, port in enumerate(client_ports):
+            path = os.path.join(base, f"node{index}.yaml")
+            with open(path, "w", encoding="utf-8") as file:
+                file.write(f"node: {{index: {index}}}\n"
+                           f"network: {{peers: '{peers}', cluster_address: '127.0.0.1:{cluster_ports[index]}'}}\n"
+                           f"cluster: {{name: tests, secret: {SECRET}}}\n{settings}")
+            self.nodes.append(Node(os.path.join(base, f"node{index}"), port, args=["-c", path], build=build,
+                                   wait=None))
 
 
 def start_as_upgraded(nodes, wait_ok):

@@ -1,7 +1,6 @@
 """Three nodes whose connections lead through somebody who reads them, and who can cut those that are encrypted."""
 
 import asyncio
-import json
 import os
 import re
 import threading
@@ -11,11 +10,10 @@ from pathlib import Path
 
 import pytest
 from support import ids
-from support.cluster import start_as_upgraded
+from support.cluster import SECRET, BaseCluster, start_as_upgraded
 from support.node import Node, wait_for
 from support.resp import Closed, Error
 
-SECRET = "4bd1f8c9273a6e50"
 TLS_HANDSHAKE = 0x16
 RETRIED = {"TRYAGAIN", "CLUSTERDOWN", "READONLY", "LOADING", "TIMEOUT"}
 NAME, PAYLOAD = b"tenant-of-nobody", b"what only the parties may know"
@@ -90,7 +88,7 @@ class Between:
             server.close()
 
 
-class Cluster:
+class ProxiedCluster(BaseCluster):
     def __init__(self, base: Path, next_port: Callable[[], int]) -> None:
         ports = [next_port() for _ in range(3)]
         self.between = Between(ports)
@@ -111,32 +109,24 @@ class Cluster:
         with open(os.open(self.secret_files[index], os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
             file.write(text + "\n")
 
-    def report(self, index: int) -> dict:
-        node = self.nodes[index]
-        done = node.cli("cluster", "status", "--json", "-d", node.dir, check=False)
-        return json.loads(done.stdout) if done.stdout else {"state": "unknown", "nodes": []}
-
     def alive(self) -> int:
         """How many nodes see how many others."""
-        return sum(node["alive"] and not node["self"] for i in range(3) for node in self.report(i)["nodes"])
-
-    def wait_ok(self) -> None:
-        wait_for("a whole cluster", lambda: all(self.report(i)["state"] == "ok" for i in range(3)), every=0.1)
+        seen = [node for index in range(3) for node in self.report(index, check=False).get("nodes", [])]
+        return sum(node["alive"] and not node["self"] for node in seen)
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, next_port: Callable[[], int]) -> Iterator[Cluster]:
-    cluster = Cluster(tmp_path_factory.mktemp("encrypted"), next_port)
+def cluster(tmp_path_factory: pytest.TempPathFactory, next_port: Callable[[], int]) -> Iterator[ProxiedCluster]:
+    cluster = ProxiedCluster(tmp_path_factory.mktemp("encrypted"), next_port)
     start_as_upgraded(cluster.nodes, cluster.wait_ok)  # the nodes of a new store never try without TLS
     cluster.between.plain = 0  # a node that isn't there yet may be one that knows no TLS
     yield cluster
-    for node in cluster.nodes:
-        node.kill()
+    cluster.close()
     cluster.between.close()
 
 
 @pytest.mark.slow
-def test_nobody_reads_names_or_payloads(cluster: Cluster) -> None:
+def test_nobody_reads_names_or_payloads(cluster: ProxiedCluster) -> None:
     with cluster.nodes[0].client() as client:
         for number in range(2000):
             stream = f"{NAME.decode()}-{number}"
@@ -153,7 +143,7 @@ def test_nobody_reads_names_or_payloads(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_cut_encryption_means_no_session(cluster: Cluster) -> None:
+def test_cut_encryption_means_no_session(cluster: ProxiedCluster) -> None:
     between = cluster.between
     between.set_cut(True)
     wait_for("the end of all sessions", lambda: cluster.alive() == 0)
@@ -207,7 +197,7 @@ class Writer(threading.Thread):
 
 
 @pytest.mark.slow
-def test_the_secret_changes_under_load(cluster: Cluster) -> None:
+def test_the_secret_changes_under_load(cluster: ProxiedCluster) -> None:
     writers = [Writer(cluster.nodes, f"changing-{number}") for number in range(4)]
     new = "a7702ff0934be1c85d"
     for text in f"{new}\n{SECRET}", new:

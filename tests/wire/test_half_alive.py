@@ -1,7 +1,6 @@
 """Three nodes, of which one has a disk whose reads hang, a link that loses large packets, or corrupt files."""
 
 import contextlib
-import json
 import os
 import socket
 import subprocess
@@ -9,6 +8,7 @@ import threading
 from pathlib import Path
 
 import pytest
+from support.cluster import SECRET, BaseCluster
 from support.node import build_dir, wait_for
 from support.resp import Error
 from support.wrapper import wrapped_build
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 FOR_EVER_MS = 2**31
 FIRST = "EAPPEND", "{a}old", "E", "IDEMPOTENCY_KEY", "first", "EXPECTED_VERSION", "empty", "PAYLOAD", "intact"
 SETTINGS = {"bucket.count": 1, "segment.size_bytes": 131072, "segment.scrub_bytes_per_s": 0, "runs.content": "none",
-            "cache.capacity_bytes": 0, "deletion.streams": "*", "cluster.secret": "4bd1f8c9273a6e50",
+            "cache.capacity_bytes": 0, "deletion.streams": "*", "cluster.secret": SECRET,
             "replication.election_timeout_ms": 3000}  # leadership stays where it is for 30 of these
 
 
@@ -71,7 +71,7 @@ class Hop:
         self.listener.close()
 
 
-class Trio:
+class Trio(BaseCluster):
     def __init__(self, start, next_port, folder, library):
         ports = [next_port() for _ in range(3)]
         self.paths = {(a, b): Hop(ports[b]) for a in range(3) for b in range(3) if a != b}
@@ -88,9 +88,9 @@ class Trio:
         self.leader = self.leader_for(0)
         self.other, self.third = (self.leader + 1) % 3, (self.leader + 2) % 3
 
-    def report(self, index):
-        node = self.nodes[index]
-        return json.loads(node.cli("cluster", "status", "--json", "-d", node.dir, check=False).stdout or "{}")
+    def report(self, index, check=False):
+        """The command fails while a bucket is unavailable, which these tests cause."""
+        return super().report(index, check)
 
     def lines(self, index):
         report = self.report(index)
@@ -98,10 +98,6 @@ class Trio:
 
     def leader_for(self, index):
         return self.report(index)["buckets"][0]["leader"]
-
-    def wait_ok(self):
-        for i in range(3):
-            wait_for(f"node {i} sees a whole cluster", lambda i=i: self.report(i).get("state") == "ok", every=0.1)
 
     def restart(self, indexes):
         """So that no node has older entries in its memory."""
