@@ -225,11 +225,29 @@ static void refuse_with(struct buf *answer, struct span text)
     msg_pack_refusal(answer, &(struct msg_refusal){.text = text});
 }
 
+/* Lost nodes are replaced once there is a membership list. False: there is none yet. */
+static bool answer_autoreplace(const struct node *node, struct buf *answer)
+{
+    static const struct msg_change_reply reply;
+    if (node->config->cluster.replace_after_ms == 0)
+        control_refuse(answer, "cluster.replace_after_ms is 0, so no node is ever replaced: "
+                               "restart the nodes without that setting first");
+    else if (node->meta->listed)
+        msg_pack_change_reply(answer, &reply);
+    return answer->len > 0;
+}
+
 /* False: netd was asked. */
 static bool ask_change(struct node *node, struct msg_change_req request, uint64_t token,
                        struct buf *answer)
 {
     struct buf error = {0};
+    if (request.change == CONTROL_AUTOREPLACE) {
+        if (answer_autoreplace(node, answer))
+            return true;
+        /* Keeping a member creates the list, and changes nobody's membership. */
+        request = (struct msg_change_req){.change = NODE_KEEP, .node = node->config->node.index};
+    }
     bool opens = request.change == NODE_ADD && node->config->node.count == 1;
     if (request.change > NODE_KEEP)
         control_refuse(answer, "expected a change that this version knows");

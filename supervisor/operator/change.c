@@ -1,4 +1,4 @@
-/* cluster add, cluster remove, cluster keep. */
+/* cluster add, cluster remove, cluster keep, cluster autoreplace. */
 #include "supervisor/operator/change.h"
 
 #include <stdio.h>
@@ -10,6 +10,7 @@
 #include "common/json_quote.h"
 #include "common/limits.h"
 #include "common/lines.h"
+#include "supervisor/node/control.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/cluster_status.h"
 #include "supervisor/operator/leaving.h"
@@ -43,6 +44,26 @@ int change_remove(const struct options *options)
 int change_keep(const struct options *options)
 {
     return run(options, NODE_KEEP);
+}
+
+int change_autoreplace(const struct options *options)
+{
+    struct config config;
+    struct control_client *client;
+    if (!operate_open(options, &config, &client))
+        return EXIT_FAILURE;
+    const struct msg request = {.tag = TAG_change_req, .u.change_req.change = CONTROL_AUTOREPLACE};
+    struct msg answer;
+    const bool done = control_client_ask(client, &request, &answer);
+    if (done && options_get(options, "json") != NULL)
+        puts("{\"autoreplace\":true}");
+    else if (done)
+        puts(
+            "replacement is on: after cluster.replace_after_ms, a lost node's replicas are rebuilt "
+            "on other nodes, if there are enough");
+    control_client_close(client);
+    config_release(&config);
+    return done ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
 static int run(const struct options *options, enum node_change change)

@@ -9,3 +9,5 @@ int change_add(const struct options *options);
 int change_remove(const struct options *options);
 /* words: cluster keep INDEX. */
 int change_keep(const struct options *options);
+/* words: cluster autoreplace. */
+int change_autoreplace(const struct options *options);

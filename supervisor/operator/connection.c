@@ -11,8 +11,7 @@
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/remote.h"
 
-#define LOGIN_MS_MAX   10000u
-#define INQUIRY_MS_MAX 10000u
+#define STEP_MS_MAX 10000u
 /* netd may be starting just now; or start again, perhaps with the whole node. */
 #define OPEN_MS_MAX  3000u
 #define RENEW_MS_MAX 30000u
@@ -30,7 +29,8 @@ static struct span value_of(struct span hello, const char *name);
 
 bool connection_open(const struct options *options, struct connection *ret_connection)
 {
-    *ret_connection = (struct connection){.client.fd = -1, .options = options};
+    *ret_connection =
+        (struct connection){.client.fd = -1, .options = options, .step_ms_max = STEP_MS_MAX};
     if (options_get(options, "connect") != NULL) {
         if (remote_find_password(options, &ret_connection->config) &&
             connect_within(ret_connection, 0) && knows_options(ret_connection))
@@ -42,6 +42,12 @@ bool connection_open(const struct options *options, struct connection *ret_conne
     }
     config_release(&ret_connection->config);
     return false;
+}
+
+enum err connection_probe(struct connection *connection, struct buf *why)
+{
+    resp_client_close(&connection->client);
+    return log_in(connection, why);
 }
 
 bool connection_renew(struct connection *connection)
@@ -56,14 +62,18 @@ bool connection_inquire(struct connection *connection, bool of_cluster, struct m
     const struct span words[] = {span_str("ESTATUS"), span_str(of_cluster ? "CLUSTER" : "NODE")};
     struct span reply;
     struct resp_item item;
-    resp_client_limit(&connection->client, INQUIRY_MS_MAX);
+    resp_client_limit(&connection->client, connection->step_ms_max);
     const bool is_answered = client_ask(&connection->client, words, 2, &reply) &&
                              resp_item_next(&reply, &item) == ERR_OK;
     resp_client_limit(&connection->client, 0);
     static const char unknown[] = "unknown command";
+    const bool is_error = is_answered && item.type == '-';
+    const bool is_old = is_error && memmem(item.text.ptr, item.text.len, unknown, strlen(unknown));
+    connection->is_denied =
+        is_old || (is_error && memmem(item.text.ptr, item.text.len, "NOPERM", strlen("NOPERM")));
     if (!is_answered)
         *ret_refusal = span_str("the node didn't answer: see its log");
-    else if (item.type == '-' && memmem(item.text.ptr, item.text.len, unknown, strlen(unknown)))
+    else if (is_old)
         *ret_refusal = span_str("this node is of an older version: run the command on its machine");
     else if (item.type == '-')
         *ret_refusal = item.text;
@@ -127,7 +137,7 @@ static bool connect_within(struct connection *connection, unsigned ms_max)
         if (waited_ms == NOTICE_MS)
             fprintf(stderr, "sierradb: waiting for the node\n");
         buf_clear(&why, SIZE_MAX);
-        /* While netd can't start, each login waits for LOGIN_MS_MAX. */
+        /* While netd can't start, each login waits for STEP_MS_MAX. */
         const uint64_t before_ms = now_ms();
         err = log_in(connection, &why);
         ms_max -= (unsigned)min_u64(ms_max, now_ms() - before_ms);
@@ -161,9 +171,9 @@ static enum err log_in(struct connection *connection, struct buf *why)
 {
     struct span hello;
     if (options_get(connection->options, "connect") == NULL)
-        return log_in_here(connection, LOGIN_MS_MAX, why);
-    enum err err =
-        remote_log_in(connection->options, &connection->config, &connection->client, &hello, why);
+        return log_in_here(connection, connection->step_ms_max, why);
+    enum err err = remote_log_in(connection->options, &connection->config, connection->step_ms_max,
+                                 &connection->client, &hello, why);
     if (err != ERR_OK)
         return err;
     take_hello(connection, hello);

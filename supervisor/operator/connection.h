@@ -12,6 +12,8 @@ struct connection {
     struct config config; /* with --connect only a password */
     char address[64];     /* of this machine's node */
     struct resp_client client;
+    unsigned step_ms_max; /* for each step of a login, and for an inquiry */
+    bool is_denied;       /* the last inquiry was refused for a lasting reason */
     uint32_t partition_count;
     bool has_positions; /* they are on: reading them raises no data format */
     bool knows_tags;    /* else it refuses them in FIELDS, too */
@@ -22,6 +24,9 @@ struct connection {
 /* False: no node runs, or it takes no connection; a message went to stderr, and nothing is to be
  * closed. The connection keeps a pointer to options. */
 bool connection_open(const struct options *options, struct connection *ret_connection);
+/* For a caller that waits for a node to start: one silent attempt with the connection's options,
+ * config and step_ms_max. ERR_DOWN: it may work later; *why says what went wrong, for any error. */
+enum err connection_probe(struct connection *connection, struct buf *why) MUST_CHECK;
 /* The connection has ended: makes a new one as soon as the node takes it. False: it didn't for too
  * long; a message went to stderr. */
 bool connection_renew(struct connection *connection);

@@ -23,8 +23,11 @@ struct control_client {
     struct pair_reader reader;
     struct buf in;
     size_t in_used;
+    unsigned answer_ms_max;
 };
 
+static enum err dial(const struct config *config, bool is_probe,
+                     struct control_client **ret_client);
 static void explain(const struct config *config, const char *path, const char *why);
 static bool send_all(struct control_client *client, struct span bytes);
 static bool receive(struct control_client *client, uint64_t until_ms, struct span *ret_message);
@@ -33,8 +36,23 @@ static uint64_t now_ms(void);
 
 enum err control_client_open(const struct config *config, struct control_client **ret_client)
 {
+    return dial(config, false, ret_client);
+}
+
+enum err control_client_probe(const struct config *config, unsigned answer_ms_max,
+                              struct control_client **ret_client)
+{
+    const enum err err = dial(config, true, ret_client);
+    if (err == ERR_OK)
+        (*ret_client)->answer_ms_max = answer_ms_max;
+    return err;
+}
+
+static enum err dial(const struct config *config, bool is_probe, struct control_client **ret_client)
+{
     struct control_client *client = calloc(1, sizeof *client);
     ASSERT(client != NULL);
+    client->answer_ms_max = ANSWER_MS_MAX;
     int len = snprintf(client->path, sizeof client->path, "%s/" CONTROL_SOCKET, config->run_dir);
     if (len >= (int)sizeof client->path) {
         fprintf(stderr, "sierradb: run_dir is too long: %s\n", config->run_dir);
@@ -43,6 +61,10 @@ enum err control_client_open(const struct config *config, struct control_client 
     }
     const char *why;
     enum err err = stream_dial(client->path, &client->stream, &why);
+    if (err == ERR_DOWN && is_probe) {
+        free(client);
+        return ERR_AGAIN;
+    }
     if (err != ERR_OK) {
         explain(config, client->path, err == ERR_DOWN ? NULL : why);
         free(client);
@@ -93,7 +115,7 @@ bool control_client_try(struct control_client *client, const struct msg *request
     msg_pack(&out, request);
     pair_head(out.ptr, out.len - PAIR_HEAD_BYTES);
     bool answered = send_all(client, buf_span(&out)) &&
-                    receive(client, now_ms() + ANSWER_MS_MAX, &message) &&
+                    receive(client, now_ms() + client->answer_ms_max, &message) &&
                     msg_unpack(&message, ret_answer) == ERR_OK;
     buf_release(&out);
     if (answered && ret_answer->tag == request->tag + 1) /* so they are numbered */
@@ -113,7 +135,7 @@ static uint64_t now_ms(void)
 
 static bool send_all(struct control_client *client, struct span bytes)
 {
-    uint64_t until_ms = now_ms() + ANSWER_MS_MAX;
+    uint64_t until_ms = now_ms() + client->answer_ms_max;
     while (bytes.len > 0) {
         ssize_t len = stream_write(client->stream, bytes, span_of("", 0));
         if (len == 0 || (len == -EAGAIN && !wait_for(client, POLLOUT, until_ms)))

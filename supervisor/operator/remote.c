@@ -11,7 +11,6 @@
 #include "common/assert.h"
 #include "proto/client/commands.h"
 
-#define STEP_MS_MAX        10000u
 #define PASSWORD_BYTES_MAX 4096
 
 static bool set_password(struct config *config, const char *key, const char *value,
@@ -44,7 +43,7 @@ static bool set_password(struct config *config, const char *key, const char *val
     return config_set(config, key, value, source, error) == ERR_OK;
 }
 
-enum err remote_log_in(const struct options *options, struct config *config,
+enum err remote_log_in(const struct options *options, struct config *config, unsigned step_ms_max,
                        struct resp_client *client, struct span *ret_hello, struct buf *why)
 {
     const char *ca_file = options_get(options, "cacert");
@@ -55,7 +54,7 @@ enum err remote_log_in(const struct options *options, struct config *config,
         !ask_password(options, config, why))
         return ERR_INVALID;
     for (;;) {
-        enum err err = resp_client_reach(client, &server, STEP_MS_MAX, why);
+        enum err err = resp_client_reach(client, &server, step_ms_max, why);
         if (err != ERR_OK)
             return err;
         err = say_hello(options, config, client, ret_hello, why);

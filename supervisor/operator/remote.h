@@ -11,6 +11,6 @@ bool remote_find_password(const struct options *options, struct config *config);
 /* Connects, and says HELLO: the reply is valid until the next one. Without a password, but with a
  * terminal, it asks for one if the node wants it. ERR_DOWN: it may work later; *why says what went
  * wrong, for any error. */
-enum err remote_log_in(const struct options *options, struct config *config,
+enum err remote_log_in(const struct options *options, struct config *config, unsigned step_ms_max,
                        struct resp_client *client, struct span *ret_hello,
                        struct buf *why) MUST_CHECK;

@@ -1,4 +1,5 @@
-/* Asks a node's supervisor for a status, adds the notes, and prints it. */
+/* Asks a node's supervisor for a status, adds the notes, and prints it. With --wait it asks
+ * repeatedly, each time on a new connection, because the node may start or restart meanwhile. */
 #include "supervisor/operator/status_run.h"
 
 #include <stdio.h>
@@ -6,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/cli/terminal.h"
+#include "common/clock.h"
 #include "proto/client/commands.h"
 #include "supervisor/files/aside.h"
 #include "supervisor/operator/answer_json.h"
@@ -13,10 +15,22 @@
 #include "supervisor/operator/connection.h"
 #include "supervisor/operator/operate.h"
 #include "supervisor/operator/parked_notes.h"
+#include "supervisor/operator/remote.h"
 #include "supervisor/operator/status.h"
+#include "supervisor/operator/status_wait.h"
 
 /* A note isn't worth a longer wait. */
 #define GROUPS_MS_MAX 1000
+
+#define EXIT_USAGE     2
+#define EXIT_TIMED_OUT 3
+
+#define POLL_MS 200U
+/* How often a wait says why it goes on. */
+#define NOTICE_MS 10000U
+/* A reply may take the time that is left, within these bounds. */
+#define REPLY_MS_MIN 2000U
+#define REPLY_MS_MAX 10000U
 
 /* On its own machine the supervisor is asked directly, because netd may be down. */
 struct target {
@@ -25,7 +39,22 @@ struct target {
     struct connection remote;
 };
 
+enum outcome { OUTCOME_SETTLED, OUTCOME_UNSETTLED, OUTCOME_NO_REPLY, OUTCOME_FAILED };
+
+struct wait {
+    struct target target;
+    const char *address; /* of --connect; NULL: the node is on this machine */
+    json_t *cluster;     /* the last status; NULL: the node has never replied */
+    struct buf reason;   /* why the last poll didn't end the wait */
+};
+
 static int run(const struct options *options, bool of_cluster);
+static int run_wait(const struct options *options, uint64_t timeout_ms);
+static enum outcome poll_until_settled(struct wait *wait, uint64_t timeout_ms);
+static enum outcome poll_once(struct wait *wait, unsigned reply_ms_max);
+static enum err reconnect(struct wait *wait, unsigned reply_ms_max);
+static int conclude(struct wait *wait, enum outcome outcome, bool as_json);
+static void print_reason(const struct wait *wait, const char *prefix);
 static bool ask(struct target *target, bool of_cluster, struct msg *ret_answer,
                 struct span *ret_refusal);
 static json_t *describe(struct target *target, const struct msg *answer, bool as_json);
@@ -40,7 +69,11 @@ int status_run(const struct options *options)
 
 int status_run_cluster(const struct options *options)
 {
-    return run(options, true);
+    uint64_t timeout_ms;
+    if (!status_wait_parse_timeout(options, &timeout_ms))
+        return EXIT_USAGE;
+    return options_get(options, "wait") != NULL ? run_wait(options, timeout_ms)
+                                                : run(options, true);
 }
 
 static int run(const struct options *options, bool of_cluster)
@@ -68,6 +101,114 @@ static int run(const struct options *options, bool of_cluster)
         config_release(&target.config);
     }
     return is_answered ? EXIT_SUCCESS : EXIT_FAILURE;
+}
+
+static int run_wait(const struct options *options, uint64_t timeout_ms)
+{
+    struct wait wait = {.target.remote = {.options = options, .client.fd = -1},
+                        .address = options_get(options, "connect")};
+    struct target *target = &wait.target;
+    const bool as_json = options_get(options, "json") != NULL;
+    int status = EXIT_FAILURE;
+    if (wait.address != NULL ? remote_find_password(options, &target->remote.config)
+                             : options_load_config(options, &target->config) == ERR_OK)
+        status = conclude(&wait, poll_until_settled(&wait, timeout_ms), as_json);
+    if (target->control != NULL)
+        control_client_close(target->control);
+    if (wait.address != NULL)
+        connection_close(&target->remote);
+    else
+        config_release(&target->config);
+    json_decref(wait.cluster);
+    buf_release(&wait.reason);
+    return status;
+}
+
+static enum outcome poll_until_settled(struct wait *wait, uint64_t timeout_ms)
+{
+    const uint64_t begun_ms = clock_monotonic_ms();
+    uint64_t notice_ms = NOTICE_MS;
+    uint64_t left_ms = timeout_ms > 0 ? timeout_ms : REPLY_MS_MAX;
+    for (;;) {
+        const enum outcome outcome =
+            poll_once(wait, (unsigned)min_u64(max_u64(left_ms, REPLY_MS_MIN), REPLY_MS_MAX));
+        const uint64_t waited_ms = clock_monotonic_ms() - begun_ms;
+        if (outcome == OUTCOME_SETTLED || outcome == OUTCOME_FAILED || waited_ms >= timeout_ms)
+            return outcome;
+        if (waited_ms >= notice_ms) {
+            print_reason(wait, "waiting: ");
+            notice_ms = waited_ms + NOTICE_MS;
+        }
+        left_ms = timeout_ms - waited_ms;
+        usleep((unsigned)min_u64(left_ms, POLL_MS) * 1000);
+    }
+}
+
+static enum outcome poll_once(struct wait *wait, unsigned reply_ms_max)
+{
+    struct msg answer;
+    struct span refusal;
+    wait->reason.len = 0;
+    const enum err err = reconnect(wait, reply_ms_max);
+    if (err != ERR_OK)
+        return err == ERR_AGAIN ? OUTCOME_NO_REPLY : OUTCOME_FAILED;
+    if (!ask(&wait->target, true, &answer, &refusal)) {
+        buf_append_span(&wait->reason, refusal);
+        return wait->target.remote.is_denied ? OUTCOME_FAILED : OUTCOME_NO_REPLY;
+    }
+    json_decref(wait->cluster);
+    wait->cluster = cluster_json(&answer.u.cluster_reply);
+    const char *reason = status_wait_reason(wait->cluster);
+    if (reason == NULL)
+        return OUTCOME_SETTLED;
+    buf_printf(&wait->reason, "%s", reason);
+    return OUTCOME_UNSETTLED;
+}
+
+/* ERR_AGAIN: the node may still start. An error leaves wait->reason empty if it was printed. */
+static enum err reconnect(struct wait *wait, unsigned reply_ms_max)
+{
+    struct target *target = &wait->target;
+    if (wait->address != NULL) {
+        target->remote.step_ms_max = reply_ms_max;
+        const enum err err = connection_probe(&target->remote, &wait->reason);
+        return err == ERR_DOWN ? ERR_AGAIN : err;
+    }
+    if (target->control != NULL)
+        control_client_close(target->control);
+    target->control = NULL;
+    const enum err err = control_client_probe(&target->config, reply_ms_max, &target->control);
+    if (err == ERR_AGAIN)
+        buf_printf(&wait->reason,
+                   "no node runs on %s. See its log, or name another with --dir or --config",
+                   target->config.dir);
+    return err;
+}
+
+/* Prints the last status, and returns the exit status. */
+static int conclude(struct wait *wait, enum outcome outcome, bool as_json)
+{
+    const bool is_current = outcome == OUTCOME_SETTLED || outcome == OUTCOME_UNSETTLED;
+    if (is_current && !as_json)
+        add_processes(&wait->target, wait->cluster);
+    if (wait->cluster != NULL)
+        print(wait->cluster, true, as_json);
+    (void)fflush(stdout);
+    if (outcome == OUTCOME_SETTLED)
+        return EXIT_SUCCESS;
+    if (wait->cluster != NULL && !is_current)
+        fprintf(stderr, "sierradb: this status is outdated: the node has stopped replying\n");
+    print_reason(wait, outcome == OUTCOME_FAILED ? "" : "timed out: ");
+    return is_current ? EXIT_TIMED_OUT : EXIT_FAILURE;
+}
+
+static void print_reason(const struct wait *wait, const char *prefix)
+{
+    const bool is_remote = wait->address != NULL;
+    if (wait->reason.len > 0)
+        fprintf(stderr, "sierradb: %s%s%s%.*s\n", is_remote ? wait->address : "",
+                is_remote ? ": " : "", prefix, (int)wait->reason.len,
+                (const char *)wait->reason.ptr);
 }
 
 static bool ask(struct target *target, bool of_cluster, struct msg *ret_answer,
