@@ -23,6 +23,7 @@ bucket_core_sources = [
   'core/transactions/waiters.c',
   'core/groups/changes.c', 'core/groups/decision.c', 'core/groups/describe.c', 'core/groups/file.c',
   'core/groups/give.c', 'core/groups/known.c', 'core/groups/ledger.c', 'core/groups/rules.c', 'core/groups/state.c',
+  'core/groups/labels.c', 'core/groups/save.c',
   'core/groups/chains.c', 'core/groups/free.c', 'core/groups/tags.c', 'core/groups/wakeups.c',
   'core/groups/reasons.c', 'core/groups/tickets.c', 'core/write/guards.c',
   'core/holds/snapshot.c', 'core/holds/file.c', 'core/holds/holds.c',
@@ -55,7 +56,8 @@ bucket_core_sources = [
   'core/raft/ticks.c', 'core/raft/birth.c', 'core/raft/pair.c',
   'core/repair/sample.c', 'core/repair/scope.c',
   'core/repair/aside.c', 'core/repair/build.c', 'core/repair/segment_compaction.c', 'core/repair/lend.c',
-  'core/repair/notes.c', 'core/repair/purge.c', 'core/repair/reclaim.c', 'core/repair/unreadable.c',
+  'core/repair/notes.c', 'core/repair/purge.c', 'core/repair/reclaim.c', 'core/repair/reclaim_plan.c',
+  'core/repair/unreadable.c',
   'core/repair/repair.c', 'core/repair/rewrite.c', 'core/repair/salvage.c', 'core/repair/scrub.c',
   'core/repair/staged.c',
 ]

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "bucketd/core/env.h"
+#include "bucketd/core/groups/labels.h"
 #include "bucketd/core/groups/reasons.h"
 #include "common/assert.h"
 #include "common/glob.h"
@@ -33,15 +34,9 @@ static void hold(struct groups *groups, struct group *group, struct part *part,
 static void time_delay(struct pending *event, struct holding before);
 static void count_taken(struct group *group, const struct pending *event);
 static void count_left(struct group *group, uint32_t holder);
-static void save_group(const struct group *group, struct changes *out);
-static void save_part(const struct group *group, const struct part *part, struct changes *out);
+static struct span copy_text(uint8_t *to, struct span text);
 static struct pending *part_insert(struct part *part, uint32_t i);
 static void part_remove(struct part *part, uint32_t i);
-static size_t labels_seek(const struct buf *list, const struct label *label);
-static void *labels_find(const struct buf *list, const struct label *label);
-static void labels_add(struct buf *list, struct label *label);
-static void labels_remove(struct buf *list, const struct label *label);
-static struct span copy_text(uint8_t *to, struct span text);
 static void *slot_get(const struct buf *slots, uint32_t i);
 static void slot_set(struct buf *slots, uint32_t i, void *item);
 static uint32_t slot_free(const struct buf *slots, uint32_t first);
@@ -92,15 +87,6 @@ void groups_resume_delays(struct groups *groups, uint64_t now_ns, uint64_t clock
             }
         }
     }
-}
-
-void groups_save(const struct groups *groups, struct changes *out)
-{
-    for (size_t i = 0; i < groups_count(groups); i++)
-        save_group(groups_at(groups, i), out);
-    if (groups->lineage.len > 0)
-        changes_add(
-            out, &(struct change){.kind = CHANGE_LINEAGE, .histories = buf_span(&groups->lineage)});
 }
 
 struct group *groups_find(const struct groups *groups, struct span key, struct span name)
@@ -459,52 +445,11 @@ static void count_left(struct group *group, uint32_t holder)
         consumer->held--;
 }
 
-static void save_group(const struct group *group, struct changes *out)
+static struct span copy_text(uint8_t *to, struct span text)
 {
-    struct change change = {.kind = CHANGE_CREATE,
-                            .group = group->number,
-                            .holding.token = group->token,
-                            .key = group->label.key,
-                            .name = group->label.name};
-    changes_add(out, &change);
-    change.kind = CHANGE_CONFIG;
-    change.config = buf_span(&group->packed_config);
-    if (change.config.len > 0)
-        changes_add(out, &change);
-    change.kind = CHANGE_NAME;
-    for (size_t i = 0; i < BUF_COUNT(struct consumer *, &group->consumers); i++) {
-        const struct consumer *consumer = BUF_ITEMS(struct consumer *, &group->consumers)[i];
-        change.holding.holder = consumer->holder;
-        change.name = consumer->label.name;
-        if (consumer->holder != HOLDER_NOBODY)
-            changes_add(out, &change);
-    }
-    for (uint32_t i = 0; i < group->part_count; i++)
-        save_part(group, &group->parts[i], out);
-}
-
-static void save_part(const struct group *group, const struct part *part, struct changes *out)
-{
-    struct change change = {
-        .kind = CHANGE_ADD, .group = group->number, .place.partition = part->partition};
-    for (uint32_t k = 0; k < part->count; k++) {
-        const struct pending *event = &part->events[k];
-        change.kind = CHANGE_ADD;
-        change.place.number = event->number;
-        change.holding = event->holding;
-        change.tag = event->tag;
-        if (event->delay_ms > 0) {
-            change.holding.due_ms = event->delay_ms;
-            changes_add(out, &change);
-            change.kind = CHANGE_HOLD;
-            change.holding = event->holding;
-        }
-        changes_add(out, &change);
-    }
-    change.kind = CHANGE_NEXT;
-    change.place.number = part->logged;
-    if (part->logged > 0 || part->count > 0)
-        changes_add(out, &change);
+    if (text.len > 0)
+        memcpy(to, text.ptr, text.len);
+    return span_of(to, text.len);
 }
 
 /* --- pending events --- */
@@ -536,58 +481,6 @@ static void part_remove(struct part *part, uint32_t i)
         memmove(part->events + i, part->events + i + 1, (part->count - i) * size);
         part->memory.len -= size;
     }
-}
-
-/* --- sorted lists of pointers to structs that begin with a label --- */
-
-static int label_compare(const struct label *a, const struct label *b)
-{
-    int order = span_compare(a->key, b->key);
-    return order != 0 ? order : span_compare(a->name, b->name);
-}
-
-/* The first one that isn't before this label. */
-static size_t labels_seek(const struct buf *list, const struct label *label)
-{
-    size_t low = 0, high = BUF_COUNT(struct label *, list);
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (label_compare(BUF_ITEMS(struct label *, list)[middle], label) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
-}
-
-static void *labels_find(const struct buf *list, const struct label *label)
-{
-    struct label *found = slot_get(list, (uint32_t)labels_seek(list, label));
-    return found != NULL && label_compare(found, label) == 0 ? found : NULL;
-}
-
-static void labels_add(struct buf *list, struct label *label)
-{
-    size_t i = labels_seek(list, label), behind = list->len - i * sizeof(struct label *);
-    BUF_PUSH(struct label *, list, NULL);
-    struct label **at = BUF_ITEMS(struct label *, list) + i;
-    memmove((void *)(at + 1), (void *)at, behind);
-    *at = label;
-}
-
-static void labels_remove(struct buf *list, const struct label *label)
-{
-    size_t i = labels_seek(list, label);
-    struct label **at = BUF_ITEMS(struct label *, list) + i;
-    list->len -= sizeof(struct label *);
-    memmove((void *)at, (void *)(at + 1), list->len - i * sizeof(struct label *));
-}
-
-static struct span copy_text(uint8_t *to, struct span text)
-{
-    if (text.len > 0)
-        memcpy(to, text.ptr, text.len);
-    return span_of(to, text.len);
 }
 
 /* --- pointers by number --- */

@@ -5,7 +5,7 @@
 
 #include "bucketd/core/holds/file.h"
 #include "bucketd/core/repair/aside.h"
-#include "proto/deletion.h"
+#include "bucketd/core/repair/reclaim_plan.h"
 
 #define NS_PER_S 1000000000ULL
 /* After a start or a failure, the next round comes so soon at the latest. */
@@ -30,9 +30,6 @@ static void begin_segment(struct reclaim *reclaim, uint64_t segment);
 static void plan(struct reclaim *reclaim, uint64_t now);
 static enum err find_scope(struct reclaim *reclaim);
 static enum err plan_some(struct reclaim *reclaim);
-static enum err plan_damaged(struct reclaim *reclaim);
-static enum err plan_stream(struct reclaim *reclaim);
-static enum err sample_versions(struct reclaim *reclaim, uint64_t count);
 static bool leave_runs(struct reclaim *reclaim);
 static enum err check_terms(struct reclaim *reclaim);
 static void drop_terms(struct reclaim *reclaim, uint32_t terms);
@@ -338,31 +335,14 @@ static enum err find_scope(struct reclaim *reclaim)
 
 static enum err plan_some(struct reclaim *reclaim)
 {
-    const struct erasures *waiting = &reclaim->config.deletions->waiting;
     struct stream_cursor *cursor = &reclaim->cursor;
     struct segment_compaction *compaction = &reclaim->compaction;
     for (uint32_t cost = 0; cost < STEP_COST && cursor->segment < reclaim->end; cost++) {
-        const struct span name = stream_cursor_name(cursor);
-        if (reclaim->version < cursor->stream.first_version + cursor->stream.count) {
-            if (erasures_have_single(waiting, cursor->partition, name, reclaim->version)) {
-                compaction->planned += /* it may be trimmed, too */
-                    !erasures_have(&compaction->plan, cursor->partition, name, reclaim->version);
-                erasures_add(&compaction->plan, cursor->partition, name, reclaim->version);
-                compaction->has_erased = true;
-            }
-            reclaim->version++;
+        if (reclaim_plan_next_version(reclaim))
             continue;
-        }
         cost += STREAM_COST;
         const struct stream_cursor before = *cursor;
-        /* Its own trimmed events would need their prepares gone, and so on to the log's start. */
-        enum err err = reclaim->back_end > 0 || !scope_has(&reclaim->scope, cursor->segment)
-                           ? ERR_NOTFOUND
-                           : segments_next_stream(reclaim->config.segments, cursor);
-        if (err == ERR_CORRUPT && compaction->is_only_copy)
-            err = plan_damaged(reclaim);
-        if (err == ERR_OK)
-            err = plan_stream(reclaim);
+        enum err err = reclaim_plan_next_stream(reclaim);
         if (err == ERR_NOTFOUND && check_terms(reclaim) == ERR_AGAIN)
             err = ERR_AGAIN;
         if (err == ERR_OK) {
@@ -382,85 +362,6 @@ static enum err plan_some(struct reclaim *reclaim)
             begin_segment(reclaim, cursor->segment + 1);
         }
     }
-    return ERR_OK;
-}
-
-/* No index tells which events it has, so all erasures count. Ends the plan, with ERR_NOTFOUND. */
-static enum err plan_damaged(struct reclaim *reclaim)
-{
-    const struct segments *segments = reclaim->config.segments;
-    struct segment_compaction *compaction = &reclaim->compaction;
-    uint32_t i = 0;
-    if (!segments_find_part(segments, compaction->segment, &i) || !segments->list[i].damaged)
-        return ERR_CORRUPT;
-    erasures_add_all(&compaction->plan, &reclaim->config.deletions->waiting);
-    compaction->is_unindexed = true;
-    compaction->has_erased = reclaim->erases;
-    compaction->planned = reclaim->erases;
-    return ERR_NOTFOUND;
-}
-
-/* The versions of the cursor's stream that go together. Where the newest part of a stream can't be
- * read, nothing counts as trimmed. ERR_AGAIN; ERR_IO, if no trim may be missed. */
-static enum err plan_stream(struct reclaim *reclaim)
-{
-    const struct deletions *deletions = reclaim->config.deletions;
-    const struct stream_cursor *cursor = &reclaim->cursor;
-    struct runs *runs = reclaim->config.upkeep->config.runs;
-    struct segment_compaction *compaction = &reclaim->compaction;
-    const struct span name = stream_cursor_name(cursor);
-    const uint64_t from = cursor->stream.first_version, end = from + cursor->stream.count;
-    const uint64_t erased = erasures_below(&deletions->waiting, cursor->partition, name);
-    uint64_t below = erased;
-    struct index_stream newest;
-    uint32_t i = 0;
-    const enum err err = reclaim->trims && below < end
-                             ? runs_find_stream(runs, cursor->partition, name, &i, &newest, NULL)
-                             : ERR_NOTFOUND;
-    if (err == ERR_AGAIN || (err == ERR_IO && compaction->minds_tags))
-        return err;
-    if (err == ERR_OK)
-        below = max_u64(below, deletions_first(deletions, cursor->partition, name, newest.first));
-    below = min_u64(below, end);
-    if (below > from && erased <= from && sample_versions(reclaim, below - from) == ERR_AGAIN)
-        return ERR_AGAIN;
-    if (is_deletions(&cursor->stream.partition_key, name))
-        compaction->records += cursor->stream.count;
-    if (below > from) {
-        /* A walk that has begun again meets streams twice. */
-        const uint64_t had = erasures_below(&compaction->plan, cursor->partition, name);
-        const uint64_t added = below - min_u64(below, max_u64(from, had));
-        erasures_add_below(&compaction->plan, cursor->partition, name, below);
-        compaction->planned += added;
-        compaction->trimmed += added;
-        compaction->has_erased |= erased > from;
-        reclaim->has_trimmed |= below > erased && !PLANTED(&reclaim->wal, PLANT_RUN_KEEPS_TRIMMED);
-    }
-    reclaim->version = reclaim->erases ? max_u64(from, erased) : end;
-    return ERR_OK;
-}
-
-/* Offers the first so many events of the cursor's stream to the sample. After ERR_AGAIN, the same
- * call goes on where it was. After other errors, the estimate is too low. */
-static enum err sample_versions(struct reclaim *reclaim, uint64_t count)
-{
-    struct segments *segments = reclaim->config.segments;
-    struct sample *sample = &reclaim->compaction.sample;
-    uint32_t part = 0;
-    (void)segments_find_part(segments, reclaim->cursor.segment, &part);
-    while (sample->wanted < sample->offered + count) {
-        struct index *index = NULL;
-        uint32_t offset = 0;
-        enum err err = segments_index(segments, part, &index);
-        if (err == ERR_OK)
-            err = index_stream_position(index, &reclaim->cursor.stream,
-                                        (uint32_t)(sample->wanted - sample->offered), &offset);
-        if (err != ERR_OK)
-            return err;
-        sample_add(sample, offset);
-        pager_progress(segments->config.pager);
-    }
-    sample->offered += count;
     return ERR_OK;
 }
 
