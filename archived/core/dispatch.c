@@ -108,7 +108,8 @@ static bool take_of_class(struct dispatch *dispatch, bool is_urgent, int64_t now
     return false;
 }
 
-/* INT64_MAX: not before there is news, or a step has ended. */
+/* Returns when the bucket can begin such a task, or INT64_MAX if it waits for news or for the end
+ * of a step. */
 static int64_t ready_ms(const struct dispatch *dispatch, const struct dispatch_bucket *state,
                         bool is_urgent)
 {

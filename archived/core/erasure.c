@@ -21,7 +21,8 @@
 /* An operator removes what a retention check finds, and then waits for the next one. They are so
  * many times in_flight_ms_max apart. */
 #define RETENTION_CHECK_PERIODS 5
-/* A scan pauses as long when it is blocked, and for so many delete markers that it has passed. */
+/* A scan pauses for one such period when it is blocked, and for each time that it has passed this
+ * many delete markers. */
 #define DELETIONS_PER_PERIOD 1000
 
 static bool scan_step(struct plan *plan, struct step *step);
@@ -50,7 +51,7 @@ static bool asks_versions(const struct plan *plan)
     return plan->config.keeps_ms > 0 || needs_versions(plan);
 }
 
-/* What the retention check has found lets no proof succeed. */
+/* Returns true if the retention check has found something that lets no proof succeed. */
 static bool is_hopeless(const struct plan *plan)
 {
     return needs_versions(plan) ? plan->versions.is_refused : plan->kept != ARCHIVE_WAIT_NONE;
@@ -134,7 +135,7 @@ void plan_on_versions(struct plan *plan, struct version_page *page, const char *
                                         proof->proven_idx};
     enum scan_state state = needs_versions(plan) ? SCAN_BLOCKED : SCAN_DONE;
     uint64_t deletions = 0;
-    if (proof->scan.idx == 0) /* it was given up meanwhile */
+    if (proof->scan.idx == 0) /* The scan was given up meanwhile. */
         return;
     if (!page->is_refused)
         state = version_scan_take(&proof->scan, page, &rules, &deletions);
@@ -172,7 +173,7 @@ bool erasure_unmark_step(struct plan *plan, struct step *step)
 void plan_on_retention_checked(struct plan *plan, enum archive_wait kept, int64_t now_ms)
 {
     plan->kept = kept;
-    if (kept == ARCHIVE_WAIT_GENERATION) /* its removal leaves old versions */
+    if (kept == ARCHIVE_WAIT_GENERATION) /* Removing that generation will leave old versions. */
         plan->versions = (struct version_proof){0};
     plan->retention_check = RETENTION_CHECKED;
     plan->retention_checked_ms = now_ms;
@@ -224,7 +225,8 @@ static uint64_t confirmed_idx(const struct plan *plan, int64_t now_ms)
     return asks_versions(plan) ? min_u64(aged_idx, plan->versions.proven_idx) : aged_idx;
 }
 
-/* Nothing is known of foreign objects. */
+/* Returns the entry up to which all listed objects are clean. A foreign object makes that 0,
+ * because nothing is known of it. */
 static uint64_t clean_idx_of_all(const struct plan *plan)
 {
     uint64_t idx = UINT64_MAX;
@@ -235,6 +237,7 @@ static uint64_t clean_idx_of_all(const struct plan *plan)
     return idx;
 }
 
+/* Returns the entry of the highest marker that was stored by this time, or 0. */
 static uint64_t marked_idx(const struct plan *plan, int64_t stored_by_ms)
 {
     uint64_t idx = 0;

@@ -36,7 +36,7 @@ bool lineage_step(struct plan *plan, struct step *step)
             step->key_id = object->name.key_id;
             return step_propose(step, STEP_LOCATE, object->name.last - 1, object->name.last);
         }
-        /* Otherwise it may be that of a later leader. */
+        /* Without that confirmation, a later leader may have written the object. */
         if (plan->log.confirmed_ms >= plan->listed_ms)
             object->lineage = LINEAGE_FOREIGN;
     }

@@ -1,4 +1,10 @@
-/* A sorted array. Objects seldom overlap, so `reach` finds the neighbours of each at once. */
+/* An interval index in a sorted array. Two bisections bound the objects that may overlap a range of
+ * entries: one by `reach` finds the first, and one by `after` the end. Objects seldom overlap, so
+ * few others lie between them.
+ *
+ * Invariants, which hold except between listing_collect and listing_sort:
+ * 1. Objects ascend by `after`, then by `last`, then by rank.
+ * 2. An object's `reach` is the highest `last` up to and including it, so reaches never fall. */
 #include "archived/core/listing.h"
 
 #include <stdlib.h>
@@ -103,6 +109,8 @@ size_t listing_first_from(const struct listing *listing, uint64_t idx)
     return place_of(listing, &(struct object_name){.after = idx});
 }
 
+/* The objects that have the next entry come first, and the highest of them wins. A higher one that
+ * begins later only shortens the range. */
 const struct listed *listing_choose(const struct listing *listing, uint64_t idx, uint64_t *ret_last)
 {
     const struct listed *best = NULL;
@@ -146,7 +154,7 @@ const struct listed *listing_latest_cut(const struct listing *listing, uint64_t 
     return latest;
 }
 
-/* Of names, or of what begins with one. */
+/* Compares two names. A struct listed begins with its name, so it can be passed too. */
 static int compare(const void *one, const void *other)
 {
     const struct object_name *a = one;

@@ -10,7 +10,7 @@ struct field {
     unsigned digits;
 };
 
-/* Each ends with a field without digits. */
+/* Each table ends with a field that has no digits. */
 static const struct field object_fields[] = {
     {offsetof(struct object_name, after), 12},
     {offsetof(struct object_name, last), 12},

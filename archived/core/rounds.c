@@ -233,7 +233,8 @@ static void take_second_points(struct rounds *rounds, struct span points, int64_
         end_cut(rounds, now_ms);
 }
 
-/* Returns how long it will probably take until the bucket has one. 0: it needs no further try. */
+/* Returns how long it will probably take until the bucket has a second point, or 0 if it needs no
+ * further try. */
 static int64_t take_second_point(struct rounds *rounds, const struct rec_archive_point *point)
 {
     struct bucket_news *news = &rounds->buckets[point->bucket].news;

@@ -16,7 +16,7 @@
 #include "archived/core/internal.h"
 
 #define PROBE_INTERVALS 12U
-/* Of the bucket's budget, in eighths. The last one is for a peer (peer.c). */
+/* The readers share the bucket's budget in eighths. The last eighth is for a peer (peer.c). */
 #define PASS_EIGHTHS  6U
 #define PROBE_EIGHTHS 1U
 

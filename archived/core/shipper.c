@@ -1,4 +1,14 @@
-/* Feeds a plan with the news of the rounds, and reports how it stands. */
+/* Connects one bucket's plan (plan.c) with the rounds (rounds.c). For each piece of news, it:
+ *
+ * 1. drops the listing if the generation has changed, because that is another folder;
+ * 2. restarts the plan if the term or the generation is new;
+ * 3. passes on the facts of the log, and the cut if there is one;
+ * 4. shortens the backoff if a stop waits for this bucket.
+ *
+ * It keeps the last error of each kind of work, and reports that of the first kind that still
+ * fails. A failed read of the log is reported only after READ_FAILURES_QUIET earlier failures.
+ *
+ * Invariant: the plan is never told of an erasure that this replica hasn't compacted. */
 #include "archived/core/shipper.h"
 
 #include <inttypes.h>
@@ -64,7 +74,7 @@ void shipper_on_news(struct bucket_shipper *shipper, const struct bucket_news *n
     struct plan *plan = &shipper->plan;
     ASSERT(news->point.idx != 0 && news->erased_idx <= news->point.erased_idx);
     if (shipper->news.point.idx != 0 && news->generation != shipper->news.generation)
-        listing_release(&plan->listing); /* of another folder */
+        listing_release(&plan->listing);
     if (begins_term(shipper, news))
         plan_on_lead(plan, now_ms);
     plan_on_log(plan, &(struct log_facts){.commit_idx = news->point.idx,

@@ -21,7 +21,7 @@
 /* The voters of one bucket. */
 struct voters {
     unsigned all, alive, staying;
-    bool leader_ships; /* or there is no leader */
+    bool leader_ships; /* It is also true if the bucket has no leader. */
 };
 
 static void look_at_cluster(struct stop *stop, const struct stop_facts *facts);

@@ -1,5 +1,5 @@
-/* Keeps the objects few and small, and is the only code that deletes one. The first of these that
- * has something to do goes next:
+/* The merge scheduler ("upkeep") keeps the objects few and small, and is the only code that deletes
+ * one. The first of these that has something to do goes next:
  *
  * 1. Delete an object whose entries are all in objects of higher rank: its cover. It goes at once
  *    if both have the log's content. Otherwise it can undo a deletion, so it stays until its cover
@@ -144,7 +144,7 @@ static void assert_deletable(const struct plan *plan, const struct listed *objec
     }
 }
 
-/* Higher intact objects of this log have its entries up to the one that is returned. */
+/* Returns the entry up to which higher intact objects of this log have the object's entries. */
 static uint64_t cover_end(const struct listing *listing, const struct listed *object,
                           struct cover cover)
 {

@@ -99,7 +99,8 @@ enum scan_state version_scan_take(struct version_scan *scan, struct version_page
     return page->is_last ? SCAN_DONE : SCAN_GOES_ON;
 }
 
-/* By key, and then from the newest to the oldest. Within a second, a deletion counts as newer. */
+/* Orders versions by key, and then from the newest to the oldest. Within a second, a deletion
+ * counts as newer. */
 static int compare(const void *one, const void *other, void *texts)
 {
     const struct version *a = one;
@@ -150,8 +151,8 @@ static enum key_kind classify(const struct version_scan *scan, const char *key, 
     return is_own ? KEY_OWN_OBJECT : KEY_OTHER_OBJECT;
 }
 
-/* The highest marker up to idx_max for which the object is clean, or 0. A marker vouches for an
- * object that was stored before its listing, and still there when it was written. */
+/* Returns the highest marker up to idx_max for which the object is clean, or 0. A marker vouches
+ * for an object that was stored before its listing, and still there when it was written. */
 static uint64_t clean_marker_idx(const struct version_rules *rules, const struct listed *object,
                                  int64_t listed_until_ms, uint64_t idx_max)
 {

@@ -86,7 +86,7 @@ static bool propose_retry(struct plan *plan, struct step *step, work_propose_fn 
     return false;
 }
 
-/* 0: no object has a mark of this work. */
+/* Returns the time of the oldest mark of this work, or 0 if no object has one. */
 static int64_t oldest_failure_ms(const struct plan *plan, enum work work)
 {
     int64_t oldest_ms = 0;

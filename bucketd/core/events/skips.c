@@ -1,4 +1,19 @@
-/* A chunk tells of one gap: from its beginning up to its first event, or to its end. */
+/* Lets filtered scans skip empty ranges: the gaps of proto/gaps.h, in which no event passes the
+ * filter. A range counts sequences in a partition, or positions in the whole bucket. For each chunk
+ * of a scan:
+ *
+ * 1. If the chunk begins inside a known gap, its source moves to the far end of that gap.
+ * 2. The chunk is read.
+ * 3. The range from its beginning to its first event is a gap. Without an event, the gap reaches to
+ *    where the scan stopped. Ranges between its events aren't recorded.
+ * 4. A gap that reaches the end of the committed log is open, and grows with later events.
+ * 5. The gap is stored if the chunk was costly. Otherwise it only extends a known one.
+ *
+ * Invariants:
+ * 1. A gap has only committed events, so no truncation makes it wrong.
+ * 2. The filter has rejected each event in a gap. So a chunk records nothing if it has dropped
+ *    events for their positions alone, or if corruption may hide the end of the log.
+ * 3. Only scans with the same filter and the same treatment of erased events share a gap. */
 #include "bucketd/core/events/skips.h"
 
 #include "common/assert.h"
@@ -7,7 +22,8 @@
 
 static struct gap gap_of(const struct reader *reader, struct span found, bool more);
 
-/* Positions are final only behind the events that store none. */
+/* Returns true if this scan may use and record gaps. Events of old formats have computed positions,
+ * so a scan of the bucket must see past them: only then are its positions final. */
 static bool has_gaps(const struct reader *reader)
 {
     const struct source *source = &reader->source;
@@ -25,7 +41,8 @@ static uint32_t partition_of(const struct source *source)
     return source->ops->spans_bucket ? GAP_OF_ORDER : source->partition;
 }
 
-/* Behind all that the source sees. */
+/* Returns the first sequence or position that the source doesn't see. A partition's watermark is
+ * exclusive, and that of the bucket is inclusive. */
 static uint64_t end_of(const struct source *source)
 {
     return source->watermark + source->ops->spans_bucket;
@@ -72,13 +89,15 @@ void skips_open_for_group(struct partitions *partitions, struct span words)
     filter_free(filter);
 }
 
+/* Step 3. The result is [from, to) in either direction, so a reverse scan adds 1 to both ends. It
+ * may be empty. */
 static struct gap gap_of(const struct reader *reader, struct span found, bool more)
 {
     const struct source *source = &reader->source;
     const bool by_position = source->ops->spans_bucket;
     const uint64_t end = end_of(source);
     struct rec_stored_event first;
-    uint64_t edge; /* the gap's other end */
+    uint64_t edge; /* The gap lies between began_at and this number. */
     if (rec_next_stored_event(&found, &first) == ERR_OK)
         edge = (by_position ? stored_event_position(&first) : first.sequence) + source->reverse;
     else if (by_position && !more)

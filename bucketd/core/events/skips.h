@@ -1,5 +1,5 @@
-/* Filtered scans of a partition or of the bucket skip what earlier ones have found to be a gap
- * (proto/gaps.h), and tell which gaps they have found themselves. */
+/* Empty ranges ("skips"): filtered scans of a partition or of the bucket skip the gaps that earlier
+ * ones have found (proto/gaps.h), and record those that they find themselves. */
 #pragma once
 
 #include "bucketd/core/events/commit.h"

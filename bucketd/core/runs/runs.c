@@ -144,7 +144,8 @@ static enum err look_into(struct runs *runs, struct run_search *search, struct r
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* Leaves *ret_slot as it is if there is none. The directory's pages lie in the index cache. */
+/* Leaves *ret_slot as it is if the file has no slot for the hash. The directory's pages lie in the
+ * index cache. */
 static enum err find_slot(struct runs *runs, struct run_file *file, uint32_t hash,
                           struct run_slot *ret_slot)
 {

@@ -185,7 +185,8 @@ void timer_table_on_clock_jump(struct timer_table *table)
     }
 }
 
-/* After the start, each change takes two out of the backlog, so that it drains under any load. */
+/* After the start, each change takes two deferred ones out of the backlog, so that it drains under
+ * any load. */
 static void change_schedule(struct timer_table *table, const struct deferred_change *changed)
 {
     const bool defers = table->defers_from > 0;
@@ -332,7 +333,7 @@ static void check_set(const struct timer_set *set)
         ASSERT(item.idx >= idx && item.head.len == sizeof(struct timer_slot));
 }
 
-/* A heap shows only its first timer, so these leave it for a moment. */
+/* A heap shows only its first timer, so the listed ones leave it for a moment. */
 void timer_table_list_schedules(struct timer_table *table, uint64_t count, struct buf *out)
 {
     struct timers *heap = &table->schedules.by_time;
