@@ -7,7 +7,8 @@
  *   cl_oracle_append.c  transactions: acknowledged, refused, unknown; their order in time
  *   cl_oracle_read.c    reads, watermarks, followers
  *   cl_oracle_groups.c  consumer groups
- *   cl_oracle_delete.c  what is shown of deleted events, and what is left of them on disks
+ *   cl_oracle_delete.c  what is shown of deleted events
+ *   cl_oracle_erase.c   what is left of them on disks
  *   cl_oracle_order.c   positions, promises, and what ordered readers get
  *   cl_oracle_cross.c   transactions over several keys, step by step
  *   cl_oracle_serial.c  ... compared with a store that commits at once
@@ -329,6 +330,14 @@ void oracle_delete_answered(struct oracle *oracle, const struct oracle_op *op,
 /* Whether it is deleted by what is committed now, or the log isn't known far enough to tell. */
 bool oracle_may_be_deleted(const struct oracle *oracle, uint32_t partition, uint32_t stream,
                            uint64_t position);
+/* Compares the number of events that a deletion was said to take with the model's. */
+void oracle_delete_judge_count(struct oracle *oracle, const struct tx *tx);
+/* At rest: judges all that replies have shown. */
+void oracle_delete_judge_all(struct oracle *oracle);
+/* The entry that a deletion's metadata names; 0: nobody has read it. */
+uint64_t oracle_delete_reported_idx(const struct tx *tx);
+
+/* --- cl_oracle_erase.c --- */
 /* After a turn of the node. */
 void oracle_delete_step(struct oracle *oracle, uint32_t node);
 void oracle_delete_rewind(struct oracle *oracle);
