@@ -205,8 +205,9 @@ def test_each_replica_of_a_new_cluster_has_runs_and_erases_from_them(tmp_path, n
 @pytest.mark.slow
 @pytest.mark.skipif(os.getuid() != 0, reason="needs root, to mount a small disk")
 @pytest.mark.parametrize("buckets", [1, 4])
-def test_runs_never_cost_an_append_its_disk_space(start, buckets):
-    """Other buckets look at the disk once a second. A reserve covers that time, but not one as small as here."""
+def test_runs_never_cost_an_append_its_disk_space(start, buckets, goal):
+    """Other buckets look at the disk once a second. A reserve covers that time, but not one as small as here.
+    runs_fault_test.c asserts that second in virtual time."""
 
     def fill_disk(content):
         """How many events fit, and the most that runs took."""
@@ -215,20 +216,24 @@ def test_runs_never_cost_an_append_its_disk_space(start, buckets):
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=160m", "sierradb-test", node.dir], check=True)
         try:
             count = run_bytes = 0
-            may_wait, until = buckets > 1 and content != "none", time.monotonic() + DEADLINE_S
+            may_wait, refused_s = buckets > 1 and content != "none", 0.0
             with node.start().client() as client:
                 while True:
+                    began = time.monotonic()
                     replies = client.pipeline([("XADD", f"s-{n}", "*", "p", os.urandom(2000)) for n in range(1000)])
                     count += sum(not isinstance(reply, Error) for reply in replies)
                     if any(isinstance(reply, Error) for reply in replies):
                         is_full = not list(Path(node.dir).rglob("*.run")) and shutil.disk_usage(node.dir).free < MIB
                         if not may_wait or is_full:
                             break
-                        assert time.monotonic() < until, "appends fail although the disk has space, or runs"
+                        refused_s += time.monotonic() - began
+                        assert refused_s < DEADLINE_S, "appends fail although the disk has space, or runs"
                     if content != "none" and count <= 20_000:
                         wait_for("the merges have ended", lambda: not node.is_merging())
                         run_bytes = node.total("run_bytes")
             assert not list(Path(node.dir).rglob("*.run"))
+            if may_wait:
+                goal("appends are refused until the other buckets have removed their runs", refused_s, 1.1)
             assert content == "none" or "no room for sorted runs" in node.cli("status", "-d", node.dir).stdout
             return count, run_bytes
         finally:
