@@ -111,6 +111,8 @@ struct peer {
     struct entries_flight flights[FLIGHTS_MAX];
     uint32_t flights_head, flights_len;
     uint64_t flight_bytes;
+    uint64_t streamed_bytes;        /* sent since it last dropped entries */
+    uint64_t streamed_bytes_before; /* sent between its last two drops; 0: it has dropped none */
     struct catchup *catchup; /* a job reads for it */
 };
 

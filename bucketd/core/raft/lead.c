@@ -47,6 +47,7 @@ void lead_begin(struct raft *raft)
         peer->match_disk_id = 0;
         peer->goal_disk_id = 0;
         peer->told_commit = 0;
+        peer->streamed_bytes = peer->streamed_bytes_before = 0;
         peer->doublings = 0;
         peer->large_idx = 0;
         peer->before = (struct log_point){0};
@@ -156,6 +157,17 @@ static uint64_t sendable_idx(const struct raft *raft, const struct peer *peer)
     return min_u64(pair_sendable_idx(raft, peer), raft->leading.round_idx);
 }
 
+/* A peer drops entries when it has no room, as at the end of a segment, and all that is in flight
+ * behind them is sent again. So the window is at most half of what is sent between two drops.
+ * Otherwise a slow link would carry mostly entries that are dropped. */
+static uint64_t window_of(const struct peer *peer)
+{
+    if (peer->streamed_bytes_before == 0)
+        return WINDOW_BYTES;
+    const uint64_t half = max_u64(peer->streamed_bytes_before, peer->streamed_bytes) / 2;
+    return min_u64(max_u64(half, PROBE_BYTES), WINDOW_BYTES);
+}
+
 static uint64_t peer_turn(struct raft *raft, struct peer *peer, uint64_t now)
 {
     uint64_t resend_ns = raft->config.election_timeout_ns / 4 << peer->doublings;
@@ -174,7 +186,7 @@ static uint64_t peer_turn(struct raft *raft, struct peer *peer, uint64_t now)
     if (peer->progress == PROGRESS_STREAM) {
         bool sent = false;
         while (until == 0 && peer->next <= last && peer->progress == PROGRESS_STREAM &&
-               peer->flights_len < FLIGHTS_MAX && peer->flight_bytes < WINDOW_BYTES) {
+               peer->flights_len < FLIGHTS_MAX && peer->flight_bytes < window_of(peer)) {
             peer->sent_ns = peer->flights_len == 0 ? now : peer->sent_ns;
             if (!send_from_memory(raft, peer, MESSAGE_BYTES, false))
                 break;
@@ -264,6 +276,7 @@ static bool send_from_memory(struct raft *raft, struct peer *peer, size_t bytes_
         peer->flights[at] = (struct entries_flight){.last_idx = m.prev_idx + m.count,
                                                     .bytes = (uint32_t)m.entries.len};
         peer->flight_bytes += m.entries.len;
+        peer->streamed_bytes += m.entries.len;
         peer->next += m.count;
     }
     return true;
@@ -311,6 +324,10 @@ void lead_on_ack(struct raft *raft, uint32_t node, const struct msg_entries_ack 
     note_match(peer, ack);
     peer->read = ack->read;
     peer->sent_ns = raft->env->ops->now_ns(raft->env);
+    if (ack->dropped && peer->streamed_bytes > 0) {
+        peer->streamed_bytes_before = peer->streamed_bytes;
+        peer->streamed_bytes = 0;
+    }
     if (ack->dropped) {
         /* It has no room now, and tells when it has. In case that message is lost, it is probed. */
         probe_from(peer, peer->match + 1);
