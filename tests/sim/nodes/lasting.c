@@ -21,6 +21,9 @@
 #define FLIP_STEP_BYTES  (16U << 10)
 /* With a leader: the one before the fault, and the one after the handover. */
 #define TERMS_MAX 2U
+/* A replica may take twice as long to catch up as an overload lasts. Its link is as fast as the one
+ * that has carried those appends to the quorum, and half of what it gets may be sent again. */
+#define CATCH_UP_NS_MAX (2 * (BRIEF_NS + ADAPT_TO_LOAD_NS + (2 * MEASURE_NS)))
 
 struct terms {
     uint64_t last[BUCKETS_MAX], count[BUCKETS_MAX];
@@ -38,6 +41,8 @@ static void chill_disks(struct world *world, uint32_t node);
 static void overload(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t few);
 static void move_large_event(struct world *world, uint32_t node);
 static void recover(struct world *world);
+static void await_catch_up(struct world *world);
+static uint64_t last_idx_of(const struct replica *replica);
 static uint64_t measure(struct world *world, uint64_t ns);
 static uint64_t sum_terms(const struct world *world);
 static void watch_terms(struct world *world, struct terms *terms, uint64_t ns);
@@ -284,7 +289,44 @@ static void recover(struct world *world)
     crowd_disperse(world);
     world->queued_reads = world->queued_appends = 0;
     world->judged_since_ns = world->sched.now_ns;
+    if (world->crowd_kind == CROWD_APPENDS)
+        await_catch_up(world);
     world_pass(world, ADAPT_NS + BRIEF_NS);
+}
+
+/* A lagging replica saturates its link, so probes are patient until it has caught up. That is when
+ * each replica has all that any other one had a moment ago. */
+static void await_catch_up(struct world *world)
+{
+    const uint64_t began_ns = world->sched.now_ns;
+    uint64_t longest[BUCKETS_MAX] = {0};
+    world->is_catching_up = true;
+    while (world->is_catching_up && !world->trace.failed) {
+        if (world->sched.now_ns - began_ns > CATCH_UP_NS_MAX)
+            trace_fail(&world->trace, "a replica doesn't catch up after the overload");
+        for (uint32_t node = 0; node < world->node_count; node++) {
+            for (uint32_t i = 0; i < world->bucket_count; i++)
+                longest[i] = max_u64(longest[i], last_idx_of(&world->machines[node].replicas[i]));
+        }
+        world_pass(world, 100 * MS);
+        world->is_catching_up = false;
+        for (uint32_t i = 0; i < world->node_count * world->bucket_count; i++) {
+            const uint32_t bucket = i % world->bucket_count;
+            const struct replica *replica =
+                &world->machines[i / world->bucket_count].replicas[bucket];
+            world->is_catching_up |= replica->is_placed && last_idx_of(replica) < longest[bucket];
+        }
+    }
+    trace_line(&world->trace, "replicas have caught up after %lu ms",
+               (world->sched.now_ns - began_ns) / MS);
+}
+
+static uint64_t last_idx_of(const struct replica *replica)
+{
+    struct replica_state state = {0};
+    if (replica->process.bucket != NULL)
+        bucket_get_replica_state(replica->process.bucket, &state);
+    return state.last_idx;
 }
 
 /* What the crowd completes in a second. */

@@ -237,8 +237,7 @@ static void probe(struct actor *actor)
     for (uint32_t step = 0; world->phase == PHASE_WORK;) {
         /* Round trips over a saturated link take long, and a new try would begin them again. After
          * many appends it stays saturated, until the slowest replica has caught up. */
-        const bool is_slow = world->queued_reads != 0 ||
-                             (world->is_overloaded && world->crowd_kind == CROWD_APPENDS);
+        const bool is_slow = world->queued_reads != 0 || world->is_catching_up;
         actor->patience_ns = is_slow ? PROGRESS_NS - SECOND : PROBE_PATIENCE_NS;
         const uint32_t stream = probe_stream(step / 3);
         const bool gets_on = step % 3 == 0

@@ -157,6 +157,7 @@ struct world {
     uint64_t delivered_ns;                 /* when a consumer last got events */
     uint32_t queued_reads, queued_appends; /* a bit for each node whose probe waits with a crowd */
     bool is_stormy, is_overloaded;
+    bool is_catching_up; /* a replica still lacks appends of a crowd that has left */
     enum crowd_kind crowd_kind;
     uint64_t crowd_patience_ns, crowd_work, filled_ns;
     struct buf crowd;         /* struct actor *: those that work now */
