@@ -1,5 +1,5 @@
-# On a version tag: builds and checks the files of a release, and keeps them as the run's artifact. Nothing is
-# published. deploy/release does the same on your machine.
+# On a version tag: runs all tests, builds and checks the files of a release, and keeps them as the run's artifact.
+# Nothing is published. deploy/release builds the same files on your machine.
 name: Release
 
 on:
@@ -10,26 +10,24 @@ permissions:
   contents: read
 
 jobs:
+  tests:
+    uses: ./.github/workflows/full.yml
+
   release:
+    needs: tests
     runs-on: ubuntu-latest
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       # It installs the S3 server for the tarball's test.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
-          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
           init-shell: none
-      # The checks make namespaces, boot systems and build images, so the container is privileged.
-      - name: Build and check
-        run: >-
-          docker run --rm --privileged --init --volume "$PWD:/sierradb" --volume /var/lib/docker --volume /dev:/dev
-          --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro" --workdir /sierradb
-          debian:12 .github/release-in-container "$GITHUB_REF_NAME" build/release-files
+      - run: .ci/in-docker .github/release-in-container "$GITHUB_REF_NAME" build/release-files
       - name: Keep the files
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: sierradb-${{ github.ref_name }}
           path: build/release-files

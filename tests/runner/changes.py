@@ -66,6 +66,8 @@ TOUCHES = [
     ("tests/platforms/*", "platforms"),
     ("tests/bench/*", "instructions"),
     ("tests/example", "example"),
+    ("tests/mutations/*", "wire:mutations"),
+    (".github/*", "wire:workflows"),
 ]
 
 
@@ -88,9 +90,8 @@ def changed_since(revision: str) -> list[str]:
 
 def touched_by(path: str) -> list[str] | None:
     """Names of steps, and paths of files of wire tests; None: all steps."""
-    if test := re.fullmatch(r"tests/wire/(test_\w+)\.py", path):
-        importers = wire_files(f"from {test[1]} import")
-        return [path, *importers] if os.path.exists(os.path.join(ROOT, path)) else importers
+    if re.fullmatch(r"tests/wire/test_\w+\.py", path):
+        return [path] if os.path.exists(os.path.join(ROOT, path)) else []
     names = next((names for pattern, names in TOUCHES if fnmatch.fnmatch(path, pattern)), None)
     if names is None:
         return None

@@ -9,7 +9,7 @@ import time
 
 import support  # noqa: F401 (it gives all steps a short TMPDIR)
 
-from . import changes, results, steps
+from . import changes, jobs, results, steps
 from .lanes import Lanes, usable_cpus
 from .step import LOGS, Step
 
@@ -17,12 +17,15 @@ from .step import LOGS, Step
 PORT_FIRST = int(os.environ.get("SIERRADB_TEST_PORT", "18000"))
 # Beside other steps a test may miss a goal, but not by this factor.
 HANG_FACTOR = 5
+JOB_MINUTES_MAX = 45
 
 
 def parser() -> argparse.ArgumentParser:
     made = argparse.ArgumentParser(prog="tests/run", description=__doc__)
     modes = made.add_mutually_exclusive_group()
     modes.add_argument("--full", action="store_true", help="all tests, not only the short run")
+    modes.add_argument("--job", action="append", choices=jobs.JOBS, metavar="JOB",
+                       help=f"a part of --full; may be repeated: {', '.join(jobs.JOBS)}")
     modes.add_argument("--goals", action="store_true", help=argparse.SUPPRESS)  # tests/bench/goals
     modes.add_argument("--libraries", action="store_true", help=argparse.SUPPRESS)  # tests/libraries/run
     made.add_argument("--changed", nargs="?", const="HEAD", metavar="REV",
@@ -43,6 +46,10 @@ def choose(every: list[Step], options: argparse.Namespace) -> list[Step]:
             sys.exit(f"no step {unknown[0]}; there are: {' '.join(step.name for step in every)}"
                      + ("" if options.full else "\ntests/run --full --list shows more"))
         wanted = [step for step in every if any(map(step.is_named, options.only))]
+    if options.job:
+        wanted = [step for step in wanted if step.job in options.job]
+        if not wanted:
+            sys.exit(f"the job {options.job[0]} has no step {options.only[0]}; tests/run --full --list shows each job")
     if options.changed:
         try:
             paths = changes.changed_since(options.changed)
@@ -59,7 +66,8 @@ def choose(every: list[Step], options: argparse.Namespace) -> list[Step]:
 
 def main() -> int:
     options = parser().parse_args()
-    every = steps.goals() if options.goals else steps.full() if options.full else \
+    options.full |= bool(options.job)
+    every = steps.goals() if options.goals else jobs.full() if options.full else \
         steps.libraries() if options.libraries else steps.short()
     port = PORT_FIRST
     for step in every:
@@ -68,17 +76,23 @@ def main() -> int:
     chosen = choose(every, options)
     if options.list:
         for step in chosen:
-            print(f"{step.name:24} {step.command.format(port=step.port)} {shlex.join(step.selection or [])}".rstrip())
+            job = f"{step.job:11} " if options.full else ""
+            command = f"{step.command.format(port=step.port)} {shlex.join(step.selection or [])}"
+            print(f"{step.name:24} {job}{command}".rstrip())
         return 0
     if options.goals:
         options.lanes = 1
     os.makedirs(LOGS, exist_ok=True)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    # A shell starts background commands with SIGINT ignored. The steps would inherit that, and outlive the run.
+    for number in signal.SIGINT, signal.SIGTERM:
+        signal.signal(number, signal.default_int_handler)
     begin = time.monotonic()
     try:
         Lanes(chosen, options.lanes if options.lanes > 1 else usable_cpus(), options.lanes == 1).run()
     except KeyboardInterrupt:
         return 130
+    if options.job and time.monotonic() - begin > 60 * JOB_MINUTES_MAX * len(options.job):
+        print(f"note: a job should take at most {JOB_MINUTES_MAX} minutes; see tests/README.md")
     is_short, names = not (options.full or options.goals), "libraries.txt" if options.libraries else "tests.txt"
     return 0 if results.summarise(chosen, time.monotonic() - begin, is_short, names) else 1
 

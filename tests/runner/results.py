@@ -17,7 +17,7 @@ TIMED_OUT = re.compile(r"Timeout(Error|Expired)|Test timeout expired|\bTIMEOUT\b
                        r"|not (ended )?within \d|partition unavailable")
 LAST_LINES = 5
 # What the short run may take on a 2.0 GHz Xeon, with its installation.
-SHORT_CPU_S_MAX = 1000
+SHORT_CPU_S_MAX = 900
 
 
 def read(path: str) -> str:
@@ -92,7 +92,7 @@ def summarise(steps: list[Step], seconds: float, is_short: bool, file_name: str)
     cpu_s = sum(step.cpu_s for step in steps)
     print(f"{'all':24} {seconds:7.0f} {cpu_s:6.0f}\n")
     if is_short and cpu_s > SHORT_CPU_S_MAX:
-        print(f"note: the short run should take at most {SHORT_CPU_S_MAX} s of CPU; see CONTRIBUTING.md")
+        print(f"note: the short run should take at most {SHORT_CPU_S_MAX} s of CPU; see tests/README.md")
     for step in steps:
         for test in step.tests:
             if test.outcome != "passed":

@@ -1,8 +1,7 @@
-"""The steps of each mode of tests/run. What others need comes first, then the longest, so that no CPU is idle at the
-end."""
+"""The steps of tests/run; those of --full are in jobs.py. What others need comes first, then the longest, so that no
+CPU is idle at the end."""
 
 import os
-import random
 
 from .step import ASAN, RELEASE, ROOT, Kind, Load, Step
 
@@ -13,7 +12,6 @@ BUILDS = {ASAN: "asan", RELEASE: "release"}
 PYTEST = "--color=no -rpfEs --no-fold-skipped --durations=15"
 WIRE_WORKERS = 3
 LANGUAGES = "typescript", "java"
-TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
 
 
 def short() -> list[Step]:
@@ -51,96 +49,7 @@ def libraries() -> list[Step]:
         *preparations(ASAN),
         library_tests(ASAN, "libraries-node", "conformance -m 'not slow'"),
         *library_builds(ASAN),
-    ]
-
-
-def full() -> list[Step]:
-    """All tests. Real processes and fuzzers get a new seed each time, which their logs name."""
-    seed = f"--seed {random.SystemRandom().randrange(1, 2**31)}"
-    cluster = f"tests/cluster/run {seed} --port {{port}} --shard"
-    return [
-        *preparations(ASAN, RELEASE, sections="test test-full cluster clients"),
-        Step("install-web", CHECK, "tests/web/run --install", needs=("install",), load=WAITING),
-        Step("install-s3", CHECK, "tests/install --s3", load=WAITING),
-        on(RELEASE, "cluster-1", SCENARIOS, f"{cluster} 1/2", selection=[], minutes=120),
-        wire("wire-asan", ASAN, needs=("build-release", "install-s3")),  # a test starts deploy/run
-        wire("wire-release", RELEASE, needs=("install-s3",)),
-        wire("wire-senders", RELEASE, prefix="python3 -m tests.support.processors 4 "),
-        on(RELEASE, "upgrade", SCENARIOS, f"tests/upgrade/run {seed}"),
-        Step("image", SCENARIOS, f"tests/cluster/image {seed} --port {{port}}", needs=("install",)),
-        unit("unit-asan", ASAN),
-        unit("unit-release", RELEASE),
-        Step("fuzz", CASES, "tests/fuzz/run --seconds 30", needs=("build-fuzz",)),
-        on(RELEASE, "crash-kills", SCENARIOS, f"tests/crash/run --cycles 200 {seed}"),
-        on(ASAN, "cluster-asan", SCENARIOS, f"tests/cluster/run --quick {seed} --port {{port}}",
-           selection=["node-killed", "grow", "erased"]),
-        on(RELEASE, "example-release", CASES, "tests/example --kill --full"),
-        on(RELEASE, "promises-node", SEEDS, f"tests/promises/run {seed} --seconds 900 --port {{port}}"),
-        on(RELEASE, "crash-restart", SCENARIOS, "tests/crash/restart"),
-        on(ASAN, "upgrade-asan", SCENARIOS, "tests/upgrade/run --quick"),
-        on(ASAN, "example-asan", CASES, "tests/example --fraction 0.02"),
-        adapter("adapter-node", RELEASE),
-        on(RELEASE, "adapter-plants", SCENARIOS, "tests/adapter/plants", load=WAITING),
-        adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'"),
-        *library_builds(RELEASE),
-        library_tests(RELEASE, "libraries-node", "conformance"),
-        library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'"),
-        library_tests(RELEASE, "libraries-together", "tests/libraries"),
-        *(on(RELEASE, f"libraries-plants-{language}", SCENARIOS, f"tests/adapter/plants {language}",
-             needs=(f"build-{language}",), load=WAITING) for language in LANGUAGES),
-        large_clusters(f"{seed} --port {{port}}"),
-        on(RELEASE, "crash-netds", SCENARIOS, "tests/crash/netds restart"),
-        on(RELEASE, "cluster-2", SCENARIOS, f"{cluster} 2/2", selection=[], load=WAITING, minutes=120),
-        on(RELEASE, "promises-cluster", SEEDS, f"tests/promises/run {seed} --seconds 1800 --nodes 3 --port {{port}}",
-           load=WAITING),
-        on(RELEASE, "web", CASES, f"tests/web/run {PYTEST}", load=WAITING, needs=("install-web",), selection=[]),
-        on(RELEASE, "clients", CASES, "tests/clients/run", load=WAITING),
-        on(RELEASE, "crash-erasing", SCENARIOS, f"tests/crash/erasing --kills 200 {seed}", load=WAITING),
-        on(RELEASE, "crash-order", SCENARIOS, f"tests/crash/order --faults 200 {seed} --port {{port}}", load=WAITING),
-        on(RELEASE, "cluster-order", SCENARIOS, f"tests/cluster/run --long {seed} --port {{port}} order-faults",
-           load=WAITING, goal_factor=1),
-        on(RELEASE, "cluster-bank", SCENARIOS, f"tests/cluster/run --long {seed} --port {{port}} bank-faults",
-           load=WAITING, goal_factor=1),
-        on(RELEASE, "crash-bank", SCENARIOS, f"tests/cluster/run --long {seed} --port {{port}} bank-single",
-           load=WAITING, goal_factor=1),
-        on(RELEASE, "crash-syscalls", SCENARIOS, "tests/crash/syscalls", load=WAITING),
-        on(RELEASE, "crash-supervisor", SCENARIOS, f"tests/crash/supervisor {seed}", load=WAITING),
-        on(RELEASE, "crash-disk-full", SCENARIOS, f"tests/crash/disk_full {seed}", load=WAITING),
-        on(RELEASE, "crash-breakages", SCENARIOS, f"tests/crash/breakages {seed} --port {{port}}", load=WAITING),
-        on(RELEASE, "crash-backup", SCENARIOS, "tests/crash/backup --points 20", load=WAITING),
-        on(RELEASE, "redis-suite", CASES, "tests/redis/run", load=WAITING),
-        on(RELEASE, "platforms-install", SCENARIOS, "tests/platforms/install", load=WAITING),
-        on(RELEASE, "instructions", CHECK, "tests/bench/instructions", load=WAITING),
-        on(RELEASE, "instructions-measuring", CHECK, "tests/bench/measuring", load=WAITING),
-        Step("build-fuzz", CHECK, "tests/fuzz/run --build-only", needs=("install",), load=BACKGROUND),
-        Step("platforms", SCENARIOS, "tests/platforms/run clang debian13", needs=("install",), load=BACKGROUND),
-        Step("platforms-tarball", SCENARIOS, "tests/platforms/run tarball", needs=("install",), load=BACKGROUND),
-        *checks(RELEASE, "tests/lint --full"),
-        Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
-        Step("manual", CHECK, "tests/manual/run", needs=("install",), load=BACKGROUND),
-        *tsan(TSAN_PROGRAMS),
-        on(RELEASE, "sim", SEEDS, "tests/sim/run --verbose --seeds 500 --corpus", load=BACKGROUND),
-        on(RELEASE, "sim-plants", CASES, "tests/sim/run --verbose --self-test", load=BACKGROUND),
-        on(RELEASE, "sim-nodes", SEEDS, "tests/sim/run --nodes --verbose --seeds 500", load=BACKGROUND),
-        on(RELEASE, "sim-workers", SEEDS, "tests/sim/run --workers --verbose --seeds 500", load=BACKGROUND),
-        on(RELEASE, "sim-archive", SEEDS, "tests/sim/run --archive --verbose --seeds 1000", load=BACKGROUND),
-        on(RELEASE, "sim-archive-plants", CASES, "tests/sim/run --archive --verbose --self-test", load=BACKGROUND),
-        on(RELEASE, "sim-nodes-plants", CASES, "tests/sim/run --nodes --verbose --self-test", load=BACKGROUND),
-        Step("model", CASES, "tests/model/run", needs=("install",), load=BACKGROUND),
-        Step("model-positions", CASES, "tests/model/positions.py", load=BACKGROUND),
-        Step("model-transactions", CASES, "tests/model/transactions.py", load=BACKGROUND),
-        Step("model-large", CASES, "tests/model/run --only all-crash", needs=("install",), load=BACKGROUND),
-        on(ASAN, "sim-asan", SEEDS, "tests/sim/run --verbose --seeds 30", load=BACKGROUND),
-        on(RELEASE, "sim-determinism", SEEDS, "tests/sim/run --verbose --seeds 50 --check-determinism",
-           load=BACKGROUND),
-        on(RELEASE, "sim-scale", CHECK, "tests/sim/scale --nodes 10 --seconds 5 --rate 500 --kills 5", load=BACKGROUND),
-        # Segments fill up all the time, and ticks are so rare that an append which waits for one is too slow.
-        on(RELEASE, "sim-full-segments", CHECK, "tests/sim/scale --nodes 3 --buckets 4 --seconds 5 --rate 5000"
-           " --payload 1024 --kills 0 --tick-ms 300 --election-ms 3000", load=BACKGROUND),
-        fuzz_replay(),
-        # The short run, which takes all CPUs and has its own deadlines.
-        Step("platforms-ci", SCENARIOS, "tests/platforms/run ci12", needs=("install",), load=Load.ALONE,
-             ports=sum(step.ports for step in short()), minutes=120),
+        web_lint(),
     ]
 
 
@@ -198,6 +107,11 @@ def library_builds(build: str) -> list[Step]:
         on(build, f"libraries-{name}", CASES, f"tests/libraries/own {name}", needs=(f"build-{name}",)))]
 
 
+def web_lint() -> Step:
+    """The console's JavaScript, with the linter of the TypeScript library."""
+    return Step("web-lint", CHECK, "tests/libraries/build web --lint", needs=("build-typescript",))
+
+
 def library_tests(build: str, name: str, options: str) -> Step:
     return on(build, name, CASES, f"tests/libraries/check {options} {PYTEST}",
               needs=tuple(f"build-{language}" for language in LANGUAGES))
@@ -213,13 +127,6 @@ def unit(name: str, build: str, quick: bool = False) -> Step:
 def fuzz_replay() -> Step:
     return on(ASAN, "fuzz-replay", CASES, "meson test -C build/asan --no-rebuild --suite fuzz --verbose",
               load=BACKGROUND)
-
-
-def tsan(programs: list[str]) -> list[Step]:
-    build = Step("build-tsan", CHECK, "tests/build tsan " + " ".join(programs), load=BACKGROUND)
-    return [build, *(Step(f"tsan-{program.removesuffix('_test')}", CASES,
-                          f"env CK_TAP_LOG_FILE_NAME=- CK_TIMEOUT_MULTIPLIER=30 build/tsan/tests/unit/{program}",
-                          needs=(build.name,)) for program in programs)]
 
 
 def checks(build: str, lint: str) -> list[Step]:

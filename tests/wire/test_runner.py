@@ -1,11 +1,13 @@
 """tests/run itself: what runs at the same time, what runs again, and what fails a run."""
 
+import re
 import shlex
 import signal
 import sys
+from pathlib import Path
 
 import pytest
-from runner import main, results
+from runner import jobs, main, results
 from runner import step as steps
 from runner.lanes import Lanes
 from runner.step import Kind, Load, Step
@@ -25,8 +27,8 @@ def run(monkeypatch, capsys):
     monkeypatch.setattr(signal, "signal", lambda *_: None)
 
     def with_steps(options, *every):
-        for mode in "short", "full", "goals":
-            monkeypatch.setattr(main.steps, mode, lambda: list(every))
+        for module, mode in (main.steps, "short"), (jobs, "full"), (main.steps, "goals"):
+            monkeypatch.setattr(module, mode, lambda: list(every))
         monkeypatch.setattr(sys, "argv", ["tests/run", *options])
         return main.main(), capsys.readouterr().out.splitlines()
 
@@ -114,3 +116,20 @@ def test_any_other_failure_stays(tmp_path, first, second):
 def test_no_more_runs_than_the_cpus_carry(cpus, running, fitting):
     lanes = Lanes([Step("", Kind.CHECK, "", load=load, state="running") for load in running], cpus)
     assert {load for load in Load if lanes.has_room(Step("", Kind.CHECK, "", load=load))} == fitting
+
+
+def test_a_job_runs_its_steps_and_what_they_need(run):
+    every = [Step(name, Kind.CASES, "echo PASSED a", needs=needs, job=job) for name, needs, job in [
+        ("build-needed", (), ""), ("build-other", (), ""), ("mine", ("build-needed",), "crash"),
+        ("other", ("build-other",), "wire")]]
+    assert run(["--job", "crash"], *every)[0] == 0
+    assert [step.name for step in every if step.passed] == ["build-needed", "mine"]
+    assert every[2].goal_factor == main.HANG_FACTOR
+    with pytest.raises(SystemExit, match="the job crash has no step other"):
+        run(["--job", "crash", "--only", "other"], *every)
+
+
+def test_the_workflow_runs_every_job_and_a_release_waits_for_it():
+    full, release = (Path(steps.ROOT, ".github/workflows", name).read_text() for name in ("full.yml", "release.yml"))
+    assert re.search(r"job: \[(.*)\]", full)[1].split(", ") == list(jobs.JOBS)
+    assert "  tests:\n    uses: ./.github/workflows/full.yml\n" in release and "    needs: tests\n" in release

@@ -1,0 +1,167 @@
+"""The steps of tests/run --full, in jobs that can pass and be repeated by themselves. A job should take at most
+JOB_MINUTES_MAX (main.py) on 2 CPUs, with its builds. .github/workflows/full.yml lists them, too."""
+
+import random
+
+from . import steps
+from .step import ASAN, RELEASE, Load, Step
+from .steps import BACKGROUND, CASES, CHECK, LANGUAGES, PYTEST, SCENARIOS, SEEDS, WAITING, on
+
+# Real processes get a new seed each time, which their logs name.
+SEED = f"--seed {random.SystemRandom().randrange(1, 2**31)}"
+SEED_AND_PORT = SEED + " --port {port}"
+TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
+
+
+def full() -> list[Step]:
+    """A job also runs the steps that its own need."""
+    every = [
+        *steps.preparations(ASAN, RELEASE, sections="test test-full cluster clients"),
+        Step("install-web", CHECK, "tests/web/run --install", needs=("install",), load=WAITING),
+        Step("install-s3", CHECK, "tests/install --s3", load=WAITING),
+    ]
+    for name, job in JOBS.items():
+        for step in job():
+            step.job = name
+            every.append(step)
+    return every
+
+
+def cluster() -> list[Step]:
+    shard = f"tests/cluster/run {SEED_AND_PORT} --shard"
+    return [on(RELEASE, f"cluster-{part}", SCENARIOS, f"{shard} {part}/2", selection=[], minutes=120)
+            for part in (1, 2)]
+
+
+def endurance() -> list[Step]:
+    long = f"tests/cluster/run --long {SEED_AND_PORT}"
+    return [
+        on(RELEASE, "promises-cluster", SEEDS, f"tests/promises/run {SEED_AND_PORT} --seconds 1800 --nodes 3",
+           load=WAITING),
+        on(RELEASE, "promises-node", SEEDS, f"tests/promises/run {SEED_AND_PORT} --seconds 900"),
+        on(RELEASE, "cluster-order", SCENARIOS, f"{long} order-faults", goal_factor=1),
+        on(RELEASE, "cluster-bank", SCENARIOS, f"{long} bank-faults", goal_factor=1),
+        on(RELEASE, "crash-bank", SCENARIOS, f"{long} bank-single", goal_factor=1),
+        steps.large_clusters(SEED_AND_PORT),
+    ]
+
+
+def crash() -> list[Step]:
+    return [
+        on(RELEASE, "upgrade", SCENARIOS, f"tests/upgrade/run {SEED}"),
+        on(RELEASE, "crash-kills", SCENARIOS, f"tests/crash/run --cycles 200 {SEED}"),
+        on(RELEASE, "crash-restart", SCENARIOS, "tests/crash/restart"),
+        on(RELEASE, "crash-netds", SCENARIOS, "tests/crash/netds restart"),
+        on(RELEASE, "crash-erasing", SCENARIOS, f"tests/crash/erasing --kills 200 {SEED}", load=WAITING),
+        on(RELEASE, "crash-order", SCENARIOS, f"tests/crash/order --faults 200 {SEED_AND_PORT}", load=WAITING),
+        on(RELEASE, "crash-syscalls", SCENARIOS, "tests/crash/syscalls", load=WAITING),
+        on(RELEASE, "crash-supervisor", SCENARIOS, f"tests/crash/supervisor {SEED}", load=WAITING),
+        on(RELEASE, "crash-disk-full", SCENARIOS, f"tests/crash/disk_full {SEED}", load=WAITING),
+        on(RELEASE, "crash-breakages", SCENARIOS, f"tests/crash/breakages {SEED_AND_PORT}", load=WAITING),
+        on(RELEASE, "crash-backup", SCENARIOS, "tests/crash/backup --points 20", load=WAITING),
+    ]
+
+
+def wire() -> list[Step]:
+    return [
+        steps.wire("wire-release", RELEASE, needs=("install-s3",)),
+        on(RELEASE, "web", CASES, f"tests/web/run {PYTEST}", load=WAITING, needs=("install-web",), selection=[]),
+        on(RELEASE, "clients", CASES, "tests/clients/run", load=WAITING),
+        on(RELEASE, "example-release", CASES, "tests/example --kill --full"),
+        on(RELEASE, "redis-suite", CASES, "tests/redis/run", load=WAITING),
+        on(RELEASE, "platforms-install", SCENARIOS, "tests/platforms/install", load=WAITING),
+    ]
+
+
+def threads() -> list[Step]:
+    """With more than 2 CPUs, netd has threads that send."""
+    return [
+        steps.wire("wire-senders", RELEASE, prefix="python3 -m tests.support.processors 4 ", needs=("install-s3",)),
+        *tsan(TSAN_PROGRAMS),
+        steps.unit("unit-release", RELEASE),
+    ]
+
+
+def sanitizers() -> list[Step]:
+    return [
+        steps.wire("wire-asan", ASAN, needs=("build-release", "install-s3")),  # a test starts deploy/run
+        on(ASAN, "cluster-asan", SCENARIOS, f"tests/cluster/run --quick {SEED_AND_PORT}",
+           selection=["node-killed", "grow", "erased"]),
+        on(ASAN, "upgrade-asan", SCENARIOS, "tests/upgrade/run --quick"),
+        on(ASAN, "example-asan", CASES, "tests/example --fraction 0.02"),
+    ]
+
+
+def libraries() -> list[Step]:
+    return [
+        *steps.library_builds(RELEASE),
+        steps.library_tests(RELEASE, "libraries-node", "conformance"),
+        steps.adapter("adapter-node", RELEASE),
+        on(RELEASE, "adapter-plants", SCENARIOS, "tests/adapter/plants", load=WAITING),
+        steps.adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'"),
+        steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'"),
+        steps.library_tests(RELEASE, "libraries-together", "tests/libraries"),
+        *(on(RELEASE, f"libraries-plants-{language}", SCENARIOS, f"tests/adapter/plants {language}",
+             needs=(f"build-{language}",), load=WAITING) for language in LANGUAGES),
+        Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
+        steps.web_lint(),
+    ]
+
+
+def simulation() -> list[Step]:
+    return [
+        on(RELEASE, "sim", SEEDS, "tests/sim/run --verbose --seeds 500 --corpus", load=BACKGROUND),
+        on(RELEASE, "sim-nodes", SEEDS, "tests/sim/run --nodes --verbose --seeds 500", load=BACKGROUND),
+        on(RELEASE, "sim-plants", CASES, "tests/sim/run --verbose --self-test", load=BACKGROUND),
+        on(RELEASE, "sim-workers", SEEDS, "tests/sim/run --workers --verbose --seeds 500", load=BACKGROUND),
+        on(RELEASE, "sim-archive", SEEDS, "tests/sim/run --archive --verbose --seeds 1000", load=BACKGROUND),
+        on(RELEASE, "sim-archive-plants", CASES, "tests/sim/run --archive --verbose --self-test", load=BACKGROUND),
+        on(RELEASE, "sim-nodes-plants", CASES, "tests/sim/run --nodes --verbose --self-test", load=BACKGROUND),
+        Step("model", CASES, "tests/model/run", needs=("install",), load=BACKGROUND),
+        Step("model-positions", CASES, "tests/model/positions.py", load=BACKGROUND),
+        Step("model-transactions", CASES, "tests/model/transactions.py", load=BACKGROUND),
+        Step("model-large", CASES, "tests/model/run --only all-crash", needs=("install",), load=BACKGROUND),
+        on(RELEASE, "sim-determinism", SEEDS, "tests/sim/run --verbose --seeds 50 --check-determinism",
+           load=BACKGROUND),
+        on(RELEASE, "sim-scale", CHECK, "tests/sim/scale --nodes 10 --seconds 5 --rate 500 --kills 5", load=BACKGROUND),
+        # Segments fill up all the time, and ticks are so rare that an append which waits for one is too slow.
+        on(RELEASE, "sim-full-segments", CHECK, "tests/sim/scale --nodes 3 --buckets 4 --seconds 5 --rate 5000"
+           " --payload 1024 --kills 0 --tick-ms 300 --election-ms 3000", load=BACKGROUND),
+    ]
+
+
+def analysis() -> list[Step]:
+    return [
+        steps.unit("unit-asan", ASAN),
+        Step("build-fuzz", CHECK, "tests/fuzz/run --build-only", needs=("install",)),
+        Step("fuzz", CASES, "tests/fuzz/run --seconds 30", needs=("build-fuzz",)),
+        *steps.checks(RELEASE, "tests/lint --full"),
+        on(RELEASE, "instructions", CHECK, "tests/bench/instructions", load=WAITING),
+        on(RELEASE, "instructions-measuring", CHECK, "tests/bench/measuring", load=WAITING),
+        Step("manual", CHECK, "tests/manual/run", needs=("install",), load=BACKGROUND),
+        on(ASAN, "sim-asan", SEEDS, "tests/sim/run --verbose --seeds 30", load=BACKGROUND),
+        steps.fuzz_replay(),
+    ]
+
+
+def platforms() -> list[Step]:
+    return [
+        Step("image", SCENARIOS, f"tests/cluster/image {SEED_AND_PORT}", needs=("install",)),
+        Step("platforms", SCENARIOS, "tests/platforms/run clang debian13", needs=("install",), load=BACKGROUND),
+        Step("platforms-tarball", SCENARIOS, "tests/platforms/run tarball", needs=("install", "install-s3"),
+             load=BACKGROUND),
+        # The short run, which takes all CPUs and has its own deadlines.
+        Step("platforms-ci", SCENARIOS, "tests/platforms/run ci12", needs=("install",), load=Load.ALONE,
+             ports=sum(step.ports for step in steps.short()), minutes=120),
+    ]
+
+
+def tsan(programs: list[str]) -> list[Step]:
+    build = Step("build-tsan", CHECK, "tests/build tsan " + " ".join(programs), load=BACKGROUND)
+    return [build, *(Step(f"tsan-{program.removesuffix('_test')}", CASES,
+                          f"env CK_TAP_LOG_FILE_NAME=- CK_TIMEOUT_MULTIPLIER=30 build/tsan/tests/unit/{program}",
+                          needs=(build.name,)) for program in programs)]
+
+
+JOBS = {job.__name__: job for job in (cluster, endurance, crash, wire, threads, sanitizers, libraries, simulation,
+                                      analysis, platforms)}
