@@ -191,17 +191,23 @@ def test_the_log_warns_once_when_a_queue_loses_a_delayed_job(start, second):
 
 @pytest.mark.slow
 def test_status_names_a_schedule_that_waits_for_its_key(start):
+    """The key must be held before the schedule is due. A slow machine needs a longer delay for that."""
+    assert any(waits_for_its_key(start, delay_ms) for delay_ms in (2500, 15_000, 60_000))
+
+
+def waits_for_its_key(start, delay_ms):
     with start() as node, node.client() as client:
         beside = f"deadline{{{SOURCE}}}"
-        client.ok("XADD", beside, "*", "event_name", "Due", "due", due := now_ms() + 2500)
+        client.ok("XADD", beside, "*", "event_name", "Due", "due", due := now_ms() + delay_ms)
         with held_transfer(node):
             if now_ms() >= due:
-                pytest.skip("the machine is too slow")
+                return False
             for command in ("status",), ("cluster", "status"):
                 wait_for("the note", lambda command=command: f'note: bucketd-0: the schedule of "{beside}" has waited'
                          in sierradb(node, *command).stdout, every=0.3)
         wait_for("it fires", lambda: client.ok("XLEN", beside) == 2)
         wait_for("the note ends", lambda: "has waited" not in sierradb(node, "status").stdout, every=0.3)
+    return True
 
 
 @pytest.mark.slow

@@ -40,10 +40,9 @@ def on_disk(node, text):
     return False
 
 
-@pytest.mark.parametrize("version", range(1, 8))
+# A kernel can play only the versions up to its own.
+@pytest.mark.parametrize("version", range(1, min(NEWEST, 7) + 1))
 def test_a_node_works_in_what_each_version_allows(folder, version, next_port, started):
-    if version > NEWEST:
-        pytest.skip(f"this kernel's Landlock has version {NEWEST}")
     (folder / "version").write_text(str(version))
     shutil.rmtree(folder / "data", ignore_errors=True)
     certificate = Certificate(folder / "tls")
