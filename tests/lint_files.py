@@ -2,6 +2,7 @@
 
 import argparse
 import collections
+import functools
 import os
 import re
 import subprocess
@@ -16,6 +17,7 @@ TOOLS = Path(sys.executable).parent
 # Not their Python wrappers in TOOLS, which take longer to start than most files take to check.
 CLANG_FORMAT, CLANG_TIDY = (Path(sysconfig.get_path("platlib"), f"clang_{name}/data/bin/clang-{name}")
                             for name in ("format", "tidy"))
+BIOME = ROOT / "clients/typescript/node_modules/.bin/biome"
 # Older files keep the layout that their authors gave them.
 FIRST_RELEASE = "1933a93"
 # The analyser gives up on a function after so many steps. Nearly all its time goes into the few functions whose ways
@@ -36,6 +38,7 @@ def git(*words: str) -> list[str] | None:
     return done.stdout.splitlines() if done.returncode == 0 else None
 
 
+@functools.cache
 def new_files() -> list[str] | None:
     """What was added since the first release, not what was moved; None without a history."""
     added = git("diff", "--name-only", "--find-renames", "--diff-filter=A", FIRST_RELEASE)
@@ -57,11 +60,17 @@ def kind(name: str) -> str:
     return {"sh": "shell", "bash": "shell", "dash": "shell", "python3": "python"}.get(program, "")
 
 
+@functools.cache
+def new_headers() -> str:
+    """As a regular expression. clang-tidy reports what it finds in them while it checks a file that includes them."""
+    return "(^|/)(" + "|".join(name for name in new_files() or [] if name.endswith((".h", ".def"))) + ")$"
+
+
 def tidy(names: list[str], steps: int) -> Command:
     checks = ["--checks=-clang-analyzer-*"] if steps == 0 else []
-    return [CLANG_TIDY, "--quiet", *checks, *names, "--", "-std=gnu17", "-D_GNU_SOURCE", "-I.",
-            '-DSIERRADB_VERSION=""', '-DSIERRADB_LIBEXEC_DIR=""',
-            "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={steps}"]
+    return [CLANG_TIDY, "--quiet", f"--header-filter={new_headers()}", *checks, *names, "--", "-xc", "-std=gnu17",
+            "-D_GNU_SOURCE", "-I.", "-Wno-pragma-once-outside-header", '-DSIERRADB_VERSION=""',
+            '-DSIERRADB_LIBEXEC_DIR=""', "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={steps}"]
 
 
 def commands(names: list[str], fix: bool, steps: int) -> list[Command]:
@@ -72,6 +81,8 @@ def commands(names: list[str], fix: bool, steps: int) -> list[Command]:
                      *(["--fix"] if fix else []), *names]
     match kind(names[0]):
         case "c":
+            return [layout, tidy(names, steps)]
+        case "h" if steps > 0:  # the analyser starts only at the functions of the file that it is given
             return [layout, tidy(names, steps)]
         case "h" | "js":
             return [layout]
@@ -110,11 +121,20 @@ def types(names: list[str]) -> str:
                                "--cache-dir=/dev/null", *names]])
 
 
+def javascript(names: list[str]) -> str:
+    """With the TypeScript library's linter. The console has its own layout, and terse callbacks."""
+    skipped = "style/useTemplate", "suspicious/useIterableCallbackReturn", "suspicious/noAssignInExpressions"
+    biome: Command = [BIOME, "lint", "--error-on-warnings", "--config-path=clients/typescript"]
+    return problems("JavaScript", [[*biome, *(f"--skip={rule}" for rule in skipped), *names],
+                                   [*biome, "--only=correctness/noUndeclaredVariables", *names]])
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/lint")
     parser.add_argument("--fix", action="store_true", help="bring what can be brought into its layout")
     parser.add_argument("--full", action="store_true", help="the analyser checks all files, and more thoroughly")
     parser.add_argument("--only-new", action="store_true", help="of the files that are named, skip the older ones")
+    parser.add_argument("--javascript", action="store_true", help=argparse.SUPPRESS)  # tests/libraries/build web
     parser.add_argument("files", nargs="*", metavar="FILE", help="these instead of all new ones")
     options = parser.parse_args()
     names, new = [os.path.relpath(name, ROOT) for name in options.files], new_files()
@@ -128,7 +148,10 @@ def main() -> int:
     steps = ANALYSER_STEPS_FULL if options.full else ANALYSER_STEPS if options.files else 0
     work: list[tuple[Callable[..., str], tuple[object, ...]]] = []
     names = [name for name in names if (ROOT / name).is_file() and kind(name)]
-    for batch in batches(names):
+    if options.javascript:
+        names = [name for name in names if kind(name) == "js"]
+        work.append((javascript, (names,)))
+    for batch in batches([] if options.javascript else names):
         # The analyser follows every way through a function, which takes a second a file: tests do without.
         checks = commands(batch, options.fix, 0 if batch[0].startswith("tests/") else steps)
         work.append((problems, (" ".join(batch), checks)))

@@ -162,6 +162,8 @@ def check_file(name):
         check_c(name, text, lines, problems)
     else:
         check_lines(lines, problems, LINE_COLUMNS_MAX + 20 if kind == "script" else None)
+        problems += [(number, "imports a test file: shared code belongs in tests/support")
+                     for number, line in enumerate(lines, 1) if re.match(r"\s*(from|import) test_", line)]
     return problems
 
 

@@ -105,7 +105,7 @@ export function progress(searches, what = "events can be searched") {
   if (failed && !failed.running)
     return make("p.progress.wrong", {role: "alert"}, visible(failed.error.replace(/^[A-Z]{3,} /, "")));
   if (open.length === 0) return null;
-  const percent = Math.min(...open.map(search => search.percent)), known = !isNaN(percent);
+  const percent = Math.min(...open.map(search => search.percent)), known = !Number.isNaN(percent);
   const running = open.some(search => search.running), far = known ? ` ${percent} %` : "";
   const text = failed ? `Not all ${what}: ${stuck() || visible(failed.error)}. Trying again …` :
     running ? `Searching …${far}` :

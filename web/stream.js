@@ -80,11 +80,15 @@ function statePanel(stream, last, chosen) {
     label.textContent = `State at version ${count(version)}`;
     chosen(version);
     if (!asked && version - first > UNASKED_MAX) return ask(version);
+    const stop = () => {
+      turn++;
+      ask(version);
+    };
     const goesOn = next => {
       if (mine === turn && next > first)
         show(body,
           make("div.progress", make("progress", {max: version, value: next, "aria-label": "Merged"}),
-            button("Stop", () => (turn++, ask(version)))));
+            button("Stop", stop)));
       return mine === turn && element.isConnected;
     };
     try {
