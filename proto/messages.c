@@ -78,8 +78,13 @@ PACKS pack_long_bin(struct buf *out, struct span value)
     msgpack_pack_bin_body(&packer, value.ptr, value.len);
 }
 
-/* Most fields are small or empty. Their forms take a byte or two, and no call. */
+/* Most fields are small or empty. Their forms take a byte or two, and no call. With sanitizers, so
+ * many copies would take long to compile. */
+#ifdef __SANITIZE_ADDRESS__
+#define PACKS_IN_PLACE static void
+#else
 #define PACKS_IN_PLACE static inline __attribute__((always_inline)) void
+#endif
 
 PACKS_IN_PLACE pack_byte(struct buf *out, uint64_t byte)
 {

@@ -1,3 +1,8 @@
+sim_world_sources = ['disk.c', 'disk_tree.c', 'fiber.c', 'node.c', 'sched.c', 'trace.c']
+sim_world = static_library('sim_world', sim_world_sources,
+  include_directories: root, c_args: ['-DPLANTED_BUGS', test_code_args], dependencies: xxhash,
+  build_by_default: false).extract_all_objects(recursive: false)
+
 # Whole clusters in a simulated world (tests/sim/run), with a core that bugs can be planted in.
 csim = executable('csim',
   'cluster/cl_client.c', 'cluster/cl_copies.c', 'cluster/cl_damage.c', 'cluster/cl_durable.c',
@@ -17,9 +22,9 @@ csim = executable('csim',
   'cluster/cl_oracle_read.c', 'cluster/cl_oracle_rewind.c', 'cluster/cl_oracle_voters.c', 'cluster/cl_planted.c',
   'cluster/cl_requests.c', 'cluster/cl_run.c', 'cluster/cl_subscribe.c', 'cluster/cl_swarm.c', 'cluster/cl_workload.c',
   'cluster/cl_world.c', 'cluster/model.c',
-  'disk.c', 'disk_tree.c', 'fiber.c', 'node.c', 'sched.c', 'trace.c',
+  objects: sim_world,
   include_directories: root,
-  c_args: ['-DPLANTED_BUGS'],
+  c_args: ['-DPLANTED_BUGS', test_code_args],
   link_with: [bucket_core_planted_lib, netd_core_lib, proto_lib, common_lib],
   dependencies: [xxhash])
 test('cluster sim', csim, args: ['--seeds', '20'], suite: 'sim', timeout: test_timeout_s)
@@ -31,9 +36,9 @@ nodes_sim = executable('nodes-sim',
   'nodes/actor.c', 'nodes/crowds.c', 'nodes/deadlines.c', 'nodes/faults.c', 'nodes/lasting.c', 'nodes/machine.c',
   'nodes/commits.c', 'nodes/main.c', 'nodes/oracle.c', 'nodes/queues.c', 'nodes/replica.c',
   'nodes/roles.c', 'nodes/socket.c', 'nodes/wire.c', 'nodes/wire_absent.c', 'nodes/world.c', commands_planted_sources,
-  'disk.c', 'disk_tree.c', 'fiber.c', 'node.c', 'sched.c', 'trace.c',
+  objects: sim_world,
   include_directories: root,
-  c_args: ['-DPLANTED_BUGS'],
+  c_args: ['-DPLANTED_BUGS', test_code_args],
   link_with: [bucket_core_planted_lib, bucket_relay_lib, netd_core_lib, proto_lib, common_lib],
   dependencies: [crypto, lz4, ssl, xxhash])
 test('nodes sim', nodes_sim, args: ['--seeds', '10', '--check-determinism'], suite: 'sim', timeout: test_timeout_s)
@@ -41,8 +46,9 @@ test('nodes sim', nodes_sim, args: ['--seeds', '10', '--check-determinism'], sui
 # A large cluster without faults, for what it costs (tests/sim/scale).
 scale = executable('scale-sim',
   'large/sc_calls.c', 'large/sc_main.c', 'large/sc_netd.c', 'large/sc_reader.c', 'large/sc_world.c',
-  'disk.c', 'disk_tree.c', 'fiber.c', 'node.c', 'sched.c', 'trace.c',
+  sim_world_sources, # PLANTED_BUGS changes the core's structs
   include_directories: root,
+  c_args: test_code_args,
   link_with: [bucket_core_lib, bucket_relay_lib, netd_core_lib, proto_lib, common_lib],
   dependencies: [xxhash, lz4])
 test('scale sim', scale,
@@ -53,5 +59,5 @@ test('scale sim', scale,
 test('archive sim', executable('archive-sim',
     'archive/health.c', 'archive/log.c', 'archive/main.c', 'archive/node.c', 'archive/oracle.c',
     'archive/versions.c', 'archive/worker.c',
-    include_directories: root, link_with: [archive_core_lib, proto_lib, common_lib]),
+    include_directories: root, c_args: test_code_args, link_with: [archive_core_lib, proto_lib, common_lib]),
   args: ['--seeds', '5'], suite: 'sim', timeout: test_timeout_s)

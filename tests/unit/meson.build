@@ -222,6 +222,7 @@ foreach t : unit_tests
   foreach source : [] + t[1]
     if source not in unit_objects
       unit_objects += {source: static_library(source.underscorify(), source, include_directories: root,
+        c_args: source.startswith('../') ? [] : test_code_args,
         dependencies: unit_dependencies, pic: false, build_by_default: false).extract_objects(source)}
     endif
     objects += unit_objects[source]
@@ -239,9 +240,11 @@ test('threads', executable('threads_test',
   suite: 'unit', env: test_env, timeout: test_timeout_s)
 
 # Real nodes on loopback.
+peers_support = static_library('peers_support', 'netd/peers_support.c', include_directories: root,
+  c_args: test_code_args, dependencies: uv, build_by_default: false)
 foreach name : ['mdns', 'peers', 'peers_stranger', 'peer_dial', 'peer_flood']
-  test(name, executable(name, 'netd' / name + '_test.c', 'netd/peers_support.c',
-      include_directories: root, link_with: [peers_lib, netd_core_lib, proto_lib, common_lib],
+  test(name, executable(name, 'netd' / name + '_test.c', c_args: test_code_args,
+      include_directories: root, link_with: [peers_support, peers_lib, netd_core_lib, proto_lib, common_lib],
       dependencies: [unit_check, uv, threads, lz4, crypto, xxhash]),
     suite: 'unit', env: test_env, timeout: test_timeout_s)
 endforeach
