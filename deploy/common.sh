@@ -99,7 +99,7 @@ venv() {
     for argument in "$@"; do
         [[ ! -f "$argument" ]] || files+=("$argument")
     done
-    stamp="$root/.venv/.done-$(printf '%s\n' "$@" | cat - "${files[@]}" | sha256sum | cut -c1-16)"
+    stamp="$root/.venv/.done-$(printf '%s\n' "${@#"$root"/}" | cat - "${files[@]}" | sha256sum | cut -c1-16)"
     [[ ! -f "$stamp" ]] || return 0
     mkdir -p "$root/.venv"
     (

@@ -1,0 +1,1 @@
+"""tests/mutations/run."""
