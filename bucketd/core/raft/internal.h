@@ -172,6 +172,8 @@ struct leading {
     uint64_t round_ns;  /* ... since then */
     uint64_t timed_idx, timed_ns; /* the round whose time is taken; idx 0: none */
     uint64_t least_ns, usual_ns;  /* of rounds, until they are committed; 0: none was */
+    uint64_t stored_bytes; /* of the entries that were added since the last turn */
+    bool has_yielded;      /* the last turn sent heartbeats instead of entries */
 };
 
 /* Proofs that this replica leads: a quorum has echoed a tick. There is one proof at a time.

@@ -30,6 +30,7 @@
 #define LEAST_PART   16u
 
 static void probe_from(struct peer *peer, uint64_t next);
+static bool yield_to_heartbeat(struct raft *raft);
 static uint64_t begin_round(struct raft *raft, uint64_t now);
 static uint64_t peer_turn(struct raft *raft, struct peer *peer, uint64_t now);
 static void tell_commit(struct raft *raft, struct peer *peer);
@@ -95,6 +96,8 @@ static void probe_from(struct peer *peer, uint64_t next)
 uint64_t lead_turn(struct raft *raft, uint64_t now)
 {
     uint64_t next = begin_round(raft, now), bytes = 0;
+    if (yield_to_heartbeat(raft))
+        return now;
     for (uint32_t i = 0; i < raft->peer_count; i++) {
         struct peer *peer = &raft->peers[raft->peer_turn++ % raft->peer_count];
         uint64_t before = peer->flight_bytes;
@@ -104,6 +107,19 @@ uint64_t lead_turn(struct raft *raft, uint64_t now)
             return now;
     }
     return next;
+}
+
+/* Storing a large entry copies it several times, and so does sending it. On a busy CPU, both in one
+ * turn can outlast the election timeout, so a heartbeat leaves between them. The leader never
+ * yields twice in a row: a stream of large entries must be sent, too. */
+static bool yield_to_heartbeat(struct raft *raft)
+{
+    struct leading *leading = &raft->leading;
+    leading->has_yielded =
+        !leading->has_yielded && leading->stored_bytes >= raft->config.large_entry_bytes;
+    leading->stored_bytes = 0;
+    raft->ask |= leading->has_yielded;
+    return leading->has_yielded;
 }
 
 static void time_round(struct leading *leading, uint64_t commit_idx, uint64_t now)

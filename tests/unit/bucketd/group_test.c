@@ -53,6 +53,35 @@ START_TEST(a_large_transaction_is_sent_once)
 }
 END_TEST
 
+/* Storing and sending each take long on a busy CPU, so a heartbeat leaves between them. The second
+ * append must not postpone the first one again. */
+START_TEST(a_heartbeat_leaves_before_a_large_entry_is_sent)
+{
+    enum { BYTES = 4096 };
+    struct group_world *group = group_new(MS);
+    group_run(group, 50 * MS, MS);
+    const uint32_t leader = group_leader(group);
+    struct group_node *node = &group->nodes[leader];
+    const struct buf *outs[] = {&node->peers[(leader + 1) % GROUP_NODES],
+                                &node->peers[(leader + 2) % GROUP_NODES]};
+    node->bucket->raft->config.large_entry_bytes = BYTES;
+    group_append(group, leader, 1, BYTES);
+    ck_assert_uint_le(bucket_turn(node->bucket), group->now_ns);
+    for (size_t i = 0; i < 2; i++) {
+        struct span rest = buf_span(outs[i]);
+        struct msg msg;
+        ck_assert_int_eq(msg_unpack(&rest, &msg), ERR_OK);
+        ck_assert(msg.tag == TAG_tick && msg.u.tick.ask && rest.len == 0);
+    }
+    group_append(group, leader, 2, BYTES);
+    bucket_turn(node->bucket);
+    ck_assert_uint_gt(outs[0]->len + outs[1]->len, BYTES);
+    group_run(group, 50 * MS, MS);
+    ck_assert_uint_eq(group->answered, 2);
+    group_free(group);
+}
+END_TEST
+
 /* Whichever of the followers has the slow link: the other one gets the entry soon enough. */
 START_TEST(a_slow_follower_holds_up_no_large_transaction)
 {
@@ -419,6 +448,7 @@ int main(void)
     tcase_set_timeout(tc, 60);
     SLOW(tcase_add_test(tc, strong_reads_over_a_distance));
     SLOW(tcase_add_test(tc, a_large_transaction_is_sent_once));
+    tcase_add_test(tc, a_heartbeat_leaves_before_a_large_entry_is_sent);
     if (test_stride() == 1) /* it takes seconds */
         tcase_add_loop_test(tc, a_slow_follower_holds_up_no_large_transaction, 0, GROUP_NODES - 1);
     SLOW(tcase_add_test(tc, a_full_disk_leads_nobody));
