@@ -1,5 +1,6 @@
 """A cluster of real nodes: started, watched, killed, paused, wiped; waiting for what `sierradb cluster status` says."""
 
+import contextlib
 import json
 import os
 import shutil
@@ -22,6 +23,16 @@ SECRET = "6f1d0c2a94b7e85339d1f0a7c46e2b58"
 PARTITIONS, BUCKETS = 32, 4
 # Gossip tells of other nodes' logs once a second.
 LAG_MAX = 2000
+
+
+def share_priority(pid: int) -> None:
+    """A new session doesn't inherit a raised priority (autogroup in sched(7)), so the clients would starve the node."""
+    with contextlib.suppress(OSError, IndexError):  # without autogroups, the file is missing or empty
+        with open("/proc/self/autogroup", encoding="ascii") as own:
+            nice = int(own.read().split()[-1])
+        if nice < 0:
+            with open(f"/proc/{pid}/autogroup", "w", encoding="ascii") as its:
+                its.write(str(nice))
 
 
 class ClusterNode(support_node.Node):
@@ -64,6 +75,7 @@ class ClusterNode(support_node.Node):
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(command, env=self.environment(), stdin=subprocess.DEVNULL, stdout=log,
                                             stderr=log, start_new_session=True)
+        share_priority(self.process.pid)
         if wait:
             self.wait_answers(timeout)
         return self
