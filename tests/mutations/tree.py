@@ -25,8 +25,8 @@ LIMITS = "ulimit -t 30 -c 0 -d 6000000"
 UNIT_LIMITS = "ulimit -t 3"
 # It may also hang, once for each step of the search for it.
 SHORTER_DEADLINE = b"DEADLINE_S = 120.0", b"DEADLINE_S = 25.0"
-# They only install or fetch, or replay inputs for the sanitizers.
-LEFT_OUT = "platforms-install", "redis-suite", "fuzz-replay", "example"
+# They download or build something, or replay inputs for the sanitizers.
+LEFT_OUT = "platforms-install", "redis-suite", "clients", "example", "fuzz-replay"
 
 
 class Test(NamedTuple):
