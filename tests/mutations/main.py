@@ -16,7 +16,7 @@ from runner.lanes import say, usable_cpus
 from runner.step import ROOT
 
 from . import tree
-from .source import Mutation, digest, mutations_of
+from .source import Mutation, digest, mutations_of, one_line
 
 CAUGHT_SHARE_MIN = 0.9
 # Each gets the same share of a draw.
@@ -40,6 +40,7 @@ def parser() -> argparse.ArgumentParser:
     made.add_argument("--id", nargs="+", default=[], help="these mutations instead of a draw")
     made.add_argument("--tests", nargs="+", default=["*"], metavar="PATTERN", help="such as 'unit/wal_*' 'sim*'")
     made.add_argument("--list", action="store_true", help="show the mutations instead of trying them")
+    made.add_argument("--unreached", action="store_true", help="only show all statements that no test executes")
     made.add_argument("--lanes", type=int, default=2 * usable_cpus(), metavar="N", help="tests at a time")
     return made
 
@@ -62,6 +63,8 @@ def draw(options: argparse.Namespace) -> list[Mutation]:
     subjects = [mutations_in(options.files)] if options.files else [
         mutations_in([f"{folder}/{name}.c" for folder, names in subject.items() for name in names.split()])
         for subject in SUBJECTS.values()]
+    if options.unreached:
+        return shuffled(list(itertools.chain(*subjects)), options.seed)
     if not options.id:
         in_turn = itertools.chain(*zip(*(shuffled(subject, options.seed) for subject in subjects)))
         return list(in_turn)[:options.count]
@@ -112,12 +115,26 @@ def report(trial: Trial) -> bool:
     lines = Path(__file__).with_name("equivalent.txt").read_text(encoding="utf-8").splitlines()
     equivalent = {line.split()[0] for line in lines if line.strip()}
     survivors = [each for each in trial.alive if each.id not in equivalent]
-    for each in sorted(survivors, key=lambda each: (each.path, each.line)):
+    for each in sorted(survivors, key=place):
         say(f"survived {each}", f"    reached by: {' '.join(trial.reached_by[each][:6]) or 'no test'}")
     caught = len(trial.copy.mutations) - len(trial.alive)
     share = caught / (caught + len(survivors)) if survivors else 1
     say(f"{caught} caught, {len(survivors)} survived, {len(trial.alive) - len(survivors)} change nothing: {share:.0%}")
+    if trial.broken:
+        say(f"without {' '.join(trial.broken)}, which fail by themselves")
     return share >= CAUGHT_SHARE_MIN and not trial.broken
+
+
+def report_unreached(mutations: list[Mutation], results: dict[tree.Test, tree.Result]) -> bool:
+    unreached = set(mutations).difference(*(result.reached for result in results.values()))
+    say(*(f"{each.path}:{each.line}: {one_line(each.old)}"[:160] for each in sorted(unreached, key=place)))
+    failures = [f"{test.name} fails: {result.failure}" for test, result in results.items() if result.failure]
+    say(*failures, f"no test executes {len(unreached)} of {len(mutations)} statements")
+    return not failures
+
+
+def place(mutation: Mutation) -> tuple[str, int]:
+    return mutation.path, mutation.line
 
 
 def main() -> int:
@@ -132,6 +149,9 @@ def main() -> int:
     tree.build(tests or sys.exit(f"no test matches; there are: {' '.join(test.name for test in every)}"))
     trial = Trial(copy)
     with ThreadPoolExecutor(options.lanes) as pool:
+        if options.unreached:
+            results = pool.map(lambda test: copy.run(test, set()), tests)
+            return 0 if report_unreached(copy.mutations, dict(zip(tests, results))) else 1
         list(pool.map(lambda test: trial.alive and trial.run(test), tests))
     return 0 if report(trial) else 1
 

@@ -64,6 +64,8 @@ class Tree:
     def mutated(self, name: str, content: bytes) -> bytes:
         if name == "tests/support/timing.py":
             return content.replace(*SHORTER_DEADLINE)
+        if not name.endswith(".c"):
+            return content
         here = [(each.start, number, each) for number, each in enumerate(self.mutations) if each.path == name]
         if not here:
             return content
