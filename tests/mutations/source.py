@@ -42,6 +42,8 @@ class Mutation(NamedTuple):
         """C that behaves as `new` where mutation `number` is on."""
         if self.is_expression:
             return f"(mutation_is_on({number}) ? ({one_line(self.new)}) : ({self.old}))"
+        if self.old[0].isupper():  # a macro, which may be no expression
+            return f"do if (mutation_is_on({number})) {one_line(self.new)}; else {self.old}; while (0)"
         return f"mutation_is_on({number}) ? (void)({one_line(self.new) or 0}) : (void)({self.old})"
 
 

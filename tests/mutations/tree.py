@@ -23,6 +23,8 @@ BUILD = COPY / "build"
 # A mutation may loop or allocate without end. Unlike a deadline, these limits don't depend on the machine's load.
 LIMITS = "ulimit -t 30 -c 0 -d 6000000"
 UNIT_LIMITS = "ulimit -t 3"
+# From this address, tests play a client on another machine.
+NETWORK = "ip address add 192.0.2.1/32 dev lo; ip route add default dev lo src 192.0.2.1"
 # It may also hang, once for each step of the search for it.
 SHORTER_DEADLINE = b"DEADLINE_S = 120.0", b"DEADLINE_S = 25.0"
 # They download or build something, or replay inputs for the sanitizers.
@@ -83,7 +85,7 @@ class Tree:
             words = ["timeout", str(RUN_DEADLINE_S), "bwrap", "--ro-bind", "/", "/", "--dev", "/dev", "--proc", "/proc",
                      "--perms", "1777", "--tmpfs", "/tmp", "--tmpfs", "/run", "--ro-bind", ROOT, ROOT,
                      "--bind", switches.name, "/run/mutations", "--unshare-net", "--unshare-pid", "--die-with-parent",
-                     "bash", "-c", f"{LIMITS}; {test.command}"]
+                     "bash", "-c", f"{NETWORK}; {LIMITS}; {test.command}"]
             with subprocess.Popen(words, cwd=COPY, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                   stderr=subprocess.STDOUT, text=True, errors="replace") as process:
                 failure = first_failure(process)
@@ -95,14 +97,14 @@ def first_failure(process: subprocess.Popen) -> str:
     line = ""
     for line in process.stdout:
         for test in results.tests_in(line):
-            if test.outcome == "failed":
+            if test.outcome != "passed":
                 process.terminate()
                 return f"{test.name}: {test.why}"
     return f"exit code {process.returncode}: {line.strip()}" if process.wait() != 0 else ""
 
 
 def ninja(*targets: str) -> None:
-    done = subprocess.run(["ninja", "--quiet", *targets], cwd=BUILD, stdout=subprocess.PIPE, text=True, check=False)
+    done = subprocess.run(["ninja", "--quiet", "-k0", *targets], cwd=BUILD, stdout=subprocess.PIPE, text=True, check=False)
     if done.returncode != 0:
         raise SystemExit(done.stdout)
 
