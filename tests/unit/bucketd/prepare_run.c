@@ -189,9 +189,12 @@ struct msg told(const struct bucket_run *run, uint64_t req_id)
 {
     struct msg last = {0}, msg;
     for (struct span frame = buf_span(&run->out); frame.len > 0;) {
-        ck_assert_int_eq(msg_unpack(&frame, &msg), ERR_OK);
-        if (msg.tag != TAG_reached && msg.tag != TAG_overdue && msg.u.waits.req_id == req_id)
-            last = msg;
+        if (msg_unpack(&frame, &msg) != ERR_OK)
+            ck_abort_msg("a message can't be read");
+        if (msg.tag == TAG_reached || msg.tag == TAG_overdue || msg.u.waits.req_id != req_id)
+            continue;
+        ck_assert_msg(last.tag == 0 || last.tag == TAG_waits, "a request is answered twice");
+        last = msg;
     }
     return last;
 }

@@ -56,7 +56,7 @@ uint64_t ask_max_age(struct bucket_run *run, uint32_t key, const char *stream, u
 #define PLAIN ((struct msg_append_req){0})
 
 /* The last message about this request so far; its tag is 0 where there is none. Its views live
- * until the bucket packs the next one. */
+ * until the bucket packs the next one. A second answer fails the test. */
 struct msg told(const struct bucket_run *run, uint64_t req_id);
 /* The same when the bucket has nothing left to do. */
 struct msg answer(struct bucket_run *run, uint64_t req_id);
@@ -68,6 +68,16 @@ uint64_t count_told(const struct bucket_run *run, enum msg_tag tag);
         const struct msg failure = answer(run, req_id);                                            \
         ck_assert_int_eq(failure.tag, TAG_fail_reply);                                             \
         ck_assert_int_eq((enum err)failure.u.fail_reply.error, why);                               \
+    } while (0)
+/* The same, and the error's text begins so. */
+#define CHECK_SAYS(run, req_id, why, start)                                                        \
+    do {                                                                                           \
+        const uint64_t asked = (req_id);                                                           \
+        CHECK_FAILS(run, asked, why);                                                              \
+        const struct span said = told(run, asked).u.fail_reply.text;                               \
+        ck_assert_msg(                                                                             \
+            span_equal(span_of(said.ptr, min_u64(said.len, strlen(start))), span_str(start)),      \
+            "%.*s", (int)said.len, (const char *)said.ptr);                                        \
     } while (0)
 /* The request is answered as stored: its first event. */
 struct rec_appended_event appended(struct bucket_run *run, uint64_t req_id);

@@ -333,6 +333,29 @@ START_TEST(holds_are_listed_oldest_first)
 }
 END_TEST
 
+START_TEST(each_hold_lists_its_first_eight_streams)
+{
+    static const char names[][2] = {"a", "b", "c", "d", "e", "f", "g", "h", "i"};
+    struct bucket_run *run = run_begin(SMALL);
+    struct share shares[10] = {0};
+    for (uint32_t i = 0; i < 9; i++)
+        shares[i] = WATCH(1 + i, names[i], 0);
+    hold(run, 1, shares);
+    hold(run, 2, SHARES({.key = 10}, WRITE(11, 1, "z")));
+    struct span holds =
+        answer(run, ask(run, (struct msg){.tag = TAG_holds_req, .u.holds_req.count = 9}))
+            .u.holds_reply.holds;
+    struct buf listed = {0};
+    for (struct rec_hold_info info; rec_next_hold_info(&holds, &info) == ERR_OK;) {
+        for (struct rec_stream_name name; rec_next_stream_name(&info.streams, &name) == ERR_OK;)
+            buf_append_span(&listed, name.stream);
+    }
+    ck_assert(span_equal(buf_span(&listed), span_str("abcdefghz")));
+    buf_release(&listed);
+    bucket_run_free(run);
+}
+END_TEST
+
 START_TEST(a_rule_by_age_passes_over_a_held_key_and_comes_back)
 {
     struct bucket_run *run = run_begin(SMALL);
@@ -534,5 +557,6 @@ int main(void)
                         OWN_KINDS);
     tcase_add_loop_test(tcase, an_own_write_is_checked_when_its_turn_comes, 0, 4);
     tcase_add_test(tcase, whatever_is_prepared_can_be_committed);
+    tcase_add_test(tcase, each_hold_lists_its_first_eight_streams);
     return run_case(tcase);
 }

@@ -252,6 +252,44 @@ START_TEST(a_corrupt_prepare_stops_appends_until_it_is_aborted)
 }
 END_TEST
 
+/* Any key may be one that it holds. */
+START_TEST(a_corrupt_prepare_stops_schedules_until_it_is_aborted)
+{
+    struct bucket_run *run = run_begin(SEGMENT_BYTES);
+    run->config.may_have_deletions = true;
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    for (uint32_t i = 60; bucket_run_segments(run) < 3; i++)
+        CHECK_TAG(run, ask_append(run, sized(9, i, "filler", 20000), PLAIN), append_reply);
+    const struct share timer = {
+        .key = 2, .event = 2, .stream = "b", .due_ms = run->clock_ms + 1000};
+    CHECK_TAG(run, ask_append(run, timer, PLAIN), append_reply);
+    corrupt(run, 1);
+    const uint64_t events = run_stats(run).events;
+    for (unsigned i = 0; i < 10; i++)
+        run_pass_ms(run, 500);
+    ck_assert_uint_eq(run_stats(run).events, events);
+    ck_assert(settled(run, ask_settle(run, 1, false)).held);
+    for (unsigned i = 0; i < 10; i++)
+        run_pass_ms(run, 500);
+    ck_assert_uint_eq(run_stats(run).events, events + 1);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_follower_answers_no_question_about_transactions)
+{
+    struct group_world *group = group_new(NS_PER_MS);
+    struct bucket_run at = {.bucket = group->nodes[(group_leader(group) + 1) % GROUP_NODES].bucket};
+    const enum msg_tag tags[] = {TAG_settle_req, TAG_outcome_req, TAG_holds_req};
+    for (size_t i = 0; i < 3; i++) {
+        ask(&at, (struct msg){.tag = tags[i]});
+        group_run(group, NS_PER_MS, NS_PER_MS);
+        ck_assert(group->refused == i + 1 && group->last_error == ERR_NOT_LEADER);
+    }
+    group_free(group);
+}
+END_TEST
+
 START_TEST(a_new_leader_keeps_the_hold_and_lets_requests_wait_for_a_second)
 {
     struct group_world *group = group_new(NS_PER_MS);
@@ -413,5 +451,7 @@ int main(void)
     tcase_add_test(tcase, older_corruption_does_not_keep_a_part_from_being_stored);
     tcase_add_test(tcase, a_corrupt_prepare_stops_appends_until_it_is_aborted);
     tcase_add_test(tcase, a_new_leader_keeps_the_hold_and_lets_requests_wait_for_a_second);
+    tcase_add_test(tcase, a_corrupt_prepare_stops_schedules_until_it_is_aborted);
+    tcase_add_test(tcase, a_follower_answers_no_question_about_transactions);
     return run_case(tcase);
 }

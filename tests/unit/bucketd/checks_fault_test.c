@@ -1,0 +1,208 @@
+/* Guards, conditions and settlements that need old data, while the disk is slow, corrupt or full.
+ */
+#include "proto/filter.h"
+#include "tests/unit/bucketd/prepare_run.h"
+#include "tests/unit/run.h"
+
+#define SEGMENT_BYTES (64U << 10)
+
+static struct bucket_run *run;
+static struct buf list;
+
+static void seal_segment(void)
+{
+    const uint64_t before = bucket_run_segments(run);
+    while (bucket_run_segments(run) == before) {
+        const struct share filler = {
+            .key = 9, .event = 5000 + run->appended, .stream = "filler", .payload_len = 20000};
+        CHECK_TAG(run, ask_append(run, filler, PLAIN), append_reply);
+    }
+}
+
+/* Transaction 1 has committed with event 1001 in the stream "old" of key 1, in a sealed segment. */
+static void setup(void)
+{
+    run = run_begin(SEGMENT_BYTES);
+    run->no_room_in = "segments/runs"; /* lookup tables would stand in for the indexes */
+    CHECK_TAG(run, ask_commit(run, 1, WRITE(1, 1001, "old")), append_reply);
+    seal_segment();
+    seal_segment();
+}
+
+static void teardown(void)
+{
+    bucket_run_free(run);
+    buf_release(&list);
+}
+
+static void lose_first_segment(void)
+{
+    bucket_run_close(run);
+    static const char *const files[] = {"segments/0000000000/index.eidx",
+                                        "segments/0000000000/data.evts"};
+    for (size_t i = 0; i < sizeof files / sizeof *files; i++)
+        mem_disk_resize(run->mem, files[i], 0);
+    bucket_run_open(run);
+    bucket_run_settle(run);
+}
+
+static void empty_caches(void)
+{
+    run_restart(run);
+    run->mem->cold = true;
+}
+
+static uint64_t ask_of_key(struct msg_append_req req)
+{
+    req.partition_key = key_of(1);
+    req.flags = req.count == 0 ? APPEND_LOOKS_UP | APPEND_CHECKS : 0;
+    return ask(run, (struct msg){.tag = TAG_append_req, .u.append_req = req});
+}
+
+static uint64_t by_guard(void)
+{
+    rec_pack_guard(&list, &(struct rec_guard){.stream = span_str("old"), .kind = GUARD_EMPTY});
+    return ask_of_key((struct msg_append_req){.guards = buf_span(&list)});
+}
+
+static uint64_t by_command(void)
+{
+    rec_pack_guard(&list, &(struct rec_guard){.kind = GUARD_COMMAND, .event_id = event_of(1001)});
+    return ask_of_key((struct msg_append_req){.guards = buf_span(&list)});
+}
+
+static uint64_t by_condition(void)
+{
+    const struct uuid key = key_of(1);
+    struct buf filter = {0};
+    filter_pack_key(&filter, &key);
+    rec_pack_condition(
+        &list, &(struct rec_condition){.filter = buf_span(&filter), .label = 1, .was_read = true});
+    buf_release(&filter);
+    return ask_of_key((struct msg_append_req){.conditions = buf_span(&list)});
+}
+
+static uint64_t by_version(void)
+{
+    rec_pack_new_event(&list, &(struct rec_new_event){.event_id = event_of(2),
+                                                      .stream = span_str("old"),
+                                                      .expect = EXPECT_EMPTY});
+    return ask_of_key((struct msg_append_req){.count = 1, .events = buf_span(&list)});
+}
+
+static uint64_t by_id(void)
+{
+    return ask_append(run, WRITE(1, 1001, "new"), PLAIN);
+}
+
+static uint64_t by_prepare(void)
+{
+    return ask_prepare(run, 2, SHARES(WRITE(1, 1001, "new")), PLAIN);
+}
+
+/* Requests that the old event refuses. */
+static const struct {
+    uint64_t (*ask)(void);
+    enum err refusal;
+    const char *if_corrupt;
+} refused[] = {
+    {by_guard, ERR_CHANGED, "can't read the stream's version"},
+    {by_command, ERR_EXISTS, "can't read"},
+    {by_condition, ERR_CHANGED, "partition 0: can't check a condition"},
+    {by_version, ERR_WRONGVER, "can't read the stream's version"},
+    {by_id, ERR_EXISTS, "can't check whether the event ids are new"},
+    {by_prepare, ERR_EXISTS, "can't check whether the event ids are new"},
+};
+
+START_TEST(a_check_waits_for_the_disk)
+{
+    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
+        empty_caches();
+        list.len = 0;
+        CHECK_FAILS(run, refused[i].ask(), refused[i].refusal);
+    }
+    empty_caches();
+    const uint64_t outcome = ask_outcome(run, 1, 1001);
+    CHECK_TAG(run, outcome, outcome_reply);
+    ck_assert(told(run, outcome).u.outcome_reply.committed);
+}
+END_TEST
+
+START_TEST(a_check_that_cannot_read_never_passes)
+{
+    lose_first_segment();
+    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
+        list.len = 0;
+        CHECK_SAYS(run, refused[i].ask(), ERR_READ, refused[i].if_corrupt);
+    }
+    CHECK_SAYS(run, ask_outcome(run, 1, 1001), ERR_READ,
+               "bucket 0 can't decide whether a transaction is committed: stored data is corrupt");
+}
+END_TEST
+
+START_TEST(a_retry_that_cannot_be_looked_up_is_in_doubt_and_is_not_overtaken)
+{
+    lose_first_segment();
+    const struct msg_append_req retry = {.flags = APPEND_RETRY, .origin = 1},
+                                next = {.origin = 1, .number = 1};
+    CHECK_SAYS(run, ask_append(run, WRITE(1, 1001, "old"), retry), ERR_IO, "outcome unknown");
+    CHECK_FAILS(run, ask_append(run, WRITE(2, 2, "new"), next), ERR_ORDER);
+}
+END_TEST
+
+START_TEST(a_settlement_waits_for_the_disk)
+{
+    hold(run, 2, SHARES(WRITE(1, 2, "old")));
+    empty_caches();
+    const uint64_t behind = ask_append(run, WRITE(1, 3, "old"), PLAIN);
+    CHECK_TAG(run, behind, waits);
+    CHECK_TAG(run, ask_settle(run, 2, _i == 1), settle_reply);
+    ck_assert_int_eq((int)appended(run, behind).version, 1 + _i);
+}
+END_TEST
+
+START_TEST(a_part_whose_version_cannot_be_read_keeps_its_hold)
+{
+    hold(run, 2, SHARES(WRITE(1, 2, "old")));
+    lose_first_segment();
+    CHECK_SAYS(run, ask_settle(run, 2, true), ERR_READ,
+               "bucket 0 can't commit transaction 07000000-0200-0000-0000-000000000000: stored "
+               "data is corrupt");
+    ck_assert_uint_eq(run_stats(run).holds, 1);
+}
+END_TEST
+
+START_TEST(a_part_that_fits_no_segment_keeps_its_hold_until_they_are_larger)
+{
+    hold(run, 2,
+         SHARES(WRITE(1, 2, "old"), {.key = 2, .event = 3, .stream = "b", .payload_len = 30000}));
+    run->config.segment_bytes = SEGMENT_BYTES / 4;
+    run_restart(run);
+    CHECK_SAYS(run, ask_settle(run, 2, true), ERR_MAXSIZE,
+               "bucket 0 can't commit transaction 07000000-0200-0000-0000-000000000000: a part is "
+               "larger than a segment");
+    run->config.segment_bytes = SEGMENT_BYTES;
+    run_restart(run);
+    seal_segment();
+    empty_caches();
+    CHECK_SAYS(
+        run, ask_settle(run, 2, false), ERR_EXISTS,
+        "bucket 0 can't abort transaction 07000000-0200-0000-0000-000000000000: it is committed");
+    CHECK_TAG(run, ask_settle(run, 2, true), settle_reply);
+    CHECK_TAG(run, ask_prepare(run, 3, SHARES(WATCH(1, "old", 2), WATCH(2, "b", 1)), PLAIN),
+              prepare_reply);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("checks_fault");
+    tcase_add_checked_fixture(tcase, setup, teardown);
+    tcase_add_test(tcase, a_check_waits_for_the_disk);
+    tcase_add_test(tcase, a_check_that_cannot_read_never_passes);
+    tcase_add_test(tcase, a_retry_that_cannot_be_looked_up_is_in_doubt_and_is_not_overtaken);
+    tcase_add_loop_test(tcase, a_settlement_waits_for_the_disk, 0, 2);
+    tcase_add_test(tcase, a_part_whose_version_cannot_be_read_keeps_its_hold);
+    tcase_add_test(tcase, a_part_that_fits_no_segment_keeps_its_hold_until_they_are_larger);
+    return run_case(tcase);
+}
