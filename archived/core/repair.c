@@ -79,6 +79,20 @@ void repair_on_verdict(struct plan *plan, struct listed *object, enum damage dam
     set_damage(object, object->is_cold ? DAMAGE_COLD : damage);
 }
 
+/* Returns the highest number of a cold object that has the entry behind idx. One whose deletion is
+ * refused or delayed is still there when its replacement has gone cold too. */
+static uint64_t highest_cold_number(const struct listing *listing, uint64_t idx)
+{
+    const size_t end = listing_first_from(listing, idx + 1);
+    uint64_t number = 0;
+    for (size_t i = listing_first_reaching(listing, idx); i < end; i++) {
+        const struct listed *object = listing_at(listing, i);
+        if (object->damage == DAMAGE_COLD && object->name.last > idx)
+            number = max_u64(number, object->name.number);
+    }
+    return number;
+}
+
 /* An empty object needs no repair: the next round finds its cut missing, and ships it again. */
 bool repair_step(struct plan *plan, struct step *step)
 {
@@ -90,7 +104,8 @@ bool repair_step(struct plan *plan, struct step *step)
         const uint64_t after = upkeep_uncovered_from(listing, object);
         if (after >= object->name.last)
             continue;
-        if (object->damage == DAMAGE_COLD && object->name.number > plan->cold_number) {
+        if (object->damage == DAMAGE_COLD &&
+            highest_cold_number(listing, after) > plan->cold_number) {
             if (!step_is_due(step, plan->cold_until_ms))
                 continue;
             plan->cold_number = plan->number;
