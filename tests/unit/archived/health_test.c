@@ -156,6 +156,38 @@ START_TEST(only_another_key_or_storage_splits_the_archive)
 }
 END_TEST
 
+START_TEST(a_peer_is_reported_as_unreadable_after_three_failures_in_a_row)
+{
+    struct peer_check check = {.config = {.bytes_per_s = 8000, .bucket_count = 1}};
+    const struct object_name name = {.last = 9};
+    for (unsigned round = 0; round < 2; round++) {
+        for (unsigned i = 0; i < 3; i++) {
+            ck_assert_str_eq(check.error, "");
+            offer(&check, 1, &name);
+            peer_on_result(&check, &check.sample, &(struct peer_result){.error = "503"}, 0);
+        }
+        ck_assert_str_eq(check.error, "can't read the objects of node 1: 503");
+        peer_on_result(&check, &check.sample, &(struct peer_result){0}, 0);
+    }
+}
+END_TEST
+
+START_TEST(only_a_valid_sample_is_read_and_only_with_a_budget)
+{
+    static const struct {
+        uint64_t after, bytes_per_s;
+        uint32_t bucket_count;
+        int64_t due_ms;
+    } rows[] = {{9, 1, 1, 0}, {10, 1, 1, INT64_MAX}, {9, 0, 1, INT64_MAX}, {9, 1, 0, INT64_MAX}};
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        struct peer_check check = {
+            .config = {.bytes_per_s = rows[i].bytes_per_s, .bucket_count = rows[i].bucket_count}};
+        offer(&check, 1, &(struct object_name){.after = rows[i].after, .last = 9});
+        ck_assert_int_eq(peer_due_ms(&check), rows[i].due_ms);
+    }
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("archive_health");
@@ -164,5 +196,7 @@ int main(void)
     tcase_add_test(tcase, the_point_goes_back_with_the_cut);
     tcase_add_test(tcase, a_node_that_starts_beside_an_outdated_archive_goes_by_its_cut);
     tcase_add_test(tcase, only_another_key_or_storage_splits_the_archive);
+    tcase_add_test(tcase, a_peer_is_reported_as_unreadable_after_three_failures_in_a_row);
+    tcase_add_test(tcase, only_a_valid_sample_is_read_and_only_with_a_budget);
     return run_case(tcase);
 }

@@ -1,4 +1,4 @@
-/* When the planner deletes an object that another one has replaced, and when it lists. */
+/* When the planner deletes a replaced object, when it lists, and which objects a restore takes. */
 #include "archived/core/internal.h"
 #include "tests/unit/run.h"
 
@@ -61,6 +61,54 @@ START_TEST(work_that_has_hung_for_a_day_resumes_within_a_listing)
 }
 END_TEST
 
+/* Of a restore: the highest object that can give the entry behind idx. */
+static uint64_t highest_with(const struct listed objects[static 3], uint64_t idx)
+{
+    uint64_t number = 0;
+    for (const struct listed *object = objects; object < objects + 3; object++) {
+        if (object->name.after <= idx && idx < object->usable_idx &&
+            object->lineage != LINEAGE_FOREIGN)
+            number = object->name.number;
+    }
+    return number;
+}
+
+static bool chooses_highest(const struct listed objects[static 3])
+{
+    struct listing listing = {0};
+    bool is_right = true;
+    for (unsigned i = 0; i < 3; i++)
+        listing_insert(&listing, &objects[(i + 1) % 3]);
+    for (uint64_t idx = 0, last = 0; idx < 5; idx++) {
+        const struct listed *chosen = listing_choose(&listing, idx, &last);
+        const uint64_t number = highest_with(objects, idx);
+        uint64_t end = idx;
+        while (number != 0 && highest_with(objects, end) == number)
+            end++;
+        is_right &= chosen != NULL ? chosen->name.number == number && last == end : number == 0;
+    }
+    listing_release(&listing);
+    return is_right;
+}
+
+/* Each of three objects has one of 9 ranges, and is intact, damaged or foreign. */
+START_TEST(a_restore_takes_each_entry_from_the_highest_intact_object)
+{
+    for (unsigned layout = 0; layout < 27 * 27 * 27; layout++) {
+        struct listed objects[3];
+        for (unsigned i = 0, rest = layout; i < 3; i++, rest /= 27) {
+            const unsigned after = rest % 3;
+            const unsigned last = after + (rest / 3 % 3);
+            const unsigned fault = rest / 9 % 3;
+            objects[i] = (struct listed){.name = {.after = after, .last = last, .number = i + 1},
+                                         .usable_idx = fault == 1 ? 0 : last,
+                                         .lineage = fault == 2 ? LINEAGE_FOREIGN : LINEAGE_OWN};
+        }
+        ck_assert_msg(chooses_highest(objects), "layout %u", layout);
+    }
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("archive_plan");
@@ -68,5 +116,6 @@ int main(void)
                         0, sizeof cases / sizeof *cases);
     tcase_add_loop_test(tcase, a_listing_waits_only_for_an_upload_that_knows_fewer_erasures, 0, 2);
     tcase_add_test(tcase, work_that_has_hung_for_a_day_resumes_within_a_listing);
+    tcase_add_test(tcase, a_restore_takes_each_entry_from_the_highest_intact_object);
     return run_case(tcase);
 }

@@ -6,7 +6,7 @@
 #define INTERVAL_MS 3600000
 
 struct peer {
-    bool is_gone, is_stopping;
+    bool is_gone, is_stopping, is_learner, has_no_archive, is_blocked, is_split;
     uint64_t erased_idx;
     uint64_t shipped, stop_cut; /* positions in its note; 0: it tells none */
 };
@@ -18,6 +18,7 @@ struct bench {
     unsigned leader;
     struct peer nodes[NODES];
     uint64_t position, last_position, wanted_position;
+    bool are_positions_off;
     unsigned positions_asked;
 };
 
@@ -54,13 +55,18 @@ static void pack_node(const struct peer *peer, unsigned number, struct buf *node
 {
     struct buf buckets = {0};
     struct buf stop = {0};
+    struct buf checks = {0};
     struct buf note = {0};
+    rec_pack_archive_checks(&checks, &(struct rec_archive_checks){.is_split = peer->is_split});
     if (peer->shipped != 0)
-        rec_pack_shipped_bucket(&buckets, &(struct rec_shipped_bucket){.state = ARCHIVE_SHIPS,
-                                                                       .position = peer->shipped});
+        rec_pack_shipped_bucket(&buckets,
+                                &(struct rec_shipped_bucket){
+                                    .state = peer->is_blocked ? ARCHIVE_BLOCKED : ARCHIVE_SHIPS,
+                                    .position = peer->shipped});
     if (peer->is_stopping)
         rec_pack_archive_stop(&stop, &(struct rec_archive_stop){.cut = peer->stop_cut});
-    rec_pack_archive_note(&note, &(struct rec_archive_note){.archives = true,
+    rec_pack_archive_note(&note, &(struct rec_archive_note){.archives = !peer->has_no_archive,
+                                                            .checks = buf_span(&checks),
                                                             .buckets = buf_span(&buckets),
                                                             .stop = buf_span(&stop)});
     rec_pack_report_node(nodes, &(struct rec_report_node){.node = number,
@@ -68,6 +74,7 @@ static void pack_node(const struct peer *peer, unsigned number, struct buf *node
                                                           .note = buf_span(&note)});
     buf_release(&buckets);
     buf_release(&stop);
+    buf_release(&checks);
     buf_release(&note);
 }
 
@@ -81,6 +88,7 @@ static void answer_cluster(struct bench *bench)
         rec_pack_report_replica(&replicas,
                                 &(struct rec_report_replica){.node = i,
                                                              .alive = !peer->is_gone,
+                                                             .voteless = peer->is_learner,
                                                              .leads = i == bench->leader,
                                                              .erased_idx = peer->erased_idx});
     }
@@ -106,7 +114,9 @@ static bool run_for(struct bench *bench, int64_t ms)
             answer_cluster(bench);
         if (action == ROUND_ASK_POSITION) {
             bench->positions_asked++;
-            rounds_on_position(rounds, &(struct msg_position_reply){.position = bench->position},
+            rounds_on_position(rounds,
+                               &(struct msg_position_reply){.position = bench->position,
+                                                            .are_off = bench->are_positions_off},
                                bench->now_ms);
         }
         rounds_check_invariants(rounds);
@@ -210,6 +220,47 @@ START_TEST(the_last_node_goes_by_the_notes_of_those_before_it)
 }
 END_TEST
 
+START_TEST(a_stop_does_not_wait_for_a_cut_that_cannot_come)
+{
+    struct bench bench;
+    const struct {
+        bool *fault;
+        enum stop_obstacle obstacle;
+        uint64_t cut;
+    } rows[] = {{&bench.are_positions_off, STOP_OBSTACLE_POSITIONS, 90},
+                {&bench.nodes[1].is_gone, STOP_OBSTACLE_QUORUM, 90},
+                {&bench.nodes[1].has_no_archive, STOP_OBSTACLE_LEADER, 90},
+                {&bench.nodes[1].is_blocked, STOP_OBSTACLE_LEADER, 90},
+                {&bench.nodes[1].is_split, STOP_OBSTACLE_LEADER, 0},
+                {&bench.nodes[0].has_no_archive, STOP_OBSTACLE_NONE, 90}};
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        const struct rec_archive_stop *status = &bench.rounds.stop.status;
+        begin(&bench, 1);
+        bench.nodes[0].is_stopping = bench.nodes[2].is_learner = *rows[i].fault = true;
+        bench.nodes[1].shipped = 90;
+        ck_assert_int_eq(run_for(&bench, 80), rows[i].obstacle != STOP_OBSTACLE_NONE);
+        ck_assert(status->obstacle == rows[i].obstacle && status->cut == rows[i].cut);
+        ck_assert(status->ends_store && !is_complete(&bench));
+        end(&bench);
+    }
+}
+END_TEST
+
+START_TEST(a_stop_asks_until_it_has_a_target_and_gives_up_after_three)
+{
+    struct bench bench;
+    begin(&bench, 1);
+    bench.nodes[0].is_stopping = bench.nodes[2].is_gone = true;
+    bench.position = 0;
+    ck_assert(!run_for(&bench, 500));
+    bench.positions_asked = 0;
+    bench.position = bench.nodes[1].shipped = 90;
+    ck_assert(run_for(&bench, 500) && !is_complete(&bench));
+    ck_assert_uint_eq(bench.positions_asked, 3);
+    end(&bench);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("archive_rounds");
@@ -219,5 +270,7 @@ int main(void)
     tcase_add_test(tcase, a_stop_waits_for_the_buckets_of_other_leaders);
     tcase_add_loop_test(tcase, the_end_of_the_store_needs_the_last_event, 0, 2);
     tcase_add_loop_test(tcase, the_last_node_goes_by_the_notes_of_those_before_it, 0, 2);
+    tcase_add_test(tcase, a_stop_does_not_wait_for_a_cut_that_cannot_come);
+    tcase_add_test(tcase, a_stop_asks_until_it_has_a_target_and_gives_up_after_three);
     return run_case(tcase);
 }

@@ -1,0 +1,319 @@
+/* The actions of a round and their times, one by one, on a node with two buckets. */
+#include "archived/core/rounds.h"
+#include "tests/unit/run.h"
+
+enum { BUCKETS = 2, INTERVAL_MS = 8000, ELECTION_MS = 1000, START_MS = 50000, POLL_MS = 20 };
+
+/* The next action must be this one, after so long. That time passes. */
+#define AWAIT(action, ms) await(bench, action, ms, __LINE__)
+
+struct bench {
+    struct dispatch dispatch;
+    struct rounds rounds;
+    int64_t now_ms;
+    /* What the supervisor answers. The node leads the buckets whose point has a term. */
+    struct msg_archive_reply reply;
+    struct rec_archive_point points[BUCKETS];
+    int64_t unsure_ms; /* the leaders were confirmed so long ago */
+};
+
+/* The node leads bucket 0. */
+static struct bench *begin(void)
+{
+    struct bench *bench = malloc(sizeof *bench);
+    ASSERT(bench != NULL);
+    *bench = (struct bench){.now_ms = START_MS,
+                            .reply = {.generation = 3, .format = 4},
+                            .points = {{.term = 2, .idx = 50}, {.bucket = 1}}};
+    dispatch_init(&bench->dispatch, BUCKETS, INTERVAL_MS);
+    rounds_init(&bench->rounds, &(struct rounds_config){BUCKETS, INTERVAL_MS, ELECTION_MS},
+                &bench->dispatch, START_MS);
+    return bench;
+}
+
+static void end(struct bench *bench)
+{
+    rounds_release(&bench->rounds);
+    ck_assert_ptr_null(bench->rounds.buckets);
+    dispatch_release(&bench->dispatch);
+    free(bench);
+}
+
+static void answer_points(struct bench *bench)
+{
+    struct buf points = {0};
+    for (unsigned i = 0; i < BUCKETS; i++) {
+        bench->points[i].confirmed_ms = (uint64_t)(bench->now_ms - bench->unsure_ms);
+        if (bench->points[i].term != 0)
+            rec_pack_archive_point(&points, &bench->points[i]);
+    }
+    bench->reply.points = buf_span(&points);
+    rounds_on_points(&bench->rounds, &bench->reply, bench->now_ms);
+    buf_release(&points);
+}
+
+/* Carries out the action, unless it needs a position or a prefix. netd never tells the cluster. */
+static void await(struct bench *bench, enum round_action action, int64_t ms, int line)
+{
+    struct rounds *rounds = &bench->rounds;
+    ck_assert_msg(rounds_next(rounds, bench->now_ms + ms) == action &&
+                      (ms == 0 || rounds_next(rounds, bench->now_ms + ms - 1) == ROUND_WAIT),
+                  "line %d: action %d in %ld ms", line, rounds->next,
+                  rounds->due_ms - bench->now_ms);
+    bench->now_ms += ms;
+    if (action == ROUND_BEGIN)
+        rounds_on_begun(rounds, true, bench->now_ms);
+    if (action == ROUND_BEGIN || action == ROUND_ASK_FIRST_POINTS ||
+        action == ROUND_ASK_SECOND_POINTS)
+        answer_points(bench);
+    if (action == ROUND_ASK_CLUSTER)
+        rounds_on_cluster(rounds, NULL, bench->now_ms);
+    rounds_check_invariants(rounds);
+}
+
+/* 0: the request is refused. */
+static void tell_position(struct bench *bench, uint64_t position)
+{
+    const struct msg_position_reply reply = {.position = position};
+    AWAIT(ROUND_ASK_POSITION, 0);
+    rounds_on_position(&bench->rounds, position != 0 ? &reply : NULL, bench->now_ms);
+}
+
+static void finish_cut(struct bench *bench, uint64_t position)
+{
+    tell_position(bench, position);
+    AWAIT(ROUND_ASK_SECOND_POINTS, 1);
+}
+
+static struct bucket_news read_news(struct bench *bench, uint32_t bucket, enum dispatch_mail mail)
+{
+    struct bucket_news news = {0};
+    ck_assert_int_eq(
+        dispatch_read(&bench->dispatch, &(struct dispatch_task){.bucket = bucket}, &news), mail);
+    return news;
+}
+
+static void report_shipped(struct bench *bench, uint64_t idx, uint64_t position)
+{
+    bench->dispatch.buckets[0].report.bucket =
+        (struct rec_shipped_bucket){.idx = idx, .position = position};
+}
+
+START_TEST(the_second_point_is_confirmed_after_the_position)
+{
+    struct bench *bench = begin();
+    bench->unsure_ms = 300;
+    AWAIT(ROUND_BEGIN, 0);
+    bench->points[0].idx = 0;
+    finish_cut(bench, 100);
+    bench->points[0].idx = 55;
+    AWAIT(ROUND_ASK_SECOND_POINTS, POLL_MS);
+    bench->unsure_ms++;
+    AWAIT(ROUND_ASK_SECOND_POINTS, 300 - POLL_MS);
+    read_news(bench, 0, MAIL_NONE);
+    AWAIT(ROUND_ASK_SECOND_POINTS, 1);
+    const struct bucket_news news = read_news(bench, 0, MAIL_NEWS);
+    ck_assert(news.cut.first_idx == 50 && news.cut.second_idx == 55 && news.cut.position == 100);
+    ck_assert(news.cut.taken_ms == START_MS && news.generation == 3 && news.format == 4 &&
+              !news.is_awaited);
+    read_news(bench, 1, MAIL_NONE);
+    end(bench);
+}
+END_TEST
+
+START_TEST(a_cut_has_no_position_if_its_leader_stays_unsure)
+{
+    struct bench *bench = begin();
+    AWAIT(ROUND_BEGIN, 0);
+    bench->unsure_ms = (2 * ELECTION_MS) + 198;
+    finish_cut(bench, 100);
+    bench->unsure_ms++;
+    AWAIT(ROUND_ASK_SECOND_POINTS, (2 * ELECTION_MS) + 198);
+    bench->unsure_ms++;
+    AWAIT(ROUND_ASK_SECOND_POINTS, 1);
+    const struct cut cut = read_news(bench, 0, MAIL_NEWS).cut;
+    ck_assert(cut.first_idx == 50 && cut.position == 0);
+    end(bench);
+}
+END_TEST
+
+START_TEST(a_cut_across_two_terms_has_no_position_and_is_soon_repeated)
+{
+    struct bench *bench = begin();
+    AWAIT(ROUND_BEGIN, 0);
+    finish_cut(bench, 100);
+    bench->points[0].term++;
+    AWAIT(ROUND_BEGIN, 4999);
+    bench->points[0].term++;
+    finish_cut(bench, 200);
+    ck_assert_uint_eq(read_news(bench, 0, MAIL_NEWS).cut.position, 0);
+    bench->now_ms += 999;
+    for (unsigned i = 0; i < 2; i++, bench->now_ms++) {
+        rounds_on_wake(&bench->rounds, bench->now_ms);
+        AWAIT(ROUND_BEGIN, 0);
+    }
+    finish_cut(bench, 300);
+    ck_assert_uint_eq(read_news(bench, 0, MAIL_NEWS).cut.position, 300);
+    end(bench);
+}
+END_TEST
+
+START_TEST(rounds_between_the_cuts_only_look_at_the_leaders)
+{
+    struct bench *bench = begin();
+    AWAIT(ROUND_BEGIN, 0);
+    finish_cut(bench, 100);
+    read_news(bench, 0, MAIL_NEWS);
+    AWAIT(ROUND_BEGIN, 4999);
+    ck_assert_uint_eq(read_news(bench, 0, MAIL_NEWS).cut.first_idx, 0);
+    AWAIT(ROUND_BEGIN, INTERVAL_MS - 5000);
+    tell_position(bench, 0);
+    ck_assert_uint_eq(read_news(bench, 0, MAIL_NEWS).cut.position, 0);
+    bench->points[0].term = 0;
+    AWAIT(ROUND_BEGIN, 5000);
+    read_news(bench, 0, MAIL_RELEASE);
+    AWAIT(ROUND_BEGIN, INTERVAL_MS - 5000);
+    AWAIT(ROUND_BEGIN, 5000);
+    end(bench);
+}
+END_TEST
+
+START_TEST(a_starting_node_repeats_a_failed_cut_soon_for_ten_seconds)
+{
+    struct bench *bench = begin();
+    for (int64_t ms = 0; ms <= 10000; ms += 200) {
+        AWAIT(ROUND_BEGIN, ms == 0 ? 0 : 200);
+        tell_position(bench, 0);
+    }
+    AWAIT(ROUND_BEGIN, 5000);
+    end(bench);
+}
+END_TEST
+
+START_TEST(a_leader_without_a_point_is_asked_ten_times_in_each_round)
+{
+    struct bench *bench = begin();
+    bench->points[1] = (struct rec_archive_point){.bucket = 1, .term = 2, .idx = 9};
+    AWAIT(ROUND_BEGIN, 0);
+    tell_position(bench, 0);
+    read_news(bench, 1, MAIL_NEWS);
+    bench->points[1].idx = 0;
+    for (uint64_t round = 0; round < 2; round++) {
+        AWAIT(ROUND_BEGIN, round == 0 ? 200 : 200 - (9 * POLL_MS));
+        for (unsigned i = 0; i < 9; i++)
+            AWAIT(ROUND_ASK_FIRST_POINTS, POLL_MS);
+        tell_position(bench, 100 * round);
+    }
+    AWAIT(ROUND_ASK_SECOND_POINTS, 1);
+    ck_assert_uint_eq(read_news(bench, 0, MAIL_NEWS).cut.position, 100);
+    read_news(bench, 1, MAIL_NONE);
+    end(bench);
+}
+END_TEST
+
+START_TEST(an_idle_bucket_needs_no_second_point_and_a_wakeup_waits_for_the_round)
+{
+    struct bench *bench = begin();
+    report_shipped(bench, 50, 100);
+    AWAIT(ROUND_BEGIN, 0);
+    rounds_on_wake(&bench->rounds, bench->now_ms);
+    tell_position(bench, 100);
+    AWAIT(ROUND_BEGIN, 50);
+    AWAIT(ROUND_BEGIN, 5000);
+    end(bench);
+}
+END_TEST
+
+START_TEST(a_cut_that_a_peer_waits_for_is_repeated_each_second_until_it_is_shipped)
+{
+    struct bench *bench = begin();
+    bench->reply.wanted_position = 100;
+    AWAIT(ROUND_BEGIN, 0);
+    finish_cut(bench, 100);
+    ck_assert(read_news(bench, 0, MAIL_NEWS).is_awaited);
+    for (unsigned i = 0; i < 20; i++)
+        AWAIT(ROUND_BEGIN, 50);
+    finish_cut(bench, 100);
+    report_shipped(bench, 50, 100);
+    for (unsigned i = 0; i < 30; i++)
+        AWAIT(ROUND_BEGIN, 50);
+    end(bench);
+}
+END_TEST
+
+START_TEST(an_empty_node_probes_the_prefix_until_that_is_empty)
+{
+    static const struct {
+        int64_t after_ms;
+        enum archive_prefix prefix;
+    } probes[] = {
+        {0, ARCHIVE_PREFIX_UNKNOWN}, {200, ARCHIVE_PREFIX_USED}, {5000, ARCHIVE_PREFIX_EMPTY}};
+    struct bench *bench = begin();
+    bench->reply.is_waiting = true;
+    for (size_t i = 0; i < sizeof probes / sizeof *probes; i++) {
+        AWAIT(ROUND_BEGIN, probes[i].after_ms);
+        AWAIT(ROUND_PROBE_PREFIX, 0);
+        rounds_on_prefix(&bench->rounds, probes[i].prefix, bench->now_ms);
+    }
+    AWAIT(ROUND_BEGIN, INTERVAL_MS - 5000);
+    bench->reply.is_stopping = true;
+    AWAIT(ROUND_BEGIN, 5000);
+    AWAIT(ROUND_EXIT, 0);
+    end(bench);
+}
+END_TEST
+
+START_TEST(nothing_is_shipped_without_the_key)
+{
+    struct bench *bench = begin();
+    rounds_on_begun(&bench->rounds, false, bench->now_ms);
+    answer_points(bench);
+    read_news(bench, 0, MAIL_NONE);
+    AWAIT(ROUND_BEGIN, 200);
+    end(bench);
+}
+END_TEST
+
+START_TEST(a_stop_without_positions_ships_the_entries_unless_the_archive_has_diverged)
+{
+    struct bench *bench = begin();
+    bench->reply.is_stopping = true;
+    AWAIT(ROUND_BEGIN, 0);
+    AWAIT(ROUND_ASK_CLUSTER, 0);
+    ck_assert_uint_eq(read_news(bench, 0, MAIL_NEWS).cut.first_idx, 0);
+    AWAIT(ROUND_BEGIN, 50);
+    ck_assert_uint_eq(read_news(bench, 0, MAIL_NEWS).cut.first_idx, 50);
+    rounds_on_position(&bench->rounds, &(struct msg_position_reply){.are_off = true},
+                       bench->now_ms);
+    ck_assert(bench->rounds.are_positions_off);
+    report_shipped(bench, 49, 0);
+    rounds_on_cluster(&bench->rounds, &(struct msg_cluster_reply){0}, bench->now_ms);
+    bench->points[0].idx = 60;
+    AWAIT(ROUND_BEGIN, 50);
+    if (_i == 0)
+        report_shipped(bench, 50, 0);
+    else
+        bench->dispatch.buckets[0].report.bucket.state = ARCHIVE_BLOCKED;
+    AWAIT(ROUND_ASK_CLUSTER, 0);
+    AWAIT(ROUND_EXIT, 0);
+    end(bench);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("archive_cuts");
+    tcase_add_test(tcase, the_second_point_is_confirmed_after_the_position);
+    tcase_add_test(tcase, a_cut_has_no_position_if_its_leader_stays_unsure);
+    tcase_add_test(tcase, a_cut_across_two_terms_has_no_position_and_is_soon_repeated);
+    tcase_add_test(tcase, rounds_between_the_cuts_only_look_at_the_leaders);
+    tcase_add_test(tcase, a_starting_node_repeats_a_failed_cut_soon_for_ten_seconds);
+    tcase_add_test(tcase, a_leader_without_a_point_is_asked_ten_times_in_each_round);
+    tcase_add_test(tcase, an_idle_bucket_needs_no_second_point_and_a_wakeup_waits_for_the_round);
+    tcase_add_test(tcase, a_cut_that_a_peer_waits_for_is_repeated_each_second_until_it_is_shipped);
+    tcase_add_test(tcase, an_empty_node_probes_the_prefix_until_that_is_empty);
+    tcase_add_test(tcase, nothing_is_shipped_without_the_key);
+    tcase_add_loop_test(
+        tcase, a_stop_without_positions_ships_the_entries_unless_the_archive_has_diverged, 0, 2);
+    return run_case(tcase);
+}

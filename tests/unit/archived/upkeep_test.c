@@ -1,0 +1,251 @@
+/* Which objects the planner merges, replaces and deletes, and how it retries that. */
+#include "tests/unit/archived/planner.h"
+
+/* Each has one entry, behind those that are there. */
+static void add_run(unsigned count, uint64_t level, uint64_t size)
+{
+    for (unsigned i = 0; i < count; i++) {
+        struct listed *listed = add(plan.number, plan.number + 1);
+        listed->name.level = level;
+        listed->name.size = size;
+    }
+}
+
+static void compare(struct step step, uint64_t size, uint64_t hash)
+{
+    plan_on_compared(&plan, &step, &(struct reading){.name = {.size = size, .hash = {0, hash}}});
+    end(step, ERR_OK);
+}
+
+START_TEST(small_objects_are_merged_when_their_run_is_long_or_full_or_closed)
+{
+    static const struct {
+        struct {
+            unsigned count, level, size;
+        } runs[2];
+        const char *next;
+        uint64_t level;
+    } rows[] = {
+        {{{MERGE_COUNT - 1, 0, 10}}, "idle", 0},
+        {{{MERGE_COUNT + 1, 0, 10}}, "write 0-30", 1},
+        {{{MERGE_COUNT, 1, 10}}, "write 0-30", 2},
+        {{{MERGE_COUNT, 2, 10}}, "idle", 0},
+        {{{5, 1, 10}, {MERGE_COUNT, 0, 10}}, "write 5-35", 1},
+        {{{4, 0, OBJECT_BYTES / 4}}, "idle", 0},
+        {{{4, 0, OBJECT_BYTES / 4}, {1, 0, 1}}, "write 0-4", 1},
+        {{{3, 0, 10}, {1, 0, OBJECT_BYTES / 2}}, "write 0-3", 1},
+        {{{2, 0, 10}, {1, 0, OBJECT_BYTES / 2}}, "idle", 0},
+        {{{3, 0, 10}, {1, 1, 10}}, "write 0-3", 1},
+        {{{1, 0, OBJECT_BYTES / 2}, {MERGE_COUNT, 0, 10}}, "write 1-31", 1},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        listing_release(&plan.listing);
+        plan.number = 0;
+        for (unsigned k = 0; k < 2; k++)
+            add_run(rows[i].runs[k].count, rows[i].runs[k].level, rows[i].runs[k].size);
+        ck_assert_uint_eq(EXPECT(UPKEEP, rows[i].next).level, rows[i].level);
+    }
+}
+END_TEST
+
+START_TEST(a_merge_takes_over_the_cut_and_its_parts_go_at_once)
+{
+    plan.config.merge_count = 2;
+    add(0, 5)->name.position = 70;
+    add(5, 9)->name.position = 80;
+    plan.rewrites_wait = true;
+    EXPECT(UPKEEP, "idle");
+    plan.rewrites_wait = false;
+    const struct step merge = BEGIN(UPKEEP, "write 0-9");
+    EXPECT(UPKEEP, "idle");
+    const struct object_name name = store(merge);
+    ck_assert(name.position == 80 && name.level == 1 && name.after_chain == chain_at(0));
+    BEGIN(UPKEEP, "delete #1");
+    BEGIN(UPKEEP, "delete #2");
+    EXPECT(UPKEEP, "idle");
+}
+END_TEST
+
+START_TEST(no_merge_spans_a_gap_or_entries_that_cannot_be_read)
+{
+    plan.config.merge_count = 4;
+    add_run(3, 0, 10);
+    add(4, 5);
+    EXPECT(UPKEEP, "idle");
+    add(3, 4)->rewrite_failed_ms = now_ms;
+    object(4)->name.level = 1;
+    EXPECT(UPKEEP, "idle");
+}
+END_TEST
+
+START_TEST(only_intact_and_higher_objects_of_this_log_are_a_cover)
+{
+    add(4, 5)->lineage = LINEAGE_FOREIGN;
+    add(0, 9);
+    add(0, 4);
+    add(5, 9);
+    add(4, 5)->lineage = LINEAGE_FOREIGN;
+    damage(add(4, 5), DAMAGE_CORRUPT);
+    EXPECT(UPKEEP, "idle");
+    add(4, 5);
+    EXPECT(UPKEEP, "delete #2");
+}
+END_TEST
+
+START_TEST(the_latest_cut_moves_to_an_empty_object_before_its_own_goes)
+{
+    add(0, 5)->name.position = 80;
+    add(0, 9);
+    ck_assert_uint_eq(store(BEGIN(UPKEEP, "write 5-5")).position, 80);
+    delete_object(BEGIN(UPKEEP, "delete #1"));
+    EXPECT(UPKEEP, "idle");
+    add(9, 12)->name.position = 90;
+    EXPECT(UPKEEP, "delete #3");
+}
+END_TEST
+
+START_TEST(overlapping_objects_are_compared_before_one_goes)
+{
+    add(0, 5)->content = CONTENT_UNKNOWN;
+    add(5, 9)->content = CONTENT_UNKNOWN;
+    add(5, 9)->content = CONTENT_UNKNOWN;
+    add(9, 12)->content = CONTENT_UNKNOWN;
+    object(2)->name.key_id = OLD_KEY;
+    ck_assert_uint_eq(EXPECT(UPKEEP, "compare #2").key_id, OLD_KEY);
+    compare(BEGIN(UPKEEP, "compare #2"), 100, 0);
+    compare(BEGIN(UPKEEP, "compare #3"), 100, 0);
+    delete_object(BEGIN(UPKEEP, "delete #2"));
+    EXPECT(UPKEEP, "idle");
+}
+END_TEST
+
+START_TEST(a_merge_does_not_restart_the_undo_time)
+{
+    add(0, 5)->content = CONTENT_DIFFERS;
+    add(0, 5)->stored_ms = now_ms - 1000;
+    add(5, 9);
+    add(0, 9)->stored_ms = plan.current_ms = now_ms;
+    delete_object(BEGIN(UPKEEP, "delete #3"));
+    now_ms = EXPECT(UPKEEP, "wait 9000").until_ms;
+    delete_object(BEGIN(UPKEEP, "delete #1"));
+    EXPECT(UPKEEP, "delete #2");
+}
+END_TEST
+
+START_TEST(a_compacted_object_is_replaced_if_it_has_shrunk_by_a_quarter)
+{
+    add(0, 5);
+    add(5, 9)->name.level = 2;
+    add(9, 12);
+    plan.log.rewritten_idx = 12;
+    plan_on_rewritten(&plan, 5, 9);
+    compare(BEGIN(UPKEEP, "compare #2"), 76, 0);
+    EXPECT(UPKEEP, "idle");
+    plan_on_rewritten(&plan, 5, 9);
+    const struct step outdated = BEGIN(UPKEEP, "compare #2");
+    plan_on_rewritten(&plan, 8, 9);
+    compare(outdated, 76, 0);
+    compare(BEGIN(UPKEEP, "compare #2"), 75, 0);
+    ck_assert_uint_eq(store(BEGIN(UPKEEP, "write 5-9")).level, 2);
+    EXPECT(UPKEEP, "wait 10000");
+}
+END_TEST
+
+START_TEST(an_erasure_replaces_only_the_objects_that_it_has_changed)
+{
+    add(0, 5);
+    add(5, 9);
+    add(9, 12);
+    plan_on_rewritten(&plan, 0, 12);
+    tell_erased(9);
+    compare(BEGIN(UPKEEP, "compare #1"), 100, 0);
+    compare(BEGIN(UPKEEP, "compare #2"), 100, 1);
+    ck_assert(listed_clean_idx(object(1)) == 9 && listed_clean_idx(object(2)) == 5);
+    EXPECT(UPKEEP, "write 5-9");
+    ck_assert_int_eq(status().waits, ARCHIVE_WAIT_UNDO);
+    object(2)->clean_idx = 9;
+    EXPECT(UPKEEP, "list");
+    ck_assert_int_eq(status().waits, ARCHIVE_WAIT_CHECK);
+}
+END_TEST
+
+START_TEST(objects_under_an_old_key_are_encrypted_again)
+{
+    allow_old_key();
+    add(0, 5);
+    add(5, 9)->name.key_id = OLD_KEY;
+    add(9, 12);
+    add(12, 12)->name.key_id = OLD_KEY;
+    object(2)->name.level = 2;
+    object(4)->name.position = 80;
+    const struct step first = BEGIN(UPKEEP, "write 5-9");
+    ck_assert_uint_eq(store(BEGIN(UPKEEP, "write 11-12")).position, 80);
+    const struct object_name name = store(first);
+    ck_assert(name.key_id == 0 && name.level == 2);
+    BEGIN(UPKEEP, "delete #2");
+    BEGIN(UPKEEP, "delete #4");
+    EXPECT(UPKEEP, "idle");
+}
+END_TEST
+
+START_TEST(failed_deletions_are_retried_in_turn_after_the_others)
+{
+    const int64_t first_ms = now_ms;
+    add_run(3, 0, 10);
+    add(0, 3);
+    end(BEGIN(UPKEEP, "delete #1"), ERR_IO);
+    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
+    end(BEGIN(UPKEEP, "delete #2"), ERR_IO);
+    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
+    delete_object(BEGIN(UPKEEP, "delete #3"));
+    now_ms = EXPECT(UPKEEP, "wait 58000").until_ms;
+    struct step retry = BEGIN(UPKEEP, "delete #1");
+    EXPECT(UPKEEP, "idle");
+    end(retry, ERR_AGAIN);
+    now_ms = EXPECT(UPKEEP, "wait 2000").until_ms;
+    delete_object(BEGIN(UPKEEP, "delete #2"));
+    end(BEGIN(UPKEEP, "delete #1"), ERR_AGAIN);
+    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
+    retry = BEGIN(UPKEEP, "delete #1");
+    EXPECT(UPKEEP, "idle");
+    ck_assert_int_eq(plan.backoffs[WORK_DELETE].failing_since_ms, first_ms);
+    delete_object(retry);
+    EXPECT(UPKEEP, "idle");
+    ck_assert_int_eq(plan.backoffs[WORK_DELETE].failing_since_ms, 0);
+}
+END_TEST
+
+START_TEST(a_rewrite_that_fails_slowly_rests_but_lets_its_neighbours_go_on)
+{
+    add_run(3, 0, 100);
+    plan.log.rewritten_idx = 3;
+    plan_on_rewritten(&plan, 1, 2);
+    const struct step slow = BEGIN(UPKEEP, "compare #2");
+    now_ms += 3000;
+    end(slow, ERR_READ);
+    plan_on_rewritten(&plan, 0, 3);
+    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
+    compare(BEGIN(UPKEEP, "compare #1"), 100, 0);
+    compare(BEGIN(UPKEEP, "compare #3"), 100, 0);
+    now_ms = EXPECT(UPKEEP, "wait 12000").until_ms;
+    EXPECT(UPKEEP, "compare #2");
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = planner_case("archive_upkeep");
+    tcase_add_test(tcase, small_objects_are_merged_when_their_run_is_long_or_full_or_closed);
+    tcase_add_test(tcase, a_merge_takes_over_the_cut_and_its_parts_go_at_once);
+    tcase_add_test(tcase, no_merge_spans_a_gap_or_entries_that_cannot_be_read);
+    tcase_add_test(tcase, only_intact_and_higher_objects_of_this_log_are_a_cover);
+    tcase_add_test(tcase, the_latest_cut_moves_to_an_empty_object_before_its_own_goes);
+    tcase_add_test(tcase, overlapping_objects_are_compared_before_one_goes);
+    tcase_add_test(tcase, a_merge_does_not_restart_the_undo_time);
+    tcase_add_test(tcase, a_compacted_object_is_replaced_if_it_has_shrunk_by_a_quarter);
+    tcase_add_test(tcase, an_erasure_replaces_only_the_objects_that_it_has_changed);
+    tcase_add_test(tcase, objects_under_an_old_key_are_encrypted_again);
+    tcase_add_test(tcase, failed_deletions_are_retried_in_turn_after_the_others);
+    tcase_add_test(tcase, a_rewrite_that_fails_slowly_rests_but_lets_its_neighbours_go_on);
+    return run_case(tcase);
+}
