@@ -192,10 +192,8 @@ static enum err find_segment(struct walk *walk, uint64_t idx, uint64_t *ret_segm
             to = middle - 1;
     }
     enum err err = probe(walk, from, &last_idx);
-    if (err == ERR_CORRUPT) {
-        walk->map->segment = from;
+    if (err == ERR_CORRUPT)
         return damage(walk, idx + 1);
-    }
     if (err == ERR_OK && last_idx > idx)
         return ERR_NOTFOUND;
     *ret_segment = from;
@@ -209,6 +207,8 @@ static enum err probe(struct walk *walk, uint64_t segment, uint64_t *ret_last_id
     enum err err = front_read(walk, &reader, segment, &front);
     if (err == ERR_OK)
         *ret_last_idx = front.checkpoint.last_idx;
+    else
+        walk->map->segment = segment; /* for damaged_segment */
     if (reader.file != NULL)
         wal_reader_close(&reader);
     return err;
