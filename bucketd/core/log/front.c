@@ -415,6 +415,11 @@ enum err wal_publish(struct disk *disk, uint64_t segment)
     wal_data_path(segment, true, from);
     wal_data_path(segment, false, to);
     enum err err = disk->ops->rename(disk, from, to);
+    if (err == ERR_NOTFOUND) { /* an earlier try may have met a full disk after its rename */
+        struct wal_reader renamed;
+        err = wal_reader_open(&renamed, disk, to);
+        wal_reader_close(&renamed);
+    }
     if (err == ERR_OK)
         err = disk->ops->sync_dir(disk, wal_segment_dir(segment, dir));
     return err == ERR_OK ? disk->ops->sync_dir(disk, "segments") : err;
