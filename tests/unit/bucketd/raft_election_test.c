@@ -1,0 +1,461 @@
+/* When a replica stands for election, whom it votes for, and to whom it transfers leadership. */
+#include "tests/unit/bucketd/scripted_raft.h"
+
+static struct script_peer *const one = &script.peers[1], *const two = &script.peers[2];
+
+enum answer { SILENT, REFUSED, GRANTED };
+
+static enum answer ask(uint32_t node, struct msg_vote_req req)
+{
+    const struct script_peer *peer = &script.peers[node];
+    const unsigned before = peer->vote_replies;
+    req.round = 77;
+    script_receive(node, &(struct msg){.tag = TAG_vote_req, .u.vote_req = req});
+    script_sync();
+    if (peer->vote_replies == before)
+        return SILENT;
+    ck_assert_uint_eq(peer->vote_replies, before + 1);
+    ck_assert(peer->vote_reply.term == req.term && peer->vote_reply.pre == req.pre &&
+              peer->vote_reply.round == 77);
+    return peer->vote_reply.granted ? GRANTED : REFUSED;
+}
+
+static struct msg_vote_req candidacy(uint64_t term, bool pre)
+{
+    return (struct msg_vote_req){.term = term, .pre = pre, .last_idx = 9, .last_term = 2};
+}
+
+START_TEST(a_vote_needs_a_log_that_is_as_new)
+{
+    const struct {
+        uint64_t last_term, last_idx;
+        enum answer answer;
+    } logs[] = {{1, 2, GRANTED}, {1, 1, REFUSED}, {2, 1, GRANTED}, {0, 9, REFUSED}};
+    script_begin(3);
+    script_pass(TIMEOUT);
+    for (size_t i = 0; i < sizeof logs / sizeof *logs; i++) {
+        struct msg_vote_req req = {.term = 2 + i,
+                                   .pre = true,
+                                   .last_idx = logs[i].last_idx,
+                                   .last_term = logs[i].last_term};
+        ck_assert_int_eq(ask(1, req), logs[i].answer);
+        ck_assert_uint_eq(script_state().term, req.term - 1);
+        req.pre = false;
+        ck_assert_int_eq(ask(1, req), logs[i].answer);
+        ck_assert_uint_eq(script_state().term, req.term);
+        ck_assert_uint_eq(script_state().voted_for, logs[i].answer == GRANTED ? 1 + 1 : 0);
+    }
+    ck_assert_int_eq(ask(1, candidacy(5, true)), REFUSED);
+    ck_assert_int_eq(ask(1, candidacy(4, false)), REFUSED);
+}
+END_TEST
+
+START_TEST(a_term_has_one_vote_which_is_durable_before_it_is_sent)
+{
+    script_begin(3);
+    script_pass(TIMEOUT + TICK);
+    RECEIVE(1, vote_req, .term = 1, .last_idx = 2, .last_term = 1);
+    RECEIVE(2, vote_req, .term = 0);
+    RECEIVE(2, vote_req, .term = 2, .pre = true);
+    ck_assert_uint_eq(one->vote_replies + two->vote_replies, 0);
+    script_sync();
+    ck_assert(one->vote_reply.granted);
+    script_grant(2); /* of the pre-vote that it has given up */
+    ck_assert_uint_eq(script_state().term, 1);
+    ck_assert(wal_flush_witness(script.wal));
+    ck_assert_uint_eq(script_await(&one->vote_reqs), TIMEOUT);
+    ck_assert_uint_eq(one->vote_replies, 1);
+    script_restart();
+    script_pass(TIMEOUT);
+    ck_assert_int_eq(ask(2, candidacy(1, false)), REFUSED);
+    ck_assert_int_eq(ask(1, candidacy(1, false)), GRANTED);
+}
+END_TEST
+
+START_TEST(nobody_votes_against_a_leader_that_may_be_alive)
+{
+    for (int has_started = 0; has_started < 2; has_started++) {
+        script_begin_following(3);
+        one->is_up = false;
+        if (has_started)
+            script_restart();
+        script_pass(TIMEOUT - 1);
+        ck_assert_int_eq(ask(2, candidacy(3, true)), REFUSED);
+        ck_assert_int_eq(ask(2, candidacy(3, false)), SILENT);
+        ck_assert_uint_eq(script_state().term, 2);
+        script_pass(1);
+        ck_assert_uint_eq(script_state().leader, 0);
+        ck_assert_int_eq(ask(2, candidacy(3, true)), GRANTED);
+        ck_assert_int_eq(ask(2, candidacy(3, false)), GRANTED);
+    }
+    script_begin_leading(3);
+    struct msg_vote_req req = candidacy(3, false);
+    ck_assert_int_eq(ask(2, req), SILENT);
+    req.transfer = true;
+    ck_assert_int_eq(ask(2, req), GRANTED);
+    ck_assert_uint_eq(script.deposed, 1);
+}
+END_TEST
+
+START_TEST(a_full_disk_neither_votes_nor_stands)
+{
+    script_begin(3);
+    script_pass(TIMEOUT);
+    script_set_full(true);
+    ck_assert_int_eq(ask(1, candidacy(2, true)), REFUSED);
+    ck_assert_int_eq(ask(1, candidacy(2, false)), SILENT);
+    ck_assert_int_eq(ask(1, candidacy(1, false)), SILENT);
+    script_grant(1);
+    script_set_full(false);
+    script_grant(2);
+    ck_assert(script_state().term == 1 && script_state().voted_for == 0);
+}
+END_TEST
+
+START_TEST(an_unnamed_disk_votes_only_if_all_replicas_are_new)
+{
+    enum { ALL_NEW, UNHEARD, NO_ECHO, RESTARTED, PEER_HAS_MORE, HAS_MORE, HAD_LOG, TOLD, CASES };
+    for (int is = 0; is < CASES; is++) {
+        script_begin_new(3);
+        if (is == HAS_MORE)
+            wal_append_noop(script.wal);
+        script_sync();
+        script.config.wal.had_log = is == HAD_LOG;
+        script_restart();
+        if (is == TOLD)
+            script_want("012", (struct msg_wanted){0});
+        one->is_up = true;
+        two->is_up = is != UNHEARD;
+        two->is_deaf = is == NO_ECHO;
+        two->says.last_idx += is == PEER_HAS_MORE;
+        script_pass(TIMEOUT);
+        if (is == RESTARTED)
+            RECEIVE(2, tick, .boot = 6, .number = 1, .disk_id = DISK(2));
+        struct msg_vote_req req = candidacy(1, true);
+        ck_assert_int_eq(ask(1, req), is == ALL_NEW ? GRANTED : SILENT);
+        req.your_disk_id = DISK(0);
+        ck_assert_int_eq(ask(1, req), GRANTED);
+    }
+}
+END_TEST
+
+START_TEST(only_grants_of_this_round_by_voters_count)
+{
+    script_begin(5);
+    one->is_up = two->is_up = true;
+    script.config.term_min = 7;
+    script_restart();
+    script_pass(TIMEOUT);
+    script_grant(3);
+    const uint64_t earlier = one->vote_req.round;
+    ck_assert_uint_eq(script_await(&one->vote_reqs), TIMEOUT);
+    for (int pre = 1; pre >= 0; pre--) {
+        const uint64_t round = one->vote_req.round;
+        const struct msg_vote_reply valid = {
+            .term = 7, .pre = pre, .granted = true, .disk_id = DISK(2), .round = round};
+        struct msg_vote_reply invalid[] = {valid, valid, valid, valid, valid};
+        invalid[0].term++;
+        invalid[1].pre = !pre;
+        invalid[2].granted = false;
+        invalid[3].disk_id++;
+        invalid[4].round = earlier;
+        ck_assert(one->vote_req.pre == pre && one->vote_req.term == 7 && !one->vote_req.transfer);
+        ck_assert_uint_eq(one->vote_req.your_disk_id, DISK(1));
+        script_grant(1);
+        for (size_t i = 0; i < sizeof invalid / sizeof *invalid; i++)
+            script_receive(2, &(struct msg){.tag = TAG_vote_reply, .u.vote_reply = invalid[i]});
+        ck_assert(script_state().role == ROLE_CANDIDATE && script_state().term == (pre ? 1 : 7));
+        script_grant(2);
+        ck_assert_uint_eq(one->vote_req.round, round); /* its own vote isn't durable yet */
+        script_sync();
+    }
+    ck_assert(script_state().leader == 0 + 1 && script_state().voted_for == 0 + 1);
+    ck_assert(one->tick.leads && one->tick.ask && script.resumed == 1);
+    RECEIVE(4, vote_reply, .own_term = 9);
+    ck_assert(script_state().role == ROLE_FOLLOWER && script_state().term == 9);
+}
+END_TEST
+
+START_TEST(the_fittest_replica_stands_first)
+{
+    const uint64_t rank = TIMEOUT / 5;
+    const struct {
+        uint64_t age, wait_ns;
+        bool full, slow, own_full, own_slow, needs_repair;
+    } cases[] = {
+        {.age = 11},
+        {.age = 10},
+        {.age = 9, .wait_ns = rank},
+        {.age = 9, .full = true},
+        {.age = 9, .slow = true},
+        {.age = 11, .own_slow = true, .wait_ns = 2 * rank},
+        {.age = 11, .own_slow = true, .full = true, .wait_ns = rank},
+        {.age = 11, .own_full = true, .slow = true, .wait_ns = 2 * rank},
+        {.age = 11, .needs_repair = true, .wait_ns = 4 * TIMEOUT},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        script_begin_following(3);
+        two->says.age = cases[i].age;
+        two->says.full = cases[i].full;
+        two->says.slow = cases[i].slow;
+        script.needs_repair = cases[i].needs_repair;
+        script_set_full(cases[i].own_full);
+        raft_on_disk(script.raft, cases[i].own_slow, false, false);
+        ck_assert_uint_eq(script_count_logged("disk.slow"), cases[i].own_slow);
+        script_pass(2 * TICK);
+        one->is_up = false;
+        ck_assert_uint_eq(script_await(&two->vote_reqs), TIMEOUT + cases[i].wait_ns);
+    }
+}
+END_TEST
+
+START_TEST(nobody_waits_for_a_leader_that_is_known_to_be_gone)
+{
+    for (int has_exited = 0; has_exited < 2; has_exited++) {
+        script_begin_following(3);
+        raft_on_peer_down(script.raft, &(struct msg_peer_down){.node = 1, .boot = 4});
+        raft_on_peer_down(script.raft, &(struct msg_peer_down){.node = 2, .boot = 5});
+        raft_on_peer_down(script.raft, &(struct msg_peer_down){.node = 9, .boot = 5});
+        script_turn();
+        ck_assert_uint_eq(two->vote_reqs, 0);
+        one->says.leads = false;
+        if (has_exited)
+            raft_on_peer_down(script.raft, &(struct msg_peer_down){.node = 1, .boot = 5});
+        else
+            script_tick(1);
+        script_turn();
+        ck_assert_uint_eq(two->vote_reqs, 1);
+        ck_assert(raft_may_get_leader(script.raft, script.now_ns) == !has_exited);
+        ck_assert_int_eq(ask(2, candidacy(3, true)), GRANTED);
+    }
+}
+END_TEST
+
+START_TEST(a_replica_with_more_committed_entries_gets_five_timeouts_to_lead)
+{
+    script_begin_following(3);
+    const struct {
+        uint64_t commit_idx, health, timeouts;
+    } cases[] = {
+        {2, HEALTH_WHOLE, 1}, {3, HEALTH_DAMAGED, 1}, {3, HEALTH_WHOLE, 6}, {4, HEALTH_WHOLE, 6}};
+    one->is_up = false;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        two->says.commit_idx = cases[i].commit_idx;
+        two->says.health = cases[i].health;
+        script_tick(1);
+        ck_assert_int_eq(script_state().role, ROLE_FOLLOWER);
+        ck_assert_uint_eq(script_await(&two->vote_reqs), cases[i].timeouts * TIMEOUT);
+    }
+    raft_stop(script.raft);
+    ck_assert_uint_eq(script_await(&two->vote_reqs), UINT64_MAX);
+}
+END_TEST
+
+START_TEST(a_stall_of_the_process_is_not_the_silence_of_its_peers)
+{
+    const uint64_t stalls[][2] = {{TICK / 4 - 1, 0}, {TICK / 4, TICK / 4}, {TIMEOUT, TIMEOUT / 2}};
+    for (size_t i = 0; i < sizeof stalls / sizeof *stalls; i++) {
+        script_begin(3);
+        const uint64_t start_ns = script.now_ns;
+        script.now_ns = script.wanted_ns + stalls[i][0];
+        script_turn();
+        script_await(&one->vote_reqs);
+        ck_assert_uint_eq(script.now_ns - start_ns, TIMEOUT + stalls[i][1]);
+    }
+    script_begin_leading(3);
+    one->is_up = two->is_up = false;
+    script.now_ns += TIMEOUT;
+    script_turn();
+    ck_assert_int_eq(raft_freshness(script.raft, script.now_ns), FRESH_BEHIND);
+    script_pass(TIMEOUT / 4 - 1);
+    script_turn();
+    ck_assert(raft_leads(script.raft));
+    script_pass(1);
+    script_turn();
+    ck_assert(!raft_leads(script.raft) && !one->tick.leads && one->tick.ask);
+}
+END_TEST
+
+START_TEST(a_successor_stands_only_if_it_can_lead)
+{
+    script_begin_following(3);
+    RECEIVE(1, transfer, .term = 1, .last_idx = 2);
+    RECEIVE(2, transfer, .term = 2, .last_idx = 2);
+    RECEIVE(1, transfer, .term = 2, .last_idx = 3);
+    script.needs_repair = true;
+    RECEIVE(1, transfer, .term = 2, .last_idx = 2);
+    ck_assert_uint_eq(script_state().term, 2);
+    script.needs_repair = false;
+    script_replicate("", (struct msg_entries){.prev_idx = 2});
+    RECEIVE(1, transfer, .term = 2, .last_idx = 2);
+    script_sync();
+    ck_assert(two->vote_req.transfer && !two->vote_req.pre && two->vote_req.term == 3);
+    ck_assert(script_state().role == ROLE_CANDIDATE && script_state().leader == 0 &&
+              script_state().verified_idx == 0);
+    ck_assert_int_eq(ask(2, candidacy(4, true)), GRANTED);
+}
+END_TEST
+
+START_TEST(a_transfer_waits_for_the_last_entry_and_ends_after_a_timeout)
+{
+    script_begin_leading(3);
+    script_append(1);
+    script_pass(MS);
+    raft_transfer(script.raft, 9);
+    ck_assert(raft_takes_appends(script.raft) && !raft_busy(script.raft));
+    raft_transfer(script.raft, 2);
+    raft_transfer(script.raft, 1);
+    script_ack(1, 4);
+    ck_assert(!raft_takes_appends(script.raft) && raft_busy(script.raft) &&
+              raft_yield(script.raft));
+    ck_assert_uint_eq(one->transfers + two->transfers, 0);
+    script_ack(2, 4);
+    ck_assert(two->transfer.term == 2 && two->transfer.last_idx == 4);
+    ck_assert_uint_eq(script_await(&two->transfers), TICK);
+    ck_assert_uint_eq(script_await(&script.resumed), TIMEOUT - TICK);
+    ck_assert(raft_takes_appends(script.raft));
+    two->is_up = false;
+    script_pass(TIMEOUT);
+    raft_transfer(script.raft, 2);
+    ck_assert(raft_takes_appends(script.raft));
+}
+END_TEST
+
+/* Each flaw outweighs all lesser ones. */
+START_TEST(a_leader_that_stops_picks_the_fittest_successor)
+{
+    enum { YOUNG, UNWANTED, SLOW_DISK, FULL, CORRUPT, FLAWS };
+    for (int i = 0; i < 2 * FLAWS; i++) {
+        const int flaw = i / 2;
+        struct script_peer *worse = i % 2 ? one : two, *better = i % 2 ? two : one;
+        script_begin_leading(3);
+        (flaw == YOUNG ? worse : better)->says.age = 20;
+        if (flaw >= UNWANTED)
+            script_want((flaw == UNWANTED ? better : worse) == one ? "01" : "02",
+                        (struct msg_wanted){0});
+        (flaw == SLOW_DISK ? worse : better)->says.slow = flaw >= SLOW_DISK;
+        (flaw == FULL ? worse : better)->says.full = flaw >= FULL;
+        worse->says.needs_repair = flaw == CORRUPT;
+        script_pass(TICK);
+        raft_stop(script.raft);
+        script_turn();
+        ck_assert(better->transfers == 1 && worse->transfers == 0);
+    }
+}
+END_TEST
+
+START_TEST(leadership_returns_to_the_preferred_node_when_that_is_stable)
+{
+    enum { OLDEST, FIRST_WANTED, RESTARTED, WAS_SLOW, IS_FULL, SAME_AGE, CASES };
+    const uint64_t first = 30 * TIMEOUT - TICK, second = first + 30 * TIMEOUT;
+    const uint64_t waits[CASES] = {first, first, second, second, UINT64_MAX, UINT64_MAX};
+    for (int is = 0; is < CASES; is++) {
+        script_begin(3);
+        script.config.balance_leaders = is == FIRST_WANTED;
+        script_restart();
+        script_want("102", (struct msg_wanted){0});
+        one->is_up = two->is_up = true;
+        one->says.age = is == FIRST_WANTED || is == SAME_AGE ? 10 : 1;
+        two->says.age = is == SAME_AGE ? 10 : 2;
+        script_elect();
+        one->says.boot += is == RESTARTED;
+        one->says.opened_term = 2;
+        one->says.slow = is == WAS_SLOW;
+        one->says.full = is == IS_FULL;
+        script_pass(TICK);
+        one->says.slow = false;
+        script_ack(1, 3);
+        script_ack(2, 3);
+        ck_assert_uint_eq(script_await(&one->transfers), waits[is]);
+        ck_assert_uint_eq(two->transfers, 0);
+    }
+}
+END_TEST
+
+START_TEST(a_full_leader_yields_to_a_replica_with_space)
+{
+    script_begin_leading(3);
+    one->says.full = true;
+    script_pass(TICK);
+    ck_assert(!raft_lacks_room(script.raft));
+    two->says.full = true;
+    script_pass(TICK);
+    ck_assert(raft_lacks_room(script.raft));
+    script_set_full(true);
+    ck_assert(!raft_yield(script.raft));
+    two->says.full = false;
+    script_tick(2);
+    ck_assert(raft_lacks_room(script.raft) && two->transfers == 1);
+    script_pass(TIMEOUT);
+    ck_assert(!raft_yield(script.raft));
+    ck_assert_uint_eq(script_await(&two->transfers), 4 * TIMEOUT);
+    one->is_up = false;
+    script_pass(TIMEOUT);
+    ck_assert(!raft_lacks_room(script.raft));
+}
+END_TEST
+
+START_TEST(a_slow_leader_yields_if_the_others_do_without_it)
+{
+    const struct {
+        bool overdue, read_hangs, is_two_slow, is_uncommitted, yields;
+    } cases[] = {
+        {.yields = false},
+        {.overdue = true, .yields = true},
+        {.overdue = true, .is_two_slow = true},
+        {.overdue = true, .is_uncommitted = true},
+        {.read_hangs = true, .is_two_slow = true, .is_uncommitted = true, .yields = true},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        script_begin_leading(3);
+        if (cases[i].is_uncommitted)
+            script_append(1);
+        two->says.slow = cases[i].is_two_slow;
+        raft_on_disk(script.raft, true, cases[i].overdue, cases[i].read_hangs);
+        script_tick(2);
+        ck_assert(raft_takes_appends(script.raft) != cases[i].yields);
+    }
+}
+END_TEST
+
+START_TEST(a_corrupt_leader_yields_to_an_intact_replica)
+{
+    script_begin_leading(3);
+    ck_assert(!raft_on_corrupt(script.raft));
+    script.needs_repair = true;
+    one->says.needs_repair = true;
+    two->says.health = HEALTH_DAMAGED;
+    script_pass(TICK);
+    ck_assert(!raft_on_corrupt(script.raft));
+    two->says.health = HEALTH_WHOLE;
+    script_tick(2);
+    ck_assert(raft_on_corrupt(script.raft));
+    script_turn();
+    ck_assert_uint_eq(two->transfers, 1);
+    RECEIVE(2, entries_ack, .term = 3);
+    ck_assert(!raft_on_corrupt(script.raft) && !raft_yield(script.raft) && !raft_busy(script.raft));
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = script_case("raft_election");
+    tcase_add_test(tcase, a_vote_needs_a_log_that_is_as_new);
+    tcase_add_test(tcase, a_term_has_one_vote_which_is_durable_before_it_is_sent);
+    tcase_add_test(tcase, nobody_votes_against_a_leader_that_may_be_alive);
+    tcase_add_test(tcase, a_full_disk_neither_votes_nor_stands);
+    tcase_add_test(tcase, an_unnamed_disk_votes_only_if_all_replicas_are_new);
+    tcase_add_test(tcase, only_grants_of_this_round_by_voters_count);
+    tcase_add_test(tcase, the_fittest_replica_stands_first);
+    tcase_add_test(tcase, nobody_waits_for_a_leader_that_is_known_to_be_gone);
+    tcase_add_test(tcase, a_replica_with_more_committed_entries_gets_five_timeouts_to_lead);
+    tcase_add_test(tcase, a_stall_of_the_process_is_not_the_silence_of_its_peers);
+    tcase_add_test(tcase, a_successor_stands_only_if_it_can_lead);
+    tcase_add_test(tcase, a_transfer_waits_for_the_last_entry_and_ends_after_a_timeout);
+    tcase_add_test(tcase, a_leader_that_stops_picks_the_fittest_successor);
+    tcase_add_test(tcase, leadership_returns_to_the_preferred_node_when_that_is_stable);
+    tcase_add_test(tcase, a_full_leader_yields_to_a_replica_with_space);
+    tcase_add_test(tcase, a_slow_leader_yields_if_the_others_do_without_it);
+    tcase_add_test(tcase, a_corrupt_leader_yields_to_an_intact_replica);
+    return run_case(tcase);
+}
