@@ -34,6 +34,11 @@ static uint64_t run_clock_ms(struct env *env)
     return run_of_env(env)->clock_ms + run_now_ns(env) / 1000000;
 }
 
+static bool next_read_fails(struct bucket_run *run)
+{
+    return ++run->reads == run->fail_read_at || run->unreadable;
+}
+
 static enum err run_open(struct disk *disk, const char *path, enum open_mode mode,
                          struct file **ret_file)
 {
@@ -41,6 +46,8 @@ static enum err run_open(struct disk *disk, const char *path, enum open_mode mod
     bool index = strstr(path, "idx") != NULL || strstr(path, ".sum") != NULL;
     if (mode == OPEN_CREATE && run->no_room_in != NULL && strstr(path, run->no_room_in) == path)
         return ERR_FULL;
+    if ((mode == OPEN_READ || mode == OPEN_RANDOM) && next_read_fails(run))
+        return ERR_IO;
     enum err err = run->inner->open(disk, path, mode, ret_file);
     if (err != ERR_OK || (mode != OPEN_READ && mode != OPEN_RANDOM))
         return err;
@@ -83,6 +90,8 @@ static bool note_read(struct bucket_run *run, const struct file *file, uint64_t 
     const bool is_checkpoint = offset == FORMAT_BLOCK;
     run->data_reads +=
         len >= MEM_SECTOR && !is_checkpoint && find_file(&run->data_files, file) != NULL;
+    if (next_read_fails(run))
+        return false;
     return !run->index_unreadable || find_file(&run->index_files, file) == NULL;
 }
 
@@ -117,6 +126,13 @@ static enum err run_allocate(struct disk *disk, struct file *file, uint64_t offs
     return run->no_room ? ERR_FULL : run->inner->allocate(disk, file, offset, len);
 }
 
+static enum err run_unlink(struct disk *disk, const char *path)
+{
+    struct bucket_run *run = run_of_disk(disk);
+    const bool fails = run->no_unlink_in != NULL && strstr(path, run->no_unlink_in) == path;
+    return fails ? ERR_IO : run->inner->unlink(disk, path);
+}
+
 struct bucket_run *bucket_run_new(void)
 {
     return bucket_run_on(mem_disk_new());
@@ -137,6 +153,7 @@ struct bucket_run *bucket_run_on(struct mem_disk *mem)
     run->disk_ops.pread_cached = run_pread_cached;
     run->disk_ops.pwrite = run_pwrite;
     run->disk_ops.allocate = run_allocate;
+    run->disk_ops.unlink = run_unlink;
     run->mem->disk.ops = &run->disk_ops;
     run->env_ops = *run->mem->env.ops;
     run->env_ops.outbox = run_outbox;
@@ -224,7 +241,9 @@ void bucket_run_append(struct bucket_run *run, uint32_t partition, const char *s
     bucket_run_settle(run);
     struct span frame = buf_span(&run->out);
     struct msg msg;
-    ck_assert_int_eq(msg_unpack(&frame, &msg), ERR_OK);
+    do
+        ck_assert_int_eq(msg_unpack(&frame, &msg), ERR_OK);
+    while (msg.tag == TAG_reached);
     ck_assert_int_eq(msg.tag, TAG_append_reply);
 }
 

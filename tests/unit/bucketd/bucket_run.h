@@ -27,6 +27,10 @@ struct bucket_run {
     bool index_unreadable;   /* reads of index files fail */
     bool no_room;            /* writes find none, wherever they go, after the first half */
     const char *no_room_in;  /* nor do new files whose paths begin so; NULL: none */
+    const char *no_unlink_in; /* files whose paths begin so can't be removed; NULL: none */
+    uint64_t reads;           /* of any file, and opens for reading */
+    uint64_t fail_read_at;    /* this one of them fails; 0: none */
+    bool unreadable;          /* all of them fail */
 };
 
 /* One partition, small segments; `config` may be changed before bucket_run_open. */

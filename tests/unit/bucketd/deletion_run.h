@@ -177,6 +177,56 @@ static inline void restart(struct bucket_run *run)
     bucket_run_open(run);
 }
 
+/* Flips a bit in the payload of an event in this segment. A second call undoes that. */
+static inline void flip_payload(struct bucket_run *run, unsigned segment, uint32_t id)
+{
+    char text[MARK_LEN], path[64];
+    const struct span mark = mark_of(id, text);
+    snprintf(path, sizeof path, "segments/%010u/data.evts", segment);
+    const struct buf *file = mem_disk_bytes(run->mem, path);
+    uint8_t *found = memmem(file->ptr, file->len, mark.ptr, mark.len);
+    ck_assert_ptr_nonnull(found);
+    found[mark.len] ^= 1;
+}
+
+/* The number of log lines that contain a text. */
+struct log_count {
+    const char *text;
+    unsigned lines;
+};
+
+static inline void log_count_add(void *ctx, enum log_level level, const char *line)
+{
+    struct log_count *count = ctx;
+    (void)level;
+    count->lines += strstr(line, count->text) != NULL;
+}
+
+/* *count must outlive the run. */
+static inline void log_count_begin(struct bucket_run *run, struct log_count *count)
+{
+    run->mem->log.sink = log_count_add;
+    run->mem->log.sink_ctx = count;
+}
+
+/* The newest event of `$deletions`, valid until the next request. */
+static inline struct rec_stored_event last_deletion(struct bucket_run *run)
+{
+    struct rec_stored_event event;
+    struct msg reply =
+        ask(run, &(struct msg){.tag = TAG_scan_stream_req,
+                               .u.scan_stream_req = {.partition_key = deletions_key(0),
+                                                     .stream = span_str(DELETIONS_STREAM),
+                                                     .from = UINT64_MAX,
+                                                     .reverse = true,
+                                                     .count = 1,
+                                                     .bytes = UINT64_MAX,
+                                                     .watermark = UINT64_MAX}});
+    ck_assert_int_eq(reply.tag, TAG_events_reply);
+    ck_assert_int_eq(rec_next_stored_event(&reply.u.events_reply.events, &event), ERR_OK);
+    return event;
+}
+
 /* 30 events: a has the ids 0, 3, 6 ..., b 1, 4, 7 ..., c the others. In several segments. */
 static inline struct bucket_run *open_filled(void)
 {
@@ -190,7 +240,8 @@ static inline struct bucket_run *open_filled(void)
 /* Of a run whose disk has stopped, so that its bucket can't be closed. */
 static inline void free_crashed(struct bucket_run *run)
 {
-    bucket_free(run->bucket);
+    if (run->bucket != NULL)
+        bucket_free(run->bucket);
     buf_release(&run->out);
     buf_release(&run->index_files);
     buf_release(&run->data_files);

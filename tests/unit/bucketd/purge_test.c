@@ -406,6 +406,103 @@ START_TEST(only_erased_events_lose_their_terms_whenever_the_power_is_cut)
 }
 END_TEST
 
+static struct wal_scan_result scan_file(struct bucket_run *run)
+{
+    const struct format_salt salt = {.cluster_id = run->config.cluster_id};
+    struct wal_scan_result result;
+    ck_assert_int_eq(wal_scan_segment(&run->mem->disk, 0, &salt, &(struct wal_scan){0}, &result),
+                     ERR_OK);
+    return result;
+}
+
+static struct segment_footer footer_of(struct bucket_run *run)
+{
+    const struct buf *file = mem_disk_bytes(run->mem, DATA);
+    struct segment_footer footer;
+    memcpy(&footer, file->ptr + file->len - sizeof footer, sizeof footer);
+    ck_assert_uint_eq(footer.data_end, file->len - sizeof footer);
+    return footer;
+}
+
+/* The third round finds nothing left to erase. */
+START_TEST(a_purge_adds_no_corruption_of_its_own)
+{
+    struct bucket_run *run = closed_with_erasures();
+    struct log_count purges = {.text = "segment.purged"};
+    const uint64_t chain = scan_file(run).last_chain;
+    log_count_begin(run, &purges);
+    flip_payload(run, 0, 4);
+    bucket_run_open(run);
+    let_pass(run, WITHIN_NS);
+    ck_assert_uint_eq(footer_of(run).emptied, 2);
+    ck_assert_uint_eq(delete_in(run, "c", DELETION_EVENTS, 0), 1);
+    let_pass(run, WITHIN_NS);
+    ck_assert_uint_eq(footer_of(run).emptied, 3);
+    ck_assert_uint_eq(footer_of(run).last_chain, chain);
+    ck_assert_uint_eq(purges.lines, 2);
+    ck_assert_uint_eq(scan_file(run).problems, 1);
+
+    ck_assert_int_eq(run->mem->disk.ops->unlink(&run->mem->disk, "segments/erased"), ERR_OK);
+    restart(run);
+    let_pass(run, WITHIN_NS);
+    check_gone(run);
+    ck_assert_uint_eq(purges.lines, 2);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* Only the index of the purged segment knows of the trim. */
+START_TEST(a_purged_segment_keeps_its_trims)
+{
+    struct bucket_run *run = open_run("");
+    for (unsigned i = 0; i < 3; i++)
+        append(run, "trimmed");
+    ck_assert_uint_eq(delete_in(run, "trimmed", DELETION_BELOW, 1), 1);
+    const uint32_t erased = append(run, "a"), corrupt = append(run, "b");
+    while (bucket_run_segments(run) < 3)
+        append(run, "a");
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 0), 1);
+    flip_payload(run, 0, corrupt);
+    let_pass(run, WITHIN_NS);
+    ck_assert(!is_on_disk(run, erased));
+    restart(run);
+    check_stream(run, "trimmed", 1, "ee");
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(trims_alone_leave_a_corrupt_file_as_it_is)
+{
+    struct bucket_run *run = open_filled();
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_KEEP, 0), 10);
+    ck_assert_uint_eq(delete_in(run, "b", DELETION_KEEP, 0), 10);
+    flip_payload(run, 0, 2);
+    let_pass(run, WITHIN_NS);
+    ck_assert(is_on_disk(run, FIRST) && !is_on_disk(run, 15));
+    bucket_run_free(run);
+}
+END_TEST
+
+/* A batch's header holds no content, so not even an index is needed. */
+START_TEST(a_corrupt_batch_header_holds_up_no_erasure)
+{
+    struct bucket_run *run = closed_with_erasures();
+    damage(run, offset_of(run, SECOND - 1) + 600 + (BATCH_MARK_BYTES / 2), 1);
+    ck_assert(check_round(run, _i == 0));
+}
+END_TEST
+
+START_TEST(only_erased_events_lose_their_terms)
+{
+    struct bucket_run *run = closed_with_tags();
+    bucket_run_open(run);
+    let_pass(run, WITHIN_NS);
+    ck_assert(!is_on_disk(run, FIRST) && !is_on_disk(run, SECOND) && is_on_disk(run, SECOND + 1));
+    check_terms(run);
+    bucket_run_free(run);
+}
+END_TEST
+
 /* The loops: with the segment's index files, and without them. */
 int main(void)
 {
@@ -421,5 +518,10 @@ int main(void)
     tcase_add_test(tcase, the_file_stays_while_there_is_no_room_for_its_index);
     SLOW(tcase_add_loop_test(tcase, a_power_cut_at_each_operation_of_a_purge, 0, 2));
     SLOW(tcase_add_test(tcase, only_erased_events_lose_their_terms_whenever_the_power_is_cut));
+    tcase_add_test(tcase, a_purge_adds_no_corruption_of_its_own);
+    tcase_add_test(tcase, a_purged_segment_keeps_its_trims);
+    tcase_add_test(tcase, trims_alone_leave_a_corrupt_file_as_it_is);
+    tcase_add_loop_test(tcase, a_corrupt_batch_header_holds_up_no_erasure, 0, 2);
+    tcase_add_test(tcase, only_erased_events_lose_their_terms);
     return run_case(tcase);
 }

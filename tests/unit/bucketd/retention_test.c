@@ -286,6 +286,184 @@ START_TEST(streams_behind_a_stopped_group_have_no_timers)
 }
 END_TEST
 
+/* --- when events go --- */
+
+static void pass_until_ms(struct bucket_run *run, uint64_t ms)
+{
+    let_pass(run, (ms * NS_PER_MS) - run->now_ns);
+    bucket_run_settle(run);
+}
+
+static void append_at_ms(struct bucket_run *run, const char *stream, uint64_t ms)
+{
+    pass_until_ms(run, ms);
+    run->proposal = (run->clock_ms + ms) * POSITIONS_PER_MS;
+    bucket_run_append(run, 0, stream, 1);
+}
+
+static void check_one_goes_at(struct bucket_run *run, const char *stream, uint64_t ms)
+{
+    const uint64_t length = length_of(run, stream);
+    pass_until_ms(run, ms - 1);
+    ck_assert_uint_eq(length_of(run, stream), length);
+    pass_until_ms(run, ms);
+    ck_assert_uint_eq(length_of(run, stream), length - 1);
+}
+
+/* Nothing is cached from then on, and each read has to wait. */
+static void make_cold(struct bucket_run *run)
+{
+    for (const uint64_t count = bucket_run_segments(run); bucket_run_segments(run) < count + 2;)
+        append(run, "filler");
+    run->config.cache_bytes = run->config.index_cache_bytes = 0;
+    restart(run);
+    run->mem->cold = true;
+}
+
+/* The slack is a tenth of the age, and at least a second. */
+START_TEST(the_first_trim_comes_at_once_and_the_next_after_the_slack)
+{
+    const uint64_t age_ms = _i == 0 ? 5000 : 100000, slack_ms = _i == 0 ? 1000 : 10000;
+    struct bucket_run *run = open_evicting(0);
+    begin_streams(run, 1, (struct rec_stream_retention){.max_age_s = age_ms / 1000});
+    append_at_ms(run, "s0", 1);
+    append_at_ms(run, "s0", 3 * slack_ms);
+    check_one_goes_at(run, "s0", age_ms + 1);
+    ck_assert(
+        span_equal(last_deletion(run).payload,
+                   span_str(_i == 0 ? "{\"rule\":\"MAXAGE 5\"}" : "{\"rule\":\"MAXAGE 100\"}")));
+    check_one_goes_at(run, "s0", age_ms + 2 + slack_ms);
+    check_one_goes_at(run, "s0", age_ms + 1 + (4 * slack_ms));
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_record_takes_along_the_waiting_trims_of_its_age_up_to_a_limit)
+{
+    const unsigned count = _i == 0 ? 65 : 3;
+    struct bucket_run *run = open_evicting(0);
+    char name[16];
+    run->config.segment_bytes = _i == 0 ? 1U << 20 : run->config.segment_bytes;
+    restart(run);
+    begin_streams(run, count, (struct rec_stream_retention){.max_age_s = 100});
+    append(run, "older");
+    ck_assert(configure(run, "older", (struct rec_stream_retention){.max_age_s = 101}));
+    if (_i == 1)
+        make_cold(run);
+    for (unsigned i = 0; i <= count; i++)
+        append_at_ms(run, i < count ? name_of(i, name) : "older", 1000 + i);
+    while (_i == 1 && bucket_run_segments(run) < 6)
+        append(run, "filler");
+    pass_until_ms(run, 111000);
+    const uint64_t records = records_of(run);
+    uint64_t left = 0;
+    pass_until_ms(run, _i == 0 ? 111001 : 111500);
+    for (unsigned i = 0; i < count; i++)
+        left += length_of(run, name_of(i, name));
+    ck_assert_uint_eq(records_of(run), records + 1);
+    ck_assert_uint_eq(left, count - min_u64(count, 64));
+    check_stream(run, "older", 1, "e");
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_stream_that_cannot_be_read_keeps_its_events_and_is_tried_again)
+{
+    struct bucket_run *run = open_evicting(0);
+    struct log_count warnings = {.text = "timers.unreadable"};
+    begin_streams(run, 1, (struct rec_stream_retention){.max_age_s = 2});
+    make_cold(run);
+    log_count_begin(run, &warnings);
+    pass_until_ms(run, 1000);
+    run->unreadable = true;
+    pass_until_ms(run, 3000);
+    run->unreadable = run->mem->cold = false;
+    ck_assert_uint_eq(warnings.lines, 1);
+    check_one_goes_at(run, "s0", 7001);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_waiting_schedule_outlives_its_age_without_a_timer)
+{
+    struct bucket_run *run = open_evicting(0);
+    struct buf extensions = {0};
+    begin_streams(run, 1, (struct rec_stream_retention){.max_age_s = 1, .acked = true});
+    extensions_add_schedule(&extensions, &(struct schedule){run->clock_ms + 10000, span_str("e")});
+    store(run, bucket_run_key(0), run->appended++,
+          (struct rec_new_event){.stream = span_str("s0"),
+                                 .name = span_str(SCHEDULED_NAME),
+                                 .payload = span_str("p"),
+                                 .extensions = buf_span(&extensions)},
+          NULL);
+    pass_until_ms(run, 9000);
+    check_stream(run, "s0", 1, "e");
+    ck_assert_uint_eq(max_age_turn(&run->bucket->writer), UINT64_MAX);
+    pass_until_ms(run, 13000);
+    check_stream(run, "s0", 3, "");
+    buf_release(&extensions);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* The stream's only event has version 0 and sequence 1. */
+START_TEST(a_sweep_wakes_no_stream_that_is_still_needed_and_then_rests)
+{
+    const char *key = _i == 0 ? "s0" : "$all";
+    struct bucket_run *run = open_evicting(0);
+    begin_streams(run, 1, (struct rec_stream_retention){.max_age_s = 1, .acked = true});
+    ask_group(run, "$ce-other", GROUP_CREATE, 0);
+    ask_group(run, key, GROUP_CREATE, (uint64_t)_i);
+    make_cold(run);
+    pass_until_ms(run, 5000);
+    run->mem->cold = false;
+    const uint64_t reads = run->reads;
+    ask_group(run, "$ce-other", GROUP_DESTROY, 0);
+    pass_until_ms(run, 5010);
+    ck_assert_uint_eq(run->reads, reads);
+    ask_group(run, key, GROUP_MOVE, GROUP_AT_END);
+    check_one_goes_at(run, "s0", 5101);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(only_deleting_all_of_a_stream_removes_its_setting)
+{
+    const struct rec_stream_retention how = {.max_len = 5};
+    struct bucket_run *run = open_evicting(0);
+    begin_streams(run, 1, how);
+    append(run, "s0");
+    for (uint64_t count = 1; count <= 2; count++) {
+        check_setting(run, "s0", how);
+        store(run, deletions_key(0), run->appended++,
+              (struct rec_new_event){.stream = span_str(DELETIONS_STREAM)},
+              &(struct rec_deletion_ask){.kind = DELETION_STREAM,
+                                         .partition_key = bucket_run_key(0),
+                                         .stream = span_str("s0"),
+                                         .number = count,
+                                         .flags = DELETION_BOUNDED});
+    }
+    check_setting(run, "s0", (struct rec_stream_retention){0});
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(an_evicted_setting_is_awaited_from_the_disk)
+{
+    struct bucket_run *run = open_evicting(1);
+    begin_streams(run, 2, (struct rec_stream_retention){.max_len = 1, .max_age_s = 1});
+    pass_until_ms(run, 3000);
+    make_cold(run);
+    ck_assert_uint_eq(timer_table_count(table_of(run)), 0);
+    ck_assert(configure(run, "s1", (struct rec_stream_retention){0}));
+    for (unsigned i = 0; i < 4; i++)
+        append(run, i < 2 ? "s0" : "s1");
+    check_stream(run, "s0", 2, "e");
+    check_stream(run, "s1", 1, "ee");
+    bucket_run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("retention");
@@ -299,5 +477,13 @@ int main(void)
     tcase_add_loop_test(tcase, appends_take_trims_along, 0, 2);
     tcase_add_test(tcase, slow_streams_share_their_records);
     tcase_add_loop_test(tcase, streams_behind_a_stopped_group_have_no_timers, 0, 4);
+    tcase_add_loop_test(tcase, the_first_trim_comes_at_once_and_the_next_after_the_slack, 0, 2);
+    tcase_add_loop_test(tcase, a_record_takes_along_the_waiting_trims_of_its_age_up_to_a_limit, 0,
+                        2);
+    tcase_add_test(tcase, a_stream_that_cannot_be_read_keeps_its_events_and_is_tried_again);
+    tcase_add_test(tcase, a_waiting_schedule_outlives_its_age_without_a_timer);
+    tcase_add_loop_test(tcase, a_sweep_wakes_no_stream_that_is_still_needed_and_then_rests, 0, 2);
+    tcase_add_test(tcase, only_deleting_all_of_a_stream_removes_its_setting);
+    tcase_add_test(tcase, an_evicted_setting_is_awaited_from_the_disk);
     return run_case(tcase);
 }

@@ -228,6 +228,23 @@ START_TEST(a_bucket_without_tags_has_no_such_tables)
 }
 END_TEST
 
+START_TEST(a_table_that_cannot_be_removed_holds_up_the_erasure_of_its_tag)
+{
+    open_sparse(60);
+    run->no_unlink_in = TABLES_DIR;
+    erase(&known[2]);
+    let_pass(run, HOUR_NS);
+    ck_assert(a_file_has_once());
+    ck_assert_uint_eq(stats_of(run).rewritten_segments, 0);
+    ck_assert_uint_eq(stats_of(run).erasures_waiting, 1);
+    run->no_unlink_in = NULL;
+    settle(HOUR_NS);
+    ck_assert(!a_file_has_once());
+    ck_assert_uint_eq(stats_of(run).rewritten_segments, 1);
+    ck_assert_uint_eq(stats_of(run).erasures_waiting, 0);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("term_tables");
@@ -241,5 +258,6 @@ int main(void)
     tcase_add_loop_test(tcase, an_erased_tag_leaves_the_tables_before_it_is_gone, 0, 2);
     tcase_add_test(tcase, a_table_stays_if_no_tag_is_lost_and_its_offsets_are_not_used);
     tcase_add_test(tcase, a_bucket_without_tags_has_no_such_tables);
+    tcase_add_test(tcase, a_table_that_cannot_be_removed_holds_up_the_erasure_of_its_tag);
     return run_case(tcase);
 }
