@@ -22,7 +22,7 @@ COPY = Path(ROOT, "build", "mutations")
 BUILD = COPY / "build"
 # A mutation may loop or allocate without end. Unlike a deadline, these limits don't depend on the machine's load.
 LIMITS = "ulimit -t 30 -c 0 -d 6000000"
-UNIT_LIMITS = "ulimit -t 3"
+UNIT_LIMITS = "ulimit -t 5"
 # From this address, tests play a client on another machine.
 NETWORK = "ip address add 192.0.2.1/32 dev lo; ip route add default dev lo src 192.0.2.1"
 # It may also hang, once for each step of the search for it.

@@ -42,6 +42,7 @@ unit_tests = [
   ['tls', 'netd/tls_test.c', [netd_lib]],
   ['senders', 'netd/senders_test.c', [netd_lib]],
   ['strangers', 'netd/strangers_test.c', [netd_core_lib, common_lib]],
+  ['user_rules', 'netd/user_rules_test.c', [netd_lib]],
   ['users', 'netd/users_test.c', [netd_lib]],
   ['subscription', ['netd/subscription_test.c', 'netd/tail_model.c'], [netd_core_lib, proto_lib, common_lib]],
   ['wait', 'netd/wait_test.c', [netd_core_lib, proto_lib, common_lib]],

@@ -302,6 +302,20 @@ def test_the_operator_finds_a_place_among_many(start, password, speaks):
     node.stop()
 
 
+def test_the_oldest_connection_gives_up_its_place_for_the_operator(start):
+    """With so many places, the limit for strangers doesn't close it first."""
+    node = start({"bucket.count": 1, "network.max_clients": 400})
+    held = connect(node, 400 + 16 + 16)
+    with node.client(None) as client:
+        assert client.cmd("PING").text == "ERR max number of clients reached"
+    left = open_ones(held)
+    assert left[:416] == held[:416] and held[416] not in left
+    assert node.log_text().count("event=clients.full limit=400 ") == 1
+    for sock in held:
+        sock.close()
+    node.stop()
+
+
 def test_places_for_this_machine(start):
     node = start({"bucket.count": 1, "network.max_clients": 20, "network.protected": False})
 

@@ -162,6 +162,11 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
             for name, list_ in ways.items()}
 
 
+def test_each_command_has_its_ways(node: Node) -> None:
+    with node.client() as client:
+        assert set(every_way("", "")) == {name.decode().upper() for name in client.ok("COMMAND", "LIST")}
+
+
 def take(client: Client, replies: int) -> bytes:
     """So many replies, and what comes within a moment behind them."""
     got, parser = b"", Parser()
@@ -197,7 +202,6 @@ def test_a_user_sees_only_own_streams(users: Callable[..., Users], hello: int) -
             admin.ok("XGROUP", "CREATE", key, "g", 0)
             admin.ok("XREADGROUP", "GROUP", "g", "c", "COUNT", 1, "STREAMS", key, ">")
         ways = every_way(secret, event)
-        assert set(ways) == {name.decode().upper() for name in admin.ok("COMMAND", "LIST")}, "a command has no way here"
         before = admin.ok("INFO", "keyspace"), [admin.ok("EPSEQ", p) for p in range(32)]
         tried = shown = 0
         for name, list_ in ways.items():
