@@ -173,6 +173,8 @@ unit_tests = [
     'bucketd/mem_disk.c'], [bucket_core_lib, proto_lib, common_lib]],
   ['checks_fault', ['bucketd/checks_fault_test.c', 'bucketd/prepare_run.c', 'bucketd/bucket_run.c',
     'bucketd/mem_disk.c'], [bucket_core_lib, proto_lib, common_lib]],
+  ['waiters', ['bucketd/waiters_test.c', 'bucketd/prepare_run.c', 'bucketd/bucket_run.c',
+    'bucketd/mem_disk.c'], [bucket_core_lib, proto_lib, common_lib]],
   ['settling', ['bucketd/settling_test.c', 'bucketd/prepare_run.c', 'bucketd/bucket_run.c',
     'bucketd/group_world.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],

@@ -1,5 +1,7 @@
-/* Guards, conditions and settlements that need old data, while the disk is slow, corrupt or full.
+/* Guards, conditions and settlements that need old data, while the disk is slow or corrupt.
  */
+#include <stdio.h>
+
 #include "proto/filter.h"
 #include "tests/unit/bucketd/prepare_run.h"
 #include "tests/unit/run.h"
@@ -35,13 +37,15 @@ static void teardown(void)
     buf_release(&list);
 }
 
-static void lose_first_segment(void)
+static void lose_segment(unsigned number)
 {
+    static const char *const files[] = {"index.eidx", "data.evts"};
     bucket_run_close(run);
-    static const char *const files[] = {"segments/0000000000/index.eidx",
-                                        "segments/0000000000/data.evts"};
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++)
-        mem_disk_resize(run->mem, files[i], 0);
+    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+        char path[64];
+        (void)snprintf(path, sizeof path, "segments/%010u/%s", number, files[i]);
+        mem_disk_resize(run->mem, path, 0);
+    }
     bucket_run_open(run);
     bucket_run_settle(run);
 }
@@ -130,7 +134,7 @@ END_TEST
 
 START_TEST(a_check_that_cannot_read_never_passes)
 {
-    lose_first_segment();
+    lose_segment(0);
     for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
         list.len = 0;
         CHECK_SAYS(run, refused[i].ask(), ERR_READ, refused[i].if_corrupt);
@@ -142,7 +146,7 @@ END_TEST
 
 START_TEST(a_retry_that_cannot_be_looked_up_is_in_doubt_and_is_not_overtaken)
 {
-    lose_first_segment();
+    lose_segment(0);
     const struct msg_append_req retry = {.flags = APPEND_RETRY, .origin = 1},
                                 next = {.origin = 1, .number = 1};
     CHECK_SAYS(run, ask_append(run, WRITE(1, 1001, "old"), retry), ERR_IO, "outcome unknown");
@@ -164,7 +168,7 @@ END_TEST
 START_TEST(a_part_whose_version_cannot_be_read_keeps_its_hold)
 {
     hold(run, 2, SHARES(WRITE(1, 2, "old")));
-    lose_first_segment();
+    lose_segment(0);
     CHECK_SAYS(run, ask_settle(run, 2, true), ERR_READ,
                "bucket 0 can't commit transaction 07000000-0200-0000-0000-000000000000: stored "
                "data is corrupt");
@@ -194,6 +198,34 @@ START_TEST(a_part_that_fits_no_segment_keeps_its_hold_until_they_are_larger)
 }
 END_TEST
 
+START_TEST(a_part_that_a_lost_segment_may_have_is_not_stored_again)
+{
+    hold(run, 2, SHARES(WRITE(2, 2, "new")));
+    seal_segment();
+    const uint64_t lost = bucket_run_segments(run) - 1;
+    seal_segment();
+    lose_segment((unsigned)lost);
+    CHECK_FAILS(run, ask_settle(run, 2, true), ERR_READ);
+    ck_assert_uint_eq(run_stats(run).holds, 1);
+}
+END_TEST
+
+START_TEST(a_log_that_is_corrupt_near_its_end_decides_nothing)
+{
+    const struct uuid id = event_of(3);
+    hold(run, 2, SHARES(WRITE(1, 2, "old")));
+    for (uint32_t event = 3; event < 6; event++)
+        CHECK_TAG(run, ask_append(run, WRITE(2, event, "new"), PLAIN), append_reply);
+    const struct buf *file = mem_disk_bytes(run->mem, "segments/0000000002/data.evts");
+    uint8_t *at = memmem(file->ptr, file->len, id.bytes, sizeof id.bytes);
+    ck_assert_ptr_nonnull(at);
+    *at ^= 1;
+    run_restart(run);
+    CHECK_FAILS(run, ask_settle(run, 2, false), ERR_READONLY);
+    CHECK_FAILS(run, ask_outcome(run, 3, 1003), ERR_READ);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("checks_fault");
@@ -204,5 +236,7 @@ int main(void)
     tcase_add_loop_test(tcase, a_settlement_waits_for_the_disk, 0, 2);
     tcase_add_test(tcase, a_part_whose_version_cannot_be_read_keeps_its_hold);
     tcase_add_test(tcase, a_part_that_fits_no_segment_keeps_its_hold_until_they_are_larger);
+    tcase_add_test(tcase, a_part_that_a_lost_segment_may_have_is_not_stored_again);
+    tcase_add_test(tcase, a_log_that_is_corrupt_near_its_end_decides_nothing);
     return run_case(tcase);
 }

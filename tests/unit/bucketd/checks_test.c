@@ -1,6 +1,8 @@
 /* What a leader refuses of a request, at the exact limits, and what counts as a repeat. */
 #include "bucketd/core/events/events.h"
+#include "proto/deletion.h"
 #include "proto/extensions.h"
+#include "proto/groups.h"
 #include "tests/unit/bucketd/prepare_run.h"
 #include "tests/unit/run.h"
 
@@ -315,6 +317,7 @@ START_TEST(a_token_holds_from_the_last_erasure_to_the_end_of_the_log)
     ck_assert_uint_eq(answer(run, GUARD(.kind = GUARD_EMPTY, .label = 1)).u.fail_reply.watermark,
                       3);
     ck_assert_uint_eq(answer(run, GUARD(.kind = GUARD_EMPTY)).u.fail_reply.watermark, 0);
+    ck_assert_uint_eq(answer(run, GUARD(.kind = GUARD_EMPTY)).u.fail_reply.length, 2);
     CHECK_FAILS(run, GUARD(.kind = GUARD_COMMAND + 1), ERR_INVALID);
 }
 END_TEST
@@ -335,6 +338,117 @@ START_TEST(a_deleted_stream_is_empty_but_keeps_its_version)
 }
 END_TEST
 
+START_TEST(a_client_writes_only_a_placeholder_to_the_stream_of_deletions)
+{
+    const struct span stream = span_str(DELETIONS_STREAM), erased = span_str(ERASED_NAME);
+    const struct msg_append_req of_bucket = {.partition_key = deletions_key(0)};
+    CHECK_SAYS(run, send_one(EVENT(.stream = stream, .name = erased)), ERR_INVALID,
+               "only deletions write");
+    for (uint64_t version = 0; version < 2; version++) {
+        add(EVENT(.stream = stream, .name = span_str("Deleted")));
+        CHECK_SAYS(run, send_added(of_bucket), ERR_INVALID, "only deletions write");
+        add(EVENT(.stream = stream, .name = erased));
+        ck_assert_uint_eq(appended(run, send_added(of_bucket)).version, version);
+    }
+}
+END_TEST
+
+static void count_warning(void *count, enum log_level level, const char *line)
+{
+    *(unsigned *)count +=
+        level == LOG_WARN && strstr(line, "schedule.cancelled stream=\"a\"") != NULL;
+}
+
+/* A queue is a stream with a group. The job is cancelled by its own transaction, or by the next. */
+START_TEST(the_log_warns_once_when_a_queue_loses_a_delayed_job)
+{
+    static unsigned warnings;
+    const struct uuid key = key_of(1);
+    char name[] = "{00000000-0000-0000-0000-000000000000}a";
+    uuid_format(&key, name + 1);
+    warnings = 0;
+    run->mem->log = (struct log){.sink = count_warning, .sink_ctx = &warnings};
+    add(EVENT(.extensions = schedule(9000, "Due")));
+    CHECK_TAG(run, send_ids("1"), append_reply);
+    const struct msg_group_req create = {
+        .op = GROUP_CREATE, .key = span_str(name), .group = span_str("g"), .token = 1};
+    CHECK_TAG(run, ask(run, (struct msg){.tag = TAG_group_req, .u.group_req = create}),
+              group_reply);
+    add(EVENT(.stream = span_str("b"), .extensions = schedule(9000, "Due")));
+    CHECK_TAG(run, send_ids("2"), append_reply);
+    CHECK_TAG(run, send_ids("34"), append_reply);
+    CHECK_TAG(run, send_one(EVENT(.stream = span_str("b"))), append_reply);
+    ck_assert_uint_eq(warnings, 0);
+    for (unsigned i = 0; i < 2; i++) {
+        add(EVENT(.extensions = schedule(9000, "Due")));
+        if (_i == 1)
+            CHECK_TAG(run, send_added(PLAIN), append_reply);
+        CHECK_TAG(run, send_one(EVENT(.expect = EXPECT_ANY)), append_reply);
+        ck_assert_uint_eq(warnings, 1);
+    }
+}
+END_TEST
+
+START_TEST(a_stream_keeps_its_key)
+{
+    CHECK_TAG(run, send_ids("1"), append_reply);
+    CHECK_SAYS(run, ask_append(run, WRITE(2, 2, "a"), PLAIN), ERR_INVALID,
+               "partition key must be the same for all events in a stream: expected "
+               "01000000-0000-0000-8000-000000000000, got 02000000-0000-0000-8000-000000000000");
+}
+END_TEST
+
+START_TEST(each_of_many_streams_in_a_transaction_counts_its_own_versions)
+{
+    for (size_t i = 0; i < 200; i++)
+        add(EVENT(.stream = letters(1 + (i % 100)),
+                  .expect = i < 100 ? EXPECT_EMPTY : EXPECT_VERSION));
+    CHECK_TAG(run, send_added(PLAIN), append_reply);
+}
+END_TEST
+
+START_TEST(a_repeated_deletion_gets_its_first_results)
+{
+    static const uint8_t versions[16] = {[8] = 7};
+    struct msg_append_reply replies[2];
+    uint8_t outcomes[2][2];
+    CHECK_TAG(run, send_ids("12"), append_reply);
+    rec_pack_deletion_ask(
+        &list, &(struct rec_deletion_ask){.kind = DELETION_EVENTS,
+                                          .flags = DELETION_DEQUEUES,
+                                          .partition_key = key_of(1),
+                                          .stream = span_str("a"),
+                                          .versions = span_of(versions, sizeof versions)});
+    for (size_t i = 0; i < 2; i++) {
+        add(EVENT(event_of(3), .stream = span_str(DELETIONS_STREAM)));
+        const uint64_t req_id =
+            send_added(REQUEST(.flags = APPEND_DELETES, .partition_key = deletions_key(0),
+                               .deletes = buf_span(&list)));
+        CHECK_TAG(run, req_id, append_reply);
+        replies[i] = told(run, req_id).u.append_reply;
+        ck_assert(replies[i].deleted == 1 && replies[i].outcomes.len == 2);
+        memcpy(outcomes[i], replies[i].outcomes.ptr, 2);
+    }
+    ck_assert(replies[1].duplicate && replies[1].entry == replies[0].entry);
+    ck_assert_mem_eq(outcomes[0], outcomes[1], 2);
+}
+END_TEST
+
+START_TEST(a_stream_name_is_held_only_in_its_partition)
+{
+    const struct bucket_config config = run->config;
+    bucket_run_free(run);
+    run = bucket_run_new();
+    run->config = config;
+    run->config.partition_count = 2;
+    bucket_run_open(run);
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    add(EVENT(.event_id = bucket_run_key(1)));
+    CHECK_TAG(run, send_added(REQUEST(.partition = 1, .partition_key = bucket_run_key(1))),
+              append_reply);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("checks");
@@ -351,5 +465,11 @@ int main(void)
     tcase_add_test(tcase, a_command_belongs_to_the_request_that_recorded_it);
     tcase_add_test(tcase, a_token_holds_from_the_last_erasure_to_the_end_of_the_log);
     tcase_add_test(tcase, a_deleted_stream_is_empty_but_keeps_its_version);
+    tcase_add_test(tcase, a_client_writes_only_a_placeholder_to_the_stream_of_deletions);
+    tcase_add_loop_test(tcase, the_log_warns_once_when_a_queue_loses_a_delayed_job, 0, 2);
+    tcase_add_test(tcase, a_stream_keeps_its_key);
+    tcase_add_test(tcase, each_of_many_streams_in_a_transaction_counts_its_own_versions);
+    tcase_add_test(tcase, a_repeated_deletion_gets_its_first_results);
+    tcase_add_test(tcase, a_stream_name_is_held_only_in_its_partition);
     return run_case(tcase);
 }

@@ -172,6 +172,22 @@ START_TEST(a_prepared_condition_holds_its_key_across_a_restart)
 }
 END_TEST
 
+START_TEST(a_prepared_condition_is_not_written_to_the_log)
+{
+    for (uint32_t transaction = 1; transaction <= 2; transaction++) {
+        CHECK_TAG(run, prepare_unless(transaction, "ada-lovelace"), prepare_reply);
+        struct span holds =
+            answer(run, ask(run, (struct msg){.tag = TAG_holds_req, .u.holds_req.count = 1}))
+                .u.holds_reply.holds;
+        struct rec_hold_info info;
+        ck_assert(rec_next_hold_info(&holds, &info) == ERR_OK && info.keys == 2);
+        CHECK_TAG(run, ask_settle(run, transaction, true), settle_reply);
+    }
+    const struct buf *file = mem_disk_bytes(run->mem, "segments/0000000000/data.evts");
+    ck_assert_ptr_null(memmem(file->ptr, file->len, "lovelace", 8));
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("conditions");
@@ -184,5 +200,6 @@ int main(void)
     tcase_add_test(tcase, conditions_that_were_read_have_a_budget_too);
     tcase_add_loop_test(tcase, a_condition_waits_for_the_outcome_of_a_prepared_part, 0, 2);
     tcase_add_test(tcase, a_prepared_condition_holds_its_key_across_a_restart);
+    tcase_add_test(tcase, a_prepared_condition_is_not_written_to_the_log);
     return run_case(tcase);
 }

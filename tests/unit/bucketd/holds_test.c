@@ -349,9 +349,12 @@ static void check(struct replica *replica)
         oldest = committed != 0 ? min_u64(oldest, committed) : oldest;
     }
     uint64_t bytes = 0;
-    for (struct hold *hold = NULL; (hold = holds_next(holds, HOLDS_NEWEST, hold)) != NULL;)
+    uint64_t room = 0;
+    for (struct hold *hold = NULL; (hold = holds_next(holds, HOLDS_NEWEST, hold)) != NULL;) {
         bytes += hold->prepare.keys.len + hold->prepare.acks.len;
-    ck_assert(!holds->lost && holds->bytes == bytes);
+        room += prepare_settle_bound(&hold->prepare);
+    }
+    ck_assert(!holds->lost && holds->bytes == bytes && holds->room == room);
     ck_assert_uint_eq(holds->count, open);
     ck_assert_uint_eq(wal_open_prepares(replica->wal), open);
     ck_assert_int_eq(replica->told, visible);

@@ -550,9 +550,8 @@ int main(void)
     tcase_add_test(tcase, an_overdue_hold_is_reported_each_second_and_then_fails_its_waiters);
     tcase_add_test(tcase, holds_are_listed_oldest_first);
     tcase_add_test(tcase, a_rule_by_age_passes_over_a_held_key_and_comes_back);
-    tcase_add_loop_test(tcase, own_writes_get_their_turn_on_a_key_that_is_never_free, 0, OWN_KINDS);
-    SLOW(tcase_add_loop_test(tcase, own_writes_get_their_turn_on_a_key_that_is_never_free,
-                             OWN_KINDS, 2 * OWN_KINDS));
+    tcase_add_loop_test(tcase, own_writes_get_their_turn_on_a_key_that_is_never_free, 0,
+                        2 * OWN_KINDS);
     tcase_add_loop_test(tcase, an_own_write_outlasts_a_stuck_hold_and_is_named_meanwhile, 0,
                         OWN_KINDS);
     tcase_add_loop_test(tcase, an_own_write_is_checked_when_its_turn_comes, 0, 4);

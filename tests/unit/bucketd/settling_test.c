@@ -146,6 +146,18 @@ START_TEST(a_settlement_waits_for_room_on_a_full_disk)
 }
 END_TEST
 
+START_TEST(at_most_65536_settlements_wait)
+{
+    uint64_t req_id;
+    struct bucket_run *run = run_half_settled(&req_id);
+    for (uint32_t waiting = 1; waiting < 65536; waiting++)
+        req_id = ask_settle(run, 2, false);
+    ck_assert_int_eq(told(run, req_id).tag, 0);
+    CHECK_FAILS(run, ask_settle(run, 2, false), ERR_BUSY);
+    bucket_run_free(run);
+}
+END_TEST
+
 START_TEST(the_next_leader_skips_stored_parts_and_refuses_an_abort)
 {
     uint64_t req_id;
@@ -290,6 +302,49 @@ START_TEST(a_follower_answers_no_question_about_transactions)
 }
 END_TEST
 
+START_TEST(a_deposed_leader_sends_waiting_requests_to_the_next_one)
+{
+    struct group_world *group = group_new(NS_PER_MS);
+    const uint32_t old = group_leader(group);
+    struct bucket_run at = {.bucket = group->nodes[old].bucket};
+    bucket_transfer(at.bucket, (old + 1) % GROUP_NODES);
+    ask_settle(&at, 1, true);
+    ask_outcome(&at, 1, 1001);
+    group_run(group, 200 * NS_PER_MS, NS_PER_MS);
+    ck_assert(group->refused == 2 && group->last_error == ERR_NOT_LEADER);
+    group_free(group);
+}
+END_TEST
+
+/* A newer leader may know better, unless the refusal rests on an event that is committed. */
+START_TEST(a_refusal_waits_for_a_proof_of_leadership)
+{
+    const struct {
+        struct share share;
+        uint64_t deadline;
+        enum err error;
+    } cases[] = {
+        {{.key = 1, .event = 2, .stream = "a", .must_be_new = true}, DEADLINE, ERR_WRONGVER},
+        {WATCH(1, "a", 0), DEADLINE, ERR_CHANGED},
+        {WRITE(2, 2, "a"), DEADLINE, ERR_INVALID},
+        {WRITE(1, 2, "a"), POSITION_FLOOR, ERR_LATE},
+        {WRITE(1, 1, "b"), DEADLINE, ERR_EXISTS}};
+    struct group_world *group = group_new(5 * NS_PER_MS);
+    struct bucket_run at = {.bucket = group->nodes[group_leader(group)].bucket};
+    ask_append(&at, WRITE(1, 1, "a"), PLAIN);
+    group_run(group, 100 * NS_PER_MS, NS_PER_MS);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        ask_prepare(&at, 1, SHARES(cases[i].share),
+                    (struct msg_append_req){.deadline = cases[i].deadline});
+        group_run(group, 5 * NS_PER_MS, NS_PER_MS);
+        ck_assert_uint_eq(group->refused, i + (cases[i].error == ERR_EXISTS));
+        group_run(group, 100 * NS_PER_MS, NS_PER_MS);
+        ck_assert(group->refused == i + 1 && group->last_error == cases[i].error);
+    }
+    group_free(group);
+}
+END_TEST
+
 START_TEST(a_new_leader_keeps_the_hold_and_lets_requests_wait_for_a_second)
 {
     struct group_world *group = group_new(NS_PER_MS);
@@ -303,6 +358,7 @@ START_TEST(a_new_leader_keeps_the_hold_and_lets_requests_wait_for_a_second)
     group_run(group, 200 * NS_PER_MS, NS_PER_MS);
     ck_assert_uint_eq(group_leader(group), next);
     ck_assert(group->refused == 1 && group->last_error == ERR_NOT_LEADER);
+    ck_assert_uint_eq(run_stats(&at).hold_waiters, 0);
     at.bucket = group->nodes[next].bucket;
     ask_append(&at, WRITE(1, 2, "a"), PLAIN);
     group_run(group, 700 * NS_PER_MS, NS_PER_MS);
@@ -453,5 +509,8 @@ int main(void)
     tcase_add_test(tcase, a_new_leader_keeps_the_hold_and_lets_requests_wait_for_a_second);
     tcase_add_test(tcase, a_corrupt_prepare_stops_schedules_until_it_is_aborted);
     tcase_add_test(tcase, a_follower_answers_no_question_about_transactions);
+    tcase_add_test(tcase, at_most_65536_settlements_wait);
+    tcase_add_test(tcase, a_deposed_leader_sends_waiting_requests_to_the_next_one);
+    tcase_add_test(tcase, a_refusal_waits_for_a_proof_of_leadership);
     return run_case(tcase);
 }
