@@ -217,6 +217,17 @@ START_TEST(a_refusal_of_the_only_object_proves_nothing_and_is_forgotten_with_it)
 }
 END_TEST
 
+START_TEST(a_pass_goes_through_the_objects_in_order)
+{
+    add_three();
+    begin_pass();
+    fetch(BEGIN(UPKEEP, "fetch #3"), DAMAGE_NONE, 100);
+    fetch(BEGIN(UPKEEP, "fetch #1"), DAMAGE_NONE, 100);
+    now_ms += INTERVAL_MS;
+    EXPECT(UPKEEP, "fetch #2");
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = planner_case("archive_damage");
@@ -232,5 +243,6 @@ int main(void)
     tcase_add_test(tcase, an_object_that_is_deleted_while_it_is_read_is_not_missed);
     tcase_add_loop_test(tcase, a_refused_object_is_damaged_only_if_another_one_can_be_read, 0, 2);
     tcase_add_test(tcase, a_refusal_of_the_only_object_proves_nothing_and_is_forgotten_with_it);
+    tcase_add_test(tcase, a_pass_goes_through_the_objects_in_order);
     return run_case(tcase);
 }

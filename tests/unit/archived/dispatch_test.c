@@ -178,6 +178,18 @@ START_TEST(a_report_is_passed_on_when_its_cut_or_its_error_changes)
 }
 END_TEST
 
+START_TEST(the_first_news_is_urgent_work_in_any_term)
+{
+    struct bench bench = begin();
+    for (uint32_t i = 0; i < BUCKETS; i++)
+        dispatch_tell(&bench.dispatch, i, &(struct bucket_news){.point.idx = 1}, bench.now_ms);
+    for (unsigned i = 0; i < URGENT_WORKERS; i++)
+        take(&bench, true, MAIL_NEWS);
+    ck_assert_int_eq(idle_ms(&bench), SLOW_MS);
+    dispatch_release(&bench.dispatch);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("archive_dispatch");
@@ -188,5 +200,6 @@ int main(void)
     tcase_add_test(tcase, an_unread_cut_outlasts_later_news_of_its_term);
     tcase_add_test(tcase, only_a_leader_with_recent_news_may_upload);
     tcase_add_test(tcase, a_report_is_passed_on_when_its_cut_or_its_error_changes);
+    tcase_add_test(tcase, the_first_news_is_urgent_work_in_any_term);
     return run_case(tcase);
 }

@@ -155,6 +155,8 @@ START_TEST(another_generation_stops_the_proof_and_calls_for_a_new_scan)
     check_retention(ARCHIVE_WAIT_NONE);
     show_versions(BEGIN(UPKEEP, "list versions"), last_page);
     ASSERT_STATUS(30, ARCHIVE_WAIT_CHECK);
+    begin_proof(35, ARCHIVE_WAIT_NONE);
+    ASSERT_STATUS(30, ARCHIVE_WAIT_CHECK);
     begin_proof(40, ARCHIVE_WAIT_GENERATION);
     ASSERT_STATUS(0, ARCHIVE_WAIT_GENERATION);
     now_ms = EXPECT(UPKEEP, "wait 300000").until_ms;

@@ -143,6 +143,8 @@ START_TEST(only_another_key_or_storage_splits_the_archive)
     peer_on_result(&check, &sample,
                    &(struct peer_result){.damage = DAMAGE_CORRUPT, .bytes = 100000}, 0);
     ck_assert(!check.is_split && check.error[0] == '\0' && peer_due_ms(&check) == 100000);
+    listing_insert(&listing, &(struct listed){.name = {.last = 8, .number = 7}});
+    listing_insert(&listing, &(struct listed){.name = {.last = 9, .number = 4}});
     listing_insert(&listing, &(struct listed){.name = {.last = 8, .number = 4}});
     peer_on_result(&check, &sample, &missing, 0);
     ck_assert(check.is_split);

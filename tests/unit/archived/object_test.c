@@ -226,6 +226,16 @@ START_TEST(an_empty_object_opens_unless_it_is_truncated_or_of_a_newer_version)
 }
 END_TEST
 
+START_TEST(a_block_needs_more_than_its_header)
+{
+    struct sample sample;
+    pack(&sample, false, TEXT(NOOP));
+    sample.reader.bytes.len = FRONT + sizeof(struct object_block);
+    seal(&sample);
+    ck_assert_str_eq(read_all(&sample, true), "it has a block of the wrong size");
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("archive_object");
@@ -238,5 +248,6 @@ int main(void)
     tcase_add_test(tcase, votes_truncations_and_unknown_records_are_refused);
     tcase_add_loop_test(tcase, an_empty_object_opens_unless_it_is_truncated_or_of_a_newer_version,
                         0, 3);
+    tcase_add_test(tcase, a_block_needs_more_than_its_header);
     return run_case(tcase);
 }

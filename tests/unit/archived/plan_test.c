@@ -109,6 +109,24 @@ START_TEST(a_restore_takes_each_entry_from_the_highest_intact_object)
 }
 END_TEST
 
+START_TEST(a_listing_is_ordered_by_entries_and_searched_by_them)
+{
+    const struct object_name names[] = {
+        {.after = 5, .last = 7}, {.last = 9, .number = 1}, {.last = 5, .number = 2}};
+    struct listing listing = {0};
+    char text[OBJECT_NAME_SIZE];
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        object_name_print(&names[i], text);
+        listing_collect(&listing, text, 0, 0);
+    }
+    listing_sort(&listing);
+    ck_assert(listing_gapless_idx(&listing) == 9 && listing_first_reaching(&listing, 5) == 1);
+    listing_remove(&listing, &names[1]);
+    ck_assert(listing_gapless_idx(&listing) == 7 && listing_first_reaching(&listing, 7) == 2);
+    listing_release(&listing);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("archive_plan");
@@ -117,5 +135,6 @@ int main(void)
     tcase_add_loop_test(tcase, a_listing_waits_only_for_an_upload_that_knows_fewer_erasures, 0, 2);
     tcase_add_test(tcase, work_that_has_hung_for_a_day_resumes_within_a_listing);
     tcase_add_test(tcase, a_restore_takes_each_entry_from_the_highest_intact_object);
+    tcase_add_test(tcase, a_listing_is_ordered_by_entries_and_searched_by_them);
     return run_case(tcase);
 }

@@ -68,6 +68,8 @@ struct step begin_step(enum urgency urgency, const char *expected, int line)
     const struct step step = plan_next(&plan, slot, urgency == URGENT, now_ms);
     describe(&step, text, sizeof text);
     ck_assert_msg(strcmp(text, expected) == 0, "line %d: \"%s\", not \"%s\"", line, text, expected);
+    ck_assert_msg(step.kind != STEP_WAIT || plan.running[slot].begun_ms == 0,
+                  "line %d: a wait has taken a slot", line);
     plan_check_invariants(&plan);
     return step;
 }

@@ -94,6 +94,7 @@ START_TEST(the_error_is_that_of_the_most_urgent_work_that_still_fails)
     struct bucket_shipper shipper;
     begin(&shipper);
     assert_error_after(&shipper, WORK_SHIP, ERR_AGAIN, "put", "put");
+    assert_error_after(&shipper, WORK_SHIP, ERR_READ, "log", "put");
     ck_assert(!shipper_report(&shipper, NOW_MS).bucket.is_unreadable);
     assert_error_after(&shipper, WORK_SCRUB, ERR_AGAIN, "get", "put");
     ck_assert(shipper_report(&shipper, NOW_MS).bucket.is_unreadable);

@@ -303,6 +303,28 @@ START_TEST(pauses_double_up_to_twelve_intervals_and_end_with_a_success)
 }
 END_TEST
 
+START_TEST(an_archive_may_end_with_an_empty_object)
+{
+    add(0, 12)->name.key_id = OLD_KEY;
+    add(12, 12)->name.last_chain = chain_at(12);
+    allow_old_key();
+    take_over();
+    for (unsigned key = 0; key < 2; key++)
+        locate(BEGIN(URGENT, "locate 11-12"));
+    cut(12, 80);
+    EXPECT(URGENT, "write 12-12");
+}
+END_TEST
+
+START_TEST(no_cut_is_taken_over_from_another_history)
+{
+    add(0, 12)->lineage = LINEAGE_FOREIGN;
+    object(1)->name.position = 99;
+    cut(12, 80);
+    ck_assert_uint_eq(store(BEGIN(URGENT, "write 0-12")).position, 80);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = planner_case("archive_shipping");
@@ -326,5 +348,7 @@ int main(void)
     tcase_add_loop_test(tcase, an_upload_without_a_reply_is_looked_for_when_it_must_have_ended, 0,
                         2);
     tcase_add_test(tcase, pauses_double_up_to_twelve_intervals_and_end_with_a_success);
+    tcase_add_test(tcase, an_archive_may_end_with_an_empty_object);
+    tcase_add_test(tcase, no_cut_is_taken_over_from_another_history);
     return run_case(tcase);
 }

@@ -52,16 +52,18 @@ START_TEST(a_merge_takes_over_the_cut_and_its_parts_go_at_once)
 {
     plan.config.merge_count = 2;
     add(0, 5)->name.position = 70;
-    add(5, 9)->name.position = 80;
+    add(5, 9);
     plan.rewrites_wait = true;
     EXPECT(UPKEEP, "idle");
-    plan.rewrites_wait = false;
+    plan_on_cut(&plan, &(struct cut){.first_idx = 9, .position = 80});
+    store(BEGIN(URGENT, "write 9-9"));
     const struct step merge = BEGIN(UPKEEP, "write 0-9");
     EXPECT(UPKEEP, "idle");
     const struct object_name name = store(merge);
     ck_assert(name.position == 80 && name.level == 1 && name.after_chain == chain_at(0));
-    BEGIN(UPKEEP, "delete #1");
+    delete_object(BEGIN(UPKEEP, "delete #1"));
     BEGIN(UPKEEP, "delete #2");
+    BEGIN(UPKEEP, "delete #3");
     EXPECT(UPKEEP, "idle");
 }
 END_TEST
@@ -232,6 +234,26 @@ START_TEST(a_rewrite_that_fails_slowly_rests_but_lets_its_neighbours_go_on)
 }
 END_TEST
 
+START_TEST(empty_foreign_and_covered_objects_are_no_reason_to_merge)
+{
+    plan.config.merge_count = 2;
+    add(0, 5)->content = CONTENT_DIFFERS;
+    add(0, 5);
+    add(5, 5)->name.position = 80;
+    add(5, 9)->lineage = LINEAGE_FOREIGN;
+    EXPECT(UPKEEP, "idle");
+}
+END_TEST
+
+START_TEST(a_rewrite_spares_the_object_that_ends_before_it)
+{
+    add(0, 9);
+    add(2, 5);
+    plan_on_rewritten(&plan, 5, 9);
+    ck_assert(object(1)->content == CONTENT_UNKNOWN && object(2)->content == CONTENT_SAME);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = planner_case("archive_upkeep");
@@ -247,5 +269,7 @@ int main(void)
     tcase_add_test(tcase, objects_under_an_old_key_are_encrypted_again);
     tcase_add_test(tcase, failed_deletions_are_retried_in_turn_after_the_others);
     tcase_add_test(tcase, a_rewrite_that_fails_slowly_rests_but_lets_its_neighbours_go_on);
+    tcase_add_test(tcase, empty_foreign_and_covered_objects_are_no_reason_to_merge);
+    tcase_add_test(tcase, a_rewrite_spares_the_object_that_ends_before_it);
     return run_case(tcase);
 }

@@ -104,6 +104,93 @@ START_TEST(a_page_that_broke_off_keeps_only_whole_keys)
 }
 END_TEST
 
+START_TEST(a_key_that_was_passed_is_not_judged_again)
+{
+    struct scene scene;
+    begin(&scene);
+    add_deleted(&scene, OWN, 1, 2);
+    memcpy(scene.scan.after, scene.key, sizeof scene.key);
+    ck_assert(take(&scene) == SCAN_GOES_ON);
+    listing_release(&scene.listing);
+}
+END_TEST
+
+/* A repeated upload leaves several versions of a key. A marker has seen only the one that was the
+ * latest when it was written. */
+START_TEST(a_version_lasts_until_the_next_one_of_its_key)
+{
+    const bool was_replaced_early = _i == 1;
+    struct scene scene;
+    begin(&scene);
+    add_deleted(&scene, OWN, 1, MARKED_MS + 9000);
+    version_page_add(&scene.page, scene.key,
+                     (struct version){.made_ms = was_replaced_early ? 1 : MARKED_MS + 5000,
+                                      .is_deletion = true});
+    version_page_add(&scene.page, scene.key,
+                     (struct version){.made_ms = MARKED_MS + 7000, .is_deletion = true});
+    ck_assert(take(&scene) == (was_replaced_early ? SCAN_BLOCKED : SCAN_GOES_ON));
+    listing_release(&scene.listing);
+}
+END_TEST
+
+START_TEST(what_has_no_entries_never_blocks)
+{
+    char empty[VERSION_KEY_SIZE] = "20261230-052737-ffffff/00007/";
+    const char *const keys[] = {empty, "README", (OWN "clean-000000000032-000000000000")};
+    struct scene scene;
+    begin(&scene);
+    object_name_print(&(struct object_name){.after = 5, .last = 5}, empty + strlen(empty));
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        version_page_add(&scene.page, keys[i], (struct version){0});
+        ck_assert(take(&scene) == SCAN_GOES_ON);
+        ck_assert_str_eq(scene.scan.after, keys[i]);
+    }
+    listing_release(&scene.listing);
+}
+END_TEST
+
+START_TEST(the_versions_of_a_key_are_sorted_from_the_latest_to_the_oldest)
+{
+    const struct version sorted[] = {{.made_ms = 5, .is_latest = true},
+                                     {.made_ms = 5, .is_deletion = true},
+                                     {.made_ms = 5},
+                                     {.made_ms = 4, .is_deletion = true}};
+    for (unsigned first = 0; first < 4; first++) {
+        struct version_page page = {.is_last = true};
+        uint64_t deletions = 9;
+        for (unsigned i = 0; i < 4; i++)
+            version_page_add(&page, "a", sorted[(first + i) % 4]);
+        version_page_add(&page, "b", sorted[0]);
+        ck_assert(version_page_cut(&page) && BUF_COUNT(struct version, &page.versions) == 4);
+        for (unsigned i = 0; i < 4; i++) {
+            const struct version *version = &BUF_ITEMS(struct version, &page.versions)[i];
+            ck_assert(version->made_ms == sorted[i].made_ms && version->is_latest == (i == 0) &&
+                      version->is_deletion == sorted[i].is_deletion);
+        }
+        version_scan_take(&(struct version_scan){0}, &page, &(struct version_rules){.folder = OWN},
+                          &deletions);
+        ck_assert_uint_eq(deletions, 2);
+        version_page_release(&page);
+        ck_assert(!page.is_last);
+    }
+}
+END_TEST
+
+START_TEST(a_scan_claims_no_more_than_it_began_with_and_trusts_no_other_key)
+{
+    struct scene scene;
+    begin(&scene);
+    scene.scan.idx = 70;
+    add_deleted(&scene, OWN, 1, MARKED_MS + 9000);
+    ck_assert(take(&scene) == SCAN_GOES_ON && scene.scan.idx == 70);
+    version_page_add(&scene.page, scene.key, (struct version){.made_ms = MARKED_MS + 9000});
+    add_deleted(&scene, OWN, 2, MARKED_MS + 9000);
+    scene.page.versions.len -= sizeof(struct version); /* the storage omits the deletion */
+    ck_assert(take(&scene) == SCAN_BLOCKED);
+    listing_release(&scene.listing);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("archive_versions");
@@ -111,5 +198,10 @@ int main(void)
     tcase_add_loop_test(tcase, a_scan_jumps_over_what_cannot_matter, 0, 4);
     tcase_add_test(tcase, any_version_of_another_generation_blocks);
     tcase_add_test(tcase, a_page_that_broke_off_keeps_only_whole_keys);
+    tcase_add_test(tcase, a_key_that_was_passed_is_not_judged_again);
+    tcase_add_loop_test(tcase, a_version_lasts_until_the_next_one_of_its_key, 0, 2);
+    tcase_add_test(tcase, what_has_no_entries_never_blocks);
+    tcase_add_test(tcase, the_versions_of_a_key_are_sorted_from_the_latest_to_the_oldest);
+    tcase_add_test(tcase, a_scan_claims_no_more_than_it_began_with_and_trusts_no_other_key);
     return run_case(tcase);
 }
