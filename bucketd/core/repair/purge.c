@@ -91,8 +91,7 @@ void purge_free(struct purge *purge)
     if (purge == NULL)
         return;
     wal_reader_close(&purge->old);
-    if (purge->index != NULL)
-        index_free(purge->index);
+    index_free(purge->index);
     unreadable_release(&purge->unreadable);
     buf_release(&purge->out);
     free(purge);
