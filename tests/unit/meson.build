@@ -215,6 +215,8 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['reclaim', ['bucketd/reclaim_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['run_erase', ['bucketd/run_erase_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['runs', ['bucketd/runs_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['table_files', ['supervisor/table_files_test.c', '../../supervisor/files/table_files.c',

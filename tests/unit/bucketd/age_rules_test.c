@@ -90,6 +90,7 @@ static struct bucket_run *open_at(uint64_t clock_ms, uint64_t segment_bytes)
 {
     struct bucket_run *run = bucket_run_new();
     run->clock_ms = clock_ms;
+    run->config.partition_count = 2;
     run->config.segment_bytes = segment_bytes;
     run->config.may_have_deletions = true;
     bucket_run_open(run);
@@ -101,7 +102,8 @@ static void start_with_rules(struct bucket_run *run, const char *rules)
     struct span word;
     bucket_run_close(run);
     ck_assert_ptr_null(retention_parse(span_str(rules), &run->config.rules, &word));
-    run->clock_ms = BEGIN_MS + (START_H * HOUR_MS);
+    run->clock_ms = BEGIN_MS;
+    run->now_ns = START_H * HOUR_NS;
     bucket_run_open(run);
 }
 
@@ -112,6 +114,7 @@ static void pass_until(struct bucket_run *run, uint64_t hour)
         const uint64_t at_ns = (AT(each) - run->clock_ms) * NS_PER_MS;
         if (at_ns > run->now_ns) {
             run->now_ns = at_ns;
+            ck_assert_uint_gt(expiry_turn(&run->bucket->writer, at_ns), at_ns);
             let_pass(run, WITHIN_NS);
         }
     }
@@ -162,6 +165,7 @@ START_TEST(each_stream_goes_by_the_first_rule_that_matches)
     ck_assert_ptr_null(memmem(record.metadata.ptr, record.metadata.len, "},{", 3));
     ck_assert_uint_eq(record.version, 2);
     check_stream(run, "counted", 0, "e");
+    ck_assert_uint_eq(stats_of(run).events, 4 + 3);
     bucket_run_free(run);
 }
 END_TEST
@@ -185,9 +189,12 @@ START_TEST(a_record_names_at_most_256_streams)
 {
     struct bucket_run *run = open_with_streams(258);
     char name[16];
+    if (_i == 1)
+        run->config.cache_bytes = run->config.index_cache_bytes = 0;
     start_with_rules(run, "*=2d");
     run->mem->cold = _i == 1;
     pass_until(run, 1 + AGE_H);
+    run->mem->cold = false;
     const struct rec_stored_event record = last_deletion(run);
     unsigned commas = 0;
     for (size_t i = 0; i + 3 <= record.metadata.len; i++)
@@ -250,6 +257,75 @@ START_TEST(the_clock_is_believed_a_day_after_the_start)
 }
 END_TEST
 
+static enum err admit_to_line(struct transactions *transactions, const struct own_write *write)
+{
+    (void)transactions;
+    return span_equal(write->stream, span_str("s0")) ? ERR_HELD : ERR_OK;
+}
+
+static enum err admit_to_full_line(struct transactions *transactions, const struct own_write *write)
+{
+    return admit_to_line(transactions, write) == ERR_OK ? ERR_OK : ERR_BUSY;
+}
+
+/* A full wait queue holds the walk up. Otherwise it goes on, and comes back after a minute. */
+START_TEST(a_stream_with_a_locked_key_is_not_forgotten)
+{
+    const bool is_full = _i == 1;
+    struct bucket_run *run = open_with_streams(2);
+    start_with_rules(run, "*=2d");
+    struct writer *writer = &run->bucket->writer;
+    const __typeof__(writer->admit) admit = writer->admit;
+    writer->admit = is_full ? admit_to_full_line : admit_to_line;
+    pass_until(run, 1 + AGE_H);
+    check_stream(run, "s0", 0, "ee");
+    writer->admit = admit;
+    let_pass(run, 58 * WITHIN_NS);
+    check_stream(run, "s1", 1, "e");
+    ck_assert_uint_eq(read_stream(run, "s0").from, is_full);
+    let_pass(run, 2 * WITHIN_NS);
+    check_stream(run, "s0", 1, "e");
+    ck_assert_uint_gt(expiry_turn(writer, run->now_ns), run->now_ns + (HOUR_NS / 2));
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_trim_that_has_waited_is_stored_once_and_only_when_its_key_is_free)
+{
+    const struct own_write write = {
+        .kind = OWN_RULE, .key = bucket_run_key(0), .stream = span_str("s0"), .first = 1};
+    struct bucket_run *run = open_with_streams(1);
+    start_with_rules(run, "*=2d");
+    pass_until(run, START_H);
+    struct writer *writer = &run->bucket->writer;
+    const __typeof__(writer->admit) admit = writer->admit;
+    writer->admit = admit_to_line;
+    ck_assert_int_eq(expiry_resume(writer, &write), ERR_HELD);
+    writer->admit = admit;
+    for (unsigned time = 0; time < 2; time++)
+        ck_assert_int_eq(expiry_resume(writer, &write), ERR_OK);
+    bucket_run_settle(run);
+    check_stream(run, "s0", 1, "e");
+    ck_assert_uint_eq(last_deletion(run).version, 0);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* The third header dates both segments before it. */
+START_TEST(segments_that_are_dated_together_go_together_under_each_rule)
+{
+    struct bucket_run *run = open_at(AT(6), 16U << 10);
+    append(run, "long");
+    begin_segment(run, AT(5));
+    append(run, "short");
+    begin_segment(run, AT(9));
+    start_with_rules(run, "short=2d long=3d");
+    check_goes_at(run, "short", 9 + 48);
+    check_goes_at(run, "long", 9 + 72);
+    bucket_run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("age_rules");
@@ -260,5 +336,8 @@ int main(void)
     tcase_add_test(tcase, a_walk_that_fails_is_repeated_an_hour_later);
     tcase_add_test(tcase, rules_wait_until_the_data_format_allows_deletions);
     tcase_add_test(tcase, the_clock_is_believed_a_day_after_the_start);
+    tcase_add_loop_test(tcase, a_stream_with_a_locked_key_is_not_forgotten, 0, 2);
+    tcase_add_test(tcase, a_trim_that_has_waited_is_stored_once_and_only_when_its_key_is_free);
+    tcase_add_test(tcase, segments_that_are_dated_together_go_together_under_each_rule);
     return run_case(tcase);
 }

@@ -9,7 +9,7 @@
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
 
-#define EVENTS_MAX 2400U
+#define EVENTS_MAX 4400U
 
 struct world {
     struct bucket_run *run;
@@ -274,6 +274,43 @@ START_TEST(idle_consumers_expire)
 }
 END_TEST
 
+/* The streams alternate, so leaps are of no use, and a deletion skips 2,000 events at most. */
+START_TEST(what_lies_beyond_the_reads_of_a_deletion_is_acknowledged_later)
+{
+    enum { PAIRS = 2100 };
+    struct world *world = world_new();
+    for (uint32_t i = 0; i < 2 * PAIRS; i++)
+        add(world, i % 2 == 0);
+    deliver(world);
+    (void)delete_own(world, (struct rec_deletion_ask){.kind = DELETION_KEEP});
+    ck_assert(uuid_is_nil(&world->run->bucket->consumers.acknowledging));
+    let_pass(world->run, WITHIN_NS);
+    ck_assert_uint_eq(groups_of(world)->pending, PAIRS);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(readers_see_each_trim_when_it_is_committed_and_none_that_is_cut)
+{
+    struct world *world = world_new();
+    struct deletions *deletions = &world->run->bucket->deletions;
+    const struct span own = span_str("job-own");
+    for (uint32_t i = 0; i < 3; i++)
+        add(world, true);
+    bucket_run_settle(world->run);
+    const uint64_t idx = stats_of(world->run).commit_idx;
+    for (uint64_t below = 1; below <= 3; below++)
+        send_trim(world->run, below);
+    ck_assert_uint_eq(deletions_first(deletions, 0, own, 3), 0);
+    deletions_on_commit(deletions, idx + 1);
+    ck_assert_uint_eq(deletions_first(deletions, 0, own, 3), 1);
+    deletions_on_cut(deletions, idx + 3);
+    ck_assert(deletions_will_take(deletions, 0, own, 1));
+    ck_assert(!deletions_will_take(deletions, 0, own, 2));
+    world_free(world);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("backlog");
@@ -282,5 +319,7 @@ int main(void)
     tcase_add_loop_test(tcase, leaps_miss_no_pending_event, 0, 20 / (int)test_stride());
     tcase_add_test(tcase, no_question_walks_the_uncommitted_deletions);
     tcase_add_test(tcase, idle_consumers_expire);
+    tcase_add_test(tcase, what_lies_beyond_the_reads_of_a_deletion_is_acknowledged_later);
+    tcase_add_test(tcase, readers_see_each_trim_when_it_is_committed_and_none_that_is_cut);
     return run_case(tcase);
 }

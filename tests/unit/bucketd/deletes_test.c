@@ -169,7 +169,7 @@ static struct msg ask_to_delete(struct bucket_run *run, struct rec_deletion_ask 
 }
 
 /* Each event lies in a page of its own. Its id is its version. */
-static void add_event(struct bucket_run *run, char letter)
+static void add_event(struct bucket_run *run, const char *stream, char letter)
 {
     char payload[4200] = {0};
     struct buf extensions = {0};
@@ -183,7 +183,7 @@ static void add_event(struct bucket_run *run, char letter)
                                       span_str("e")};
     if (letter == 's')
         extensions_add_schedule(&extensions, &schedule);
-    const struct rec_new_event event = {.stream = span_str(STREAM),
+    const struct rec_new_event event = {.stream = span_str(stream),
                                         .name = span_str(letter == 's' ? SCHEDULED_NAME : "e"),
                                         .payload = span_of(payload, sizeof payload),
                                         .extensions = buf_span(&extensions)};
@@ -199,7 +199,7 @@ static struct bucket_run *open_example(const struct example *example)
     run->config.segment_bytes = 48U << 10;
     restart(run);
     for (const char *letter = example->events; *letter != '\0'; letter++)
-        add_event(run, *letter);
+        add_event(run, STREAM, *letter);
     if (example->group != NULL)
         ask_group(run, example->group,
                   (struct msg_group_req){.op = GROUP_CREATE, .flags = GROUP_MAKE_STREAM});
@@ -253,9 +253,18 @@ static void check_example(struct bucket_run *run, const struct example *example)
     ck_assert_str_eq(outcomes, or_empty(example->outcomes));
     ck_assert_uint_eq(reply.u.append_reply.deleted, example->deleted);
     ck_assert_uint_eq(run->bucket->ledger.committed.pending, example->pending);
+    if (example->record == NULL)
+        return;
     /* Its entry is the last: no other was needed for the acknowledgements. */
-    if (example->record != NULL)
-        check_record(run, stats_of(run).commit_idx, example->record);
+    ck_assert_uint_eq(reply.u.append_reply.entry, stats_of(run).commit_idx);
+    ck_assert(!uuid_is_nil(&run->bucket->consumers.acknowledging));
+    check_record(run, stats_of(run).commit_idx, example->record);
+
+    run->appended--; /* the same request again */
+    const struct msg_append_reply again =
+        ask_to_delete(run, example->ask, example->ids).u.append_reply;
+    ck_assert(again.duplicate && again.deleted == example->deleted);
+    ck_assert_uint_eq(again.outcomes.len, strlen(outcomes));
 }
 
 START_TEST(a_deletion_takes_the_same_events_from_memory_and_from_the_disk)
@@ -283,6 +292,83 @@ START_TEST(xackdel_acknowledges_an_event_that_another_group_needs)
     check_example(run, &example);
     ck_assert_uint_eq(run->bucket->ledger.newest.pending, 1);
     check_stream(run, STREAM, 0, "ee");
+    bucket_run_free(run);
+}
+END_TEST
+
+/* Every other event is pending, so their acknowledgements form no range. */
+START_TEST(a_deletion_leaves_the_acknowledgements_that_do_not_fit_to_later_entries)
+{
+    enum { PENDING = 400 };
+    const char *key = _i % 2 == 0 ? STREAM : "$all";
+    struct bucket_run *run = open_with_groups();
+    const struct groups *groups = &run->bucket->ledger.committed;
+    uint64_t versions[PENDING];
+    struct buf others = {0};
+    for (uint64_t i = 0; i < PENDING; i++) {
+        versions[i] = 2 * i;
+        place_pack(&others, (struct group_place){0, (2 * i) + 1});
+        bucket_run_send(run, 0, STREAM, 1);
+        bucket_run_send(run, 0, STREAM, 1);
+    }
+    bucket_run_settle(run);
+    ask_group(run, key, (struct msg_group_req){.op = GROUP_CREATE});
+    ask_group(run, key, (struct msg_group_req){.op = GROUP_READ, .count = GROUP_EVENTS_MAX});
+    ask_group(run, key, (struct msg_group_req){.op = GROUP_ACK, .places = buf_span(&others)});
+    buf_release(&others);
+    ck_assert_uint_eq(groups->pending, PENDING);
+    const struct rec_deletion_ask wanted = {.kind = _i < 2 ? DELETION_KEEP : DELETION_EVENTS,
+                                            .partition_key = bucket_run_key(0),
+                                            .stream = span_str(STREAM),
+                                            .versions = span_of(versions, sizeof versions)};
+    const struct msg reply =
+        store(run, deletions_key(0), run->appended++,
+              (struct rec_new_event){.stream = span_str(DELETIONS_STREAM)}, &wanted);
+    ck_assert_int_eq(reply.tag, TAG_append_reply);
+    let_pass(run, WITHIN_NS);
+    ck_assert_uint_gt(stats_of(run).commit_idx, reply.u.append_reply.entry);
+    ck_assert_uint_eq(groups->pending, 0);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(acked_deletes_nothing_while_the_groups_are_lost)
+{
+    struct bucket_run *run = open_example(&(struct example){"ee", .group = STREAM});
+    restart(run);
+    run->bucket->ledger.lost = true;
+    check_example(run, &(struct example){.ask.flags = DELETION_ACKED, .error = ERR_READ});
+    check_example(run, &(struct example){.ids = "0", .ask.flags = ACKED, .error = ERR_READ});
+    check_example(run, &(struct example){.ids = "0", .deleted = 1, .record = ERASED("0")});
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(acked_keeps_a_schedule_that_is_not_loaded_yet)
+{
+    const struct example example = {"es", .ask.flags = DELETION_ACKED, .deleted = 1,
+                                    .record = FIRST(1)};
+    struct bucket_run *run = open_with_groups();
+    run->config.timers_per_turn = 1;
+    add_event(run, "earlier", 's');
+    add_event(run, STREAM, 'e');
+    add_event(run, STREAM, 's');
+    add_event(run, "later", 's');
+    restart(run);
+    ck_assert_uint_gt(timer_table_backlog(&run->bucket->ledger.timers), 0);
+    check_example(run, &example);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_bound_beyond_the_stream_is_named_in_the_refusal)
+{
+    struct bucket_run *run = open_example(&(struct example){.events = "ee"});
+    const struct rec_deletion_ask wanted = {DELETION_STREAM, .number = 5,
+                                            .flags = DELETION_BOUNDED};
+    ck_assert(span_equal(
+        ask_to_delete(run, wanted, NULL).u.fail_reply.text,
+        span_str("nothing was erased: the stream has had 2 events, so none has version 4")));
     bucket_run_free(run);
 }
 END_TEST
@@ -409,6 +495,9 @@ START_TEST(after_a_start_any_stream_may_have_been_erased_up_to_the_last_deletion
     delete_in(run, "b", DELETION_KEEP, 0);
     ck_assert_uint_eq(last_erasure(run, "a"), 31);
     ck_assert_uint_eq(last_erasure(run, "b"), 0);
+    const struct uuid key = bucket_run_key(0);
+    ck_assert_uint_eq(
+        last_erasures_find(&run->bucket->deletions.last, 0, span_of(&key, sizeof key)), 31);
     append(run, "c");
     restart(run);
     ck_assert_uint_eq(last_erasure(run, "c"), 32);
@@ -426,5 +515,10 @@ int main(void)
     tcase_add_loop_test(tcase, an_append_waits_for_the_disk_to_tell_what_a_group_needs, 0, 2);
     tcase_add_test(tcase, malformed_requests_are_refused);
     tcase_add_test(tcase, after_a_start_any_stream_may_have_been_erased_up_to_the_last_deletion);
+    tcase_add_loop_test(
+        tcase, a_deletion_leaves_the_acknowledgements_that_do_not_fit_to_later_entries, 0, 3);
+    tcase_add_test(tcase, acked_deletes_nothing_while_the_groups_are_lost);
+    tcase_add_test(tcase, acked_keeps_a_schedule_that_is_not_loaded_yet);
+    tcase_add_test(tcase, a_bound_beyond_the_stream_is_named_in_the_refusal);
     return run_case(tcase);
 }

@@ -228,8 +228,11 @@ END_TEST
 START_TEST(damage_in_the_header)
 {
     struct bucket_run *run = closed_with_erasures();
+    struct log_count purges = {.text = "segment.purged"};
+    log_count_begin(run, &purges);
     damage(run, 20, 1);
     ck_assert(check_round(run, _i == 0));
+    ck_assert(_i == 1 || purges.lines == 0); /* the new file is intact */
 }
 END_TEST
 

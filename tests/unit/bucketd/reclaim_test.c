@@ -1,5 +1,6 @@
 /* Rounds of compaction: when they come, how fast they go, and that no fault lets one report an
  * erasure as done too early. */
+#include "bucketd/core/log/segment.h"
 #include "tests/unit/bucketd/runs_model.h"
 #include "tests/unit/run.h"
 
@@ -240,8 +241,10 @@ START_TEST(a_round_keeps_to_its_rate_and_counts_what_it_frees)
     erase_now(run, "c", 0);
     const uint64_t before = mem_disk_bytes(run->mem, OLD_FILE)->len;
     await_round(run);
-    while (reclaim_of(run)->phase != RECLAIM_EMPTY)
+    while (reclaim_of(run)->phase != RECLAIM_EMPTY) {
+        run->now_ns += 10 * WITHIN_NS; /* a delay earns no burst */
         step(run);
+    }
     mem_disk_settle(run->mem);
     const uint64_t began_ns = run->now_ns, disk_bytes = stats_of(run).disk_bytes;
     while (stats_of(run).rewritten_segments == 0)
@@ -319,6 +322,69 @@ START_TEST(only_an_erasure_removes_quarantined_logs_and_only_from_an_intact_repl
     let_pass(run, WITHIN_NS);
     ck_assert_ptr_null(mem_disk_bytes(run->mem, "damaged-1/erased"));
     check_erased(run);
+    bucket_run_free(run);
+}
+END_TEST
+
+static struct segment_header first_header(struct bucket_run *run)
+{
+    const struct format_salt salt = wal_salt(&run->bucket->wal_config, 0);
+    struct segment_header header;
+    ck_assert_int_eq(wal_header_peek(&run->mem->disk, &salt, &header), ERR_OK);
+    return header;
+}
+
+START_TEST(a_new_file_is_another_edition_of_the_same_segment)
+{
+    struct bucket_run *run = open_erasing(RUN_CONTENT_EVENTS);
+    const struct segment_header before = first_header(run);
+    run->config.cache_bytes = run->config.index_cache_bytes = 0;
+    restart(run);
+    run->mem->cold = true;
+    let_pass(run, WITHIN_NS);
+    const struct segment_header after = first_header(run);
+    ck_assert(after.disk_id == before.disk_id && after.begun_ms == before.begun_ms);
+    ck_assert_uint_ne(after.edition, before.edition);
+    check_erased(run);
+    ck_assert_uint_eq(stats_of(run).runs_damaged, 0);
+
+    /* A round without new deletions forgets nothing of the last one. */
+    const struct erased done = run->bucket->deletions.done;
+    restart(run);
+    let_pass(run, WITHIN_NS);
+    const struct erased *again = &run->bucket->deletions.done;
+    ck_assert(again->minds_tags && again->uncut == done.uncut);
+    ck_assert_uint_eq(again->planned_end, done.planned_end);
+    ck_assert_uint_eq(noted_version(run), 1);
+    bucket_run_free(run);
+}
+END_TEST
+
+static void log_damage(void *ctx, uint64_t segment)
+{
+    const struct bucket *bucket = ctx;
+    log_warn(bucket->env->log, "test.damage", "segment=%lu", segment);
+}
+
+/* The index still has the segment's streams, or it is lost too. */
+START_TEST(a_replica_leaves_a_corrupt_segment_to_the_repair_and_goes_on)
+{
+    struct bucket_run *run = open_erasing(RUN_CONTENT_NONE);
+    struct log_count reports = {.text = "test.damage segment=0"};
+    struct disk *disk = &run->mem->disk;
+    erase_now(run, "b", 9);
+    flip_payload(run, 0, 4);
+    if (_i == 1)
+        ck_assert_int_eq(disk->ops->unlink(disk, "segments/0000000000/stream.sidx"), ERR_OK);
+    restart(run);
+    log_count_begin(run, &reports);
+    reclaim_of(run)->wal.listed = true;
+    reclaim_of(run)->config.on_damage = log_damage;
+    await_round(run);
+    finish_round(run);
+    ck_assert_uint_eq(reports.lines, 1);
+    ck_assert(is_on_disk(run, ERASED) && !is_on_disk(run, 28));
+    ck_assert_uint_eq(stats_of(run).erasures_waiting, 2);
     bucket_run_free(run);
 }
 END_TEST
@@ -512,5 +578,7 @@ int main(void)
                         2);
     tcase_add_loop_test(tcase, a_fault_at_any_operation_only_makes_the_round_come_again, 0,
                         2 * FAULTS);
+    tcase_add_test(tcase, a_new_file_is_another_edition_of_the_same_segment);
+    tcase_add_loop_test(tcase, a_replica_leaves_a_corrupt_segment_to_the_repair_and_goes_on, 0, 2);
     return run_case(tcase);
 }

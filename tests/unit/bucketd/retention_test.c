@@ -464,6 +464,25 @@ START_TEST(an_evicted_setting_is_awaited_from_the_disk)
 }
 END_TEST
 
+/* The group comes while the trim of s1 waits for a record. */
+START_TEST(a_record_takes_along_no_event_that_a_group_needs_by_then)
+{
+    struct bucket_run *run = open_evicting(0);
+    begin_streams(run, 2, (struct rec_stream_retention){.max_age_s = 100, .acked = true});
+    append_at_ms(run, "s0", 1000);
+    append_at_ms(run, "s1", 2000);
+    pass_until_ms(run, 110500);
+    ask_group(run, "s1", GROUP_CREATE, 0);
+    check_one_goes_at(run, "s0", 111001);
+    const struct span record = last_deletion(run).metadata;
+    ck_assert_ptr_null(memmem(record.ptr, record.len, "s1", 2));
+    ck_assert_ptr_null(retention_next_expired(table_of(run), 0, NULL));
+    ask_group(run, "s1", GROUP_DESTROY, 0);
+    check_one_goes_at(run, "s1", 112001);
+    bucket_run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("retention");
@@ -485,5 +504,6 @@ int main(void)
     tcase_add_loop_test(tcase, a_sweep_wakes_no_stream_that_is_still_needed_and_then_rests, 0, 2);
     tcase_add_test(tcase, only_deleting_all_of_a_stream_removes_its_setting);
     tcase_add_test(tcase, an_evicted_setting_is_awaited_from_the_disk);
+    tcase_add_test(tcase, a_record_takes_along_no_event_that_a_group_needs_by_then);
     return run_case(tcase);
 }

@@ -1,4 +1,5 @@
-/* A trimmed event leaves its prepare no later than the log, without any erasure. */
+/* A trimmed event leaves its prepare no later than the log, without any erasure. An erasure
+ * empties all prepares that are settled. */
 #include <stdio.h>
 
 #include "bucketd/core/bucket_internal.h"
@@ -75,9 +76,47 @@ START_TEST(compaction_goes_back_for_the_prepare_and_no_further)
 }
 END_TEST
 
+static void erase_and_wait(struct bucket_run *run, const char *stream, uint32_t event)
+{
+    CHECK_TAG(run, ask_deletion(run, 2, stream, event), append_reply);
+    for (unsigned step = 0; step < 500; step++)
+        run_pass_ms(run, 2);
+}
+
+/* In an intact segment, and in one with a corrupt event. */
+START_TEST(an_erasure_empties_a_prepare_only_when_it_is_known_to_be_settled)
+{
+    struct bucket_run *run = run_begin(SEGMENT_BYTES);
+    run->config.may_have_deletions = true;
+    run->config.erase_within_ns = 1000 * NS_PER_MS;
+    run_restart(run);
+    (void)hold(run, 1, SHARES(WRITE(3, 1, "aborted")));
+    CHECK_TAG(run, ask_settle(run, 1, false), settle_reply);
+    (void)hold(run, 2, SHARES(WRITE(1, 2, "open")));
+    fill(run, "kept", 2);
+    fill(run, "erased", 3);
+    mem_disk_bytes(run->mem, "segments/0000000000/data.evts")->ptr[SEGMENT_BYTES / 2] ^= _i == 1;
+    const unsigned before = count_content(run, 0);
+    run->bucket->holds.incomplete = true;
+    erase_and_wait(run, "erased", 3);
+    ck_assert_uint_eq(count_content(run, 0), before);
+    ck_assert_uint_eq(run_stats(run).erasures_waiting, 1);
+    run->bucket->holds.incomplete = false;
+    erase_and_wait(run, "erased", 4);
+    ck_assert_uint_eq(count_content(run, 0), before - 1);
+    CHECK_TAG(run, ask_settle(run, 2, false), settle_reply);
+    erase_and_wait(run, "erased", 5);
+    ck_assert_uint_eq(count_content(run, 0), before - 2);
+    ck_assert_uint_eq(run_stats(run).erasures_waiting, 0);
+    bucket_run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("trimmed_prepare");
     tcase_add_loop_test(tcase, compaction_goes_back_for_the_prepare_and_no_further, 1, 4);
+    tcase_add_loop_test(tcase, an_erasure_empties_a_prepare_only_when_it_is_known_to_be_settled, 0,
+                        2);
     return run_case(tcase);
 }
