@@ -325,6 +325,21 @@ START_TEST(no_cut_is_taken_over_from_another_history)
 }
 END_TEST
 
+START_TEST(an_object_that_appears_later_is_judged_and_outranked)
+{
+    struct listing listing = {0};
+    const struct listed late = {.name = {.last = 5, .last_chain = chain_at(5), .number = 8},
+                                .usable_idx = 5};
+    const struct step step = early_listing();
+    listing_insert(&listing, &late);
+    plan_on_listed(&plan, &step, &listing, now_ms);
+    end(step, ERR_OK);
+    cut(12, 80);
+    locate(BEGIN(URGENT, "locate 4-5"));
+    ck_assert_uint_eq(store(BEGIN(URGENT, "write 5-12")).number, 9);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = planner_case("archive_shipping");
@@ -350,5 +365,6 @@ int main(void)
     tcase_add_test(tcase, pauses_double_up_to_twelve_intervals_and_end_with_a_success);
     tcase_add_test(tcase, an_archive_may_end_with_an_empty_object);
     tcase_add_test(tcase, no_cut_is_taken_over_from_another_history);
+    tcase_add_test(tcase, an_object_that_appears_later_is_judged_and_outranked);
     return run_case(tcase);
 }

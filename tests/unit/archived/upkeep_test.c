@@ -254,6 +254,17 @@ START_TEST(a_rewrite_spares_the_object_that_ends_before_it)
 }
 END_TEST
 
+START_TEST(a_slow_deletion_holds_up_no_retry)
+{
+    add_run(2, 0, 10);
+    add(0, 2);
+    BEGIN(UPKEEP, "delete #1");
+    end(BEGIN(UPKEEP, "delete #2"), ERR_AGAIN);
+    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
+    EXPECT(UPKEEP, "delete #2");
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = planner_case("archive_upkeep");
@@ -271,5 +282,6 @@ int main(void)
     tcase_add_test(tcase, a_rewrite_that_fails_slowly_rests_but_lets_its_neighbours_go_on);
     tcase_add_test(tcase, empty_foreign_and_covered_objects_are_no_reason_to_merge);
     tcase_add_test(tcase, a_rewrite_spares_the_object_that_ends_before_it);
+    tcase_add_test(tcase, a_slow_deletion_holds_up_no_retry);
     return run_case(tcase);
 }

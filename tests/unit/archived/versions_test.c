@@ -191,6 +191,15 @@ START_TEST(a_scan_claims_no_more_than_it_began_with_and_trusts_no_other_key)
 }
 END_TEST
 
+START_TEST(a_version_that_is_clean_by_its_name_needs_no_marker)
+{
+    struct scene scene = {.scan.idx = 70, .key = OWN};
+    object_name_print(&(struct object_name){.last = 5, .erased_idx = 70}, scene.key + strlen(OWN));
+    version_page_add(&scene.page, scene.key, (struct version){0});
+    ck_assert(take(&scene) == SCAN_GOES_ON && scene.scan.idx == 70);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("archive_versions");
@@ -203,5 +212,6 @@ int main(void)
     tcase_add_test(tcase, what_has_no_entries_never_blocks);
     tcase_add_test(tcase, the_versions_of_a_key_are_sorted_from_the_latest_to_the_oldest);
     tcase_add_test(tcase, a_scan_claims_no_more_than_it_began_with_and_trusts_no_other_key);
+    tcase_add_test(tcase, a_version_that_is_clean_by_its_name_needs_no_marker);
     return run_case(tcase);
 }
