@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "common/data_format.h"
+#include "netd/commands/lookup.h"
 #include "proto/groups.h"
 #include "tests/unit/netd/command_run.h"
 #include "tests/unit/run.h"
@@ -152,6 +153,30 @@ START_TEST(a_client_that_leaves_during_its_checks_acknowledges_nothing)
 }
 END_TEST
 
+START_TEST(a_client_may_leave_while_a_reply_waits_for_an_earlier_one)
+{
+    SEND(COMMIT " EXPECT d 5; " COMMIT " EXPECT a 5");
+    REFUSE(.error = ERR_NOTFOUND);
+    CHECK_REPLY("");
+    hang_up();
+    REFUSE(.error = ERR_NOTFOUND);
+}
+END_TEST
+
+START_TEST(checks_count_in_the_bounds_of_the_node_until_they_are_answered)
+{
+    struct router_stats stats;
+    send_many(COMMIT " COMMAND d pay", " EXPECT s# 5", LOOKUPS_NARROW_MAX + 1);
+    router_get_stats(run.services.router, &stats);
+    ck_assert(stats.queued_bytes > 0 && run.services.wide_bytes > 0);
+    for (uint32_t i = 0; i <= LOOKUPS_NARROW_MAX; i++)
+        REFUSE(.error = ERR_NOTFOUND);
+    ck_assert_uint_eq(run.services.wide_bytes, 0);
+    REFUSE(.error = ERR_NOTFOUND);
+    CHECK_REPLY(CHECKED);
+}
+END_TEST
+
 START_TEST(only_commits_and_reads_with_state_run_side_by_side)
 {
     SEND(COMMIT " EXPECT a 5");
@@ -177,7 +202,7 @@ END_TEST
 
 START_TEST(the_state_of_a_whole_stream_costs_one_request)
 {
-    SEND("ESCAN d - + STATE");
+    SEND(_i == 0 ? "ESCAN d - + STATE" : "ESCAN d 0 9223372036854775807 STATE");
     take_question(TAG_scan_stream_req);
     ANSWER(events_reply, .watermark = 20);
     CHECK_REPLY_HAS("+first :0 +last _ +start +whole +token 20@2");
@@ -199,7 +224,7 @@ START_TEST(a_stream_may_be_deleted_while_its_state_is_read)
     ANSWER(number_reply, .present = true, .first = 3, .value = 5, .watermark = 21);
     const struct msg_scan_stream_req first = QUESTION(scan_stream_req);
     ck_assert(first.from == 3 && first.to == 5 && first.count == 1 && first.watermark == 21);
-    ck_assert_uint_ne(first.omit & PART_PAYLOAD, 0);
+    ck_assert(!first.reverse && (first.omit & PART_PAYLOAD) != 0);
     ANSWER(events_reply, .first = 8);
     CHECK_REPLY_HAS("+first :8 +last _ +start +deleted +token 20@2");
 }
@@ -233,9 +258,11 @@ int main(void)
     tcase_add_test(tcase, a_mistake_names_its_clause);
     tcase_add_test(tcase, it_waits_for_its_format);
     tcase_add_test(tcase, a_client_that_leaves_during_its_checks_acknowledges_nothing);
+    tcase_add_test(tcase, a_client_may_leave_while_a_reply_waits_for_an_earlier_one);
+    tcase_add_test(tcase, checks_count_in_the_bounds_of_the_node_until_they_are_answered);
     tcase_add_test(tcase, only_commits_and_reads_with_state_run_side_by_side);
     tcase_add_test(tcase, a_read_has_the_consistency_that_it_names);
-    tcase_add_test(tcase, the_state_of_a_whole_stream_costs_one_request);
+    tcase_add_loop_test(tcase, the_state_of_a_whole_stream_costs_one_request, 0, 2);
     tcase_add_test(tcase, a_stream_may_be_deleted_while_its_state_is_read);
     tcase_add_test(tcase, a_state_that_cannot_be_read_is_an_error);
     return run_case(tcase);

@@ -58,7 +58,9 @@ static void begin_to_settle(bool commit)
 
 START_TEST(the_oldest_holds_of_all_buckets_are_listed)
 {
+    run.client.replies.read_ns = 1;
     SEND("ETRANSACTIONS LIST COUNT 3");
+    ck_assert_uint_eq(run.client.replies.first->read_ns, 0); /* it counts in no latency metric */
     list_holds();
     CHECK_REPLY("%3 total :7 unreachable *1 :2 transactions *3 "
                 "%6 transaction_id 03000000-0000-0000-0000-000000000000 "

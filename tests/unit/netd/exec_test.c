@@ -133,6 +133,20 @@ START_TEST(an_acknowledgement_of_another_key_takes_two_phases_once_there_is_room
 }
 END_TEST
 
+START_TEST(two_phases_for_an_acknowledgement_may_be_refused)
+{
+    SEND("MULTI; XADD a * f v; XACK b g 0-1; EXEC");
+    take_question(TAG_append_req);
+    formats_init(&run.services.formats, NULL, DATA_FORMAT_TRANSACTIONS - 1, 1);
+    for (uint64_t ms = NOW_MS - 2; ms < NOW_MS; ms++) /* others have waited for it in vain */
+        (void)formats_ask(&run.services.formats, DATA_FORMAT_TRANSACTIONS, ms, &run.services.error);
+    buf_printf(&run.services.error, "of another client");
+    ANSWER(fail_reply, .error = ERR_CROSSSLOT);
+    CHECK_REPLY_HAS("-TRYAGAIN ");
+    ck_assert_ptr_null(strstr((const char *)run.text.ptr, "another client"));
+}
+END_TEST
+
 START_TEST(a_wrong_acknowledgement_stores_nothing)
 {
     SEND("MULTI; XADD a * f v; XACK a g no-id; EXEC");
@@ -204,6 +218,20 @@ START_TEST(a_watch_that_a_bucket_fails_stops_what_it_was_to_guard)
 }
 END_TEST
 
+START_TEST(a_refused_watch_replaces_the_watches_of_a_failed_transaction)
+{
+    SEND("WATCH d");
+    answer_versions(1, 5);
+    SEND(TWO_KEYS);
+    REFUSE_TRANSACTION(.error = ERR_BUSY);
+    ck_assert_uint_eq(watches_count(&run.client.transaction.watches), 1);
+    SEND("WATCH");
+    ck_assert_uint_eq(watches_count(&run.client.transaction.watches), 0);
+    SEND("WATCH a $all");
+    CHECK_REPLY("-ERR only streams can be watched");
+}
+END_TEST
+
 START_TEST(without_appends_several_keys_are_checked_at_their_leaders)
 {
     run_join_cluster();
@@ -249,12 +277,14 @@ int main(void)
     tcase_add_test(tcase, an_answer_that_lacks_events_is_an_error);
     tcase_add_test(tcase, a_transaction_waits_for_the_coordinator_and_for_its_format);
     tcase_add_test(tcase, an_acknowledgement_of_another_key_takes_two_phases_once_there_is_room);
+    tcase_add_test(tcase, two_phases_for_an_acknowledgement_may_be_refused);
     tcase_add_test(tcase, a_wrong_acknowledgement_stores_nothing);
     tcase_add_test(tcase, a_transaction_outlives_its_client);
     tcase_add_loop_test(
         tcase, a_connection_watches_10000_streams_and_a_transaction_has_as_many_keys, 0, 2);
     tcase_add_test(tcase, the_watches_of_all_clients_share_a_bound);
     tcase_add_test(tcase, a_watch_that_a_bucket_fails_stops_what_it_was_to_guard);
+    tcase_add_test(tcase, a_refused_watch_replaces_the_watches_of_a_failed_transaction);
     tcase_add_test(tcase, without_appends_several_keys_are_checked_at_their_leaders);
     tcase_add_test(tcase, a_check_of_watches_sees_a_deletion_and_may_fail_or_be_left);
     return run_case(tcase);
