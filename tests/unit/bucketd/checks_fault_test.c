@@ -226,6 +226,16 @@ START_TEST(a_log_that_is_corrupt_near_its_end_decides_nothing)
 }
 END_TEST
 
+START_TEST(a_hold_that_may_be_lost_is_not_reported_as_ended)
+{
+    hold(run, 2, SHARES(WRITE(2, 2, "new")));
+    seal_segment();
+    mem_disk_resize(run->mem, "segments/0000000002/holds", 0);
+    lose_segment(2);
+    CHECK_SAYS(run, ask_settle(run, 2, true), ERR_READ, "bucket 0 can't tell which keys are held");
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("checks_fault");
@@ -238,5 +248,6 @@ int main(void)
     tcase_add_test(tcase, a_part_that_fits_no_segment_keeps_its_hold_until_they_are_larger);
     tcase_add_test(tcase, a_part_that_a_lost_segment_may_have_is_not_stored_again);
     tcase_add_test(tcase, a_log_that_is_corrupt_near_its_end_decides_nothing);
+    tcase_add_test(tcase, a_hold_that_may_be_lost_is_not_reported_as_ended);
     return run_case(tcase);
 }
