@@ -260,13 +260,18 @@ unit_tests = [
 unit_check = declare_dependency(dependencies: check, link_args: '-Wl,--wrap=_mark_point',
   link_whole: static_library('marks', 'marks.c'))
 unit_dependencies = [unit_check, threads, lz4, xxhash, isal, crypto, msgpack, yaml, jansson, uv, nng]
+# Most code of a test case runs once, and AddressSanitizer's checks compile sooner as calls.
+case_args = test_code_args
+if cc.get_id() == 'gcc' and get_option('b_sanitize').contains('address')
+  case_args += '--param=asan-instrumentation-with-call-threshold=0'
+endif
 unit_objects = {} # a source that several tests share is compiled once
 foreach t : unit_tests
   objects = []
   foreach source : [] + t[1]
     if source not in unit_objects
       unit_objects += {source: static_library(source.underscorify(), source, include_directories: root,
-        c_args: source.startswith('../') ? [] : test_code_args,
+        c_args: source.startswith('../') ? [] : source.endswith('_test.c') ? case_args : test_code_args,
         dependencies: unit_dependencies, pic: false, build_by_default: false).extract_objects(source)}
     endif
     objects += unit_objects[source]
