@@ -104,7 +104,8 @@ def first_failure(process: subprocess.Popen) -> str:
 
 
 def ninja(*targets: str) -> None:
-    done = subprocess.run(["ninja", "--quiet", "-k0", *targets], cwd=BUILD, stdout=subprocess.PIPE, text=True, check=False)
+    done = subprocess.run(["ninja", "--quiet", "-k0", *targets], cwd=BUILD, stdout=subprocess.PIPE, text=True,
+                          check=False)
     if done.returncode != 0:
         raise SystemExit(done.stdout)
 
