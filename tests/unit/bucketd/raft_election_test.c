@@ -199,12 +199,14 @@ START_TEST(the_fittest_replica_stands_first)
         two->says.full = cases[i].full;
         two->says.slow = cases[i].slow;
         script.needs_repair = cases[i].needs_repair;
+        script.jitter_ns = i * MS;
         script_set_full(cases[i].own_full);
         raft_on_disk(script.raft, cases[i].own_slow, false, false);
         ck_assert_uint_eq(script_count_logged("disk.slow"), cases[i].own_slow);
         script_pass(2 * TICK);
         one->is_up = false;
-        ck_assert_uint_eq(script_await(&two->vote_reqs), TIMEOUT + cases[i].wait_ns);
+        ck_assert_uint_eq(script_await(&two->vote_reqs),
+                          TIMEOUT + cases[i].wait_ns + script.jitter_ns);
     }
 }
 END_TEST
@@ -437,6 +439,69 @@ START_TEST(a_corrupt_leader_yields_to_an_intact_replica)
 }
 END_TEST
 
+START_TEST(a_replica_that_its_log_does_not_name_votes_if_the_candidates_log_does)
+{
+    for (uint32_t count = 1; count <= 2; count++) {
+        script_begin(3);
+        wal_append_config(script.wal, &(struct wal_voters){count,
+                                                           {{.node = 1, .disk_id = DISK(1)},
+                                                            {.node = 0, .disk_id = DISK(9)}}});
+        script_pass(2 * TIMEOUT);
+        struct msg_vote_req req = candidacy(2, false);
+        ck_assert(ask(1, req) == SILENT && one->vote_reqs == 0);
+        req.your_disk_id = DISK(0);
+        ck_assert_int_eq(ask(1, req), GRANTED);
+    }
+}
+END_TEST
+
+START_TEST(a_leader_begins_its_term_when_its_log_has_space)
+{
+    script_begin(3);
+    one->is_up = true;
+    script_pass(TIMEOUT);
+    script_append(1);
+    script_grant(1);
+    script_sync();
+    script_set_full(true);
+    one->says.full = true;
+    script_tick(1);
+    script_grant(1);
+    script_ack(1, 3);
+    ck_assert(raft_leads(script.raft) && !raft_takes_appends(script.raft) && script.resumed == 0 &&
+              script_state().commit_idx == 2);
+    script_set_full(false);
+    ck_assert(raft_takes_appends(script.raft) && script.resumed == 1 &&
+              script_state().last_idx == 4);
+}
+END_TEST
+
+START_TEST(the_only_replica_begins_one_term_with_each_start)
+{
+    script_begin_new(1);
+    for (uint64_t term = 1; term <= 2; term++) {
+        script_set_full(true);
+        ck_assert(!raft_begin_alone(script.raft));
+        script_set_full(false);
+        for (int calls = 0; calls < 2; calls++)
+            ck_assert(raft_begin_alone(script.raft));
+        ck_assert(script_state().term == term && script_state().last_idx == 1 + term &&
+                  script_state().voted_for == 0 + 1 && !script_state().settled);
+        ck_assert(wal_config_idx(script.wal) == 2 &&
+                  wal_voters(script.wal)->list[0].disk_id == DISK(0));
+        script_sync();
+        raft_reread_below(script.raft, 2);
+        ck_assert(script_state().settled && script_state().leader == 0 + 1 &&
+                  raft_prove(script.raft) == 0);
+        ck_assert(!raft_admit(script.raft, 1, &(struct msg){.tag = TAG_tick}));
+        script_restart();
+    }
+    script.is_damaged = true;
+    script_restart();
+    ck_assert(!raft_begin_alone(script.raft));
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = script_case("raft_election");
@@ -457,5 +522,8 @@ int main(void)
     tcase_add_test(tcase, a_full_leader_yields_to_a_replica_with_space);
     tcase_add_test(tcase, a_slow_leader_yields_if_the_others_do_without_it);
     tcase_add_test(tcase, a_corrupt_leader_yields_to_an_intact_replica);
+    tcase_add_test(tcase, a_replica_that_its_log_does_not_name_votes_if_the_candidates_log_does);
+    tcase_add_test(tcase, a_leader_begins_its_term_when_its_log_has_space);
+    tcase_add_test(tcase, the_only_replica_begins_one_term_with_each_start);
     return run_case(tcase);
 }

@@ -66,7 +66,9 @@ START_TEST(a_refusal_says_where_the_logs_may_agree)
     ck_assert(two->acks == 1 && !two->ack.ok && two->ack.term == 5 &&
               script_state().leader == 1 + 1);
     REPLICATE("113", .prev_idx = 3, .count = 1);
-    ck_assert(one->ack.ok && one->ack.match_idx == 4 && script_state().last_idx == 7);
+    script_pass(TICK);
+    ck_assert(one->ack.ok && one->ack.match_idx == 4 && one->tick.match_idx == 4 &&
+              script_state().last_idx == 7);
     REPLICATE("113", .prev_idx = 3, .count = 2);
     ck_assert(script.cut_idx == 5 && script_state().last_idx == 5 && script_state().last_term == 3);
     for (int starts = 0; starts < 2; starts++) {
@@ -94,6 +96,12 @@ START_TEST(entries_wait_in_memory_until_there_is_space)
     raft_on_room(script.raft);
     script_sync();
     ck_assert(one->ack.match_idx == 5 && one->ack.probe == 4);
+    wal_leave_for_header(script.wal); /* now the segment is full until its entries are committed */
+    REPLICATE("22222", .prev_idx = 5, .count = 1);
+    ck_assert_uint_eq(script_state().last_idx, 5);
+    one->says.commit_idx = 5;
+    script_tick(1);
+    ck_assert_uint_eq(script_state().last_idx, 6);
 }
 END_TEST
 
@@ -105,7 +113,7 @@ START_TEST(the_leader_hears_of_dropped_entries_and_of_new_space)
         REPLICATE("22222", .prev_idx = 2, .count = 3, .commit_idx = 5);
         script_sync();
         REPLICATE("22222", .prev_idx = 5, .count = 1);
-        ck_assert(one->ack.ok && one->ack.dropped && one->ack.match_idx == 3);
+        ck_assert(one->ack.ok && one->ack.dropped && one->ack.match_idx == 3 && one->refusals == 0);
         raft_on_room(script.raft);
         REPLICATE("22222", .prev_idx = 5, .probe = 8);
         ck_assert(one->ack.dropped && one->ack.probe == 0);
@@ -176,6 +184,10 @@ START_TEST(malformed_entries_are_logged_and_not_stored)
     RECEIVE(1, entries, .term = 2, .count = 1, .entries = span_str("short"));
     RECEIVE(1, entries, .term = 2, .count = 1, .entries = span_of(out_of_turn, sizeof out_of_turn));
     ck_assert_uint_eq(script_count_logged("entries.refused"), 3);
+    const struct entry_head head = {.kind = ENTRY_NOOP, .len = sizeof out_of_turn, .idx = 1};
+    const struct entry_head entries[] = {head, head, out_of_turn[0], head};
+    RECEIVE(1, entries, .term = 2, .count = 2, .entries = span_of(entries, sizeof entries - 1));
+    ck_assert_uint_eq(script_count_logged("entries.refused"), 4);
     ck_assert(script_state().last_idx == 2 && script_state().verified_idx == 2 &&
               script.appended == 0);
 }

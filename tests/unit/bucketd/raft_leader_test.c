@@ -259,6 +259,11 @@ START_TEST(a_read_that_is_outdated_or_fails_sends_nothing)
     ck_assert(two->appends == 0 && script.damaged == 0);
 
     begin_catching_up(10);
+    ACK(2, .ok = true, .match_idx = 3, .dropped = true);
+    script_sync();
+    ck_assert_uint_eq(two->appends, 0);
+
+    begin_catching_up(10);
     mem_disk_resize(script.mem, "segments/0000000000/data.evts", 0);
     script_sync();
     ck_assert(two->appends == 0 && script.damaged == 1);
@@ -348,6 +353,67 @@ START_TEST(a_second_leader_of_the_term_is_fatal)
 }
 END_TEST
 
+START_TEST(a_new_term_keeps_no_proof_or_progress_of_the_one_before)
+{
+    script_begin_leading(3);
+    script_append(LARGE_ENTRY);
+    const uint32_t was_first = sent_idx(one) == 4 ? 1 : 2, other = 3 - was_first;
+    script_pass(TICK);
+    for (int i = 0; i < 2; i++) {
+        raft_prove(script.raft);
+        script_turn();
+    }
+    one->is_deaf = two->is_deaf = true;
+    RECEIVE(1, entries_ack, .term = 3);
+    script_elect();
+    one->ticks = 0;
+    const uint64_t proof = raft_prove(script.raft);
+    script_turn();
+    one->is_deaf = false;
+    script_tick(1);
+    ck_assert(raft_proven(script.raft, proof) && one->ticks == 1);
+    ck_assert_uint_eq(script_await(&one->appends), TIMEOUT / 4);
+    ck_assert_uint_eq(one->append.prev_idx, 0);
+    script_ack(other, 3);
+    ck_assert_uint_eq(sent_idx(&script.peers[other]), 5);
+}
+END_TEST
+
+START_TEST(only_learners_wait_for_their_turn_and_the_speed_limit)
+{
+    struct script_peer *learner = &script.peers[3];
+    begin_catching_up(1000);
+    learner->is_up = true;
+    script_want("0123", (struct msg_wanted){.waits = true, .bytes_per_s = 1});
+    script_pass(TICK);
+    ACK(3, .last_idx = 3, .probe = learner->probe);
+    ck_assert(!raft_busy(script.raft) && script_state().feeds);
+    script_ack(2, 4);
+    ck_assert(raft_busy(script.raft));
+    script_sync();
+    script_want("012", (struct msg_wanted){.bytes_per_s = 1});
+    ck_assert(!raft_busy(script.raft));
+    script_want("0123", (struct msg_wanted){.bytes_per_s = 1000});
+    script_sync();
+    script_ack(3, 3); /* unused time has paid for the first read */
+    script_sync();
+    const uint64_t bytes = learner->append.raw_bytes;
+    script_ack(3, 3);
+    ck_assert_uint_eq(script_await(&learner->appends), bytes * MS);
+    script_ack(3, 3);
+    script_want("0123", (struct msg_wanted){0});
+    ck_assert(raft_busy(script.raft));
+    script_ack(2, 4);
+    ck_assert(mem_disk_run_job(script.mem, 1) && raft_busy(script.raft));
+    learner->is_up = false;
+    script_want("012", (struct msg_wanted){0});
+    script_pass(5 * TIMEOUT);
+    script_ack(2, 4);
+    script_sync();
+    ck_assert(sent_idx(two) == 7 && !raft_busy(script.raft));
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = script_case("raft_leader");
@@ -366,5 +432,7 @@ int main(void)
     tcase_add_test(tcase, a_leader_steps_down_a_timeout_after_the_last_echo_of_a_quorum);
     tcase_add_test(tcase, an_idle_leader_sends_a_third_of_the_heartbeats);
     tcase_add_test(tcase, a_second_leader_of_the_term_is_fatal);
+    tcase_add_test(tcase, a_new_term_keeps_no_proof_or_progress_of_the_one_before);
+    tcase_add_test(tcase, only_learners_wait_for_their_turn_and_the_speed_limit);
     return run_case(tcase);
 }

@@ -248,7 +248,8 @@ START_TEST(the_survivor_of_two_goes_on_alone_only_if_its_partner_surely_lost_its
         ck_assert_str_eq(script_voters(), is == LOST ? "0" : "01");
         if (is != LOST)
             continue;
-        ck_assert(raft_proven(script.raft, raft_prove(script.raft)));
+        ck_assert(raft_proven(script.raft, raft_prove(script.raft)) &&
+                  raft_sendable_idx(script.raft, 1) == 3);
         script_restart();
         script_sync();
         ck_assert(script_state().settled);
@@ -267,19 +268,22 @@ START_TEST(a_third_voter_gets_its_configuration_after_the_second)
         const struct wal_voter *list = wal_voters(script.wal)->list;
         wal_append_config(script.wal, &(struct wal_voters){2, {list[1], list[0]}});
         acknowledge("1");
+        script_append(1);
+        ck_assert_uint_eq(raft_sendable_idx(script.raft, 1), 5);
+        acknowledge("1");
         want("012");
         two->is_up = true;
         script_pass(2 * TICK);
         acknowledge("2");
         script_sync();
         ck_assert_str_eq(script_voters(), "012");
-        ck_assert(raft_sendable_idx(script.raft, 1) == 5 && raft_sendable_idx(script.raft, 2) == 4);
+        ck_assert(raft_sendable_idx(script.raft, 1) == 6 && raft_sendable_idx(script.raft, 2) == 5);
         one->says.disk_id = DISK(partner == NEW_DISK ? 9 : 1);
         one->says.health = partner == DAMAGED ? HEALTH_DAMAGED : HEALTH_WHOLE;
         script_tick(1);
         if (partner == ACKNOWLEDGES)
             acknowledge("1");
-        ck_assert_uint_eq(raft_sendable_idx(script.raft, 2), 5);
+        ck_assert_uint_eq(raft_sendable_idx(script.raft, 2), 6);
     }
 }
 END_TEST
@@ -314,6 +318,22 @@ START_TEST(guests_are_forgotten_when_they_are_silent_or_a_leader_needs_their_pla
 }
 END_TEST
 
+START_TEST(an_unwanted_replica_asks_at_once_to_be_released)
+{
+    script_begin_following(3);
+    one->says.verdict = JUDGED_UNWANTED;
+    script_tick(1);
+    ck_assert(!script_state().leaving);
+    want("123");
+    script_tick(1);
+    ck_assert(script_state().leaving && one->tick.health == HEALTH_GIVEN_UP &&
+              script.released == 0);
+    one->says.verdict = JUDGED_DISMISSED;
+    script_tick(1);
+    ck_assert(script.released == 1 && script.dismissed == 0);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = script_case("raft_members");
@@ -329,5 +349,6 @@ int main(void)
                    the_survivor_of_two_goes_on_alone_only_if_its_partner_surely_lost_its_log);
     tcase_add_test(tcase, a_third_voter_gets_its_configuration_after_the_second);
     tcase_add_test(tcase, guests_are_forgotten_when_they_are_silent_or_a_leader_needs_their_place);
+    tcase_add_test(tcase, an_unwanted_replica_asks_at_once_to_be_released);
     return run_case(tcase);
 }

@@ -214,10 +214,31 @@ START_TEST(keeps_what_it_must)
 }
 END_TEST
 
+START_TEST(forgetting_old_entries_keeps_the_bytes_of_the_others)
+{
+    struct recent *recent = recent_new(_i == 0 ? 1 : 1u << 20);
+    uint64_t records[125] = {0};
+    for (uint64_t idx = 1; idx <= 900; idx++) {
+        struct entry_head head = {.len = sizeof head + sizeof records, .idx = idx};
+        struct recent_entry entry;
+        records[0] = idx;
+        recent_push(recent, &head, span_of(records, sizeof records));
+        if (idx % 300 != 0)
+            continue;
+        recent_forget(recent, idx - 1);
+        ck_assert_uint_eq(recent_first(recent), idx - 1);
+        ck_assert_uint_eq(recent_bytes(recent), 2 * head.len);
+        ck_assert(recent_get(recent, idx - 1, &entry) && load_u64(entry.bytes.ptr) == idx - 1);
+    }
+    recent_free(recent);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tests = tcase_create("recent");
     tcase_set_timeout(tests, 60);
+    tcase_add_loop_test(tests, forgetting_old_entries_keeps_the_bytes_of_the_others, 0, 2);
     SLOW(tcase_add_test(tests, as_the_model));
     tcase_add_test(tests, keeps_what_it_must);
     return run_case(tests);

@@ -15,7 +15,7 @@ static void random_bytes(struct env *env, void *to, size_t len)
 {
     (void)env;
     ck_assert_uint_eq(len, sizeof(uint64_t));
-    store_u64(to, DISK(0));
+    store_u64(to, DISK(0) + script.jitter_ns);
 }
 
 static struct buf *outbox(struct env *env, uint32_t node)
@@ -107,7 +107,8 @@ static void on_recovered_cut(void *ctx, uint64_t from_idx)
 static void on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct span written)
 {
     (void)ctx, (void)last_idx, (void)at, (void)written;
-    raft_on_durable(script.raft);
+    if (!raft_is_alone(script.raft))
+        raft_on_durable(script.raft);
 }
 
 /* --- life --- */
@@ -286,6 +287,7 @@ static void deliver(struct script_peer *peer, const struct msg *msg)
         break;
     case TAG_entries_ack:
         peer->acks++;
+        peer->refusals += !msg->u.entries_ack.ok;
         peer->ack = msg->u.entries_ack;
         break;
     default:
@@ -298,6 +300,8 @@ static void deliver(struct script_peer *peer, const struct msg *msg)
 void script_turn(void)
 {
     const uint64_t now = script.now_ns;
+    if (raft_is_alone(script.raft))
+        return;
     for (unsigned turns = 0; turns == 0 || script.wanted_ns <= now; turns++) {
         ck_assert_msg(turns < 5, "the replica spins");
         script.wanted_ns = raft_end_turn(script.raft, now, raft_turn(script.raft, now));

@@ -1,5 +1,5 @@
 /* One replica, node 0, of only Raft and its log. The test plays its peers and its bucket, so it can
- * check single messages and exact times. Time is virtual, and timers have no jitter. Like a
+ * check single messages and exact times. Time is virtual, and nothing is random. Like a
  * bucket's process, the replica gets a turn after each input, and at the time that it asked for. */
 #pragma once
 
@@ -14,7 +14,7 @@
 #define TIMEOUT      (1000 * MS)
 #define STALE_AFTER  (10 * TIMEOUT)
 #define LARGE_ENTRY  20000U
-/* DISK(0) is also every random number. */
+/* DISK(0) + jitter_ns is also every random number. */
 #define DISK(node) (TIMEOUT / 10 + 1 + (node))
 
 struct script_peer {
@@ -24,7 +24,7 @@ struct script_peer {
     bool is_unlinked;     /* there is no outbox for it */
 
     /* What the replica has sent it: how many, and the last one. Spans have only their length. */
-    unsigned ticks, vote_reqs, vote_replies, appends, acks, transfers;
+    unsigned ticks, vote_reqs, vote_replies, appends, acks, refusals, transfers;
     struct msg_tick tick;
     struct msg_vote_req vote_req;
     struct msg_vote_reply vote_reply;
@@ -41,7 +41,7 @@ struct script {
     struct env_ops ops;
     struct wal *wal;
     struct raft *raft;
-    uint64_t now_ns, wanted_ns;
+    uint64_t now_ns, wanted_ns, jitter_ns;
     struct wal_point begun; /* entry LOG_BEGUN_IDX */
     struct script_peer peers[SCRIPT_NODES];
     struct buf logged;

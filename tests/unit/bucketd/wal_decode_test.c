@@ -1,4 +1,6 @@
 /* The decoders of the log's records accept each field up to its limit, and nothing beyond. */
+#include <xxhash.h>
+
 #include "bucketd/core/log/batch.h"
 #include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/event.h"
@@ -299,6 +301,14 @@ START_TEST(uncommitted_items_leave_in_order_unless_they_are_cut)
 }
 END_TEST
 
+START_TEST(the_chain_is_the_hash_that_the_format_defines)
+{
+    struct wal_point point = {.chain = 100};
+    ck_assert_ptr_null(wal_record_read(span_str("crc-\2\1\7"), &point, &(struct wal_record){0}));
+    ck_assert_uint_eq(point.chain, XXH3_64bits_withSeed("\2\1\7", 3, 100 + 7));
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("wal_decode");
@@ -312,5 +322,6 @@ int main(void)
     tcase_add_test(tcase, heads_and_marks_hold_no_number_that_could_overflow);
     tcase_add_test(tcase, a_deletion_stays_within_its_stream);
     tcase_add_test(tcase, uncommitted_items_leave_in_order_unless_they_are_cut);
+    tcase_add_test(tcase, the_chain_is_the_hash_that_the_format_defines);
     return run_case(tcase);
 }

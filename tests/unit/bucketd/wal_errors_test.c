@@ -245,6 +245,7 @@ static enum err peek_at_the_front(struct run *run)
     ck_assert(reached == tx.events[tx.count - 1].position &&
               reached == wal_checkpoint_reached(run->wal));
     ck_assert_uint_eq(sequence, run->first_seq[9] + tx.count);
+    ck_assert_uint_eq(sequence, wal_checkpoint_seq(run->wal, tx.partition));
     ck_assert_uint_lt(run->mem->reads.bytes, 2 * FORMAT_BLOCK);
     return ERR_OK;
 }
@@ -344,6 +345,120 @@ START_TEST(history_goes_on_only_from_an_entry_that_it_has_found)
 }
 END_TEST
 
+START_TEST(history_names_the_entry_that_corruption_hides)
+{
+    struct run *run = small_log_new(3);
+    struct history_read read;
+    begin_history(run, &read);
+    ck_assert_int_eq(read_range(run, &read, 8, 7), ERR_NOTFOUND);
+    const struct {
+        uint64_t segment, offset, from_idx, hole_idx;
+    } cases[] = {
+        {0, 0, 4, 4},
+        {1, 0, 6, 6},
+        {1, run->positions[8][0], 8, 8},
+        {1, run->positions[8][0], 9, 8},
+        {1, run->positions[9][0], 9, 9},
+        {1, small_log_batch(run, 8), 7, 6},
+        {2, run->positions[13][0], 13, 13},
+        {2, small_log_batch(run, 13), 14, 13},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        small_log_flip(run, cases[i].segment, cases[i].offset);
+        history_release(&read);
+        ck_assert_int_eq(read_range(run, &read, cases[i].from_idx, 99), ERR_CORRUPT);
+        ck_assert_uint_eq(read.hole_idx, cases[i].hole_idx);
+        ck_assert_uint_eq(read.damaged_segment, cases[i].segment);
+        small_log_flip(run, cases[i].segment, cases[i].offset);
+    }
+    history_release(&read);
+    run_free(run);
+}
+END_TEST
+
+START_TEST(a_read_that_finds_nothing_new_reads_no_batch_again)
+{
+    struct run *run = small_log_new(3);
+    struct history_read read;
+    begin_history(run, &read);
+    ck_assert_int_eq(read_range(run, &read, 12, 99), ERR_OK);
+    history_rewind(&read, &(struct wal_point){read.last_idx, read.last_term, read.last_chain});
+    small_log_flip(run, 2, run->positions[13][0]);
+    ck_assert_int_eq(read_range(run, &read, 14, 99), ERR_NOTFOUND);
+    ck_assert_uint_eq(read.searches, 1);
+    history_release(&read);
+    run_free(run);
+}
+END_TEST
+
+START_TEST(a_whole_log_is_removed_with_all_its_files)
+{
+    struct run *run = flawed_log(INTACT);
+    struct disk *disk = &run->mem->disk;
+    ck_assert_int_eq(wal_file_write(disk, "segments", ERASED_FILE, span_str("x")), ERR_OK);
+    ck_assert_int_eq(disk->ops->unlink(disk, "segments/0000000003/data.new"), ERR_OK);
+    ck_assert_int_eq(wal_publish(disk, 3), ERR_NOTFOUND);
+    ck_assert_int_eq(wal_dir_remove(disk, "segments", true), ERR_OK);
+    ck_assert_ptr_null(mem_disk_bytes(run->mem, "segments"));
+    run_free(run);
+}
+END_TEST
+
+START_TEST(a_first_start_is_durable_and_reserves_the_record_of_the_newest_segment)
+{
+    struct run *run = run_new(1, 1, NULL);
+    const struct format_salt salt = wal_salt(&run->config, 9);
+    struct newest_record record;
+    small_log_reopen(run);
+    run_move(run, mem_disk_crash(run->mem, 0));
+    ck_assert_uint_eq(run_check(run), 1);
+    run->mem->capacity = 1;
+    for (uint64_t segment = 0; segment < 3; segment++) {
+        ck_assert_int_eq(wal_newest_read(&run->mem->disk, &salt, &record), ERR_OK);
+        ck_assert_uint_eq(record.segment, segment);
+        ck_assert_int_eq(wal_newest_write(&run->mem->disk, &salt, segment + 1, 1), ERR_OK);
+    }
+    run_free(run);
+}
+END_TEST
+
+/* Whichever sync of a roll fails and drops its pages, what the next start finds is durable. */
+START_TEST(a_start_makes_an_interrupted_roll_durable)
+{
+    struct run *run = flawed_log(INTACT);
+    struct mem_disk *before = mem_disk_copy(run->mem);
+    run->commits = true;
+    for (uint64_t at = 1, has_failed = true; has_failed; at++) {
+        run_move(run, mem_disk_copy(before));
+        small_log_reopen(run);
+        fail_write(run->mem, at, ERR_IO);
+        run->mem->fail_drops = true;
+        has_failed = !append_across_a_roll(run);
+        small_log_reopen(run);
+        ck_assert(run_term(run));
+        run_flush(run);
+        const uint64_t last_idx = wal_last_idx(run->wal);
+        run_move(run, mem_disk_crash(run->mem, 0));
+        ck_assert_uint_eq(run_check(run), last_idx);
+    }
+    mem_disk_free(before);
+    run_free(run);
+}
+END_TEST
+
+START_TEST(a_kill_while_the_next_segment_is_prepared_leaves_no_file_open)
+{
+    struct run *run = run_new(1, 1, NULL);
+    small_log_reopen(run);
+    ck_assert_int_eq(wal_fits(run->wal, wal_entry_max(run->wal), ROOM_WAIT), ERR_AGAIN);
+    struct job *job = run->mem->jobs[0];
+    job->work(job, &run->mem->disk);
+    run_kill(run);
+    ck_assert_int_eq(run->mem->files_open, 0);
+    run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("wal_errors");
@@ -355,5 +470,11 @@ int main(void)
     tcase_add_test(tcase, a_pass_reports_an_error_in_the_middle_of_a_file);
     tcase_add_test(tcase, history_names_the_segment_that_cannot_be_read);
     tcase_add_test(tcase, history_goes_on_only_from_an_entry_that_it_has_found);
+    tcase_add_test(tcase, history_names_the_entry_that_corruption_hides);
+    tcase_add_test(tcase, a_read_that_finds_nothing_new_reads_no_batch_again);
+    tcase_add_test(tcase, a_whole_log_is_removed_with_all_its_files);
+    tcase_add_test(tcase, a_first_start_is_durable_and_reserves_the_record_of_the_newest_segment);
+    tcase_add_test(tcase, a_start_makes_an_interrupted_roll_durable);
+    tcase_add_test(tcase, a_kill_while_the_next_segment_is_prepared_leaves_no_file_open);
     return run_case(tcase);
 }

@@ -276,6 +276,7 @@ START_TEST(a_start_tells_which_entries_corruption_hides)
         const uint64_t end = wal_durable(run->wal).offset, batch = wal_durable_batch(run->wal);
         for (uint64_t idx = cases[i].first; idx <= cases[i].last; idx++)
             small_log_flip(run, 2, run->positions[idx][0]);
+        small_log_flip(run, 2, FORMAT_BLOCK); /* beside corruption, nothing is rewritten */
         const uint64_t hash = mem_disk_hash(run->mem, "data.evts");
         const struct wal_recovery recovery = small_log_reopen(run);
         ck_assert(recovery.damaged && !recovery.lost_end &&
@@ -331,6 +332,7 @@ START_TEST(a_log_without_its_end_has_the_state_of_the_segment_before)
     for (int is_missing = 0; is_missing < 2; is_missing++) {
         struct run *run = small_log_new(3);
         const struct checkpoint begin = scan(run, 2, NULL).result.checkpoint;
+        ck_assert_uint_eq(wal_events_before(run->wal), begin.events);
         small_log_flip_checkpoints(run, 2);
         small_log_flip(run, 2, SMALL_DATA_START); /* so a vote may be forgotten */
         if (is_missing)
@@ -380,15 +382,18 @@ END_TEST
 
 START_TEST(a_first_segment_without_its_first_entry_is_corrupt)
 {
-    struct run *run = run_new(1, 1, NULL);
-    small_log_reopen(run);
-    small_log_flip(run, 0, SMALL_DATA_START);
-    const struct wal_recovery recovery = small_log_reopen(run);
-    ck_assert(recovery.damaged && recovery.hole_first == 1 && recovery.hole_last == UINT64_MAX);
-    ck_assert(recovery.damage_offset == SMALL_DATA_START &&
-              recovery.damage_last == SMALL_DATA_START);
-    ck_assert_ptr_nonnull(strstr(run->mem->last_error, "the first entry"));
-    run_free(run);
+    for (int is_listed = 0; is_listed < 2; is_listed++) {
+        struct run *run = run_new(1, 1, NULL);
+        run->config.listed = run->config.had_log = is_listed;
+        small_log_reopen(run);
+        small_log_flip(run, 0, SMALL_DATA_START);
+        const struct wal_recovery recovery = small_log_reopen(run);
+        ck_assert(recovery.damaged && recovery.hole_first == 1 && recovery.hole_last == UINT64_MAX);
+        ck_assert(recovery.damage_offset == SMALL_DATA_START &&
+                  recovery.damage_last == SMALL_DATA_START);
+        ck_assert_ptr_nonnull(strstr(run->mem->last_error, "the first entry"));
+        run_free(run);
+    }
 }
 END_TEST
 
@@ -442,6 +447,30 @@ START_TEST(a_replay_shows_entries_up_to_the_first_missing_one)
 }
 END_TEST
 
+START_TEST(a_cut_into_corruption_leaves_the_entries_after_it_readable)
+{
+    struct run *run = small_log_new(3);
+    for (int i = 0; i < 8; i++) {
+        ck_assert(run_append(run));
+        if (i != 0)
+            run_flush(run);
+    }
+    const uint64_t offset = small_log_batch(run, 14);
+    run_cut(run, 15);
+    for (int i = 0; i < 8; i++)
+        ck_assert(run_append(run));
+    run_flush(run);
+    ck_assert_uint_eq(scan(run, 2, NULL).result.events,
+                      run_get_state(run).events - wal_events_before(run->wal));
+    const uint64_t chain = wal_last_chain(run->wal);
+    small_log_flip(run, 2, offset);
+    const struct wal_recovery recovery = small_log_reopen(run);
+    ck_assert(recovery.hole_first == 13 && recovery.damage_last == offset &&
+              recovery.entries == 3 + 8 && wal_last_chain(run->wal) == chain);
+    run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("wal_scan");
@@ -455,5 +484,6 @@ int main(void)
     tcase_add_test(tcase, a_start_rewrites_a_corrupt_header_or_checkpoint_and_says_so);
     tcase_add_test(tcase, a_first_segment_without_its_first_entry_is_corrupt);
     tcase_add_test(tcase, a_replay_shows_entries_up_to_the_first_missing_one);
+    tcase_add_test(tcase, a_cut_into_corruption_leaves_the_entries_after_it_readable);
     return run_case(tcase);
 }

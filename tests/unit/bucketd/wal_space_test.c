@@ -374,6 +374,75 @@ START_TEST(old_snapshots_are_kept_where_they_are_cheap)
 }
 END_TEST
 
+START_TEST(a_segment_without_batches_waits_for_space_to_zero_its_torn_one)
+{
+    struct run *run = small_log_new(3);
+    mem_disk_resize(run->mem, small_log_path(2), SMALL_DATA_START + 3);
+    run_kill(run);
+    struct mem_disk *torn = mem_disk_copy(run->mem);
+    unsigned waited = 0;
+    for (uint64_t at = 1; at < 10; at++) {
+        struct wal_recovery recovery;
+        run_move(run, mem_disk_copy(torn));
+        run->mem->fail_at = at;
+        run->mem->fail_with = ERR_FULL;
+        if (run_open(run, &recovery) != ERR_OK || !wal_stuck(run->wal))
+            continue;
+        waited++;
+        wal_retry_space(run->wal);
+        mem_disk_settle(run->mem);
+        ck_assert(run->mem->fatal && run->mem->fatal_err == ERR_OK);
+        ck_assert_uint_eq(small_log_reopen(run).torn_bytes, 0);
+    }
+    ck_assert_uint_gt(waited, 0);
+    mem_disk_free(torn);
+    run_free(run);
+}
+END_TEST
+
+START_TEST(a_retry_prepares_what_is_missing_and_then_what_is_needed_soon)
+{
+    struct run *run = open_log(256 * KIB);
+    leave_free(run, 0);
+    ck_assert(run_append(run));
+    wal_flush(run->wal);
+    ck_assert(mem_disk_run_job(run->mem, 0));
+    ck_assert_uint_eq(run->mem->jobs_count, 2); /* one for each file */
+    mem_disk_settle(run->mem);
+    ck_assert(wal_disk_full(run->wal));
+    leave_free(run, 64 * KIB);
+    wal_retry_space(run->wal);
+    mem_disk_settle(run->mem);
+    ck_assert(wal_disk_full(run->wal) && size_of(run, 1, true) == 0);
+    run->mem->capacity = 0;
+    wal_retry_space(run->wal);
+    mem_disk_settle(run->mem);
+    ck_assert(!wal_disk_full(run->wal) && size_of(run, 1, true) > 0);
+    ck_assert_uint_eq(size_of(run, 0, false), SMALL_DATA_START + 128 * KIB);
+    run_free(run);
+}
+END_TEST
+
+START_TEST(the_disk_is_not_full_for_a_record_of_a_segment_that_was_left)
+{
+    struct run *run = open_log(256 * KIB);
+    ck_assert(run_append(run));
+    run_flush(run);
+    leave_free(run, 0);
+    ck_assert_int_eq(wal_fits(run->wal, 200 * KIB, ROOM_WAIT), ERR_AGAIN);
+    mem_disk_settle(run->mem);
+    wal_leave(run->wal);
+    ck_assert(run_append(run));
+    run_flush(run);
+    leave_free(run, 140 * KIB);
+    wal_retry_space(run->wal);
+    mem_disk_settle(run->mem);
+    ck_assert(!wal_disk_full(run->wal) && wal_segment(run->wal) == 1);
+    ck_assert_uint_eq(size_of(run, 1, false), SMALL_DATA_START + 128 * KIB);
+    run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("wal_space");
@@ -388,5 +457,8 @@ int main(void)
     tcase_add_test(tcase, a_torn_end_that_cannot_be_zeroed_is_cut_off);
     tcase_add_test(tcase, a_segment_is_left_on_request_if_it_has_content_even_dead_or_prepared);
     tcase_add_test(tcase, old_snapshots_are_kept_where_they_are_cheap);
+    tcase_add_test(tcase, a_segment_without_batches_waits_for_space_to_zero_its_torn_one);
+    tcase_add_test(tcase, a_retry_prepares_what_is_missing_and_then_what_is_needed_soon);
+    tcase_add_test(tcase, the_disk_is_not_full_for_a_record_of_a_segment_that_was_left);
     return run_case(tcase);
 }
