@@ -389,6 +389,20 @@ START_TEST(a_refusal_names_a_long_stream_whole)
 }
 END_TEST
 
+/* A replica may get a deletion before it hears that the data's format allows them. */
+START_TEST(an_erasure_in_the_log_turns_compaction_on)
+{
+    struct bucket_run *run = bucket_run_new();
+    run->config.erase_within_ns = WITHIN_NS;
+    bucket_run_open(run);
+    const uint32_t id = append(run, "a");
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 0), 1);
+    let_pass(run, WITHIN_NS);
+    ck_assert(!is_on_disk(run, id));
+    bucket_run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("deletion");
@@ -410,5 +424,6 @@ int main(void)
     tcase_add_loop_test(tcase, events_live_as_long_as_their_rule_says, 0, 2);
     tcase_add_test(tcase, rules_pause_when_the_clock_jumps);
     tcase_add_test(tcase, a_refusal_names_a_long_stream_whole);
+    tcase_add_test(tcase, an_erasure_in_the_log_turns_compaction_on);
     return run_case(tcase);
 }

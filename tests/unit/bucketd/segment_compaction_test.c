@@ -149,10 +149,26 @@ START_TEST(the_events_of_transactions_go_one_by_one)
 }
 END_TEST
 
+START_TEST(the_footer_spares_reading_a_file_without_cuts_that_matter)
+{
+    for (unsigned kind = 0; kind < 4; kind++) {
+        const bool with_cut = kind % 2 == 1, minds_cuts = kind >= 2;
+        struct run *run = sealed_new(with_cut, false);
+        struct segment_compaction compaction = {.config = run->config, .minds_cuts = minds_cuts};
+        ck_assert_int_eq(segment_compaction_piece(&compaction, &run->mem->disk), ERR_OK);
+        ck_assert_int_eq(compaction.state,
+                         with_cut && minds_cuts ? COMPACTION_WRITES : COMPACTION_NEEDLESS);
+        segment_compaction_release(&compaction);
+        run_free(run);
+    }
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("segment compaction");
     tcase_add_test(tcase, entries_that_were_cut_go);
     tcase_add_test(tcase, the_events_of_transactions_go_one_by_one);
+    tcase_add_test(tcase, the_footer_spares_reading_a_file_without_cuts_that_matter);
     return run_case(tcase);
 }
