@@ -502,6 +502,32 @@ START_TEST(the_only_replica_begins_one_term_with_each_start)
 }
 END_TEST
 
+START_TEST(a_candidate_names_its_term_only_when_its_vote_is_durable)
+{
+    script_begin(3);
+    script_pass(TIMEOUT);
+    ck_assert(wal_flush_witness(script.wal));
+    script_grant(1);
+    mem_disk_settle(script.mem); /* that flush began before the vote */
+    one->says.ask = true;
+    script_tick(1);
+    ck_assert(script_state().term == 2 && one->vote_req.pre && one->tick.term == 1);
+    script_sync();
+    ck_assert(!one->vote_req.pre && one->tick.term == 2);
+}
+END_TEST
+
+START_TEST(a_candidate_that_hears_a_leader_ignores_late_grants)
+{
+    script_begin_following(3);
+    one->is_up = false;
+    script_await(&two->vote_reqs);
+    script_tick(1);
+    script_grant(2);
+    ck_assert(script_state().role == ROLE_FOLLOWER && script_state().term == 2);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = script_case("raft_election");
@@ -525,5 +551,7 @@ int main(void)
     tcase_add_test(tcase, a_replica_that_its_log_does_not_name_votes_if_the_candidates_log_does);
     tcase_add_test(tcase, a_leader_begins_its_term_when_its_log_has_space);
     tcase_add_test(tcase, the_only_replica_begins_one_term_with_each_start);
+    tcase_add_test(tcase, a_candidate_names_its_term_only_when_its_vote_is_durable);
+    tcase_add_test(tcase, a_candidate_that_hears_a_leader_ignores_late_grants);
     return run_case(tcase);
 }

@@ -292,6 +292,11 @@ START_TEST(a_start_tells_which_entries_corruption_hides)
                          cases[i].replicas > 1 ? ERR_OK : ERR_CORRUPT);
         ck_assert_uint_eq(mem_disk_hash(run->mem, "data.evts"), hash);
         ck_assert_uint_eq(scan(run, 2, NULL).result.entries, recovery.entries);
+        if (cases[i].replicas > 1) {
+            wal_append_vote(run->wal, 4, 0);
+            wal_flush(run->wal);
+            ck_assert_uint_eq(run->mem->jobs_count, 1); /* no next segment is prepared */
+        }
         run_free(run);
     }
 }

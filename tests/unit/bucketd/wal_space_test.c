@@ -443,6 +443,19 @@ START_TEST(the_disk_is_not_full_for_a_record_of_a_segment_that_was_left)
 }
 END_TEST
 
+START_TEST(a_start_writes_zeros_only_over_a_torn_end)
+{
+    struct run *run = small_log_new(1);
+    small_log_reopen(run);
+    small_log_reopen(run);
+    const uint64_t intact_ops = run->mem->ops;
+    small_log_flip(run, 2, wal_durable(run->wal).offset);
+    ck_assert_uint_eq(small_log_reopen(run).torn_bytes, 1);
+    ck_assert_uint_eq(run->mem->ops, intact_ops + 1);
+    run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("wal_space");
@@ -460,5 +473,6 @@ int main(void)
     tcase_add_test(tcase, a_segment_without_batches_waits_for_space_to_zero_its_torn_one);
     tcase_add_test(tcase, a_retry_prepares_what_is_missing_and_then_what_is_needed_soon);
     tcase_add_test(tcase, the_disk_is_not_full_for_a_record_of_a_segment_that_was_left);
+    tcase_add_test(tcase, a_start_writes_zeros_only_over_a_torn_end);
     return run_case(tcase);
 }
