@@ -270,8 +270,9 @@ foreach t : unit_tests
   objects = []
   foreach source : [] + t[1]
     if source not in unit_objects
+      args = source.endswith('_test.c') ? case_args : test_code_args
       unit_objects += {source: static_library(source.underscorify(), source, include_directories: root,
-        c_args: source.startswith('../') ? [] : source.endswith('_test.c') ? case_args : test_code_args,
+        c_args: source.startswith('../') ? [] : args,
         dependencies: unit_dependencies, pic: false, build_by_default: false).extract_objects(source)}
     endif
     objects += unit_objects[source]
