@@ -15,6 +15,8 @@ struct mem_inode {
     size_t durable_len; /* with those zeros: most of a log is prepared space */
     struct buf dirty;   /* one byte for each sector of live: written since it was synced */
     bool is_dir;
+    bool is_exposed;  /* a test may have damaged `live` in place */
+    bool has_dropped; /* a failed sync has lost sectors that only `live` still has */
 };
 
 struct file {
@@ -105,13 +107,14 @@ static void inode_crash(const struct mem_inode *from, struct mem_inode *to, uint
                         uint64_t *state)
 {
     bool size_live = survives(seed, state);
+    bool keeps_damage = from->is_exposed && !from->has_dropped;
     size_t size = size_live ? from->live.len : from->durable_len;
     buf_append_zeros(&to->live, size);
     if (min_u64(size, from->durable.len) > 0)
         memcpy(to->live.ptr, from->durable.ptr, min_u64(size, from->durable.len));
     for (size_t at = 0; at < from->live.len && at < size; at += MEM_SECTOR) {
         size_t len = min_u64(min_u64(MEM_SECTOR, from->live.len - at), size - at);
-        if (from->dirty.ptr[at / MEM_SECTOR] && survives(seed, state))
+        if (from->dirty.ptr[at / MEM_SECTOR] ? survives(seed, state) : keeps_damage)
             memcpy(to->live.ptr + at, from->live.ptr + at, len);
     }
 }
@@ -198,7 +201,10 @@ struct mem_disk *mem_disk_copy(const struct mem_disk *mem)
 struct buf *mem_disk_bytes(struct mem_disk *mem, const char *path)
 {
     const struct mem_name *name = names_find(mem->live, path);
-    return name == NULL ? NULL : &mem->inodes[name->inode]->live;
+    if (name == NULL)
+        return NULL;
+    mem->inodes[name->inode]->is_exposed = true;
+    return &mem->inodes[name->inode]->live;
 }
 
 void mem_disk_resize(struct mem_disk *mem, const char *path, size_t size)
@@ -369,8 +375,10 @@ static enum err mem_sync(struct disk *disk, struct file *file)
     mem->sync_count++;
     if (mem->crashed)
         return ERR_IO;
-    if (err != ERR_OK && mem->fail_drops)
+    if (err != ERR_OK && mem->fail_drops) {
         memset(inode->dirty.ptr, 0, inode->dirty.len);
+        inode->has_dropped = true;
+    }
     if (err != ERR_OK)
         return err;
     inode->durable_len = inode->live.len;
