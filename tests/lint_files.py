@@ -20,6 +20,10 @@ CLANG_FORMAT, CLANG_TIDY = (Path(sysconfig.get_path("platlib"), f"clang_{name}/d
 BIOME = ROOT / "clients/typescript/node_modules/.bin/biome"
 # Older files keep the layout that their authors gave them.
 FIRST_RELEASE = "1933a93"
+# All files of this commit have passed clang-tidy, which takes minutes for them. Without --full, it checks those that
+# differ from it. Move this on to a commit that has passed, when they have become many.
+TIDY_PASSED = "e8c91ee9"
+TIDY_SETTINGS = {".clang-tidy", "tests/lint-requirements.txt"}
 # The analyser gives up on a function after so many steps. Nearly all its time goes into the few functions whose ways
 # it can't follow to their end anyway. --full has the analyser's own number. Even so it takes six times as long as all
 # other checks, so without --full it looks only at files that are named.
@@ -44,6 +48,13 @@ def new_files() -> list[str] | None:
     added = git("diff", "--name-only", "--find-renames", "--diff-filter=A", FIRST_RELEASE)
     unknown = git("ls-files", "--others", "--exclude-standard")
     return None if added is None or unknown is None else sorted({*added, *unknown})
+
+
+def passed_tidy() -> set[str]:
+    changed = git("diff", "--name-only", "--no-renames", TIDY_PASSED)
+    if changed is None or TIDY_SETTINGS.intersection(changed):
+        return set()
+    return set(git("ls-tree", "-r", "--name-only", TIDY_PASSED) or []).difference(changed)
 
 
 def interpreter(path: Path) -> str:
@@ -73,18 +84,16 @@ def tidy(names: list[str], steps: int) -> Command:
             '-DSIERRADB_LIBEXEC_DIR=""', "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={steps}"]
 
 
-def commands(names: list[str], fix: bool, steps: int) -> list[Command]:
+def commands(names: list[str], fix: bool, steps: int, passed: set[str]) -> list[Command]:
     """The checks of some files of one kind."""
     layout: Command = [CLANG_FORMAT, *(["-i"] if fix else ["--dry-run", "--Werror", "--ferror-limit=1"]), *names]
     ruff: Command = [TOOLS / "ruff", "check", "--quiet", "--no-cache", "--isolated", "--output-format=concise",
                      "--line-length=120", "--target-version=py311", "--select=E,F,W,I,B", "--ignore=B905",
                      *(["--fix"] if fix else []), *names]
     match kind(names[0]):
-        case "c":
-            return [layout, tidy(names, steps)]
-        case "h" if steps > 0:  # the analyser starts only at the functions of the file that it is given
-            return [layout, tidy(names, steps)]
-        case "h" | "js":
+        case "c" | "h" if unchecked := [name for name in names if name not in passed]:
+            return [layout, tidy(unchecked, steps)]
+        case "c" | "h" | "js":
             return [layout]
         case "python":
             return [ruff]
@@ -146,6 +155,7 @@ def main() -> int:
         names = [name for name in new if name in names or not names]
 
     steps = ANALYSER_STEPS_FULL if options.full else ANALYSER_STEPS if options.files else 0
+    passed = set() if steps > 0 else passed_tidy()
     work: list[tuple[Callable[..., str], tuple[object, ...]]] = []
     names = [name for name in names if (ROOT / name).is_file() and kind(name)]
     if options.javascript:
@@ -153,7 +163,7 @@ def main() -> int:
         work.append((javascript, (names,)))
     for batch in batches([] if options.javascript else names):
         # The analyser follows every way through a function, which takes a second a file: tests do without.
-        checks = commands(batch, options.fix, 0 if batch[0].startswith("tests/") else steps)
+        checks = commands(batch, options.fix, 0 if batch[0].startswith("tests/") else steps, passed)
         work.append((problems, (" ".join(batch), checks)))
     typed = [name for name in names if not name.startswith("tests/") and kind(name) == "python"]
     if typed:
