@@ -52,7 +52,7 @@ PUBLISHED = {
     "100,000 streams: cycle, 16 clients": True,
     "100,000 streams: cycle, 64 clients": True,
     f"100,000 streams: {KEYED_CYCLE}, 16 clients": True,
-    "100,000 streams, three nodes: cycle, 16 clients": False,
+    "100,000 streams, three nodes: cycle, 16 clients": True,
     f"100,000 streams, three nodes: {KEYED_CYCLE}, 16 clients": False,
     "streams of 1,000 events, written in one go: load": False,
     "streams of 100,000 events, written in one go: load": False,
