@@ -28,7 +28,7 @@ NETWORK = "ip address add 192.0.2.1/32 dev lo; ip route add default dev lo src 1
 # It may also hang, once for each step of the search for it.
 SHORTER_DEADLINE = b"DEADLINE_S = 120.0", b"DEADLINE_S = 25.0"
 # They download or build something, or replay inputs for the sanitizers.
-LEFT_OUT = "platforms-install", "redis-suite", "clients", "example", "fuzz-replay"
+LEFT_OUT = "platforms-install", "redis-suite", "clients", "fuzz-replay"
 
 
 class Test(NamedTuple):

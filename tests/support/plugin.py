@@ -1,8 +1,11 @@
 """What tests/wire and tests/web add to pytest: short temporary paths, goals, and an end for tests that hang."""
 
+import fcntl
 import gc
+import os
 import shutil
 import signal
+import sys
 import tempfile
 
 import pytest
@@ -32,10 +35,14 @@ def pytest_unconfigure(config):
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
-    """What is collected lives until the end, so looking for garbage in it only takes time."""
+    """What is collected lives until the end, so looking for garbage in it only takes time. Workers collect in turn, so
+    that only the first one compiles the tests."""
     gc.disable()
     try:
-        return (yield)
+        with open(__file__, "rb") as turn:
+            if "PYTEST_XDIST_WORKER" in os.environ and not sys.dont_write_bytecode:
+                fcntl.flock(turn, fcntl.LOCK_EX)
+            return (yield)
     finally:
         gc.freeze()
         gc.enable()
