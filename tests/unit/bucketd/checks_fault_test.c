@@ -210,6 +210,38 @@ START_TEST(a_part_that_a_lost_segment_may_have_is_not_stored_again)
 }
 END_TEST
 
+/* The first settlement stores only the first part. Its index still gives the stream's version. */
+START_TEST(a_corrupt_part_after_a_lost_segment_is_not_stored_again)
+{
+    const struct uuid id = event_of(2);
+    hold(run, 2,
+         SHARES(WRITE(1, 2, "old"), {.key = 2, .event = 3, .stream = "b", .payload_len = 30000}));
+    seal_segment();
+    const uint64_t lost = bucket_run_segments(run) - 1;
+    seal_segment();
+    run->config.segment_bytes = SEGMENT_BYTES / 4;
+    run_restart(run);
+    CHECK_FAILS(run, ask_settle(run, 2, true), ERR_MAXSIZE);
+    char path[64];
+    (void)snprintf(path, sizeof path, "segments/%010u/data.evts",
+                   (unsigned)bucket_run_segments(run) - 1);
+    run->config.segment_bytes = SEGMENT_BYTES;
+    run_restart(run);
+    seal_segment();
+    const struct buf *file = mem_disk_bytes(run->mem, path);
+    uint8_t *at = memmem(file->ptr, file->len, id.bytes, sizeof id.bytes);
+    ck_assert_ptr_nonnull(at);
+    *at ^= 1;
+    lose_segment((unsigned)lost);
+    CHECK_FAILS(run, ask_outcome(run, 3, 1003), ERR_READ); /* this search discovers the loss */
+
+    const uint64_t before = run_stats(run).commit_idx;
+    CHECK_FAILS(run, ask_settle(run, 2, true), ERR_READ);
+    ck_assert_uint_eq(run_stats(run).commit_idx, before);
+    ck_assert_uint_eq(run_stats(run).holds, 1);
+}
+END_TEST
+
 START_TEST(a_log_that_is_corrupt_near_its_end_decides_nothing)
 {
     const struct uuid id = event_of(3);
@@ -247,6 +279,7 @@ int main(void)
     tcase_add_test(tcase, a_part_whose_version_cannot_be_read_keeps_its_hold);
     tcase_add_test(tcase, a_part_that_fits_no_segment_keeps_its_hold_until_they_are_larger);
     tcase_add_test(tcase, a_part_that_a_lost_segment_may_have_is_not_stored_again);
+    tcase_add_test(tcase, a_corrupt_part_after_a_lost_segment_is_not_stored_again);
     tcase_add_test(tcase, a_log_that_is_corrupt_near_its_end_decides_nothing);
     tcase_add_test(tcase, a_hold_that_may_be_lost_is_not_reported_as_ended);
     return run_case(tcase);

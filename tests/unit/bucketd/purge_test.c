@@ -506,6 +506,21 @@ START_TEST(only_erased_events_lose_their_terms)
 }
 END_TEST
 
+/* Even with the right checksum, these bytes are content, and no record of a later version. */
+START_TEST(a_corrupt_event_is_erased_although_its_payload_resembles_a_record)
+{
+    enum { BODY_BYTES = 20, UNKNOWN_KIND = 0x7f };
+    struct bucket_run *run = closed_with_erasures();
+    const struct format_salt salt = {.cluster_id = run->config.cluster_id};
+    const size_t offset = offset_of(run, SECOND) + MARK_LEN;
+    uint8_t record[RECORD_CRC_BYTES + 1 + BODY_BYTES] = {[RECORD_CRC_BYTES] = BODY_BYTES,
+                                                         UNKNOWN_KIND};
+    store_u32(record, wal_record_crc(wal_salt_base(&salt), offset, record, sizeof record));
+    memcpy(mem_disk_bytes(run->mem, DATA)->ptr + offset, record, sizeof record);
+    ck_assert(check_round(run, true));
+}
+END_TEST
+
 /* The loops: with the segment's index files, and without them. */
 int main(void)
 {
@@ -526,5 +541,6 @@ int main(void)
     tcase_add_test(tcase, trims_alone_leave_a_corrupt_file_as_it_is);
     tcase_add_loop_test(tcase, a_corrupt_batch_header_holds_up_no_erasure, 0, 2);
     tcase_add_test(tcase, only_erased_events_lose_their_terms);
+    tcase_add_test(tcase, a_corrupt_event_is_erased_although_its_payload_resembles_a_record);
     return run_case(tcase);
 }
