@@ -115,7 +115,8 @@ function look(place, how, wanted) {
   const events = eventList([...(text ? ["TEXT", text] : []), ...narrowed], draw, text);
   const byName = text && pattern.length <= 256 && new Search(["ESTREAMS", "MATCH", pattern, ...narrowed], take, draw);
   const kinds = text && narrowed.length === 0 && counting(names, draw);
-  const tagged = text && eventList(narrowing({...wanted, tag: [text, wanted.tag].filter(Boolean).join(",")}), draw);
+  const tagged =
+    text ? eventList(narrowing({...wanted, tag: [text, wanted.tag].filter(Boolean).join(",")}), draw) : null;
   const searches = [events.search, tagged?.search, byName, kinds].filter(Boolean);
   // The node refuses a text that can't be a tag, and any tag beside a node that has none. Then no event has it.
   const counted = () => searches.filter(search => search !== tagged?.search || !NO_TAG.test(search.error));
