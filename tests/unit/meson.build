@@ -253,6 +253,7 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['index', ['bucketd/index_test.c', 'bucketd/index_model.c', 'bucketd/mem_disk.c'], [bucket_core_lib, common_lib]],
   ['terms', ['bucketd/terms_test.c', 'bucketd/index_model.c', 'bucketd/mem_disk.c'], [bucket_core_lib, common_lib]],
+  ['staged', ['bucketd/staged_test.c', 'bucketd/mem_disk.c'], [bucket_core_lib, proto_lib, common_lib]],
   ['index_summary', ['bucketd/index_summary_test.c', 'bucketd/mem_disk.c'], [bucket_core_lib, common_lib]],
   ['index_damage', ['bucketd/index_damage_test.c', 'bucketd/index_model.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, common_lib]],

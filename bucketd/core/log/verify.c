@@ -13,9 +13,8 @@ enum err wal_scan_segment(struct disk *disk, uint64_t segment, const struct form
     enum err err = wal_reader_open(&reader, disk, path);
     if (err != ERR_OK)
         return err;
-    bool last = wal_reader_open(&next, disk, next_path) != ERR_OK;
-    if (!last)
-        wal_reader_close(&next);
+    const bool last = wal_reader_open(&next, disk, next_path) == ERR_NOTFOUND;
+    wal_reader_close(&next);
     struct wal_front front;
     struct buf what = {0};
     struct wal_pass pass = {

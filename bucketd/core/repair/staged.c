@@ -16,12 +16,13 @@
 #define PATH_BYTES 80U
 #define STAGED     ".purged"
 
+static enum err recover_segment(struct disk *disk, uint64_t segment);
 static enum err complete(struct disk *disk, const char *dir);
 static void remove_empty_dir(struct disk *disk);
 static void count_name(void *ctx, const char *name);
 static enum err move(struct disk *disk, const char *from, const char *to, const char *dir);
 static enum err drop(struct disk *disk, const char *path, const char *dir);
-static bool exists(struct disk *disk, const char *path);
+static enum err probe(struct disk *disk, const char *path);
 
 static const char *path_of(const char *dir, unsigned file, const char *ending,
                            char path[static PATH_BYTES])
@@ -53,18 +54,13 @@ enum err staged_exchange(struct disk *disk, uint64_t segment, bool has_terms)
 
 enum err staged_recover(struct disk *disk, uint64_t end)
 {
-    char dir[32], path[PATH_BYTES];
+    char path[PATH_BYTES];
     uint64_t names = 0;
     if (disk->ops->list(disk, REWRITE_DIR, count_name, &names) == ERR_NOTFOUND)
         return ERR_OK;
     enum err err = ERR_OK;
-    for (uint64_t segment = 0; segment < end && err == ERR_OK; segment++) {
-        wal_segment_dir(segment, dir);
-        if (exists(disk, path_of(dir, FILES - 1, STAGED, path)))
-            err = complete(disk, dir);
-        else if (exists(disk, path_of(dir, 0, STAGED, path)))
-            err = staged_drop(disk, segment);
-    }
+    for (uint64_t segment = 0; segment < end && err == ERR_OK; segment++)
+        err = recover_segment(disk, segment);
     for (unsigned file = 1; file < FILES && err == ERR_OK; file++) {
         err = drop(disk, path_of(REWRITE_DIR, file, "", path), REWRITE_DIR);
         if (err == ERR_OK)
@@ -101,14 +97,34 @@ enum err staged_remove_index(struct disk *disk, const char *dir)
     return err == ERR_OK ? disk->ops->sync_dir(disk, dir) : err;
 }
 
+/* With the last file staged, the exchange is completed; otherwise it is undone. */
+static enum err recover_segment(struct disk *disk, uint64_t segment)
+{
+    char dir[32], path[PATH_BYTES];
+    wal_segment_dir(segment, dir);
+    enum err err = probe(disk, path_of(dir, FILES - 1, STAGED, path));
+    if (err == ERR_OK)
+        return complete(disk, dir);
+    if (err == ERR_NOTFOUND)
+        err = probe(disk, path_of(dir, 0, STAGED, path));
+    if (err == ERR_OK)
+        return staged_drop(disk, segment);
+    return err == ERR_NOTFOUND ? ERR_OK : err;
+}
+
 /* The old index goes first: who reads the files without a start must not use it for the new data.
  */
 static enum err complete(struct disk *disk, const char *dir)
 {
     char from[PATH_BYTES], to[PATH_BYTES];
     enum err err = disk->ops->sync_dir(disk, dir); /* a process may have ended before it did */
-    if (err == ERR_OK && exists(disk, path_of(dir, 0, STAGED, from)))
+    if (err != ERR_OK)
+        return err;
+    err = probe(disk, path_of(dir, 0, STAGED, from));
+    if (err == ERR_OK)
         err = staged_remove_index(disk, dir);
+    else if (err == ERR_NOTFOUND)
+        err = ERR_OK;
     for (unsigned file = 0; file < FILES && err == ERR_OK; file++) {
         err = move(disk, path_of(dir, file, STAGED, from), path_of(dir, file, "", to), dir);
         err = err == ERR_NOTFOUND ? ERR_OK : err; /* moved before the crash, or it has no tags */
@@ -138,17 +154,18 @@ static enum err move(struct disk *disk, const char *from, const char *to, const 
 
 static enum err drop(struct disk *disk, const char *path, const char *dir)
 {
-    if (!exists(disk, path))
+    if (probe(disk, path) == ERR_NOTFOUND)
         return ERR_OK;
     const enum err err = disk->ops->unlink(disk, path);
     return err == ERR_OK ? disk->ops->sync_dir(disk, dir) : err;
 }
 
-static bool exists(struct disk *disk, const char *path)
+/* Only ERR_NOTFOUND says that the file is missing. */
+static enum err probe(struct disk *disk, const char *path)
 {
     struct file *file;
-    if (disk->ops->open(disk, path, OPEN_READ, &file) != ERR_OK)
-        return false;
-    disk->ops->close(disk, file);
-    return true;
+    const enum err err = disk->ops->open(disk, path, OPEN_READ, &file);
+    if (err == ERR_OK)
+        disk->ops->close(disk, file);
+    return err;
 }

@@ -298,6 +298,8 @@ static enum err mem_open(struct disk *disk, const char *path, enum open_mode mod
     }
     if (name == NULL)
         return ERR_NOTFOUND;
+    if (mem->unopenable != NULL && strcmp(path, mem->unopenable) == 0)
+        return ERR_IO;
     struct file *file = calloc(1, sizeof *file);
     ASSERT(file != NULL);
     file->inode = mem->inodes[name->inode];

@@ -38,6 +38,7 @@ struct mem_disk {
     uint64_t capacity; /* bytes in all files; 0: no bound */
     bool fatal;        /* env->fatal was called */
     enum err fatal_err;
+    const char *unopenable; /* opening this file fails with ERR_IO */
     int files_open;
     struct mem_reads reads;
     bool in_job;

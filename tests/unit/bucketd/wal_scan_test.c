@@ -232,6 +232,19 @@ START_TEST(a_header_checkpoint_or_footer_that_cannot_be_right_is_named)
 }
 END_TEST
 
+START_TEST(a_segment_is_not_the_last_because_the_next_cannot_be_opened)
+{
+    struct run *run = small_log_new(1);
+    const size_t size = small_log_file(run, 1)->len - sizeof(struct segment_footer);
+    char next[48];
+    wal_data_path(2, false, next);
+    mem_disk_resize(run->mem, small_log_path(1), size);
+    run->mem->unopenable = next;
+    expect_problem(run, 1, WAL_ROT, size, "no footer, though another segment follows");
+    run_free(run);
+}
+END_TEST
+
 START_TEST(a_file_that_ends_in_a_batch_is_torn_there)
 {
     struct run *run = small_log_new(1);
@@ -482,6 +495,7 @@ int main(void)
     tcase_set_timeout(tcase, 120);
     tcase_add_test(tcase, a_last_batch_that_contradicts_the_log_is_corrupt_and_never_torn);
     tcase_add_test(tcase, a_header_checkpoint_or_footer_that_cannot_be_right_is_named);
+    tcase_add_test(tcase, a_segment_is_not_the_last_because_the_next_cannot_be_opened);
     tcase_add_test(tcase, a_file_that_ends_in_a_batch_is_torn_there);
     tcase_add_test(tcase, a_start_tells_which_entries_corruption_hides);
     tcase_add_test(tcase, the_last_mark_or_the_footer_tells_the_vote_that_corruption_hides);
