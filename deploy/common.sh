@@ -63,13 +63,13 @@ need_packages() {
     [[ ${#missing[@]} -eq 0 ]] || fail "still not installed: ${missing[*]}"
 }
 
-# targets_outside DIR FOLDER: what a build in DIR makes, but for what is in that folder of the project.
+# targets_outside DIR PATTERN: what a build in DIR makes, but for the paths that begin with this regular expression.
 targets_outside() {
     ninja -C "$1" build.ninja >&2
-    ninja -C "$1" -t query all | sed -n 's/^    //p' | grep -v -e '^meson-' -e "^$2/"
+    ninja -C "$1" -t query all | sed -n 's/^    //p' | grep -vE "^(meson-|$2)"
 }
 
-# build [--without FOLDER] DIR MESON-OPTION...: configures where needed and builds. A folder whose configuration was
+# build [--without PATTERN] DIR MESON-OPTION...: configures where needed and builds. A folder whose configuration was
 # interrupted is configured anew. One at a time for each folder. JOBS, if set, limits the compilers that run at once.
 build() {
     local without='' targets=()
@@ -107,7 +107,8 @@ venv() {
         # Debian's, of [python]. One that comes first in PATH may be older, or built without optimisation.
         [[ -x "$root/.venv/bin/pip" ]] || /usr/bin/python3 -m venv "$root/.venv"
         say "installing into .venv: $*"
-        "$root/.venv/bin/python" -m pip install --quiet --disable-pip-version-check "$@"
+        # Python compiles what it imports, which is a small part.
+        "$root/.venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile "$@"
         touch "$stamp"
     ) 9>"$root/.venv/.lock"
 }

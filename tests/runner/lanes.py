@@ -161,14 +161,16 @@ def environment(step: Step, cpus: int) -> dict[str, str]:
     env["COLUMNS"] = "240"  # pytest cuts the reason of a failure at the end of the line
     if step.goal_factor:
         env[GOAL_FACTOR] = str(step.goal_factor)
-    if step.is_named("lint") or step.is_named("model"):
-        env["GLIBC_TUNABLES"] = "glibc.malloc.hugetlb=1"  # huge pages: they take a tenth less
+    if any(map(step.is_named, ("build", "lint", "model"))):
+        env["GLIBC_TUNABLES"] = "glibc.malloc.hugetlb=1"  # huge pages: they take up to a tenth less
     if step.build:
         env["SIERRADB_BUILD"] = step.build
         env["CSIM"] = os.path.join(step.build, "tests", "sim", "csim")
     if step.build == ASAN:
         report = os.path.join(step.folder, "sanitizer")
         env["ASAN_OPTIONS"] = f"log_path={report}:detect_leaks=1:abort_on_error=0"
+        if not step.job:  # with the usual 256 MB, page faults take up to a third of a test's time
+            env["ASAN_OPTIONS"] += ":quarantine_size_mb=16"
         env["UBSAN_OPTIONS"] = f"log_path={report}:print_stacktrace=1:halt_on_error=1"
     return env
 
