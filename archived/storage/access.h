@@ -23,7 +23,8 @@ struct access {
     struct archive_key key;
     struct buf old_keys;      /* struct archive_key: the rest of its list */
     pthread_mutex_t renewing; /* see renewal.c; it is taken before the other two */
-    pthread_mutex_t lock;     /* of the next four, which are replaced */
+    pthread_mutex_t lock;     /* of the next five, which change */
+    struct open_part *parts;  /* the files that threads are writing now (directory.c) */
     struct credentials credentials;
     struct validity validity;
     char renewal_error[STORAGE_ERROR_SIZE]; /* why the last renewal failed */

@@ -15,6 +15,12 @@
 /* The disk begins with each piece at once, so that syncs of the logs never wait for much. */
 #define PIECE_BYTES (128U << 10)
 
+/* In access->parts while its upload runs. */
+struct open_part {
+    struct open_part *next;
+    char key[sizeof(struct storage_key) + sizeof PART_SUFFIX];
+};
+
 static const struct storage_ops directory_ops;
 
 struct storage *directory_open(struct access *access)
@@ -89,17 +95,38 @@ static bool write_file(const char *path, struct span bytes)
     return finish(fd, len >= 0 && fdatasync(fd) == 0);
 }
 
-static enum err put(struct storage *storage, const char *key, struct span bytes)
+static enum err write_object(struct storage *storage, const char *key, const char *part_key,
+                             struct span bytes)
 {
     const struct layout_path path = path_of(storage, key);
     const struct layout_path folder = parent_of(path);
-    char part[sizeof path.text + sizeof PART_SUFFIX];
-    (void)snprintf(part, sizeof part, "%s" PART_SUFFIX, path.text);
-    if (make_folders(folder) && write_file(part, bytes) && rename(part, path.text) == 0 &&
+    const struct layout_path part = path_of(storage, part_key);
+    if (make_folders(folder) && write_file(part.text, bytes) && rename(part.text, path.text) == 0 &&
         sync_folder(folder))
         return ERR_OK;
     const enum err err = fail(storage, "write to", folder);
-    (void)unlink(part);
+    (void)unlink(part.text);
+    return err;
+}
+
+static enum err put(struct storage *storage, const char *key, struct span bytes)
+{
+    struct access *access = storage->access;
+    struct open_part part;
+    (void)snprintf(part.key, sizeof part.key, "%s" PART_SUFFIX, key);
+    pthread_mutex_lock(&access->lock);
+    part.next = access->parts;
+    access->parts = &part;
+    pthread_mutex_unlock(&access->lock);
+
+    const enum err err = write_object(storage, key, part.key, bytes);
+
+    pthread_mutex_lock(&access->lock);
+    struct open_part **link = &access->parts;
+    while (*link != &part)
+        link = &(*link)->next;
+    *link = part.next;
+    pthread_mutex_unlock(&access->lock);
     return err;
 }
 
@@ -135,25 +162,45 @@ static enum err remove_file(struct storage *storage, const char *key)
     return ERR_OK;
 }
 
-/* A part may hold erased content. If its writer still lives, that request fails. */
-static bool list_entry(const struct storage *storage, DIR *dir, const char *name,
-                       storage_each_fn *each, void *ctx)
+static bool is_open_part(struct access *access, const char *folder, const char *name)
+{
+    const size_t len = strlen(folder);
+    bool is_open = false;
+    pthread_mutex_lock(&access->lock);
+    for (const struct open_part *part = access->parts; part != NULL; part = part->next)
+        is_open |= strncmp(part->key, folder, len) == 0 && strcmp(part->key + len, name) == 0;
+    pthread_mutex_unlock(&access->lock);
+    return is_open;
+}
+
+/* False ends the listing, with a failure unless errno is 0.
+ *
+ * A part may hold erased content, so it is removed, even if another node is writing it. This
+ * process's uploads know the erasures (invariant 2 of work.c). */
+static bool list_entry(const struct storage *storage, DIR *dir, const char *folder,
+                       const char *name, storage_each_fn *each, void *ctx)
 {
     const char *dot = strrchr(name, '.');
     const int fd = dirfd(dir);
     struct stat info;
     ASSERT(fd >= 0);
-    if (dot != NULL && strcmp(dot, PART_SUFFIX) == 0 && storage->writes)
+    if (dot != NULL && strcmp(dot, PART_SUFFIX) == 0 && storage->writes &&
+        !is_open_part(storage->access, folder, name))
         (void)unlinkat(fd, name, 0);
-    if (dot != NULL || fstatat(fd, name, &info, 0) != 0)
+    if (dot != NULL)
         return true;
+    if (fstatat(fd, name, &info, 0) != 0)
+        return errno == ENOENT || errno == ESTALE; /* it was deleted meanwhile */
     const uint64_t now_ms = clock_wall_ms();
     const uint64_t stored_ms =
         ((uint64_t)info.st_mtim.tv_sec * 1000) + ((uint64_t)info.st_mtim.tv_nsec / 1000000);
-    return each(ctx, &(struct storage_item){.name = name,
-                                            .is_folder = S_ISDIR(info.st_mode),
-                                            .bytes = (uint64_t)info.st_size,
-                                            .age_ms = now_ms - min_u64(now_ms, stored_ms)});
+    const struct storage_item item = {.name = name,
+                                      .is_folder = S_ISDIR(info.st_mode),
+                                      .bytes = (uint64_t)info.st_size,
+                                      .age_ms = now_ms - min_u64(now_ms, stored_ms)};
+    const bool wants_more = each(ctx, &item);
+    errno = 0;
+    return wants_more;
 }
 
 /* A missing folder is empty, but a missing directory may be a disk that isn't mounted. */
@@ -170,8 +217,8 @@ static enum err list(struct storage *storage, const char *folder, storage_each_f
     do {
         errno = 0;
         entry = readdir(dir);
-    } while (entry != NULL && list_entry(storage, dir, entry->d_name, each, ctx));
-    const enum err err = entry == NULL && errno != 0 ? fail(storage, "list", path) : ERR_OK;
+    } while (entry != NULL && list_entry(storage, dir, folder, entry->d_name, each, ctx));
+    const enum err err = errno != 0 ? fail(storage, "list", path) : ERR_OK;
     closedir(dir);
     return err;
 }

@@ -12,7 +12,8 @@
 #include "common/layout.h"
 #include "tests/unit/run.h"
 
-#define KEY       "initial/00000/object"
+#define FOLDER    "initial/00000/"
+#define KEY       FOLDER "object"
 #define CONTENT   "entries"
 #define NOTES_MAX 64U
 
@@ -29,6 +30,7 @@ static char root[256];
 static struct note notes[NOTES_MAX];
 static unsigned note_count;
 static unsigned syncs, failing_sync; /* counted from 1; 0: none fails */
+static struct storage *lister;       /* it lists while a file is synced */
 
 /* 0: nothing is durable there. */
 static uint64_t durable(ino_t inode, const char *name)
@@ -89,21 +91,34 @@ int fsync(int fd)
     return closedir(dir);
 }
 
+static bool ignore_item(void *ctx, const struct storage_item *item)
+{
+    (void)ctx, (void)item;
+    return true;
+}
+
 int fdatasync(int fildes)
 {
+    if (lister != NULL)
+        ck_assert_int_eq(lister->ops->list(lister, FOLDER, ignore_item, NULL), ERR_OK);
     return fsync(fildes);
 }
 
-/* Each sync of a put and a removal fails in one run, and the request is then repeated. */
-START_TEST(what_is_acknowledged_outlasts_a_power_cut)
+static struct storage *open_empty(void)
 {
     const char *base = getenv("TMPDIR");
     (void)snprintf(root, sizeof root, "%s/directory-XXXXXX", base != NULL ? base : "/tmp");
     ck_assert_ptr_nonnull(mkdtemp(root));
     config.archive.url = root;
-    note_count = syncs = 0;
+    note_count = syncs = failing_sync = 0;
+    return directory_open(&place);
+}
+
+/* Each sync of a put and a removal fails in one run, and the request is then repeated. */
+START_TEST(what_is_acknowledged_outlasts_a_power_cut)
+{
+    struct storage *storage = open_empty();
     failing_sync = (unsigned)_i;
-    struct storage *storage = directory_open(&place);
     const struct storage_ops *ops = storage->ops;
 
     if (ops->put(storage, KEY, span_str(CONTENT)) != ERR_OK)
@@ -121,9 +136,44 @@ START_TEST(what_is_acknowledged_outlasts_a_power_cut)
 }
 END_TEST
 
+START_TEST(a_listing_removes_the_parts_of_other_processes_only)
+{
+    struct access other = {.config = &config};
+    struct storage *storage = open_empty();
+    lister = directory_open(&other);
+    lister->writes = true;
+    ck_assert_int_eq(storage->ops->put(storage, KEY, span_str(CONTENT)), ERR_AGAIN);
+    lister->access = &place;
+    ck_assert_int_eq(storage->ops->put(storage, KEY, span_str(CONTENT)), ERR_OK);
+    ck_assert_ptr_null(place.parts);
+
+    ck_assert_int_eq(storage->ops->remove(storage, KEY), ERR_OK);
+    storage->ops->close(storage);
+    lister->ops->close(lister);
+    lister = NULL;
+    ck_assert_int_eq(rmdir(root), 0);
+}
+END_TEST
+
+/* Without its newest object, a restore would end early and not know it. */
+START_TEST(a_listing_fails_rather_than_omit_an_object)
+{
+    struct storage *storage = open_empty();
+    const struct layout_path path = layout_path(root, "object");
+    const bool is_missing = _i == 0;
+    ck_assert_int_eq(symlink(is_missing ? "nothing" : "object", path.text), 0);
+    ck_assert_int_eq(storage->ops->list(storage, "", ignore_item, NULL),
+                     is_missing ? ERR_OK : ERR_IO);
+    storage->ops->close(storage);
+    ck_assert(unlink(path.text) == 0 && rmdir(root) == 0);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("archive_directory");
     tcase_add_loop_test(tcase, what_is_acknowledged_outlasts_a_power_cut, 0, 6);
+    tcase_add_test(tcase, a_listing_removes_the_parts_of_other_processes_only);
+    tcase_add_loop_test(tcase, a_listing_fails_rather_than_omit_an_object, 0, 2);
     return run_case(tcase);
 }
