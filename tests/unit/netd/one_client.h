@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "netd/clients/client.h"
+#include "netd/clients/clients.h"
 
 static inline void one_client_on_done(struct replies *of, bool moved)
 {
