@@ -71,6 +71,7 @@ struct cluster {
     uint64_t due_ms; /* cluster_due_ms */
 
     bool gossip_changed, gossip_now; /* what is told has changed; it is told at once */
+    uint64_t faults;                 /* as last told; the health that is told follows from them */
     struct buf gossip, note;
     uint64_t wanted_cut; /* see cluster_take_wanted_cut */
     uint32_t stalled;    /* local buckets that are silent, or whose disk is stalled */

@@ -487,6 +487,8 @@ void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users)
         moves_tick(cluster, now);
     cluster->users = users;
     peers_set_hashes(cluster->peers, users, cluster->rules);
+    cluster->gossip_changed |= cluster->faults != cluster->config.faults->bits;
+    cluster->faults = cluster->config.faults->bits;
     peers_set_faults(cluster->peers, cluster->config.faults->bits, cluster->config.overloads->bits);
     peers_set_clock(cluster->peers, router_clock(cluster->config.router)->position);
     if (cluster->gossip_changed)
