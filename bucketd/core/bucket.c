@@ -596,12 +596,16 @@ static void on_room(void *ctx)
     append_retry_waiting(&bucket->appends);
 }
 
-/* Recovery asks before there is any segment. */
+/* Recovery asks before there is any segment. The tags of one transaction can add half of the bound
+ * to an index, so after such a one, the room for another counts as used. */
 static unsigned memory_used(void *ctx)
 {
     struct bucket *bucket = ctx;
     if (bucket->segments.count == 0)
         return 0;
     uint64_t bytes = index_memory(segments_open_index(&bucket->segments));
+    const uint64_t growth = segments_term_growth(&bucket->segments);
+    if (growth > bucket->config.index_open_bytes / 4)
+        bytes += growth;
     return (unsigned)min_u64(100 * bytes / bucket->config.index_open_bytes, 100);
 }

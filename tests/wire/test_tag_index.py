@@ -118,6 +118,7 @@ def test_new_tags_on_each_event_stay_within_a_buckets_memory(
             number += 100
             last = replies[-1] if events_per_transaction == 1 else replies[-1][-1]
             assert as_dict(last)["stream_version"] == number - 1
+    assert number <= 250 * len(files(node, "data.evts")), "no index has grown far beyond its bound"
     assert process_peak(node.child(0)) <= 90 * MIB or not memory_counts
 
 

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "bucketd/core/index/term_table.h"
 #include "common/assert.h"
 
 /* Of a segment that can't be read. */
@@ -65,6 +66,16 @@ void segments_release(struct segments *segments)
     *segments = (struct segments){0};
 }
 
+uint64_t segments_term_growth(struct segments *segments)
+{
+    const uint32_t terms = index_term_count(segments_open_index(segments));
+    if (terms != segments->terms_seen) {
+        segments->terms_added = terms > segments->terms_seen ? terms - segments->terms_seen : 0;
+        segments->terms_seen = terms;
+    }
+    return (uint64_t)segments->terms_added * TERM_BYTES;
+}
+
 void segments_on_entry(struct segments *segments, const struct wal_entry *entry)
 {
     bool gap = segments->recovered_idx != 0 && entry->head->idx != segments->recovered_idx + 1;
@@ -84,6 +95,7 @@ void segments_on_entry(struct segments *segments, const struct wal_entry *entry)
     buf_append(&segments->recovered, &recovered, sizeof recovered);
     if (entry->head->kind == ENTRY_TX)
         index_add_entry(segments_open_index(segments), entry);
+    segments->terms_seen = index_term_count(segments_open_index(segments));
 }
 
 void segments_on_cut(struct segments *segments, uint64_t from_idx)

@@ -70,6 +70,8 @@ struct segments {
     uint32_t count, cap;
     uint32_t unchecked;    /* the segments below this one await segments_adopt */
     uint32_t sealing;      /* how many are being written */
+    uint32_t terms_seen;   /* in the open index, by segments_term_growth */
+    uint32_t terms_added;  /* when that number last changed */
     uint64_t sealed;       /* counts the indexes that went from memory into files */
     uint64_t moves;        /* counts replaced parts: their numbers and offsets are void then */
     uint64_t first_offset; /* of the first entry that recovery delivered, and of the last */
@@ -113,6 +115,8 @@ static inline bool segments_find_part(const struct segments *segments, uint64_t 
 /* Before wal_open. */
 void segments_init(struct segments *segments, const struct segments_config *config);
 void segments_release(struct segments *segments);
+/* About how many bytes of terms the open index last gained between two calls. */
+uint64_t segments_term_growth(struct segments *segments);
 /* Recovery: an entry of the newest segment. */
 void segments_on_entry(struct segments *segments, const struct wal_entry *entry);
 /* Recovery: entries from this idx on are dead. */

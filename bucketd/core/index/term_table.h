@@ -3,6 +3,9 @@
 
 #include "common/bytes.h"
 
+/* What a term that occurs once takes: its record, and its share of the cells. */
+#define TERM_BYTES 28U
+
 struct term_table;
 
 /* hash_seed: a secret of the process. Anybody can compute terms, so cells go by a second hash. */
