@@ -69,6 +69,7 @@ class NullArray:
 
 
 NULL_ARRAY = NullArray()
+PLUS, COLON, DOLLAR = b"+:$"
 
 
 def encode(*args):
@@ -102,6 +103,8 @@ class Parser:
     def next(self):
         """(True, frame) or (False, None) when more bytes are needed."""
         while True:
+            if self.stack and self.stack[-1][1] > 1:
+                self._usual_values(self.stack[-1])
             found, value = self._value()
             if not found:
                 return False, None
@@ -115,6 +118,23 @@ class Parser:
                     break
                 self.stack.pop()
                 value = self._aggregate(top[0], top[2])
+
+    def _usual_values(self, top):
+        """A shortcut for long replies: takes whole strings and numbers, but not an aggregate's last value."""
+        buffer, at, left, add = self.buffer, self.at, top[1], top[2].append
+        while left > 1 and (end := buffer.find(b"\r\n", at)) > at:
+            kind, rest = buffer[at], buffer[at + 1:end]
+            if kind == PLUS:
+                add(Simple(rest))
+            elif kind == COLON:
+                add(int(rest))
+            elif kind == DOLLAR and (stop := end + 2 + int(rest)) > end + 1 and buffer[stop:stop + 2] == b"\r\n":
+                add(buffer[end + 2:stop])
+                end = stop
+            else:
+                break
+            at, left = end + 2, left - 1
+        self.at, top[1] = at, left
 
     @staticmethod
     def _aggregate(kind, values):
