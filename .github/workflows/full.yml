@@ -17,7 +17,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [cluster, endurance, crash, wire, threads, sanitizers, libraries, simulation, analysis, platforms]
+        job: [cluster, endurance, crash, wire, clients, threads, sanitizers, sanitizers2, libraries, adapter,
+              simulation, units, analysis, platforms, containers]
     steps:
       - uses: actions/checkout@v6
         with:

@@ -63,8 +63,11 @@ def crash() -> list[Step]:
 
 
 def wire() -> list[Step]:
+    return [steps.wire("wire-release", RELEASE, needs=("install-s3",))]
+
+
+def clients() -> list[Step]:
     return [
-        steps.wire("wire-release", RELEASE, needs=("install-s3",)),
         on(RELEASE, "web", CASES, f"tests/web/run {PYTEST}", load=WAITING, needs=("install-web",), selection=[]),
         on(RELEASE, "clients", CASES, "tests/clients/run", load=WAITING),
         on(RELEASE, "example-release", CASES, "tests/example --kill --full"),
@@ -78,13 +81,12 @@ def threads() -> list[Step]:
     return [
         steps.wire("wire-senders", RELEASE, prefix="python3 -m tests.support.processors 4 ", needs=("install-s3",)),
         *tsan(TSAN_PROGRAMS),
-        steps.unit("unit-release", RELEASE),
     ]
 
 
 def sanitizers() -> list[Step]:
     return [
-        steps.wire("wire-asan", ASAN, needs=("build-release", "install-s3")),  # a test starts deploy/run
+        steps.wire("wire-asan-1", ASAN, "--ignore-glob '*/test_[m-z]*.py'", needs=("install-s3",)),
         on(ASAN, "cluster-asan", SCENARIOS, f"tests/cluster/run --quick {SEED_AND_PORT}",
            selection=["node-killed", "grow", "erased"]),
         on(ASAN, "upgrade-asan", SCENARIOS, "tests/upgrade/run --quick"),
@@ -92,19 +94,29 @@ def sanitizers() -> list[Step]:
     ]
 
 
+def sanitizers2() -> list[Step]:
+    """One of these tests starts deploy/run, which uses the release build."""
+    return [steps.wire("wire-asan-2", ASAN, "--ignore-glob '*/test_[!m-z]*.py'", needs=("build-release", "install-s3"))]
+
+
 def libraries() -> list[Step]:
     return [
         *steps.library_builds(RELEASE),
         steps.library_tests(RELEASE, "libraries-node", "conformance"),
-        steps.adapter("adapter-node", RELEASE),
-        on(RELEASE, "adapter-plants", SCENARIOS, "tests/adapter/plants", load=WAITING),
-        steps.adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'"),
         steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'"),
         steps.library_tests(RELEASE, "libraries-together", "tests/libraries"),
         *(on(RELEASE, f"libraries-plants-{language}", SCENARIOS, f"tests/adapter/plants {language}",
              needs=(f"build-{language}",), load=WAITING) for language in LANGUAGES),
-        Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
         steps.web_lint(),
+    ]
+
+
+def adapter() -> list[Step]:
+    return [
+        steps.adapter("adapter-node", RELEASE),
+        on(RELEASE, "adapter-plants", SCENARIOS, "tests/adapter/plants", load=WAITING),
+        steps.adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'"),
+        Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
     ]
 
 
@@ -132,26 +144,37 @@ def simulation() -> list[Step]:
     ]
 
 
-def analysis() -> list[Step]:
+def units() -> list[Step]:
     return [
+        steps.unit("unit-release", RELEASE),
         steps.unit("unit-asan", ASAN),
         Step("build-fuzz", CHECK, "tests/fuzz/run --build-only", needs=("install",)),
         Step("fuzz", CASES, "tests/fuzz/run --seconds 30", needs=("build-fuzz",)),
-        *steps.checks(RELEASE, "tests/lint --full"),
-        on(RELEASE, "instructions", CHECK, "tests/bench/instructions", load=WAITING),
-        on(RELEASE, "instructions-measuring", CHECK, "tests/bench/measuring", load=WAITING),
-        Step("manual", CHECK, "tests/manual/run", needs=("install",), load=BACKGROUND),
         on(ASAN, "sim-asan", SEEDS, "tests/sim/run --verbose --seeds 30", load=BACKGROUND),
         steps.fuzz_replay(),
     ]
 
 
+def analysis() -> list[Step]:
+    return [
+        *steps.checks(RELEASE, "env -u JOBS tests/lint --full"),  # on all CPUs
+        on(RELEASE, "instructions", CHECK, "tests/bench/instructions", load=WAITING),
+        on(RELEASE, "instructions-measuring", CHECK, "tests/bench/measuring", load=WAITING),
+        Step("manual", CHECK, "tests/manual/run", needs=("install",), load=BACKGROUND),
+    ]
+
+
 def platforms() -> list[Step]:
     return [
-        Step("image", SCENARIOS, f"tests/cluster/image {SEED_AND_PORT}", needs=("install",)),
         Step("platforms", SCENARIOS, "tests/platforms/run clang debian13", needs=("install",), load=BACKGROUND),
         Step("platforms-tarball", SCENARIOS, "tests/platforms/run tarball", needs=("install", "install-s3"),
              load=BACKGROUND),
+    ]
+
+
+def containers() -> list[Step]:
+    return [
+        Step("image", SCENARIOS, f"tests/cluster/image {SEED_AND_PORT}", needs=("install",)),
         # The short run, which takes all CPUs and has its own deadlines.
         Step("platforms-ci", SCENARIOS, "tests/platforms/run ci12", needs=("install",), load=Load.ALONE,
              ports=sum(step.ports for step in steps.short()), minutes=120),
@@ -165,5 +188,5 @@ def tsan(programs: list[str]) -> list[Step]:
                           needs=(build.name,)) for program in programs)]
 
 
-JOBS = {job.__name__: job for job in (cluster, endurance, crash, wire, threads, sanitizers, libraries, simulation,
-                                      analysis, platforms)}
+JOBS = {job.__name__: job for job in (cluster, endurance, crash, wire, clients, threads, sanitizers, sanitizers2,
+                                      libraries, adapter, simulation, units, analysis, platforms, containers)}

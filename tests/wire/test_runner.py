@@ -131,5 +131,5 @@ def test_a_job_runs_its_steps_and_what_they_need(run):
 
 def test_the_workflow_runs_every_job_and_a_release_waits_for_it():
     full, release = (Path(steps.ROOT, ".github/workflows", name).read_text() for name in ("full.yml", "release.yml"))
-    assert re.search(r"job: \[(.*)\]", full)[1].split(", ") == list(jobs.JOBS)
+    assert re.findall(r"\w+", re.search(r"job: \[([^]]*)", full)[1]) == list(jobs.JOBS)
     assert "  tests:\n    uses: ./.github/workflows/full.yml\n" in release and "    needs: tests\n" in release
