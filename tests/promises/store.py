@@ -106,8 +106,10 @@ class Store:
     def let_pass(self, seconds: float) -> None:
         self.note("time passes", seconds)
         if self.is_cluster:  # until the next heartbeat, a leader lets the others' earlier clocks run on
-            self.clock_changes += [Moment(change.true_s, change.clock_ms + math.ceil(seconds * 1000))
-                                   for change in self.clock_changes if change.true_s >= self.now_s() - HEARTBEATS_S]
+            for at, change in enumerate(self.clock_changes):
+                if change.true_s >= self.now_s() - HEARTBEATS_S:
+                    self.clock_changes[at] = Moment(change.true_s + seconds,
+                                                    change.clock_ms + math.ceil(seconds * 1000))
         self.passed_s += seconds
         for clocks in self.site.clocks:
             clocks.advance(seconds)
