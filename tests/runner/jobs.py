@@ -124,15 +124,8 @@ def simulation() -> list[Step]:
     return [
         on(RELEASE, "sim", SEEDS, "tests/sim/run --verbose --seeds 500 --corpus", load=BACKGROUND),
         on(RELEASE, "sim-nodes", SEEDS, "tests/sim/run --nodes --verbose --seeds 500", load=BACKGROUND),
-        on(RELEASE, "sim-plants", CASES, "tests/sim/run --verbose --self-test", load=BACKGROUND),
         on(RELEASE, "sim-workers", SEEDS, "tests/sim/run --workers --verbose --seeds 500", load=BACKGROUND),
         on(RELEASE, "sim-archive", SEEDS, "tests/sim/run --archive --verbose --seeds 1000", load=BACKGROUND),
-        on(RELEASE, "sim-archive-plants", CASES, "tests/sim/run --archive --verbose --self-test", load=BACKGROUND),
-        on(RELEASE, "sim-nodes-plants", CASES, "tests/sim/run --nodes --verbose --self-test", load=BACKGROUND),
-        Step("model", CASES, "tests/model/run", needs=("install",), load=BACKGROUND),
-        Step("model-positions", CASES, "tests/model/positions.py", load=BACKGROUND),
-        Step("model-transactions", CASES, "tests/model/transactions.py", load=BACKGROUND),
-        Step("model-large", CASES, "tests/model/run --only all-crash", needs=("install",), load=BACKGROUND),
         on(RELEASE, "sim-determinism", SEEDS, "tests/sim/run --verbose --seeds 50 --check-determinism",
            load=BACKGROUND),
         on(RELEASE, "sim-nodes-determinism", SEEDS, "tests/sim/run --nodes --verbose --seeds 10 --check-determinism",
@@ -141,6 +134,18 @@ def simulation() -> list[Step]:
         # Segments fill up all the time, and ticks are so rare that an append which waits for one is too slow.
         on(RELEASE, "sim-full-segments", CHECK, "tests/sim/scale --nodes 3 --buckets 4 --seconds 5 --rate 5000"
            " --payload 1024 --kills 0 --tick-ms 300 --election-ms 3000", load=BACKGROUND),
+    ]
+
+
+def models() -> list[Step]:
+    return [
+        on(RELEASE, "sim-plants", CASES, "tests/sim/run --verbose --self-test", load=BACKGROUND),
+        on(RELEASE, "sim-archive-plants", CASES, "tests/sim/run --archive --verbose --self-test", load=BACKGROUND),
+        on(RELEASE, "sim-nodes-plants", CASES, "tests/sim/run --nodes --verbose --self-test", load=BACKGROUND),
+        Step("model", CASES, "tests/model/run", needs=("install",), load=BACKGROUND),
+        Step("model-positions", CASES, "tests/model/positions.py", load=BACKGROUND),
+        Step("model-transactions", CASES, "tests/model/transactions.py", load=BACKGROUND),
+        Step("model-large", CASES, "tests/model/run --only all-crash", needs=("install",), load=BACKGROUND),
     ]
 
 
@@ -189,4 +194,4 @@ def tsan(programs: list[str]) -> list[Step]:
 
 
 JOBS = {job.__name__: job for job in (cluster, endurance, crash, wire, clients, threads, sanitizers, sanitizers2,
-                                      libraries, adapter, simulation, units, analysis, platforms, containers)}
+                                      libraries, adapter, simulation, models, units, analysis, platforms, containers)}
