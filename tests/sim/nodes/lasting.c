@@ -3,6 +3,7 @@
  * cause. */
 #include <stdio.h>
 
+#include "bucketd/core/stalls.h"
 #include "tests/sim/nodes/roles.h"
 
 /* For the cluster to adapt to a fault or a load; and for each measurement. */
@@ -130,23 +131,35 @@ static void pass_unjudged(struct world *world, uint64_t ns)
     world->judged_since_ns = world->sched.now_ns;
 }
 
-/* Appends go on, so only its reads tell the leader that its groups get nothing. */
+/* Appends go on, so only its reads tell a leader that its groups get nothing. Each bucket finds out
+ * by itself, and until then, what only a leader can answer waits. */
 static void hang_reads(struct world *world)
 {
     char name[sizeof "node 4294967295"];
     const uint32_t node = leader_of_first_bucket(world);
-    const struct replica *replica = &world->machines[node].replicas[0];
-    const uint64_t before = replica->process.counters.hung_reads;
-    faults_break_disk(world, FAULT_HUNG_READS, node, BRIEF_NS + 2 * MEASURE_NS);
-    pass_unjudged(world, BRIEF_NS);
-    const bool hangs = replica->process.counters.hung_reads != before;
-    pass_unjudged(world, MEASURE_NS);
+    const struct replica *replicas = world->machines[node].replicas;
+    const uint64_t step_ns = 100 * MS, hang_ns = BRIEF_NS + (2 * MEASURE_NS);
+    uint64_t before[BUCKETS_MAX] = {0}, hung_ns[BUCKETS_MAX] = {0};
     snprintf(name, sizeof name, "node %u", node);
-    if (hangs && replica->report.last.role == VIEW_LEADER)
-        trace_fail(&world->trace, "n%u leads although its reads hang", node);
-    if (hangs)
-        expect_status(world, (node + 1) % world->node_count, name, "disk");
-    world_pass(world, MEASURE_NS);
+    for (uint32_t i = 0; i < world->bucket_count; i++)
+        before[i] = replicas[i].process.counters.hung_reads;
+    faults_break_disk(world, FAULT_HUNG_READS, node, hang_ns);
+    for (uint64_t ns = 0; ns < hang_ns; ns += step_ns) {
+        for (uint32_t i = 0; i < world->bucket_count; i++) {
+            if (replicas[i].process.counters.hung_reads == before[i])
+                continue;
+            hung_ns[i] += step_ns;
+            const bool leads = replicas[i].report.last.role == VIEW_LEADER;
+            if (leads && hung_ns[i] <= READ_SLOW_MS_MIN * MS)
+                world->judged_since_ns = world->sched.now_ns;
+            if (hung_ns[i] < MEASURE_NS)
+                continue;
+            if (leads)
+                trace_fail(&world->trace, "n%u leads bucket %u although its reads hang", node, i);
+            expect_status(world, (node + 1) % world->node_count, name, "disk");
+        }
+        world_pass(world, step_ns);
+    }
 }
 
 /* From a leader to a follower. The detour must stay, although each new connection works. */
