@@ -48,6 +48,7 @@ struct sc_replica {
     uint32_t input_count, input_cap, patient_count; /* the first ones that wait for company */
     bool turn_planned;
     struct replica_state told; /* as the netd knows it */
+    uint64_t asked_bounds;     /* written for a request, unlike those that a turn's end renews */
 };
 
 struct sc_bucket {
@@ -124,6 +125,8 @@ struct sc_replica *scale_leader(struct scale *scale, uint32_t bucket);
 /* Buckets that their first choice leads, settled, with all replicas that run ready. */
 uint32_t scale_at_home(struct scale *scale);
 uint32_t scale_settled(struct scale *scale);
+/* In a leader's log. */
+uint64_t replica_count_bounds(const struct sc_replica *replica);
 /* The process's next turn takes what waits. */
 void replica_plan_turn(struct sc_replica *replica);
 void replica_take(struct sc_replica *replica, enum relay_kind kind, uint32_t from,

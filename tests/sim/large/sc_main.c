@@ -20,8 +20,11 @@
 #define LATENCY_NS_MAX (100 * MS)
 /* With 3 replicas and the usual times it is 5.5. */
 #define IDLE_TICKS_MAX 8u /* of a replica in a second, on an average */
-/* With a live reader of all events. */
+/* With a live reader of all events. A bound that a reader asks for may cost a sync. A busy bucket
+ * needs none: it renews its bound halfway, in the sync of an append. */
 #define BOUNDS_PER_S_MAX    5u /* in a bucket */
+#define RENEWALS_PER_S_MAX  8u
+#define BUSY_APPENDS_PER_S  200u
 #define DELIVERY_P99_NS_MAX (150 * MS)
 
 static const char usage[] =
@@ -112,25 +115,22 @@ static void measure(struct scale *scale, const char *name)
                (double)samples_at(&scale->latency, 1000) / MS);
 }
 
-/* Without failures, all entries but bounds are transactions of one event. */
-static uint64_t count_bounds(struct scale *scale, uint32_t bucket)
-{
-    const struct bucket *leader = scale_leader(scale, bucket)->process.bucket;
-    return wal_last_idx(leader->wal) - leader->events.counts.stored;
-}
-
 static void measure_reader(struct scale *scale)
 {
-    uint64_t before[BUCKET_COUNT_MAX], most = 0;
+    uint64_t before[BUCKET_COUNT_MAX], most = 0, asked = 0;
     const uint64_t seconds = scale->options.seconds;
     live_reader_begin(&scale->nodes[0]);
     run(scale, SECOND);
     scale->delivery.count = 0;
-    for (uint32_t i = 0; i < scale->options.buckets; i++)
-        before[i] = count_bounds(scale, i);
+    for (uint32_t i = 0; i < scale->options.buckets; i++) {
+        before[i] = replica_count_bounds(scale_leader(scale, i));
+        scale_leader(scale, i)->asked_bounds = 0;
+    }
     measure(scale, "the same with a live reader");
-    for (uint32_t i = 0; i < scale->options.buckets; i++)
-        most = max_u64(most, count_bounds(scale, i) - before[i]);
+    for (uint32_t i = 0; i < scale->options.buckets; i++) {
+        most = max_u64(most, replica_count_bounds(scale_leader(scale, i)) - before[i]);
+        asked += scale_leader(scale, i)->asked_bounds;
+    }
     live_reader_end(&scale->nodes[0]);
     printf(
         "  %zu events/s delivered; ms from the append: p50 %.1f, p99 %.1f; at most %.1f bounds/s "
@@ -140,7 +140,11 @@ static void measure_reader(struct scale *scale)
     require(scale, scale->delivery.count >= scale->latency.count * 9 / 10, "the reader keeps up");
     require(scale, samples_at(&scale->delivery, 990) < DELIVERY_P99_NS_MAX,
             "the reader gets events soon");
-    require(scale, most <= BOUNDS_PER_S_MAX * seconds, "buckets write few bounds");
+    if (scale->options.rate / scale->options.buckets >= BUSY_APPENDS_PER_S)
+        require(scale, asked == 0 && most <= RENEWALS_PER_S_MAX * seconds,
+                "busy buckets write bounds only along with appends");
+    else
+        require(scale, most <= BOUNDS_PER_S_MAX * seconds, "buckets write few bounds");
 }
 
 static void measure_load(struct scale *scale)

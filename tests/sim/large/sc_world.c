@@ -1,6 +1,7 @@
 /* Nodes, buckets, processes and their turns. */
 #include <stdlib.h>
 
+#include "bucketd/core/bucket_internal.h"
 #include "common/assert.h"
 #include "common/placement.h"
 #include "tests/sim/large/sc.h"
@@ -258,6 +259,13 @@ void replica_plan_turn(struct sc_replica *replica)
                 on_turn_time, replica, replica->process.incarnation);
 }
 
+/* Without failures, all entries but bounds are transactions of one event. */
+uint64_t replica_count_bounds(const struct sc_replica *replica)
+{
+    const struct bucket *bucket = replica->process.bucket;
+    return wal_last_idx(bucket->wal) - bucket->events.counts.stored;
+}
+
 static void on_turn_time(void *ctx, uint64_t incarnation)
 {
     struct sc_replica *replica = ctx;
@@ -266,8 +274,10 @@ static void on_turn_time(void *ctx, uint64_t incarnation)
     replica->turn_planned = false;
     uint32_t count = replica->input_count;
     node_begin(&replica->process);
+    const uint64_t bounds = replica_count_bounds(replica);
     for (uint32_t i = 0; i < count; i++)
         hand(replica, &replica->inputs[i]);
+    replica->asked_bounds += replica_count_bounds(replica) - bounds;
     drop_inputs(replica, count);
     node_end(&replica->process);
 }
