@@ -4,7 +4,7 @@
  * 1. List the objects, once in a term, and judge whose they are (lineage.c).
  * 2. Ship the entries behind the archive's end, up to the cut at hand.
  * 3. Fill a gap, or replace a damaged object (repair.c), from the log.
- * 4. List again, or read an object back (scrub.c), if that is due.
+ * 4. List again, or read an object back (scrub.c), if that is due. Reads take turns with the rest.
  * 5. Delete, compare, merge and replace objects (upkeep.c).
  * 6. Prove erasures (erasure.c).
  *
@@ -16,6 +16,7 @@
  * 3. An object has a position only if it ends exactly at that cut. */
 #include "archived/core/internal.h"
 
+static void choose_upkeep(struct plan *plan, struct step *step);
 static bool ship_step(struct plan *plan, struct step *step);
 static bool fill_step(struct plan *plan, struct step *step);
 static bool list_step(struct plan *plan, struct step *step);
@@ -99,12 +100,21 @@ struct step plan_next(struct plan *plan, unsigned slot, bool is_urgent, int64_t 
     if (is_urgent)
         (void)work_step(plan, &step, WORK_FILL, fill_step);
     else
-        (void)(work_step(plan, &step, WORK_SCRUB, scrub_step) ||
-               work_step(plan, &step, WORK_DELETE, upkeep_delete_step) ||
-               work_step(plan, &step, WORK_REWRITE, upkeep_rewrite_step) ||
-               work_step(plan, &step, WORK_PROVE, erasure_step) ||
-               work_step(plan, &step, WORK_UNMARK, erasure_unmark_step));
+        choose_upkeep(plan, &step);
     return step;
+}
+
+/* With many buckets or a slow storage, a read is due whenever a worker comes by. */
+static void choose_upkeep(struct plan *plan, struct step *step)
+{
+    const bool scrub_yields = plan->scrub.had_last_turn;
+    (void)((!scrub_yields && work_step(plan, step, WORK_SCRUB, scrub_step)) ||
+           work_step(plan, step, WORK_DELETE, upkeep_delete_step) ||
+           work_step(plan, step, WORK_REWRITE, upkeep_rewrite_step) ||
+           work_step(plan, step, WORK_PROVE, erasure_step) ||
+           work_step(plan, step, WORK_UNMARK, erasure_unmark_step) ||
+           (scrub_yields && work_step(plan, step, WORK_SCRUB, scrub_step)));
+    plan->scrub.had_last_turn = step->kind == STEP_FETCH;
 }
 
 static bool ship_step(struct plan *plan, struct step *step)

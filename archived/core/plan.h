@@ -160,6 +160,7 @@ struct scrub {
     int64_t scrubbed_ms; /* when the last complete pass began; 0: there is none */
     enum suspicion suspicion;
     struct object_name suspect;
+    bool had_last_turn; /* the other upkeep goes first now */
 };
 
 /* Damage that was found. Of a gap, `object` has only the first and the last entry. */

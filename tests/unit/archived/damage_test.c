@@ -121,6 +121,22 @@ START_TEST(the_probe_reads_the_newest_object_that_is_older_than_the_last_probe)
 }
 END_TEST
 
+START_TEST(reads_that_are_always_due_take_turns_with_deletions)
+{
+    add(0, 4);
+    add(4, 9);
+    add(0, 9);
+    begin_pass();
+    fetch(BEGIN(UPKEEP, "fetch #3"), DAMAGE_NONE, 100);
+    plan.scrub.due_ms[READER_PROBE] = now_ms;
+    delete_object(BEGIN(UPKEEP, "delete #1"));
+    fetch(BEGIN(UPKEEP, "fetch #3"), DAMAGE_NONE, 100);
+    plan.scrub.due_ms[READER_PROBE] = now_ms;
+    delete_object(BEGIN(UPKEEP, "delete #2"));
+    EXPECT(UPKEEP, "fetch #3");
+}
+END_TEST
+
 START_TEST(a_damaged_object_is_replaced_and_then_deleted)
 {
     const enum damage found = _i == 0 ? DAMAGE_CORRUPT : DAMAGE_MISSING;
@@ -145,6 +161,7 @@ START_TEST(a_covered_object_is_missed_only_for_its_cut)
     add(0, 9);
     begin_pass();
     fetch(BEGIN(UPKEEP, "fetch #2"), DAMAGE_NONE, 100);
+    EXPECT(UPKEEP, has_cut ? "write 5-5" : "delete #1");
     fetch(BEGIN(UPKEEP, "fetch #1"), DAMAGE_MISSING, 0);
     ck_assert_int_eq(plan.finding.damage, has_cut ? DAMAGE_MISSING : DAMAGE_NONE);
     EXPECT(UPKEEP, "delete #1");
@@ -158,6 +175,7 @@ START_TEST(an_object_that_a_former_leader_may_have_merged_is_not_missed)
     plan.in_flight_until_ms = now_ms + 1;
     begin_pass();
     fetch(BEGIN(UPKEEP, "fetch #2"), DAMAGE_NONE, 100);
+    EXPECT(UPKEEP, "write 5-5");
     fetch(BEGIN(UPKEEP, "fetch #1"), DAMAGE_MISSING, 0);
     ck_assert(plan.finding.damage == DAMAGE_NONE && status().position == 80);
     EXPECT(UPKEEP, "list");
@@ -244,5 +262,6 @@ int main(void)
     tcase_add_loop_test(tcase, a_refused_object_is_damaged_only_if_another_one_can_be_read, 0, 2);
     tcase_add_test(tcase, a_refusal_of_the_only_object_proves_nothing_and_is_forgotten_with_it);
     tcase_add_test(tcase, a_pass_goes_through_the_objects_in_order);
+    tcase_add_test(tcase, reads_that_are_always_due_take_turns_with_deletions);
     return run_case(tcase);
 }
