@@ -10,8 +10,7 @@ import subprocess
 import termios
 
 from support.command_line import ENV
-from support.node import Node
-from support.timing import DEADLINE_S
+from support.node import Node, wait_for
 
 
 def in_terminal(argv, env=None):
@@ -44,7 +43,7 @@ class Terminal:
     def __init__(self, node: Node, *args: str, rows: int = 40, columns: int = 80) -> None:
         self.fd, self.theirs = pty.openpty()
         fcntl.ioctl(self.fd, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
-        self.printed = ""
+        self.printed = b""
         self.before = self.settings()
         self.process = subprocess.Popen(
             [node.binary, "-d", node.dir, *args], env=node.environment(), stdin=self.theirs, stdout=self.theirs,
@@ -56,15 +55,21 @@ class Terminal:
         """All that was printed so far, without what moves the cursor."""
         try:
             while data := os.read(self.fd, 65536):
-                self.printed += data.decode()
+                self.printed += data
         except BlockingIOError:
             pass
-        return re.sub(r"\x1b\[[0-9;?]*[A-Za-z]|\r", "", self.printed)
+        return re.sub(r"\x1b\[[0-9;?]*[A-Za-z]|\r", "", self.printed.decode(errors="replace"))
 
     def wait(self) -> int:
-        status = self.process.wait(DEADLINE_S)
-        self.read()
-        return status
+        """It reads meanwhile, because a program blocks once about 16 KiB are unread."""
+
+        def has_ended() -> bool:
+            status = self.process.poll()
+            self.read()
+            return status is not None
+
+        wait_for(f"the end of {self.process.args}", has_ended)
+        return self.process.returncode
 
     def settings(self) -> list:
         return termios.tcgetattr(self.theirs)
