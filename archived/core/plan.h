@@ -118,9 +118,10 @@ struct step_result {
 /* Of one kind of work. Zeroed: nothing fails. */
 struct backoff {
     int64_t failing_since_ms;
-    unsigned failures; /* in a row */
-    int64_t resume_ms; /* no step begins before */
-    int64_t retry_ms;  /* no failed piece is retried before */
+    unsigned failures;  /* in a row */
+    int64_t resume_ms;  /* no step begins before */
+    int64_t retry_ms;   /* no failed piece is retried before */
+    int64_t offered_ms; /* while a retry is chosen: the marks of this time don't count */
 };
 
 enum plan_state {

@@ -2,8 +2,8 @@
  *
  * Each kind of work has a backoff of its own. Deletions and rewrites consist of many pieces, of
  * which the storage or the disk may refuse only some. A piece that fails marks its objects, and the
- * other pieces go on after a short pause. When none of them is left, the marked pieces are retried
- * in turn, and only these retries back off.
+ * other pieces go on after a short pause. The marked pieces are retried in turn, each at its usual
+ * place in the order, so that none waits for a backlog. Only these retries back off.
  *
  * Invariants of the steps that run side by side:
  * 1. Only deletions and rewrites run beside their own kind, and never for the same entries.
@@ -43,6 +43,41 @@ static bool is_running(const struct plan *plan, enum work work)
     return false;
 }
 
+static bool is_retrying(const struct plan *plan, enum work work)
+{
+    for (unsigned i = 0; i < PLAN_SLOTS; i++) {
+        if (plan->running[i].is_retry && plan->running[i].work == work)
+            return true;
+    }
+    return false;
+}
+
+static bool concerns(const struct step *step, const struct listed *object)
+{
+    if (step->work == WORK_DELETE)
+        return memcmp(&step->object, &object->name, sizeof object->name) == 0;
+    return object->name.after < step->last && step->after < object->name.last;
+}
+
+static bool concerns_marked(const struct plan *plan, const struct step *step, int64_t failed_ms)
+{
+    for (size_t i = 0; i < listing_count(&plan->listing); i++) {
+        struct listed *object = listing_at(&plan->listing, i);
+        if (*failed_ms_of(object, step->work) == failed_ms && concerns(step, object))
+            return true;
+    }
+    return false;
+}
+
+static void unmark(struct plan *plan, enum work work, int64_t failed_ms)
+{
+    for (size_t i = 0; i < listing_count(&plan->listing); i++) {
+        struct listed *object = listing_at(&plan->listing, i);
+        if (*failed_ms_of(object, work) == failed_ms)
+            *failed_ms_of(object, work) = 0;
+    }
+}
+
 bool work_step(struct plan *plan, struct step *step, enum work work, work_propose_fn *propose)
 {
     struct backoff *backoff = &plan->backoffs[work];
@@ -50,7 +85,7 @@ bool work_step(struct plan *plan, struct step *step, enum work work, work_propos
     proposed.work = work;
     if ((is_running(plan, work) && !has_pieces(work)) || !step_is_due(step, backoff->resume_ms))
         return false;
-    const bool has_step = propose(plan, &proposed) || propose_retry(plan, &proposed, propose);
+    const bool has_step = propose_retry(plan, &proposed, propose) || propose(plan, &proposed);
     if (has_step && !collides(plan, &proposed)) {
         *step = plan->running[step->slot] = proposed;
         return true;
@@ -62,25 +97,22 @@ bool work_step(struct plan *plan, struct step *step, enum work work, work_propos
     return false;
 }
 
-/* Takes the marks off the piece that has waited longest. */
+/* Offers the piece that has waited longest. It keeps its marks if another piece comes before it. */
 static bool propose_retry(struct plan *plan, struct step *step, work_propose_fn *propose)
 {
-    const struct backoff *backoff = &plan->backoffs[step->work];
+    struct backoff *backoff = &plan->backoffs[step->work];
     while (has_pieces(step->work) && backoff->failing_since_ms != 0) {
         const int64_t failed_ms = oldest_failure_ms(plan, step->work);
-        if (failed_ms == 0 || !step_is_due(step, backoff->retry_ms))
+        if (failed_ms == 0 || !step_is_due(step, backoff->retry_ms) ||
+            is_retrying(plan, step->work))
             return false;
-        for (unsigned i = 0; i < PLAN_SLOTS; i++) {
-            if (plan->running[i].is_retry && plan->running[i].work == step->work)
-                return false;
-        }
-        for (size_t i = 0; i < listing_count(&plan->listing); i++) {
-            struct listed *object = listing_at(&plan->listing, i);
-            if (*failed_ms_of(object, step->work) == failed_ms)
-                *failed_ms_of(object, step->work) = 0;
-        }
-        step->is_retry = propose(plan, step);
-        if (step->is_retry)
+        backoff->offered_ms = failed_ms;
+        const bool has_step = propose(plan, step);
+        backoff->offered_ms = 0;
+        step->is_retry = has_step && concerns_marked(plan, step, failed_ms);
+        if (step->is_retry || !has_step)
+            unmark(plan, step->work, failed_ms);
+        if (has_step)
             return true;
     }
     return false;
@@ -112,20 +144,15 @@ static bool collides(const struct plan *plan, const struct step *step)
     return false;
 }
 
-static bool concerns(const struct step *step, const struct listed *object)
-{
-    if (step->work == WORK_DELETE)
-        return memcmp(&step->object, &object->name, sizeof object->name) == 0;
-    return object->name.after < step->last && step->after < object->name.last;
-}
-
 bool work_may_take(const struct plan *plan, enum work work, const struct listed *object)
 {
     for (unsigned i = 0; i < PLAN_SLOTS; i++) {
         if (plan->running[i].work == work && concerns(&plan->running[i], object))
             return false;
     }
-    return (work == WORK_DELETE ? object->delete_failed_ms : object->rewrite_failed_ms) == 0;
+    const int64_t failed_ms =
+        work == WORK_DELETE ? object->delete_failed_ms : object->rewrite_failed_ms;
+    return failed_ms == 0 || failed_ms == plan->backoffs[work].offered_ms;
 }
 
 void work_on_ended(struct plan *plan, const struct step *step, const struct step_result *result,
@@ -135,7 +162,7 @@ void work_on_ended(struct plan *plan, const struct step *step, const struct step
     ASSERT(plan->running[step->slot].kind == step->kind);
     plan->running[step->slot] = (struct step){0};
     if (result->err == ERR_OK) {
-        if (!has_pieces(step->work))
+        if (oldest_failure_ms(plan, step->work) == 0 && !is_retrying(plan, step->work))
             *backoff = (struct backoff){0};
         else if (step->is_retry)
             backoff->failures = 0;

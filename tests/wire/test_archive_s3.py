@@ -3,6 +3,7 @@
 import queue
 import re
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -55,6 +56,18 @@ def restored(start: Start, config: dict[str, Any]) -> list[Any]:
     return restored_events(start, config["archive.url"], config=SMALL_SEGMENTS | reach)
 
 
+def wait_recovered(node: Node) -> float:
+    """Until there is no error, and the lag has nothing of the time before now. Returns it in seconds."""
+    begin = time.monotonic()
+
+    def recovered() -> dict[str, Any] | None:
+        waited_ms = 1000 * (time.monotonic() - begin)
+        state = state_of(node)
+        return state if state["errors"] == [] and state["lag_ms"] < waited_ms else None
+
+    return wait_for("the archive has recovered", recovered, every=0.1)["lag_ms"] / 1000
+
+
 def test_a_restore_by_pages_of_three_keys(start: Start, proxy: Proxy, config: dict[str, Any], tmp_path: Path) -> None:
     config["archive.key_file"] = tmp_path / "key"
     config["archive.key_file"].write_text(ARCHIVE_KEY)
@@ -89,10 +102,10 @@ def test_appends_go_on_whatever_the_storage_does(start: Start, proxy: Proxy, con
     node = start(config)
     with under_load(node, 0.005, 1000) as stored:
         for behaviour, named in troubles:
-            wait_for("no error", lambda: (state := state_of(node))["errors"] == [] and state["lag_ms"] < 500, every=0.1)
+            lag_s = wait_recovered(node)
             with proxy.behaving(behaviour):
                 count = len(stored)
-                wait_for("the alert's metric", lambda: gauge(node, "archive_lag_seconds") > 1, every=0.1)
+                wait_for("the alert's metric", lambda s=lag_s: gauge(node, "archive_lag_seconds") > s + 1, every=0.1)
                 if named:
                     wait_archive_error(node, named)
                 assert len(stored) > count

@@ -190,7 +190,7 @@ START_TEST(objects_under_an_old_key_are_encrypted_again)
 }
 END_TEST
 
-START_TEST(failed_deletions_are_retried_in_turn_after_the_others)
+START_TEST(failed_deletions_are_retried_in_turn_and_let_the_others_go_on)
 {
     const int64_t first_ms = now_ms;
     add_run(3, 0, 10);
@@ -214,6 +214,27 @@ START_TEST(failed_deletions_are_retried_in_turn_after_the_others)
     delete_object(retry);
     EXPECT(UPKEEP, "idle");
     ck_assert_int_eq(plan.backoffs[WORK_DELETE].failing_since_ms, 0);
+}
+END_TEST
+
+START_TEST(a_retry_and_the_end_of_its_error_wait_for_no_backlog)
+{
+    add_run(6, 0, 10);
+    add(0, 6);
+    const struct step first = BEGIN(UPKEEP, "delete #1");
+    end(BEGIN(UPKEEP, "delete #2"), ERR_AGAIN);
+    drop_step(first);
+    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
+    delete_object(BEGIN(UPKEEP, "delete #1"));
+    end(BEGIN(UPKEEP, "delete #2"), ERR_AGAIN);
+    delete_object(BEGIN(UPKEEP, "delete #3"));
+    now_ms += 2000;
+    const struct step retry = BEGIN(UPKEEP, "delete #2");
+    delete_object(BEGIN(UPKEEP, "delete #4"));
+    ck_assert_int_ne(plan.backoffs[WORK_DELETE].failing_since_ms, 0);
+    delete_object(retry);
+    ck_assert_int_eq(plan.backoffs[WORK_DELETE].failing_since_ms, 0);
+    EXPECT(UPKEEP, "delete #5");
 }
 END_TEST
 
@@ -278,10 +299,11 @@ int main(void)
     tcase_add_test(tcase, a_compacted_object_is_replaced_if_it_has_shrunk_by_a_quarter);
     tcase_add_test(tcase, an_erasure_replaces_only_the_objects_that_it_has_changed);
     tcase_add_test(tcase, objects_under_an_old_key_are_encrypted_again);
-    tcase_add_test(tcase, failed_deletions_are_retried_in_turn_after_the_others);
+    tcase_add_test(tcase, failed_deletions_are_retried_in_turn_and_let_the_others_go_on);
     tcase_add_test(tcase, a_rewrite_that_fails_slowly_rests_but_lets_its_neighbours_go_on);
     tcase_add_test(tcase, empty_foreign_and_covered_objects_are_no_reason_to_merge);
     tcase_add_test(tcase, a_rewrite_spares_the_object_that_ends_before_it);
     tcase_add_test(tcase, a_slow_deletion_holds_up_no_retry);
+    tcase_add_test(tcase, a_retry_and_the_end_of_its_error_wait_for_no_backlog);
     return run_case(tcase);
 }
