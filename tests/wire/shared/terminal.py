@@ -1,5 +1,6 @@
 """Programs that run on a terminal."""
 
+import codecs
 import fcntl
 import os
 import pty
@@ -58,7 +59,9 @@ class Terminal:
                 self.printed += data
         except BlockingIOError:
             pass
-        return re.sub(r"\x1b\[[0-9;?]*[A-Za-z]|\r", "", self.printed.decode(errors="replace"))
+        # While the program runs, the last character may be incomplete.
+        text = codecs.getincrementaldecoder("utf-8")().decode(self.printed, final=self.process.returncode is not None)
+        return re.sub(r"\x1b\[[0-9;?]*[A-Za-z]|\r", "", text)
 
     def wait(self) -> int:
         """It reads meanwhile, because a program blocks once about 16 KiB are unread."""
