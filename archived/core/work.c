@@ -3,7 +3,7 @@
  * Each kind of work has a backoff of its own. Deletions and rewrites consist of many pieces, of
  * which the storage or the disk may refuse only some. A piece that fails marks its objects, and the
  * other pieces go on after a short pause. The marked pieces are retried in turn, each at its usual
- * place in the order, so that none waits for a backlog. Only these retries back off.
+ * place in the order, ahead of any backlog behind it. Only these retries back off.
  *
  * Invariants of the steps that run side by side:
  * 1. Only deletions and rewrites run beside their own kind, and never for the same entries.
@@ -162,6 +162,8 @@ void work_on_ended(struct plan *plan, const struct step *step, const struct step
     ASSERT(plan->running[step->slot].kind == step->kind);
     plan->running[step->slot] = (struct step){0};
     if (result->err == ERR_OK) {
+        if (backoff->failing_since_ms == 0)
+            return;
         if (oldest_failure_ms(plan, step->work) == 0 && !is_retrying(plan, step->work))
             *backoff = (struct backoff){0};
         else if (step->is_retry)
