@@ -29,6 +29,8 @@ void node_clock_init(struct node_clock *clock, const struct config *config)
 
 void node_clock_set_roster(struct node_clock *clock, const struct roster *roster)
 {
+    clock->needs_no_majority |= clock->roster != NULL && clock->is_known;
+    clock->is_known = false;
     clock->roster = roster;
     clock->stale = true;
 }

@@ -38,7 +38,8 @@ struct node_clock {
 };
 
 void node_clock_init(struct node_clock *clock, const struct config *config);
-/* The membership list, borrowed. Nodes that it doesn't have, or has as removed, don't count. */
+/* The membership list, borrowed. Nodes that it doesn't have, or has as removed, don't count.
+ * Once the time is known with a list, nodes that join don't make it unknown. */
 void node_clock_set_roster(struct node_clock *clock, const struct roster *roster);
 
 /* A position from a bucket or from another node's clock. Never a number from a client. */

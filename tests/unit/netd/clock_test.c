@@ -152,6 +152,22 @@ START_TEST(removed_nodes_do_not_count)
 }
 END_TEST
 
+/* Before it has its list, a node of a cluster that has grown looks like a single one. */
+START_TEST(a_node_that_joins_leaves_a_known_time_known)
+{
+    struct roster roster = {0};
+    const bool was_alone = _i == 1;
+    ck_assert(node_clock_is_known(&own, at(TRUE_TIME)));
+    for (uint32_t node = 0; node < 3; node++) {
+        roster_change(&roster, node, (struct roster_entry){.listed = true});
+        node_clock_set_roster(&own, &roster);
+        if (node > 0 || was_alone)
+            ck_assert_uint_eq(node_clock_time_ns(&own, at(TRUE_TIME)), was_alone ? TRUE_TIME : 0);
+    }
+    roster_release(&roster);
+}
+END_TEST
+
 START_TEST(skews_are_measured_against_the_time)
 {
     const struct clock_reading now = at(TRUE_TIME + YEAR);
@@ -192,6 +208,7 @@ int main(void)
     tcase_add_test(tcase, a_late_gossip_is_ignored_but_a_corrected_clock_is_believed);
     tcase_add_loop_test(tcase, two_clocks_that_are_wrong_in_turn_are_no_majority, 0, 2);
     tcase_add_test(tcase, removed_nodes_do_not_count);
+    tcase_add_loop_test(tcase, a_node_that_joins_leaves_a_known_time_known, 0, 2);
     tcase_add_test(tcase, skews_are_measured_against_the_time);
     tcase_add_test(tcase, a_wait_counts_from_the_own_clock_unless_that_is_wrong);
     return run_case(tcase);
