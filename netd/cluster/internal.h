@@ -103,6 +103,8 @@ static inline struct clock_reading cluster_read_clocks(const struct cluster *clu
 void moves_on_roster(struct cluster *cluster);
 /* Whether this node has the bucket, or its process, has changed. */
 void moves_on_local(struct cluster *cluster, uint32_t bucket);
+/* A local leader has a learner to feed. */
+void moves_on_learner(struct cluster *cluster);
 /* Another node's gossip_silence records. */
 void moves_on_silences(struct cluster *cluster, struct span records);
 void moves_tick(struct cluster *cluster, uint64_t now_ms);

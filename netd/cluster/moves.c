@@ -57,6 +57,14 @@ void moves_on_local(struct cluster *cluster, uint32_t bucket)
     tell_wanted(cluster, bucket);
 }
 
+/* A new node starts all its learners together. Until the next tick, every bucket would send to them
+ * at the full rate, and clients would wait behind that burst. */
+void moves_on_learner(struct cluster *cluster)
+{
+    if (cluster->moves.fed == VIEW_NONE)
+        choose_fed(cluster);
+}
+
 /* At once: a bucket hears of other wanted nodes before it hears that node's replica. */
 void moves_on_silences(struct cluster *cluster, struct span records)
 {

@@ -347,6 +347,8 @@ static void on_replica_state(struct cluster *cluster, uint32_t bucket,
     local->voteless = !m->voter;
     local->known = true;
     local->last = *m;
+    if (m->feeds && cluster_is_listed(cluster))
+        moves_on_learner(cluster);
     if (m->commit_idx >= LOG_BEGUN_IDX && cluster->peers != NULL)
         peers_has_data(cluster->peers);
     if (m->leader <= NODE_COUNT_MAX)

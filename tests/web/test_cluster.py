@@ -10,7 +10,7 @@ from conftest import next_port
 from support.node import Node
 
 EVENTS, EVENT_BYTES = 640, 65536
-# The first move would take a minute. With small segments, little is in memory, which has no limit.
+# The first move would take a minute.
 SLOW = {"cluster.copy_bytes_per_s": "512KiB", "segment.size_bytes": "1MiB"}
 
 

@@ -34,11 +34,26 @@ static void charge(struct raft *raft, const struct peer *peer, uint64_t bytes);
 static bool still_holds(struct raft *raft, const struct history_read *read);
 static void send_stretch(struct raft *raft, struct peer *peer, const struct history_read *read);
 
+static uint64_t readable_idx(const struct raft *raft, const struct peer *peer)
+{
+    return min_u64(wal_durable_idx(raft->log), pair_sendable_idx(raft, peer));
+}
+
 uint64_t catchup_due(const struct raft *raft, const struct peer *peer)
 {
     if (members_is_voter(raft, peer->node, peer->disk_id))
         return 0;
     return raft->wanted.waits || !raft_wants(raft, peer->node) ? UINT64_MAX : raft->copy_due_ns;
+}
+
+bool catchup_has_backlog(const struct raft *raft, const struct peer *peer)
+{
+    if (raft->wanted.bytes_per_s == 0 || members_is_voter(raft, peer->node, peer->disk_id))
+        return false;
+    const uint64_t last = readable_idx(raft, peer);
+    struct span stretch;
+    const uint64_t count = recent_span(raft->recent, peer->next, last, STRETCH_BYTES, &stretch);
+    return peer->next + count <= last;
 }
 
 void catchup_start(struct raft *raft, struct peer *peer)
@@ -53,7 +68,7 @@ void catchup_start(struct raft *raft, struct peer *peer)
     read->config = &raft->config.wal;
     read->durable = wal_durable(raft->log);
     read->from_idx = peer->next;
-    read->to_idx = min_u64(wal_durable_idx(raft->log), pair_sendable_idx(raft, peer));
+    read->to_idx = readable_idx(raft, peer);
     read->bytes = peer->doubted ? 0 : STRETCH_BYTES;
     env_start_job(raft->env, &read->job);
 }

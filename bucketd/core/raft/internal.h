@@ -337,6 +337,9 @@ bool lead_feeds(const struct raft *raft);
 /* When the next read for this peer may start: voters never wait. UINT64_MAX: not until other nodes
  * are wanted, or it is this bucket's turn. */
 uint64_t catchup_due(const struct raft *raft, const struct peer *peer);
+/* Whether a learner lacks so much that the speed limit applies. It then gets entries from the
+ * files, even if they are in memory. */
+bool catchup_has_backlog(const struct raft *raft, const struct peer *peer);
 /* Reads entries from peer->next on from the files and sends them when they are there. */
 void catchup_start(struct raft *raft, struct peer *peer);
 /* What its running job brings isn't wanted any more. */

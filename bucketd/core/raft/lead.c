@@ -265,15 +265,15 @@ static uint64_t held_back_until(const struct raft *raft, const struct peer *peer
     return copies >= members_quorum(raft) ? until : 0;
 }
 
-/* Sends entries from peer->next on, or none (bytes_max 0, or there are none). False: they aren't in
- * memory, so a job has been started to read them, or will be when it is due. */
+/* Sends entries from peer->next on, or none (bytes_max 0, or there are none). False: they come from
+ * the files, so a job has been started to read them, or will be when it is due. */
 static bool send_from_memory(struct raft *raft, struct peer *peer, size_t bytes_max, bool probe)
 {
     uint64_t last = sendable_idx(raft, peer);
     struct msg_entries m = {.prev_idx = peer->next - 1};
     ASSERT(peer->next >= 1 && peer->next <= wal_last_idx(raft->log) + 1);
     bool wants = bytes_max > 0 && peer->next <= last;
-    if (wants)
+    if (wants && !(probe && catchup_has_backlog(raft, peer)))
         m.count = recent_span(raft->recent, peer->next, last, bytes_max, &m.entries);
     if ((wants && m.count == 0) || !point_before(raft, peer, &m)) {
         peer->progress = PROGRESS_CATCHUP;
@@ -350,7 +350,8 @@ void lead_on_ack(struct raft *raft, uint32_t node, const struct msg_entries_ack 
         peer->probing = true;
     } else if (peer->progress != PROGRESS_STREAM && ack->probe == peer->probe) {
         probe_from(peer, peer->match + 1);
-        if (peer->next > wal_last_idx(raft->log) || peer->next >= recent_first(raft->recent))
+        if (peer->next > wal_last_idx(raft->log) ||
+            (peer->next >= recent_first(raft->recent) && !catchup_has_backlog(raft, peer)))
             peer->progress = PROGRESS_STREAM;
     }
     lead_advance_commit(raft);

@@ -148,7 +148,7 @@ START_TEST(a_newcomer_begins_without_entries)
 }
 END_TEST
 
-/* 16 of the 48 MiB are in the leader's memory. */
+/* 16 of the 48 MiB are in the leader's memory, and count as the others do. */
 START_TEST(newcomers_share_the_speed_limit)
 {
     struct group_world *group = group_new(MS);
@@ -159,10 +159,24 @@ START_TEST(newcomers_share_the_speed_limit)
     ck_assert_uint_eq(group_state(group, 3).last_idx, 0);
     ck_assert(group_state(group, leader).feeds);
     want_with(group, mask, (struct msg_wanted){.bytes_per_s = 16 * MIB});
-    uint64_t took = await_voters(group, mask), expected = (uint64_t)_i * 2 * SECOND;
+    uint64_t took = await_voters(group, mask), expected = (uint64_t)_i * 3 * SECOND;
     ck_assert_uint_gt(took, expected - 400 * MS);
     ck_assert_uint_lt(took, expected + 600 * MS);
     ck_assert(!group_state(group, leader).feeds);
+    group_free(group);
+}
+END_TEST
+
+START_TEST(a_log_that_is_all_in_memory_waits_for_its_turn)
+{
+    struct group_world *group = group_new(MS);
+    fill(group, 2);
+    want_with(group, 0xf, (struct msg_wanted){.waits = true, .bytes_per_s = MIB});
+    group_run(group, SECOND, MS);
+    ck_assert_uint_eq(group_state(group, 3).last_idx, 0);
+    ck_assert(group_state(group, group_leader(group)).feeds);
+    want_with(group, 0xf, (struct msg_wanted){.bytes_per_s = MIB});
+    await_voters(group, 0xf);
     group_free(group);
 }
 END_TEST
@@ -380,6 +394,7 @@ int main(void)
     TCase *tc = tcase_create("grow");
     tcase_set_timeout(tc, 60);
     tcase_add_test(tc, a_single_node_leads_at_once_and_takes_two_together);
+    tcase_add_test(tc, a_log_that_is_all_in_memory_waits_for_its_turn);
     tcase_add_test(tc, the_second_of_two_nodes_offers_a_backup_of_unknown_age);
     tcase_add_test(tc, a_newcomer_begins_without_entries);
     tcase_add_test(tc, a_newcomer_fills_its_segments_without_waiting_for_ticks);
