@@ -208,6 +208,18 @@ def no_quorum(trial):
 @scenario(network="namespaces", nodes=3)
 def large_transaction(trial):
     """28 MiB in one transaction, over links of 200 Mbit/s, take the time of their bytes and hold nobody else up"""
+    store_large_transaction(trial)
+
+
+@scenario(network="namespaces", nodes=3, writers=0, readers=0, subscribers=0)
+def large_transaction_once(trial):
+    """Each replica gets it once. Nobody reads, since a replica that lags forwards reads, whose replies would count"""
+    copies = store_large_transaction(trial)
+    trial.expect(copies < trial.cluster.count - 1 + 0.5, f"each replica gets it once: {copies:.2f} copies")
+
+
+def store_large_transaction(trial):
+    """Returns the traffic between the nodes, in copies of it."""
     cluster, mbit, size = trial.cluster, 200, 7 << 20
     cluster.network.narrow(mbit)
     bucket = 0
@@ -228,6 +240,7 @@ def large_transaction(trial):
     # They come from the client to the leader, and then go to one follower: that is a quorum.
     least = 2 * len(payloads) * size * 8 / (mbit * 1e6)
     trial.healed()
+    trial.wait_progress("after the transaction")
     trial.finish()
     others = [b for b in range(BUCKETS) if b != bucket]
     waits = trial.latencies(others, start - SECOND, end + SECOND)
@@ -236,12 +249,12 @@ def large_transaction(trial):
               f"{percentile(waits, 0.99) * 1000:.0f} ms, max {max(waits) * 1000:.0f} ms (goal < 500)")
     trial.expect(stored, f"it is acknowledged: {str(reply)[:200]}")
     trial.expect(not moved, f"no election: {moved}")
-    trial.expect(copies < cluster.count - 1 + 0.5, f"each replica gets it once: {copies:.2f} copies")
     took = (end - start) / SECOND
     trial.goal("about the time that its bytes need", took, 3 * least)
     if os.getloadavg()[0] < 3 * os.cpu_count():  # the links set this time, unless the machine is overloaded
         trial.expect(took < 3 * least, "it takes about the time that its bytes need")
     trial.goal("appends in other buckets", max(waits), 0.5)
+    return copies
 
 
 def terms_of(cluster):
