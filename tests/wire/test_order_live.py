@@ -253,8 +253,16 @@ def test_deletions_are_pushed_in_order(start: Start) -> None:
 def test_an_idle_store_writes_nothing(start: Start) -> None:
     node = start()
 
+    def dump(path: str) -> str:
+        """The empty batch that follows the last append looks torn while it is written."""
+        done = node.cli("dump", "--json", path, check=False)
+        if done.returncode != 0:
+            assert '"type":"torn"' in done.stdout, done
+            done = node.cli("dump", "--json", path)
+        return done.stdout
+
     def entries() -> list[str]:
-        texts = (node.cli("dump", "--json", path).stdout for paths in node.segments().values() for path in paths)
+        texts = (dump(path) for paths in node.segments().values() for path in paths)
         lines = (json.loads(line) for text in texts for line in text.splitlines())
         return [line["kind"] for line in lines if line["type"] == "entry"]
 
