@@ -87,7 +87,9 @@ def test_each_event_takes_effect_once_while_followers_and_leaders_are_killed(own
         last = bank.save(account)[0].notification.id
         follower = start_follower(env)
         try:
-            receipts.recorder.wait("Bank", last, timeout=DEADLINE_S)
+            # The slower the machine, the longer the backlog. So the deadline is for each notification.
+            while (tracked := receipts.recorder.max_tracking_id("Bank")) < last:
+                receipts.recorder.wait("Bank", tracked + 1, timeout=DEADLINE_S)
         finally:
             kill(follower)
         assert receipts.repository.get(Ledger.ID).amounts == list(range(1, account.version))
