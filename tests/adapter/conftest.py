@@ -89,8 +89,9 @@ def connect(library, store):
 
 
 @pytest.fixture
-def db(connect):
-    return connect()
+def db(connect, store, request):
+    """Beside a proxy, it uses the proxy's node: a command's first read may lack what was stored through another."""
+    return connect(store.urls()[0], routes=False) if "lossy" in request.fixturenames else connect()
 
 
 @pytest.fixture
