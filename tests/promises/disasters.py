@@ -46,10 +46,21 @@ def save(world: World, kind: str) -> Saved:
         mark_buckets(world)
         return Saved(model, position, None)
     if kind == "backup" or store.archive is None:
-        return Saved(model, position, back_up(world))
-    wait_archived(store.node)
-    generation, = (each["generation"] for each in store.lines("archive", "list") if each["own"])
-    return Saved(model, position, copy_archive(store.archive, store.folder / "saved"), generation)
+        saved = Saved(model, position, back_up(world))
+    else:
+        wait_archived(store.node)
+        generation, = (each["generation"] for each in store.lines("archive", "list") if each["own"])
+        saved = Saved(model, position, copy_archive(store.archive, store.folder / "saved"), generation)
+    observe_all(world)
+    allow_compaction(model, world.model)
+    return saved
+
+
+def allow_compaction(cut: Model, copied: Model) -> None:
+    """Events that were removed between a cut and the copying of its files may have lost their content."""
+    later = {event.position: event for event in copied.events()}
+    for event in cut.events():
+        event.may_be_erased |= not later[event.position].is_promised
 
 
 def mark_buckets(world: World) -> None:
@@ -113,9 +124,8 @@ def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool)
 
 def go_back(world: World, lost: Model, to_position: bool) -> None:
     """What the manual tells applications to expect, and to do."""
-    later = {event.position: event for event in lost.events()}
-    for event in world.model.events():
-        event.may_be_erased |= to_position and not later[event.position].is_promised  # compaction may have had it
+    if to_position:
+        allow_compaction(world.model, lost)
     kept = {event.position for log in world.model.logs for event in log}
     for name, reader in list(world.readers.items()):
         reader.unsubscribe()
