@@ -14,6 +14,7 @@ from .node import sanitized
 from .timing import RUN_DEADLINE_S, Goal
 
 TEST_S_MAX = int(RUN_DEADLINE_S)
+REPORT_CHARS_MAX = 2000
 OWN_FOLDER = pytest.StashKey[str]()
 
 # A failed assertion in these modules shows its values, as in a test file.
@@ -56,6 +57,12 @@ def pytest_collection_modifyitems(config, items):
     if (left_out := [item for item in items if item.get_closest_marker("without_sanitizers")]) and sanitized():
         items[:] = [item for item in items if item not in left_out]
         config.hook.pytest_deselected(items=left_out)
+
+
+def pytest_runtest_logreport(report):
+    """pytest names failures only at its end, which a run that is killed never reaches."""
+    if report.failed and "PYTEST_XDIST_WORKER" not in os.environ:
+        print(f"\nfailure in {report.nodeid}:\n{report.longreprtext[-REPORT_CHARS_MAX:]}", flush=True)
 
 
 def pytest_terminal_summary(terminalreporter):
