@@ -4,6 +4,7 @@
  * the point before the stretch is sent.
  *
  * Replicas without a vote share a speed limit, so that a copy leaves disk and network to clients.
+ * For that, they get all but their last stretch this way, also entries that are still in memory.
  */
 #include "bucketd/core/raft/internal.h"
 #include "bucketd/core/log/history.h"

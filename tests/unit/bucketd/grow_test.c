@@ -181,6 +181,19 @@ START_TEST(a_log_that_is_all_in_memory_waits_for_its_turn)
 }
 END_TEST
 
+/* The newcomer's first acknowledgement must not release the rest. */
+START_TEST(a_log_that_is_all_in_memory_is_sent_at_the_speed_limit)
+{
+    struct group_world *group = group_new(MS);
+    fill(group, 4);
+    want_with(group, 0xf, (struct msg_wanted){.bytes_per_s = MIB});
+    const uint64_t took = await_voters(group, 0xf);
+    ck_assert_uint_gt(took, 2 * SECOND);
+    ck_assert_uint_lt(took, 4 * SECOND);
+    group_free(group);
+}
+END_TEST
+
 START_TEST(of_the_most_voters_one_goes_first)
 {
     struct group_world *group = group_new(MS);
@@ -395,6 +408,7 @@ int main(void)
     tcase_set_timeout(tc, 60);
     tcase_add_test(tc, a_single_node_leads_at_once_and_takes_two_together);
     tcase_add_test(tc, a_log_that_is_all_in_memory_waits_for_its_turn);
+    tcase_add_test(tc, a_log_that_is_all_in_memory_is_sent_at_the_speed_limit);
     tcase_add_test(tc, the_second_of_two_nodes_offers_a_backup_of_unknown_age);
     tcase_add_test(tc, a_newcomer_begins_without_entries);
     tcase_add_test(tc, a_newcomer_fills_its_segments_without_waiting_for_ticks);
