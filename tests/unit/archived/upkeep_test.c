@@ -238,6 +238,19 @@ START_TEST(a_retry_and_the_end_of_its_error_wait_for_no_backlog)
 }
 END_TEST
 
+START_TEST(a_failed_merge_is_retried_ahead_of_later_ones)
+{
+    plan.config.merge_count = 2;
+    add_run(8, 0, 10);
+    end(BEGIN(UPKEEP, "write 0-2"), ERR_READ);
+    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
+    end(BEGIN(UPKEEP, "write 0-2"), ERR_READ);
+    EXPECT(UPKEEP, "write 2-4");
+    now_ms += 2000;
+    EXPECT(UPKEEP, "write 0-2");
+}
+END_TEST
+
 START_TEST(a_rewrite_that_fails_slowly_rests_but_lets_its_neighbours_go_on)
 {
     add_run(3, 0, 100);
@@ -305,5 +318,6 @@ int main(void)
     tcase_add_test(tcase, a_rewrite_spares_the_object_that_ends_before_it);
     tcase_add_test(tcase, a_slow_deletion_holds_up_no_retry);
     tcase_add_test(tcase, a_retry_and_the_end_of_its_error_wait_for_no_backlog);
+    tcase_add_test(tcase, a_failed_merge_is_retried_ahead_of_later_ones);
     return run_case(tcase);
 }
