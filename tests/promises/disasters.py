@@ -40,6 +40,7 @@ def save(world: World, kind: str) -> Saved:
     store = world.store
     store.wait_whole()
     mark_buckets(world)
+    note_placeholders(world)
     observe_all(world)
     model, position = copy.deepcopy(world.model), int(store.ask("EPOSITION"))
     if kind == "position":
@@ -54,6 +55,14 @@ def save(world: World, kind: str) -> Saved:
     observe_all(world)
     allow_compaction(model, world.model)
     return saved
+
+
+def note_placeholders(world: World) -> None:
+    """An erasure of one leaves no record to repeat, and needs none."""
+    for event in world.model.events():
+        if event.may_be_erased and event.is_there:
+            page = world.store.ask("ESCAN", event.stream.ref, event.version, event.version, "FIELDS", 1, "event_name")
+            event.is_placeholder |= page["events"] == [[b"$erased"]]
 
 
 def allow_compaction(cut: Model, copied: Model) -> None:
@@ -151,7 +160,8 @@ def repeat(world: World, erasures: list[tuple[str, str]], lost: Model) -> None:
             if not is_separator:
                 perform(world, *words)
     erased = {event.position for event in lost.events() if event.is_erased}
-    left = [event for event in world.model.events() if event.position in erased and not event.is_erased]
+    left = [event for event in world.model.events()
+            if event.position in erased and not event.is_erased and not event.is_placeholder]
     expect(not left, Fault.ERASURE_NOT_REPEATED, f"{left[:3]}, after {[line[:80] for _, line in missing]}")
 
 

@@ -11,7 +11,6 @@ from .store import Store
 
 # Of a node that corrects its clock by those of the others.
 CLOCK_ERROR_MS = 100
-AGREEMENT_S = 3  # a leader learns from heartbeats that the other nodes' clocks were set
 FIELDS = ("stream_id", "stream_version", "partition_sequence", "position", "event_id", "due")
 
 
@@ -50,7 +49,7 @@ def catch_up(world: World, partition: int, acknowledged: Mapping[tuple[str, int]
 def fired(world: World, copy: Event) -> None:
     schedule = copy.stream.schedule()
     expect(schedule is not None, Fault.STORED_TWICE, copy)
-    clock_ms = world.store.highest_clock_ms(schedule.sent_s - AGREEMENT_S * world.store.is_cluster)
+    clock_ms = world.store.highest_clock_ms(schedule.sent_s)
     early_ms = schedule.due_ms - clock_ms - CLOCK_ERROR_MS * world.store.is_cluster
     expect(early_ms <= 0, Fault.FIRED_EARLY, f"{schedule}, by {early_ms} ms")
     world.store.site.happened["fired schedules"] += 1

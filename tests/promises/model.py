@@ -103,6 +103,7 @@ class Event:
     due_ms: int = 0
     is_erased: bool = False
     may_be_erased: bool = False
+    is_placeholder: bool = False  # a read has shown it as `$erased`
 
     @property
     def is_schedule(self) -> bool:

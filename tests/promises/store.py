@@ -25,6 +25,7 @@ from .model import MAX_DELIVERIES, PARTITIONS, RULES
 
 Command = Sequence[object]
 HEARTBEATS_S = 0.5
+AGREEMENT_S = 3  # a leader learns from heartbeats that the other nodes' clocks were set
 NOT_STORED = ("TRYAGAIN", "UPGRADE", "LOADING", "CLUSTERDOWN", "READONLY")
 SETTINGS = {
     "partition.count": PARTITIONS, "segment.size_bytes": "128KiB", "http.address": "",
@@ -126,7 +127,11 @@ class Store:
         self.clock_changes.append(Moment(now_s, before.clock_ms + math.ceil((now_s - before.true_s) * 1000)))
 
     def highest_clock_ms(self, since_s: float) -> int:
-        return max([self.clock_ms(), *(change.clock_ms for change in self.clock_changes if change.true_s >= since_s)])
+        """For a cluster's leader, the earlier clocks run on until it learns that they were set."""
+        late_s = AGREEMENT_S * self.is_cluster
+        earlier = (change.clock_ms + math.ceil(1000 * min(self.now_s() - change.true_s, late_s))
+                   for change in self.clock_changes if change.true_s + late_s >= since_s)
+        return max([self.clock_ms(), *earlier])
 
     # Requests.
 
