@@ -20,8 +20,8 @@ static enum err begin_segment(struct disk *disk, const struct adoption *adoption
 static enum err write_segment(struct disk *disk, const struct adoption *adoption,
                               const struct rewrite_start *start);
 
-struct wal_stamps adopt_read_stamps(const char *dir, const struct wal_config *config,
-                                    uint64_t segments)
+bool adopt_read_stamps(const char *dir, const struct wal_config *config, uint64_t segments,
+                       struct wal_stamps *ret_stamps)
 {
     struct disk *disk = disk_read_open(dir);
     const struct wal_scan scan = {0};
@@ -41,8 +41,10 @@ struct wal_stamps adopt_read_stamps(const char *dir, const struct wal_config *co
             stamps = pass.state.stamps;
         wal_pass_close(&pass);
     }
-    disk_read_close(disk);
-    return stamps;
+    if (!disk_read_finish(disk))
+        return false;
+    *ret_stamps = stamps;
+    return true;
 }
 
 bool adopt_log(const struct adoption *adoption, const struct log *log, struct buf *sequences,

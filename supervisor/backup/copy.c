@@ -33,7 +33,7 @@ struct bucket_copy {
 
 static bool copy_log(struct bucket_copy *bucket);
 static bool copy_snapshot(struct bucket_copy *bucket, uint64_t segment);
-static void follow_prepares(struct bucket_copy *bucket, uint64_t segment, uint64_t copied_before);
+static bool follow_prepares(struct bucket_copy *bucket, uint64_t segment, uint64_t copied_before);
 static void on_segment_name(void *ctx, const char *name);
 static bool begins_behind_point(const struct bucket_copy *bucket, uint64_t segment);
 static struct layout_name log_name(const struct bucket_copy *bucket, uint64_t segment);
@@ -158,7 +158,8 @@ static bool copy_log(struct bucket_copy *bucket)
               : bucket->point->kind == POINT_COMMITTED ? copy_to_point(bucket, segment)
                                                        : salvage_newest(bucket, segment)))
             return false;
-        follow_prepares(bucket, segment, copied_before);
+        if (!follow_prepares(bucket, segment, copied_before))
+            return false;
         if (bucket->lacks_snapshot && segment + 1 < listing.count &&
             !copy_snapshot(bucket, segment))
             return false;
@@ -174,22 +175,27 @@ static bool copy_snapshot(struct bucket_copy *bucket, uint64_t segment)
     const struct layout_name name = layout_segment_file(bucket->point->bucket, segment,
                                                         segment_files[SEGMENT_FILE_GROUPS].name);
     bool unreadable = false;
-    if (!store_has(&copy->to, name.text) &&
+    if (store_find(&copy->to, name.text) != ERR_OK &&
         access(layout_path(copy->from, name.text).text, F_OK) == 0 &&
         !(store_put(&copy->to, name.text, copy->from, &copy->pace, &unreadable) &&
           note_copied(copy, name.text)))
         return false;
-    bucket->lacks_snapshot = !store_has(&copy->to, name.text);
+    bucket->lacks_snapshot = store_find(&copy->to, name.text) != ERR_OK;
     return true;
 }
 
 /* What is emptied in a linked segment was settled before this backup's point was taken. */
-static void follow_prepares(struct bucket_copy *bucket, uint64_t segment, uint64_t copied_before)
+static bool follow_prepares(struct bucket_copy *bucket, uint64_t segment, uint64_t copied_before)
 {
     const struct copy *copy = bucket->copy;
-    if (copy->has_prepares && store_has(&copy->to, log_name(bucket, segment).text) &&
-        (copy->copied_files > copied_before || !unsettled_is_empty(&bucket->unsettled)))
-        unsettled_read_segment(&bucket->unsettled, bucket->to, &bucket->wal, segment, UINT64_MAX);
+    if (!copy->has_prepares ||
+        store_find(&copy->to, log_name(bucket, segment).text) == ERR_NOTFOUND ||
+        (copy->copied_files == copied_before && unsettled_is_empty(&bucket->unsettled)))
+        return true;
+    const struct layout_path dir = layout_bucket(copy->to.dir, bucket->point->bucket);
+    struct disk *disk = disk_read_open(dir.text);
+    unsettled_read_segment(&bucket->unsettled, disk, &bucket->wal, segment, UINT64_MAX);
+    return disk_read_finish(disk);
 }
 
 static void on_segment_name(void *ctx, const char *name)
@@ -380,7 +386,7 @@ static bool keep_corrupt(struct bucket_copy *bucket, uint64_t segment)
 {
     struct copy *copy = bucket->copy;
     struct layout_name name = log_name(bucket, segment);
-    bool there = store_has(&copy->to, name.text);
+    bool there = store_find(&copy->to, name.text) != ERR_NOTFOUND;
     fprintf(stderr, "sierradb: %s/%s is %s\n", copy->from, name.text,
             there ? "corrupt" : "missing");
     if (bucket->refuses_damage) {

@@ -26,20 +26,23 @@ void restore_begin_history(struct restore *restore)
 }
 
 /* A log that is no part of a consistent cut may lack whatever came after its last event. */
-void restore_limit_history(struct restore *restore, uint32_t bucket, const char *dir,
+bool restore_limit_history(struct restore *restore, uint32_t bucket, const char *dir,
                            const struct wal_config *wal)
 {
     struct rec_history *history = &restore->history;
     const struct choice *choice = &restore->buckets[bucket];
     if (history->id == 0 || (dir == NULL && !restore->truncates[bucket]))
-        return;
-    const uint64_t reached =
-        dir != NULL ? adopt_read_stamps(dir, wal, choice->segments).reached : 0;
+        return true;
+    struct wal_stamps stamps = {0};
+    if (dir != NULL && !adopt_read_stamps(dir, wal, choice->segments, &stamps))
+        return false;
+    const uint64_t reached = stamps.reached;
     history->restored = max_u64(history->restored, reached);
     if (dir == NULL || choice->source->position == 0 || choice->warnings != NULL)
         history->shared = min_u64(history->shared, reached >= POSITION_FLOOR ? reached : 0);
     else if (restore->until.position == 0)
         history->shared = min_u64(history->shared, choice->source->position);
+    return true;
 }
 
 /* The lost history has ended by now. With new positions above this moment, its own can be told. */

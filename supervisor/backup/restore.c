@@ -2,7 +2,6 @@
 #include "supervisor/backup/restore.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -16,11 +15,9 @@
 #include "supervisor/backup/copy.h"
 #include "supervisor/backup/cut.h"
 #include "supervisor/backup/divide.h"
-#include "supervisor/backup/history.h"
 #include "supervisor/backup/restoring.h"
 #include "supervisor/backup/target.h"
 #include "supervisor/backup/tasks.h"
-#include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
 
@@ -33,15 +30,6 @@ struct place {
 static bool parse(struct restore *restore, char *const *words, unsigned count);
 static bool run(struct restore *restore, const char *dir);
 static bool unpack(struct restore *restore);
-static bool is_used(const struct restore *restore, const struct source *source);
-static bool check_sources(struct restore *restore);
-static bool choose(struct restore *restore);
-static bool check_buckets(struct restore *restore);
-static bool is_expected(const struct restore *restore, uint32_t bucket);
-static bool check_count(struct restore *restore, const struct meta *meta);
-static bool check_divisible(const struct restore *restore);
-static bool is_divided(const struct restore *restore);
-static bool check_until(struct restore *restore);
 static bool fill_dir(struct restore *restore);
 static bool restore_buckets(struct restore *restore);
 static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket);
@@ -57,8 +45,6 @@ static bool restore_files(struct restore *restore, uint32_t bucket);
 static bool restore_file(struct restore *restore, uint32_t bucket, uint64_t segment,
                          const char *file);
 static bool truncate_bucket(struct restore *restore, const struct place *place);
-static void warn(struct restore *restore, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
 static bool write_meta(struct restore *restore);
 static void release(struct restore *restore);
 
@@ -126,13 +112,8 @@ static bool run(struct restore *restore, const char *dir)
     restore->dir = dir;
     snprintf(restore->part, sizeof restore->part, "%s/" DATADIR_RESTORE_DIR, dir);
     snprintf(restore->unpacked, sizeof restore->unpacked, "%s/" TARGET_DOWNLOAD_DIR, restore->part);
-    bool good = !restore->sources[0].is_unpacked || unpack(restore);
-    for (size_t i = 0; i < restore->count && good; i++)
-        good = source_open(&restore->sources[i]);
-    good = good && choose(restore) && history_check(restore->sources, restore->count) &&
-           check_buckets(restore) && check_count(restore, restore->sources[0].meta) &&
-           check_divisible(restore) && check_until(restore) && check_sources(restore) &&
-           fill_dir(restore);
+    bool good = (!restore->sources[0].is_unpacked || unpack(restore)) && choosing_run(restore) &&
+                fill_dir(restore);
     if (!good && restore->is_taken)
         unpacking_abandon(restore);
     good = good && target_publish(dir, restore->part) &&
@@ -166,7 +147,7 @@ static bool unpack(struct restore *restore)
     bool fits =
         unpacking_run(restore, url, true) && meta_read(restore->unpacked, &meta, &error) == ERR_OK;
     if (fits) {
-        fits = check_count(restore, meta);
+        fits = choosing_check_count(restore, meta);
         meta_close(meta);
     }
     if (error.len > 0)
@@ -187,165 +168,12 @@ static void release(struct restore *restore)
     buf_release(&restore->warnings);
 }
 
-/* --- the backups --- */
-
-static bool is_used(const struct restore *restore, const struct source *source)
-{
-    for (uint32_t i = 0; i < restore->sources[0].meta->bucket_count; i++) {
-        if (restore->buckets[i].source == source)
-            return true;
-    }
-    return false;
-}
-
-/* Of several backups of one node, only the newest is read: it has all that the others have. */
-static bool check_sources(struct restore *restore)
-{
-    struct buf error = {0};
-    for (size_t i = 0; i < restore->count && error.len == 0; i++) {
-        const struct source *source = &restore->sources[i];
-        if (!is_used(restore, source) || source->is_unpacked)
-            continue;
-        progress_begin(&restore->progress, "check",
-                       sums_bytes(buf_span(&source->store.sums), source->store.dir));
-        if (sums_check(buf_span(&source->store.sums), source->store.dir, progress_told,
-                       &restore->progress, &error))
-            progress_end(&restore->progress);
-    }
-    bool good = error.len == 0;
-    if (!good)
-        source_refuse(&error);
-    buf_release(&error);
-    return good;
-}
-
-static bool choose(struct restore *restore)
-{
-    const struct meta *first = restore->sources[0].meta;
-    restore->buckets = calloc(first->bucket_count, sizeof *restore->buckets);
-    ASSERT(restore->buckets != NULL);
-    for (size_t i = 0; i < restore->count; i++) {
-        const struct source *source = &restore->sources[i];
-        if (!uuid_equal(&source->meta->cluster_id, &first->cluster_id) ||
-            source->meta->bucket_count != first->bucket_count ||
-            source->meta->partition_count != first->partition_count) {
-            fprintf(stderr, "sierradb: %s and %s are backups of different clusters\n",
-                    restore->sources[0].store.dir, source->store.dir);
-            return false;
-        }
-        for (uint32_t bucket = 0; bucket < first->bucket_count; bucket++) {
-            const struct choice choice = choice_of(source, bucket);
-            if (choice.idx > 0 && !choice_is_behind(&choice, &restore->buckets[bucket]))
-                restore->buckets[bucket] = choice;
-        }
-    }
-    return true;
-}
-
-/* No bucket is given up unless the operator names it. */
-static bool check_buckets(struct restore *restore)
-{
-    const uint32_t count = restore->sources[0].meta->bucket_count;
-    for (uint32_t i = count; i < BUCKET_COUNT_MAX; i++) {
-        if (!restore->truncates[i])
-            continue;
-        fprintf(stderr, "sierradb: --truncate: there is no bucket %u; bucket.count is %u\n", i,
-                count);
-        return false;
-    }
-    bool all = true;
-    for (uint32_t i = 0; i < count; i++) {
-        const struct choice *choice = &restore->buckets[i];
-        for (size_t k = 0; k < json_array_size(choice->warnings); k++) {
-            const char *text = json_string_value(json_array_get(choice->warnings, k));
-            warn(restore, "%s", text != NULL ? text : "");
-        }
-        if (choice->source != NULL || !is_expected(restore, i))
-            continue;
-        if (restore->truncates[i])
-            warn(restore, "bucket %u is in none of the backups, and starts empty", i);
-        else
-            fprintf(stderr,
-                    "sierradb: bucket %u is in none of these backups: name those of other nodes, "
-                    "too. If there is none, --truncate %u starts it empty\n",
-                    i, i);
-        all = all && restore->truncates[i];
-    }
-    return all;
-}
-
-/* A node that was alone may have been told to run some buckets only. */
-static bool is_expected(const struct restore *restore, uint32_t bucket)
-{
-    for (size_t i = 0; i < restore->count; i++) {
-        const struct source *source = &restore->sources[i];
-        bool incomplete = json_is_true(json_object_get(source->facts, "incomplete"));
-        if (source->meta->node_count > 1 || source->meta->listed ||
-            (incomplete && meta_had_log(source->meta, bucket)))
-            return true;
-    }
-    return false;
-}
-
-static bool check_count(struct restore *restore, const struct meta *meta)
-{
-    const struct member *member = restore->member;
-    if (options_get(restore->options, "buckets") == NULL)
-        restore->bucket_count = meta->bucket_count;
-    else if (!divide_check(restore->bucket_count, meta))
-        return false;
-    if (member == NULL || (member->bucket_count == restore->bucket_count &&
-                           member->partition_count == meta->partition_count))
-        return true;
-    fprintf(stderr,
-            "sierradb: the restored store has bucket.count %" PRIu64 " and partition.count %" PRIu32
-            ", but this node has %" PRIu32 " and %" PRIu32
-            ". Start all nodes with the store's numbers%s\n",
-            restore->bucket_count, meta->partition_count, member->bucket_count,
-            member->partition_count,
-            member->bucket_count > meta->bucket_count ? ", or divide it with --buckets" : "");
-    return false;
-}
-
-static bool check_divisible(const struct restore *restore)
-{
-    const struct meta *meta = restore->sources[0].meta;
-    bool all = true;
-    for (uint32_t i = 0; i < meta->bucket_count && is_divided(restore); i++) {
-        if (!restore->buckets[i].corrupt || restore->truncates[i])
-            continue;
-        fprintf(
-            stderr,
-            "sierradb: bucket %u is corrupt, and can't be divided. Leave out --buckets, or give "
-            "up its events after its first corruption with --truncate %u\n",
-            i, i);
-        all = false;
-    }
-    return all;
-}
-
-static bool is_divided(const struct restore *restore)
-{
-    return restore->bucket_count != restore->sources[0].meta->bucket_count;
-}
-
-static bool check_until(struct restore *restore)
-{
-    for (size_t i = 0; i < restore->count; i++) {
-        const struct source *source = &restore->sources[i];
-        restore->high = max_u64(restore->high, source->position);
-        if (is_used(restore, source))
-            until_add_backup(&restore->until, source);
-    }
-    return until_check(&restore->until);
-}
-
 /* --- the directory --- */
 
 static bool fill_dir(struct restore *restore)
 {
     snprintf(restore->copies, sizeof restore->copies, "%s%s", restore->part,
-             is_divided(restore) ? "/undivided" : "");
+             restore_is_divided(restore) ? "/undivided" : "");
     return take_dir(restore) &&
            (restore->sources[0].is_unpacked || tree_remove(restore->unpacked)) &&
            restore_buckets(restore) && write_meta(restore) &&
@@ -369,7 +197,8 @@ static bool restore_buckets(struct restore *restore)
         if (choice->source == NULL)
             continue;
         const struct place place = place_of(restore, choice->source->store.dir, i);
-        until_add_log(&restore->until, place.dir.text, &place.wal, choice, &restore->progress);
+        if (!until_add_log(&restore->until, place.dir.text, &place.wal, choice, &restore->progress))
+            return false;
     }
     bool (*const steps[])(struct restore *, uint32_t) = {restore_bucket, decide_bucket,
                                                          finish_bucket};
@@ -380,11 +209,11 @@ static bool restore_buckets(struct restore *restore)
         }
     }
     for (uint32_t i = 0; i < count; i++) {
-        if (restore->buckets[i].source == NULL)
-            restore_limit_history(restore, i, NULL, NULL);
+        if (restore->buckets[i].source == NULL && !restore_limit_history(restore, i, NULL, NULL))
+            return false;
     }
     restore_end_history(restore);
-    if (is_divided(restore) && !tree_remove(restore->copies))
+    if (restore_is_divided(restore) && !tree_remove(restore->copies))
         return false;
     for (uint32_t i = 0; i < restore->bucket_count; i++) { /* now that `high` is known */
         if (restore->segments[i] > 0 && !adopt_bucket(restore, i))
@@ -410,7 +239,7 @@ static uint32_t count_readings(const struct restore *restore, uint32_t bucket)
     uint32_t readings = is_copied(restore, bucket) && !choice->source->is_unpacked;
     if (restore->until.position != 0 && !choice->lacks_groups)
         readings++;
-    if (is_divided(restore))
+    if (restore_is_divided(restore))
         readings += divide_passes((uint32_t)restore->bucket_count, restore->sources[0].meta);
     return readings;
 }
@@ -419,7 +248,7 @@ static uint32_t count_readings(const struct restore *restore, uint32_t bucket)
 static bool is_copied(const struct restore *restore, uint32_t bucket)
 {
     const struct choice *choice = &restore->buckets[bucket];
-    return !is_divided(restore) || restore->until.position != 0 || choice->warnings != NULL;
+    return !restore_is_divided(restore) || restore->until.position != 0 || choice->warnings != NULL;
 }
 
 /* bucket: one of the backup's, or a child of one. */
@@ -444,9 +273,11 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
     const struct place place = log_of(restore, bucket);
     if (is_copied(restore, bucket) && !restore_files(restore, bucket))
         return false;
-    if (choice->source->meta->format >= DATA_FORMAT_ORDER)
-        restore->high = max_u64(
-            restore->high, adopt_read_stamps(place.dir.text, &place.wal, choice->segments).high);
+    struct wal_stamps stamps = {0};
+    if (choice->source->meta->format >= DATA_FORMAT_ORDER &&
+        !adopt_read_stamps(place.dir.text, &place.wal, choice->segments, &stamps))
+        return false;
+    restore->high = max_u64(restore->high, stamps.high);
     if (choice->corrupt && restore->truncates[bucket] && !truncate_bucket(restore, &place))
         return false;
     if (choice->source == NULL)
@@ -457,8 +288,8 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
 static bool decide_bucket(struct restore *restore, uint32_t bucket)
 {
     const struct place place = log_of(restore, bucket);
-    restore_limit_history(restore, bucket, place.dir.text, &place.wal);
-    return until_decide(&restore->until, place.dir.text, &place.wal, &restore->buckets[bucket]);
+    return restore_limit_history(restore, bucket, place.dir.text, &place.wal) &&
+           until_decide(&restore->until, place.dir.text, &place.wal, &restore->buckets[bucket]);
 }
 
 static bool finish_bucket(struct restore *restore, uint32_t bucket)
@@ -476,7 +307,7 @@ static bool finish_bucket(struct restore *restore, uint32_t bucket)
                                   .count = (uint32_t)restore->bucket_count,
                                   .log = &restore->log,
                                   .progress = &restore->progress};
-    return !is_divided(restore) ||
+    return !restore_is_divided(restore) ||
            (divide_bucket(&divide, restore->segments) && unpacking_release(restore, bucket) &&
             (!is_copied(restore, bucket) || tree_remove(place.dir.text)));
 }
@@ -500,10 +331,11 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket)
     if (choice->source->meta->format >= DATA_FORMAT_WORKERS)
         schedules_count(place.dir.text, &place.wal, adoption.segments, &restore->schedules);
     if (read_only)
-        warn(restore,
-             "bucket %u takes no appends, because its newest segment is corrupt. To give up all "
-             "its events after the first corruption instead, restore with --truncate %u",
-             bucket, bucket);
+        result_warn(
+            restore,
+            "bucket %u takes no appends, because its newest segment is corrupt. To give up all "
+            "its events after the first corruption instead, restore with --truncate %u",
+            bucket, bucket);
     return true;
 }
 
@@ -530,9 +362,11 @@ static bool restore_file(struct restore *restore, uint32_t bucket, uint64_t segm
     const struct store *store = &restore->buckets[bucket].source->store;
     const struct layout_name name = layout_segment_file(bucket, segment, file);
     struct pace pace = {.on_copied = progress_told, .ctx = &restore->progress};
+    if (store_find(store, name.text) == ERR_NOTFOUND)
+        return true;
     if (restore->sources[0].is_unpacked) /* so the space is needed only once */
-        return !store_has(store, name.text) || store_share(store, name.text, restore->copies);
-    return !store_has(store, name.text) || store_get(store, name.text, restore->copies, &pace);
+        return store_share(store, name.text, restore->copies);
+    return store_get(store, name.text, restore->copies, &pace);
 }
 
 /* Where nothing is left, the bucket has no source any more. */
@@ -546,26 +380,16 @@ static bool truncate_bucket(struct restore *restore, const struct place *place)
             !cut_log(place->dir.text, &place->wal, &restore->log, segment, &choice->segments, &end))
             return false;
     }
-    warn(restore,
-         "bucket %u is truncated: it keeps its first %" PRIu64 " events, of at least %" PRIu64,
-         bucket, end.events, max_u64(end.events, choice->events));
+    result_warn(restore,
+                "bucket %u is truncated: it keeps its first %" PRIu64
+                " events, of at least %" PRIu64,
+                bucket, end.events, max_u64(end.events, choice->events));
     choice->idx = end.last.idx;
     choice->events = end.events;
     choice->corrupt = false;
     if (end.last.idx < LOG_BEGUN_IDX)
         choice->source = NULL;
     return true;
-}
-
-/* It is told at the end, where nobody overlooks it. */
-static void warn(struct restore *restore, const char *format, ...)
-{
-    char text[400];
-    va_list args;
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    buf_printf(&restore->warnings, "sierradb: warning: %s\n", text);
 }
 
 /* --- its end --- */

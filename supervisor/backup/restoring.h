@@ -37,6 +37,17 @@ struct restore {
     struct buf warnings;              /* lines */
 };
 
+static inline bool restore_is_divided(const struct restore *restore)
+{
+    return restore->bucket_count != restore->sources[0].meta->bucket_count;
+}
+
+/* --- choosing.c. False: a message went to stderr. --- */
+/* Opens and checks the sources, and fills `buckets`. It changes no file. */
+bool choosing_run(struct restore *restore);
+/* Sets `bucket_count`, and checks it against this store and the member's numbers. */
+bool choosing_check_count(struct restore *restore, const struct meta *meta);
+
 /* --- unpacking.c --- */
 /* Makes `unpacked` of this archive, or with only_describes just its meta.json. */
 bool unpacking_run(struct restore *restore, const char *url, bool only_describes);
@@ -52,11 +63,15 @@ void unpacking_abandon(struct restore *restore);
 /* --- lineage.c --- */
 /* Before the logs are cut: draws the generation. */
 void restore_begin_history(struct restore *restore);
-/* For each bucket of the backups, when it is cut. dir: NULL if nothing is left of it. */
-void restore_limit_history(struct restore *restore, uint32_t bucket, const char *dir,
+/* For each bucket of the backups, when it is cut. dir: NULL if nothing is left of it.
+ * False: a message went to stderr. */
+bool restore_limit_history(struct restore *restore, uint32_t bucket, const char *dir,
                            const struct wal_config *wal);
 /* After all of them: fills `lineage`, and raises `high`. */
 void restore_end_history(struct restore *restore);
 
 /* --- result.c --- */
+/* Adds a line to `warnings`. */
+void result_warn(struct restore *restore, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 void result_print(const struct restore *restore);

@@ -1,5 +1,6 @@
 /* What a restore tells at its end. */
 #include <inttypes.h>
+#include <stdarg.h>
 #include <stdio.h>
 
 #include "common/cli/time_text.h"
@@ -12,6 +13,17 @@
 static void print_text(const struct restore *restore, uint64_t events);
 static void print_aging(const struct schedule_count *count);
 static void print_json(const struct restore *restore, uint64_t events);
+
+/* It is told at the end, where nobody overlooks it. */
+void result_warn(struct restore *restore, const char *format, ...)
+{
+    char text[400];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    buf_printf(&restore->warnings, "sierradb: warning: %s\n", text);
+}
 
 void result_print(const struct restore *restore)
 {

@@ -1,6 +1,7 @@
 /* Opens backups, and compares their logs. */
 #include "supervisor/backup/source.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <time.h>
 
@@ -118,10 +119,22 @@ static struct choice choice_read(const struct source *source, const json_t *fact
     choice.kept.chain = (uint64_t)json_integer_value(json_object_get(kept, "chain"));
     choice.kept_segment = (uint64_t)json_integer_value(json_object_get(kept, "segment"));
     for (;; choice.segments++) {
-        if (!store_has(&source->store, layout_segment_file(bucket, choice.segments, "").text))
+        const enum err err =
+            store_find(&source->store, layout_segment_file(bucket, choice.segments, "").text);
+        choice.lookup_errno = err == ERR_IO ? errno : 0;
+        if (err != ERR_OK)
             return choice;
         choice.corrupt |= choice.warnings != NULL && copy_is_corrupt(sums, bucket, choice.segments);
     }
+}
+
+bool choice_check(const struct choice *choice, uint32_t bucket)
+{
+    if (choice->lookup_errno == 0)
+        return true;
+    fprintf(stderr, "sierradb: %s/%s: %s\nNothing was restored.\n", choice->source->store.dir,
+            layout_segment_file(bucket, choice->segments, "").text, strerror(choice->lookup_errno));
+    return false;
 }
 
 /* A log that lacks committed entries of the other is. Otherwise Raft's election rule decides: a

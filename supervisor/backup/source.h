@@ -20,6 +20,7 @@ struct choice {
     const struct source *source; /* NULL: no backup has it */
     uint64_t idx, term, commit_idx, events;
     uint64_t segments;
+    int lookup_errno;       /* not 0: this error has ended the count of segments */
     const json_t *warnings; /* of an incomplete backup; may be NULL */
     bool corrupt;           /* some of the segments are */
     /* Only of an unpacked log. A cut keeps the entries up to `kept`; idx 0: none. */
@@ -40,5 +41,7 @@ void source_refuse(const struct buf *error);
 struct wal_config source_log(const struct source *source, uint32_t bucket);
 /* What it has of the bucket; zeroed if nothing. */
 struct choice choice_of(const struct source *source, uint32_t bucket);
+/* Whether all its segments were counted. False: a message went to stderr. */
+bool choice_check(const struct choice *choice, uint32_t bucket);
 /* Both are of the same bucket; `other` may be zeroed. */
 bool choice_is_behind(const struct choice *one, const struct choice *other);

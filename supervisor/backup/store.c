@@ -11,9 +11,9 @@
 
 static bool make_dir_of(struct layout_path path);
 
-bool store_has(const struct store *store, const char *name)
+enum err store_find(const struct store *store, const char *name)
 {
-    return access(layout_path(store->dir, name).text, F_OK) == 0;
+    return tree_find(layout_path(store->dir, name).text);
 }
 
 uint64_t store_data_bytes(const struct store *store, const char *name)

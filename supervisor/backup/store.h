@@ -19,7 +19,8 @@ struct segment_ends {
     uint64_t bytes;
 };
 
-bool store_has(const struct store *store, const char *name);
+/* See tree_find. */
+enum err store_find(const struct store *store, const char *name) MUST_CHECK;
 /* Without the zeros at its end. 0: there is no such file. */
 uint64_t store_data_bytes(const struct store *store, const char *name);
 /* Without a message. */

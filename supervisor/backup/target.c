@@ -55,15 +55,28 @@ bool target_take(const char *dir, const char *part)
     return interrupted ? tree_remove(buckets) && target_clear(part) : tree_make(part);
 }
 
+/* listed: NULL if opendir has just failed. Returns NULL at the end, or after an error, which clears
+ * *is_good. */
+static const char *next_name(DIR *listed, const char *dir, bool *is_good)
+{
+    if (listed != NULL) {
+        errno = 0;
+        const struct dirent *entry = readdir(listed);
+        if (entry != NULL || errno == 0)
+            return entry != NULL ? entry->d_name : NULL;
+    }
+    fprintf(stderr, "sierradb: %s: %s\n", dir, strerror(errno));
+    *is_good = false;
+    return NULL;
+}
+
 bool target_clear(const char *part)
 {
     DIR *listed = opendir(part);
-    bool is_clear = listed != NULL;
-    if (listed == NULL)
-        fprintf(stderr, "sierradb: %s: %s\n", part, strerror(errno));
-    for (struct dirent *entry; is_clear && (entry = readdir(listed)) != NULL;) {
-        if (entry->d_name[0] != '.' && strcmp(entry->d_name, TARGET_DOWNLOAD_DIR) != 0)
-            is_clear = tree_remove(layout_path(part, entry->d_name).text);
+    bool is_clear = true;
+    for (const char *name; is_clear && (name = next_name(listed, part, &is_clear)) != NULL;) {
+        if (name[0] != '.' && strcmp(name, TARGET_DOWNLOAD_DIR) != 0)
+            is_clear = tree_remove(layout_path(part, name).text);
     }
     if (listed != NULL)
         closedir(listed);
@@ -92,9 +105,8 @@ bool target_publish(const char *dir, const char *part)
 static bool is_free(const char *dir, bool interrupted)
 {
     DIR *listed = opendir(dir);
-    bool is_empty = listed != NULL;
-    for (struct dirent *entry; is_empty && (entry = readdir(listed)) != NULL;) {
-        const char *name = entry->d_name;
+    bool is_empty = true;
+    for (const char *name; is_empty && (name = next_name(listed, dir, &is_empty)) != NULL;) {
         is_empty = name[0] == '.' || strcmp(name, "lost+found") == 0 ||
                    (interrupted &&
                     (strcmp(name, DATADIR_RESTORE_DIR) == 0 || strcmp(name, "buckets") == 0));

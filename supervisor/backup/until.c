@@ -23,8 +23,8 @@
 
 static bool covers(const struct until *until, const struct source *source);
 static bool parse_time(const char *text, uint64_t *ret_position);
-static enum err cut_segments(struct until *until, struct disk *disk, const struct wal_config *wal,
-                             struct choice *choice);
+static enum err cut_segments(struct until *until, const char *dir, struct disk *disk,
+                             const struct wal_config *wal, struct choice *choice);
 static void warn_of_left_out(const struct until *until);
 static void warn_of_parts(const struct until *until);
 static void note_erasures(void *ctx, const struct wal_entry *entry);
@@ -105,16 +105,27 @@ bool until_check(struct until *until)
     return false;
 }
 
-void until_add_log(struct until *until, const char *dir, const struct wal_config *wal,
+bool until_add_log(struct until *until, const char *dir, const struct wal_config *wal,
                    const struct choice *choice, struct progress *progress)
 {
     if (choice->lacks_groups)
-        return;
+        return true;
     struct disk *disk = disk_read_open(dir);
     const struct lifetimes_log log = {disk, wal, choice->segments, until->position,
                                       choice->kept.idx};
     lifetimes_read(&until->lifetimes, &log, progress);
-    disk_read_close(disk);
+    return disk_read_finish(disk);
+}
+
+/* Of a log that is to end with last_idx. */
+static bool read_unsettled(struct until *until, const char *dir, const struct wal_config *wal,
+                           const struct choice *choice, uint64_t last_idx)
+{
+    if (!until->has_prepares || choice->lacks_emptied_prepares)
+        return true;
+    const struct unsettled_log whole = {disk_read_open(dir), wal, choice->segments};
+    unsettled_read(&until->unsettled[wal->bucket], &whole, last_idx);
+    return disk_read_finish(whole.disk);
 }
 
 bool until_cut(struct until *until, const char *dir, const struct wal_config *wal,
@@ -124,17 +135,12 @@ bool until_cut(struct until *until, const char *dir, const struct wal_config *wa
     if (choice->warnings == NULL && !choice->source->is_unpacked &&
         (until->position == 0 || until->position >= choice->source->position))
         return true;
-    if (until->position == 0) {
-        const struct unsettled_log whole = {disk_read_open(dir), wal, choice->segments};
-        if (until->has_prepares && !choice->lacks_emptied_prepares)
-            unsettled_read(&until->unsettled[wal->bucket], &whole, choice->idx);
-        disk_read_close(whole.disk);
-        return true;
-    }
+    if (until->position == 0)
+        return read_unsettled(until, dir, wal, choice, choice->idx);
     struct disk *disk = disk_posix_open(dir, log);
     if (disk == NULL)
         return false;
-    enum err err = cut_segments(until, disk, wal, choice);
+    enum err err = cut_segments(until, dir, disk, wal, choice);
     disk_posix_close(disk);
     if (err == ERR_CORRUPT && choice->corrupt)
         fprintf(stderr,
@@ -276,8 +282,8 @@ static bool parse_time(const char *text, uint64_t *ret_position)
 }
 
 /* A log without a transaction before the cut keeps the entries with which it has begun. */
-static enum err cut_segments(struct until *until, struct disk *disk, const struct wal_config *wal,
-                             struct choice *choice)
+static enum err cut_segments(struct until *until, const char *dir, struct disk *disk,
+                             const struct wal_config *wal, struct choice *choice)
 {
     const struct cut_point_search search = {.disk = disk,
                                             .wal = wal,
@@ -307,9 +313,8 @@ static enum err cut_segments(struct until *until, struct disk *disk, const struc
         cut.segment = choice->kept_segment;
     }
     lifetimes_list_dropped(&until->lifetimes, wal->bucket, cut.last.idx, &until->dropped_changes);
-    if (until->has_prepares && !choice->lacks_emptied_prepares)
-        unsettled_read(&until->unsettled[wal->bucket],
-                       &(struct unsettled_log){disk, wal, choice->segments}, cut.last.idx);
+    if (!read_unsettled(until, dir, wal, choice, cut.last.idx))
+        return ERR_IO;
     if (cut.last.idx == choice->idx && choice->source->is_unpacked)
         return ERR_OK;
     const struct prefix prefix = {.from = disk,

@@ -36,7 +36,7 @@ void until_add_backup(struct until *until, const struct source *source);
 /* All of them have every event up to the position. */
 bool until_check(struct until *until);
 /* Each log of the backups, before the first is cut. dir: the bucket's in its backup. */
-void until_add_log(struct until *until, const char *dir, const struct wal_config *wal,
+bool until_add_log(struct until *until, const char *dir, const struct wal_config *wal,
                    const struct choice *choice, struct progress *progress);
 /* Cuts the log in this bucket's directory, and brings *choice up to date. */
 bool until_cut(struct until *until, const char *dir, const struct wal_config *wal,

@@ -22,6 +22,7 @@ struct disk_read {
     const char *one_name, *one_file;
     const char *frozen, *later; /* NULL: nothing is frozen */
     uint64_t frozen_size;
+    bool has_failed;
 };
 
 struct file {
@@ -59,6 +60,23 @@ void disk_read_freeze(struct disk *disk, const char *path, uint64_t size, const 
 void disk_read_close(struct disk *disk)
 {
     free(disk);
+}
+
+bool disk_read_finish(struct disk *disk)
+{
+    const struct disk_read *read = (struct disk_read *)disk;
+    const bool has_failed = read->has_failed;
+    if (has_failed)
+        fprintf(stderr, "sierradb: %s: a read has failed: check the disk, and try again\n",
+                read->root);
+    disk_read_close(disk);
+    return !has_failed;
+}
+
+static enum err fail(struct disk *disk)
+{
+    ((struct disk_read *)disk)->has_failed = true;
+    return ERR_IO;
 }
 
 /* By errno. Readers take ERR_IO for a fault of the file. */
@@ -103,7 +121,7 @@ static enum err read_open(struct disk *disk, const char *path, enum open_mode mo
     }
     buf_release(&text);
     if (fd < 0)
-        return missing ? ERR_NOTFOUND : ERR_IO;
+        return missing ? ERR_NOTFOUND : fail(disk);
     struct file *file = calloc(1, sizeof *file);
     ASSERT(file != NULL);
     file->fd = fd;
@@ -123,7 +141,6 @@ static void read_close(struct disk *disk, struct file *file)
 static enum err read_pread(struct disk *disk, struct file *file, uint64_t offset, void *to,
                            size_t len, size_t *ret_len)
 {
-    (void)disk;
     size_t got = 0;
     while (got < len) {
         ssize_t n = pread(file->fd, (uint8_t *)to + got, len - got, (off_t)(offset + got));
@@ -133,7 +150,7 @@ static enum err read_pread(struct disk *disk, struct file *file, uint64_t offset
             end_if_short("read");
             fprintf(stderr, "read at %llu: %s\n", (unsigned long long)(offset + got),
                     strerror(errno));
-            return ERR_IO;
+            return fail(disk);
         }
         if (n == 0)
             break;
@@ -145,10 +162,9 @@ static enum err read_pread(struct disk *disk, struct file *file, uint64_t offset
 
 static enum err read_size(struct disk *disk, struct file *file, uint64_t *ret_size)
 {
-    (void)disk;
     struct stat stat;
     if (fstat(file->fd, &stat) != 0)
-        return ERR_IO;
+        return fail(disk);
     *ret_size = min_u64((uint64_t)stat.st_size, file->size_max);
     return ERR_OK;
 }
@@ -193,7 +209,7 @@ static enum err read_list(struct disk *disk, const char *path,
     int count = full == NULL ? -1 : scandir(full, &names, NULL, alphasort);
     if (count < 0 && full != NULL)
         end_if_short(full);
-    enum err err = count >= 0 ? ERR_OK : errno == ENOENT ? ERR_NOTFOUND : ERR_IO;
+    enum err err = count >= 0 ? ERR_OK : errno == ENOENT ? ERR_NOTFOUND : fail(disk);
     for (int i = 0; i < count; i++) {
         if (strcmp(names[i]->d_name, ".") != 0 && strcmp(names[i]->d_name, "..") != 0)
             each(ctx, names[i]->d_name);

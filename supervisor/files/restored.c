@@ -19,18 +19,18 @@ enum err restored_take(const struct config *config, struct buf *error)
 {
     const struct layout_path from = layout_path(config->dir, DATADIR_RESTORED_DIR);
     struct datadir *datadir;
-    const bool is_restored = access(from.text, F_OK) == 0;
+    const enum err found = tree_find(from.text);
     const bool has_store = access(layout_path(config->dir, "meta.json").text, F_OK) == 0;
-    if (has_store || is_restored || config->archive.url[0] == '\0')
+    if (has_store || found == ERR_OK || config->archive.url[0] == '\0')
         (void)remove_from_incoming(config->dir, "");
     if (has_store) /* A restore that was killed in its last step has left links to the logs. */
         (void)tree_remove(layout_path(config->dir, DATADIR_RESTORE_DIR).text);
-    if (!is_restored)
+    if (found == ERR_NOTFOUND)
         return ERR_OK;
     enum err err = datadir_open(config, &datadir, error);
     if (err != ERR_OK)
         return err;
-    if (access(layout_path(from.text, "meta.json").text, F_OK) == 0)
+    if (tree_find(layout_path(from.text, "meta.json").text) != ERR_NOTFOUND)
         err = take(config, from.text, error);
     if (err == ERR_EXISTS)
         fprintf(stderr,

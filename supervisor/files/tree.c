@@ -58,6 +58,13 @@ void pace_keep(struct pace *pace, uint64_t bytes)
     }
 }
 
+enum err tree_find(const char *path)
+{
+    if (access(path, F_OK) == 0)
+        return ERR_OK;
+    return errno == ENOENT || errno == ENOTDIR ? ERR_NOTFOUND : ERR_IO;
+}
+
 bool tree_make(const char *path)
 {
     char *copy = strdup(path);
@@ -193,7 +200,11 @@ bool tree_sync(const char *path)
     ASSERT(files != NULL);
     bool synced = true;
     for (FTSENT *file; synced && (file = fts_read(files)) != NULL;) {
-        if (file->fts_info != FTS_DP)
+        if (file->fts_errno == EIO) {
+            errno = EIO;
+            synced = failed(file->fts_path, "sync");
+        }
+        if (!synced || file->fts_info != FTS_DP)
             continue;
         int fd = open(file->fts_accpath, O_RDONLY | O_CLOEXEC);
         synced = (fd >= 0 && fsync(fd) == 0) || failed(file->fts_path, "sync");

@@ -4,6 +4,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "common/err.h"
+
 /* Bounds how much is copied in a second, and tells of it. */
 struct pace {
     uint64_t bytes_per_s; /* 0: no bound */
@@ -14,6 +16,9 @@ struct pace {
 /* Waits until so many more bytes may have been copied. */
 void pace_keep(struct pace *pace, uint64_t bytes);
 
+/* Without a message. ERR_NOTFOUND: it is certainly missing. ERR_IO: errno says why that is unknown.
+ */
+enum err tree_find(const char *path) MUST_CHECK;
 /* Makes the directory with its parents. */
 bool tree_make(const char *path);
 /* `to` doesn't exist yet. The disk begins to write at once, so that never much is left for the sync

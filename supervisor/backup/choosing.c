@@ -1,0 +1,171 @@
+/* Chooses the backup that each bucket is restored from, and refuses what can't be restored. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "supervisor/backup/divide.h"
+#include "supervisor/backup/history.h"
+#include "supervisor/backup/restoring.h"
+#include "supervisor/files/sums.h"
+
+static bool is_used(const struct restore *restore, const struct source *source)
+{
+    for (uint32_t i = 0; i < restore->sources[0].meta->bucket_count; i++) {
+        if (restore->buckets[i].source == source)
+            return true;
+    }
+    return false;
+}
+
+/* Of several backups of one node, only the newest is read: it has all that the others have. */
+static bool check_sources(struct restore *restore)
+{
+    struct buf error = {0};
+    for (size_t i = 0; i < restore->count && error.len == 0; i++) {
+        const struct source *source = &restore->sources[i];
+        if (!is_used(restore, source) || source->is_unpacked)
+            continue;
+        progress_begin(&restore->progress, "check",
+                       sums_bytes(buf_span(&source->store.sums), source->store.dir));
+        if (sums_check(buf_span(&source->store.sums), source->store.dir, progress_told,
+                       &restore->progress, &error))
+            progress_end(&restore->progress);
+    }
+    bool good = error.len == 0;
+    if (!good)
+        source_refuse(&error);
+    buf_release(&error);
+    return good;
+}
+
+static bool choose(struct restore *restore)
+{
+    const struct meta *first = restore->sources[0].meta;
+    restore->buckets = calloc(first->bucket_count, sizeof *restore->buckets);
+    ASSERT(restore->buckets != NULL);
+    for (size_t i = 0; i < restore->count; i++) {
+        const struct source *source = &restore->sources[i];
+        if (!uuid_equal(&source->meta->cluster_id, &first->cluster_id) ||
+            source->meta->bucket_count != first->bucket_count ||
+            source->meta->partition_count != first->partition_count) {
+            fprintf(stderr, "sierradb: %s and %s are backups of different clusters\n",
+                    restore->sources[0].store.dir, source->store.dir);
+            return false;
+        }
+        for (uint32_t bucket = 0; bucket < first->bucket_count; bucket++) {
+            const struct choice choice = choice_of(source, bucket);
+            if (choice.idx > 0 && !choice_is_behind(&choice, &restore->buckets[bucket]))
+                restore->buckets[bucket] = choice;
+        }
+    }
+    for (uint32_t bucket = 0; bucket < first->bucket_count; bucket++) {
+        if (!choice_check(&restore->buckets[bucket], bucket))
+            return false;
+    }
+    return true;
+}
+
+/* A node that was alone may have been told to run some buckets only. */
+static bool is_expected(const struct restore *restore, uint32_t bucket)
+{
+    for (size_t i = 0; i < restore->count; i++) {
+        const struct source *source = &restore->sources[i];
+        bool incomplete = json_is_true(json_object_get(source->facts, "incomplete"));
+        if (source->meta->node_count > 1 || source->meta->listed ||
+            (incomplete && meta_had_log(source->meta, bucket)))
+            return true;
+    }
+    return false;
+}
+
+/* No bucket is given up unless the operator names it. */
+static bool check_buckets(struct restore *restore)
+{
+    const uint32_t count = restore->sources[0].meta->bucket_count;
+    for (uint32_t i = count; i < BUCKET_COUNT_MAX; i++) {
+        if (!restore->truncates[i])
+            continue;
+        fprintf(stderr, "sierradb: --truncate: there is no bucket %u; bucket.count is %u\n", i,
+                count);
+        return false;
+    }
+    bool all = true;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct choice *choice = &restore->buckets[i];
+        for (size_t k = 0; k < json_array_size(choice->warnings); k++) {
+            const char *text = json_string_value(json_array_get(choice->warnings, k));
+            result_warn(restore, "%s", text != NULL ? text : "");
+        }
+        if (choice->source != NULL || !is_expected(restore, i))
+            continue;
+        if (restore->truncates[i])
+            result_warn(restore, "bucket %u is in none of the backups, and starts empty", i);
+        else
+            fprintf(stderr,
+                    "sierradb: bucket %u is in none of these backups: name those of other nodes, "
+                    "too. If there is none, --truncate %u starts it empty\n",
+                    i, i);
+        all = all && restore->truncates[i];
+    }
+    return all;
+}
+
+bool choosing_check_count(struct restore *restore, const struct meta *meta)
+{
+    const struct member *member = restore->member;
+    if (options_get(restore->options, "buckets") == NULL)
+        restore->bucket_count = meta->bucket_count;
+    else if (!divide_check(restore->bucket_count, meta))
+        return false;
+    if (member == NULL || (member->bucket_count == restore->bucket_count &&
+                           member->partition_count == meta->partition_count))
+        return true;
+    fprintf(stderr,
+            "sierradb: the restored store has bucket.count %" PRIu64 " and partition.count %" PRIu32
+            ", but this node has %" PRIu32 " and %" PRIu32
+            ". Start all nodes with the store's numbers%s\n",
+            restore->bucket_count, meta->partition_count, member->bucket_count,
+            member->partition_count,
+            member->bucket_count > meta->bucket_count ? ", or divide it with --buckets" : "");
+    return false;
+}
+
+static bool check_divisible(const struct restore *restore)
+{
+    const struct meta *meta = restore->sources[0].meta;
+    bool all = true;
+    for (uint32_t i = 0; i < meta->bucket_count && restore_is_divided(restore); i++) {
+        if (!restore->buckets[i].corrupt || restore->truncates[i])
+            continue;
+        fprintf(
+            stderr,
+            "sierradb: bucket %u is corrupt, and can't be divided. Leave out --buckets, or give "
+            "up its events after its first corruption with --truncate %u\n",
+            i, i);
+        all = false;
+    }
+    return all;
+}
+
+static bool check_until(struct restore *restore)
+{
+    for (size_t i = 0; i < restore->count; i++) {
+        const struct source *source = &restore->sources[i];
+        restore->high = max_u64(restore->high, source->position);
+        if (is_used(restore, source))
+            until_add_backup(&restore->until, source);
+    }
+    return until_check(&restore->until);
+}
+
+bool choosing_run(struct restore *restore)
+{
+    for (size_t i = 0; i < restore->count; i++) {
+        if (!source_open(&restore->sources[i]))
+            return false;
+    }
+    return choose(restore) && history_check(restore->sources, restore->count) &&
+           check_buckets(restore) && choosing_check_count(restore, restore->sources[0].meta) &&
+           check_divisible(restore) && check_until(restore) && check_sources(restore);
+}
