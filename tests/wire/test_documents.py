@@ -64,11 +64,14 @@ def test_the_projection_counts_once(tmp_path, postgresql):
     workers, rounds = [], []
 
     def has_printed(output):
-        """Another worker may take all that waits, so more is added until this one gets some."""
+        """Another worker may take all that waits, so more is added until this one gets some. The backlog is
+        bounded, or it would grow with the time that a worker takes to start."""
         with node.client() as client:
-            rounds.append(client.pipeline(
-                ("XADD", f"order-{chance.randrange(20)}", "*", "event_name", "ItemAdded",
-                 "payload", json.dumps({"item": item, "qty": 1})) for item in ["tea", "rice"] * 50))
+            lag = Group(client, "$ce-order", "sales").info()["lag"] if len(workers) > 1 else 100 * len(rounds)
+            if lag < 1000:
+                rounds.append(client.pipeline(
+                    ("XADD", f"order-{chance.randrange(20)}", "*", "event_name", "ItemAdded",
+                     "payload", json.dumps({"item": item, "qty": 1})) for item in ["tea", "rice"] * 50))
         return output.stat().st_size > 0
 
     def begin():
