@@ -258,7 +258,7 @@ class Node:
         if any(each.get("tables_merging") for each in stats):
             return True
         return self.config.get("runs.content") != "none" and any(
-            each.get("merging_segments") or (each.get("uncovered_segments", 0) >= 2 and not each["merging_lacks_room"])
+            (each.get("merging_segments") or each.get("uncovered_segments", 0) >= 2) and not each["merging_lacks_room"]
             for each in stats)
 
     def data_format(self):
