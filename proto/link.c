@@ -325,9 +325,11 @@ static void watch(struct link *link)
     if (link->stream == NULL)
         return;
     bool blocked = link->out_head.len > 0 || link->out_body > 0;
-    int events = blocked && !link->broken ? UV_WRITABLE : 0;
+    /* Only on_poll ends a pause, so it must be called even if the socket has room for all. */
+    int events = (blocked || link->paused) && !link->broken ? UV_WRITABLE : 0;
     if (!link->paused || link->broken)
         events |= UV_READABLE;
+    ASSERT(events != 0);
     if (events == link->poll_events)
         return;
     link->poll_events = events;
@@ -413,7 +415,7 @@ static enum err handle_messages(struct link *link)
 
 static bool must_pause(struct link *link)
 {
-    if (link->pause_bytes == 0 || unsent(link) <= link->pause_bytes)
+    if (link->pause_bytes == 0 || unsent(link) <= link->pause_bytes || !link->up)
         return false;
     link_flush(link);
     link->paused = unsent(link) > link->pause_bytes;

@@ -10,7 +10,7 @@ import pytest
 from shared.metrics import blocked_clients
 from support.node import Node, process_rss, wait_for
 from support.resp import Client, Error, encode
-from support.timing import DEADLINE_S, quickest
+from support.timing import quickest
 
 MIB = 1 << 20
 
@@ -144,8 +144,8 @@ def test_filters_of_pipelined_reads_are_bounded(start, memory_counts, read):
 @pytest.mark.parametrize("waits", [False, True])
 @pytest.mark.without_sanitizers  # they keep freed memory
 def test_memory_of_clients_that_left_is_given_back(start, waits):
-    """Most of it lies between what others still use. Their reads queue behind 200 long ones."""
-    node = start({"bucket.count": 1, "network.request_timeout_ms": int(DEADLINE_S * 1000)})
+    """Most of it lies between what others still use."""
+    node = start({"bucket.count": 1})
     netd = node.child("netd")
     with node.client() as writer:
         writer.pipeline([("XADD", "s", "*", "event_name", "E", "payload", b"x" * 3000)] * 3000)

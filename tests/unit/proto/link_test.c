@@ -506,6 +506,32 @@ START_TEST(test_death_while_paused)
 }
 END_TEST
 
+/* It goes on once the long answer has left, and pauses again in the same turn. The socket then
+ * takes all that waits at once. */
+START_TEST(test_pause_ends_although_the_socket_was_never_full)
+{
+    enum { REQUESTS = 10, PAUSE = 1 << 10 };
+    meet(PAUSE);
+    listener.answer_bytes = 8 << 20;
+    for (uint64_t i = 0; i < REQUESTS; i++)
+        send_numbered(&dialer, i, 1);
+    TURN_UNTIL(listener.received > 0);
+    ck_assert_uint_eq(listener.received, 1);
+    listener.answer_bytes = 2 * PAUSE;
+    TURN_UNTIL(dialer.received == REQUESTS);
+}
+END_TEST
+
+/* Nothing leaves before it, so that pause would never end. */
+START_TEST(test_no_pause_before_the_hello)
+{
+    open_end(&listener, true, 1 << 10);
+    send_numbered(&listener, 0, 2 << 10);
+    open_end(&dialer, false, 0);
+    TURN_UNTIL(dialer.received == 1);
+}
+END_TEST
+
 START_TEST(test_death_while_sending)
 {
     meet(0);
@@ -566,6 +592,8 @@ int main(void)
     SLOW(tcase_add_test(tests, test_strangers));
     tcase_add_test(tests, test_pause);
     tcase_add_test(tests, test_death_while_paused);
+    tcase_add_test(tests, test_pause_ends_although_the_socket_was_never_full);
+    tcase_add_test(tests, test_no_pause_before_the_hello);
     tcase_add_test(tests, test_death_while_sending);
     tcase_add_test(tests, test_close_in_message);
     tcase_add_test(tests, test_refused);
