@@ -20,8 +20,8 @@ static enum err begin_segment(struct disk *disk, const struct adoption *adoption
 static enum err write_segment(struct disk *disk, const struct adoption *adoption,
                               const struct rewrite_start *start);
 
-bool adopt_read_stamps(const char *dir, const struct wal_config *config, uint64_t segments,
-                       struct wal_stamps *ret_stamps)
+bool adopt_read_end(const char *dir, const struct wal_config *config, uint64_t segments,
+                    struct log_end *ret_end)
 {
     struct disk *disk = disk_read_open(dir);
     const struct wal_scan scan = {0};
@@ -31,19 +31,18 @@ bool adopt_read_stamps(const char *dir, const struct wal_config *config, uint64_
     enum err err = ERR_NOTFOUND;
     while (err != ERR_OK && segments > 0)
         err = wal_pass_open(&pass, &reader, disk, config, --segments, &scan, &front);
-    struct wal_stamps stamps = {0};
+    struct log_end end = {0};
     if (err == ERR_OK) {
         pass.deep = false;
         pass.complete = front.sealed;
-        stamps.high = front.checkpoint.high;
-        stamps.reached = front.checkpoint.reached;
+        end = log_end_of(&pass.state);
         if (wal_pass_run(&pass) == ERR_OK)
-            stamps = pass.state.stamps;
+            end = log_end_of(&pass.state);
         wal_pass_close(&pass);
     }
     if (!disk_read_finish(disk))
         return false;
-    *ret_stamps = stamps;
+    *ret_end = end;
     return true;
 }
 

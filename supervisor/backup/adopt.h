@@ -5,6 +5,7 @@
 
 #include "bucketd/core/log/log.h"
 #include "common/buf.h"
+#include "supervisor/backup/prefix.h"
 
 struct adoption {
     const char *dir;                 /* the bucket's directory, with the segments of a backup */
@@ -15,9 +16,9 @@ struct adoption {
     struct span changes; /* of an ENTRY_GROUP behind that bound; empty: none */
 };
 
-/* At the end of what is intact of the log in this directory. False: a message went to stderr. */
-bool adopt_read_stamps(const char *dir, const struct wal_config *config, uint64_t segments,
-                       struct wal_stamps *ret_stamps);
+/* The end of what is intact of the log in this directory. False: a message went to stderr. */
+bool adopt_read_end(const char *dir, const struct wal_config *config, uint64_t segments,
+                    struct log_end *ret_end);
 /* Says the last sequence of each partition in `sequences`. *ret_read_only: the last segment is
  * corrupt, so that no new one can begin. False: a message went to stderr. */
 bool adopt_log(const struct adoption *adoption, const struct log *log, struct buf *sequences,

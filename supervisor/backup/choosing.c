@@ -34,7 +34,7 @@ static bool check_sources(struct restore *restore)
     }
     bool good = error.len == 0;
     if (!good)
-        source_refuse(&error);
+        source_refuse("%.*s", (int)error.len, (char *)error.ptr);
     buf_release(&error);
     return good;
 }

@@ -11,8 +11,8 @@
 
 static enum err read_begin(struct disk *disk, const struct wal_config *wal, uint64_t segment,
                            struct log_end *ret_end);
-static bool is_followed(struct disk *disk, const struct wal_config *wal, uint64_t segment,
-                        const struct log_end *end);
+static enum err check_followed(struct disk *disk, const struct wal_config *wal, uint64_t segment,
+                               const struct log_end *end, bool *is_followed);
 
 bool cut_parse(const char *list, bool truncates[static BUCKET_COUNT_MAX])
 {
@@ -45,8 +45,10 @@ bool cut_log(const char *dir, const struct wal_config *wal, const struct log *lo
         &(struct prefix){
             .from = disk, .to = disk, .wal = wal, .segment = segment, .idx = PREFIX_INTACT},
         &end);
-    bool nothing_lost = err == ERR_OK && is_followed(disk, wal, segment, &end);
-    if (err == ERR_NOTFOUND || err == ERR_CORRUPT) {
+    bool nothing_lost = false;
+    if (err == ERR_OK) {
+        err = check_followed(disk, wal, segment, &end, &nothing_lost);
+    } else if (err == ERR_NOTFOUND || err == ERR_CORRUPT) {
         left = segment;
         err = read_begin(disk, wal, segment, &end);
     }
@@ -75,17 +77,19 @@ static enum err read_begin(struct disk *disk, const struct wal_config *wal, uint
     return ERR_OK;
 }
 
-/* The next segment's own checkpoint says that it begins there. */
-static bool is_followed(struct disk *disk, const struct wal_config *wal, uint64_t segment,
-                        const struct log_end *end)
+/* Sets *is_followed if the next segment's own checkpoint says that it begins there. */
+static enum err check_followed(struct disk *disk, const struct wal_config *wal, uint64_t segment,
+                               const struct log_end *end, bool *is_followed)
 {
     struct wal_scan scan = {0};
     struct wal_reader reader;
     struct wal_front front;
     struct wal_pass pass;
-    if (wal_pass_open(&pass, &reader, disk, wal, segment + 1, &scan, &front) != ERR_OK)
-        return false;
+    const enum err err = wal_pass_open(&pass, &reader, disk, wal, segment + 1, &scan, &front);
+    if (err != ERR_OK)
+        return err == ERR_IO ? err : ERR_OK;
     wal_pass_close(&pass);
-    return !wal_front_unknown(&front) && front.checkpoint.last_idx == end->last.idx &&
-           front.checkpoint.last_chain == end->last.chain;
+    *is_followed = !wal_front_unknown(&front) && front.checkpoint.last_idx == end->last.idx &&
+                   front.checkpoint.last_chain == end->last.chain;
+    return ERR_OK;
 }

@@ -10,9 +10,9 @@
 
 static bool check_pair(const struct source *one, const struct source *other);
 static bool is_whole_store(const struct source *source);
-static bool chains_differ(const struct choice *one, const struct choice *other, uint32_t bucket);
-static bool find_chain(const struct choice *choice, uint32_t bucket, uint64_t idx,
-                       uint64_t *ret_chain);
+static bool check_chains(const struct choice *one, const struct choice *other, uint32_t bucket);
+static bool read_head(const struct choice *choice, uint32_t bucket, uint64_t idx,
+                      struct entry_head *ret_head);
 static bool refuse(const struct source *one, const struct source *other, const char *why);
 
 bool history_check(const struct source *sources, size_t count)
@@ -37,11 +37,8 @@ static bool check_pair(const struct source *one, const struct source *other)
         const struct choice theirs = choice_of(other, bucket);
         if (ours.idx == 0 || theirs.idx == 0)
             continue;
-        if (chains_differ(&ours, &theirs, bucket)) {
-            char why[64];
-            (void)snprintf(why, sizeof why, "their logs of bucket %" PRIu32 " differ", bucket);
-            return refuse(one, other, why);
-        }
+        if (!check_chains(&ours, &theirs, bucket))
+            return false;
         is_ahead |= ours.events > theirs.events;
         is_behind |= ours.events < theirs.events;
     }
@@ -57,18 +54,28 @@ static bool is_whole_store(const struct source *source)
 }
 
 /* At the last entry that both know to be committed. Corruption there proves nothing. */
-static bool chains_differ(const struct choice *one, const struct choice *other, uint32_t bucket)
+static bool check_chains(const struct choice *one, const struct choice *other, uint32_t bucket)
 {
     const uint64_t idx = min_u64(one->commit_idx, other->commit_idx);
-    uint64_t ours;
-    uint64_t theirs;
-    return idx > 0 && find_chain(one, bucket, idx, &ours) &&
-           find_chain(other, bucket, idx, &theirs) && ours != theirs;
+    struct entry_head ours;
+    struct entry_head theirs;
+    if (idx == 0)
+        return true;
+    if (!read_head(one, bucket, idx, &ours) || !read_head(other, bucket, idx, &theirs))
+        return false;
+    if (ours.idx != idx || theirs.idx != idx || ours.chain == theirs.chain)
+        return true;
+    char why[64];
+    (void)snprintf(why, sizeof why, "their logs of bucket %" PRIu32 " differ", bucket);
+    return refuse(one->source, other->source, why);
 }
 
-static bool find_chain(const struct choice *choice, uint32_t bucket, uint64_t idx,
-                       uint64_t *ret_chain)
+/* It has another idx if that entry is corrupt. False: a message went to stderr. */
+static bool read_head(const struct choice *choice, uint32_t bucket, uint64_t idx,
+                      struct entry_head *ret_head)
 {
+    if (!choice_check(choice, bucket))
+        return false;
     const struct wal_config wal = source_log(choice->source, bucket);
     const struct layout_path dir = layout_bucket(choice->source->store.dir, bucket);
     struct disk *disk = disk_read_open(dir.text);
@@ -85,17 +92,17 @@ static bool find_chain(const struct choice *choice, uint32_t bucket, uint64_t id
             head.idx = 0;
         entries_close(&entries);
     }
-    disk_read_close(disk);
-    *ret_chain = head.chain;
-    return head.idx == idx;
+    *ret_head = head;
+    return disk_read_finish(disk) ||
+           source_refuse("%s can't be compared with the other backups. If it stays unreadable, "
+                         "leave it out",
+                         choice->source->store.dir);
 }
 
 static bool refuse(const struct source *one, const struct source *other, const char *why)
 {
-    fprintf(stderr,
-            "sierradb: %s and %s are backups of different histories: %s. That happens when a "
-            "store is restored twice, or goes on beside its restored copy. Name only the backups "
-            "of one of them\nNothing was restored.\n",
-            one->store.dir, other->store.dir, why);
-    return false;
+    return source_refuse("%s and %s are backups of different histories: %s. That happens when a "
+                         "store is restored twice, or goes on beside its restored copy. Name only "
+                         "the backups of one of them",
+                         one->store.dir, other->store.dir, why);
 }

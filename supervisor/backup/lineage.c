@@ -33,10 +33,10 @@ bool restore_limit_history(struct restore *restore, uint32_t bucket, const char 
     const struct choice *choice = &restore->buckets[bucket];
     if (history->id == 0 || (dir == NULL && !restore->truncates[bucket]))
         return true;
-    struct wal_stamps stamps = {0};
-    if (dir != NULL && !adopt_read_stamps(dir, wal, choice->segments, &stamps))
+    struct log_end end = {0};
+    if (dir != NULL && !adopt_read_end(dir, wal, choice->segments, &end))
         return false;
-    const uint64_t reached = stamps.reached;
+    const uint64_t reached = end.reached;
     history->restored = max_u64(history->restored, reached);
     if (dir == NULL || choice->source->position == 0 || choice->warnings != NULL)
         history->shared = min_u64(history->shared, reached >= POSITION_FLOOR ? reached : 0);

@@ -16,6 +16,7 @@
 
 #define INCOMPLETE "-incomplete"
 
+static int list_target(const char *target, struct dirent ***ret_entries);
 static char **future_first(char **names, size_t past, size_t count);
 static bool remove_parts(const char *target);
 
@@ -44,7 +45,7 @@ size_t names_list(const char *target, uint32_t node, const char *now, char ***re
     struct dirent **entries = NULL;
     char end[24];
     size_t found = 0, past = 0;
-    int count = scandir(target, &entries, NULL, alphasort);
+    int count = list_target(target, &entries);
     char **names = calloc((size_t)(count > 0 ? count : 0) + 1, sizeof *names);
     ASSERT(names != NULL);
     snprintf(end, sizeof end, "-node%" PRIu32, node);
@@ -61,6 +62,15 @@ size_t names_list(const char *target, uint32_t node, const char *now, char ***re
     free(entries);
     *ret_names = future_first(names, past, found);
     return found;
+}
+
+/* Negative: a message went to stderr. */
+static int list_target(const char *target, struct dirent ***ret_entries)
+{
+    const int count = scandir(target, ret_entries, NULL, alphasort);
+    if (count < 0)
+        fprintf(stderr, "sierradb: %s: list: %s\n", target, strerror(errno));
+    return count;
 }
 
 /* They are in the order of their names: `past` of them come before the others. */
@@ -89,7 +99,7 @@ bool names_lock(const char *target)
 static bool remove_parts(const char *target)
 {
     struct dirent **entries = NULL;
-    int count = scandir(target, &entries, NULL, alphasort);
+    int count = list_target(target, &entries);
     bool removed = true;
     for (int i = 0; i < count; i++) {
         char path[4096];
@@ -107,7 +117,7 @@ bool names_prune(const char *target, uint32_t node, const char *made, uint64_t k
 {
     char **names;
     size_t count = names_list(target, node, made, &names), complete = 0;
-    bool removed = true;
+    bool removed = count > 0; /* a listing that succeeds has `made` */
     for (size_t i = 0; i < count; i++)
         complete += strstr(names[i], INCOMPLETE) == NULL;
     for (size_t i = 0; i < count; i++) {

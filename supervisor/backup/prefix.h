@@ -23,12 +23,13 @@ struct prefix {
 struct log_end {
     struct wal_point last;
     uint64_t events;
-    uint64_t reached; /* see struct wal_stamps; 0 also where only a footer was read */
+    uint64_t reached, high; /* see struct wal_stamps; 0 also where only a footer was read */
 };
 
 static inline struct log_end log_end_of(const struct wal_state *state)
 {
-    return (struct log_end){wal_state_point(state), state->events, state->stamps.reached};
+    return (struct log_end){wal_state_point(state), state->events, state->stamps.reached,
+                            state->stamps.high};
 }
 
 /* ERR_NOTFOUND: there is no such segment. ERR_CORRUPT: it doesn't have that entry, or nothing tells

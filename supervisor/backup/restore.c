@@ -273,11 +273,12 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
     const struct place place = log_of(restore, bucket);
     if (is_copied(restore, bucket) && !restore_files(restore, bucket))
         return false;
-    struct wal_stamps stamps = {0};
-    if (choice->source->meta->format >= DATA_FORMAT_ORDER &&
-        !adopt_read_stamps(place.dir.text, &place.wal, choice->segments, &stamps))
+    struct log_end end;
+    if (!adopt_read_end(place.dir.text, &place.wal, choice->segments, &end) ||
+        !choice_check_events(choice, bucket, end.events))
         return false;
-    restore->high = max_u64(restore->high, stamps.high);
+    if (choice->source->meta->format >= DATA_FORMAT_ORDER)
+        restore->high = max_u64(restore->high, end.high);
     if (choice->corrupt && restore->truncates[bucket] && !truncate_bucket(restore, &place))
         return false;
     if (choice->source == NULL)
@@ -328,8 +329,9 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket)
     bool read_only = false;
     if (!adopt_log(&adoption, &restore->log, &restore->sequences, &read_only))
         return false;
-    if (choice->source->meta->format >= DATA_FORMAT_WORKERS)
-        schedules_count(place.dir.text, &place.wal, adoption.segments, &restore->schedules);
+    if (choice->source->meta->format >= DATA_FORMAT_WORKERS &&
+        !schedules_count(place.dir.text, &place.wal, adoption.segments, &restore->schedules))
+        return false;
     if (read_only)
         result_warn(
             restore,

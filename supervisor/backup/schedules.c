@@ -40,7 +40,7 @@ static void count_aging(const struct timer_table *table, struct schedule_count *
 }
 
 /* The last segment may have been cut, so its own snapshot doesn't count. */
-void schedules_count(const char *dir, const struct wal_config *config, uint64_t segments,
+bool schedules_count(const char *dir, const struct wal_config *config, uint64_t segments,
                      struct schedule_count *count)
 {
     struct disk *disk = disk_read_open(dir);
@@ -68,5 +68,5 @@ void schedules_count(const char *dir, const struct wal_config *config, uint64_t 
     }
     groups_clear(&groups);
     timer_table_clear(&table);
-    disk_read_close(disk);
+    return disk_read_finish(disk);
 }

@@ -19,6 +19,7 @@ struct schedule_count {
     struct aging_stream shortest[AGING_NAMED_MAX]; /* of those, by their ages */
 };
 
-/* Adds those of the log in this directory. One that can't be read adds none: its node says so. */
-void schedules_count(const char *dir, const struct wal_config *config, uint64_t segments,
-                     struct schedule_count *count);
+/* Adds those of the log in this directory. A corrupt one adds none: its node says so. False: a
+ * message went to stderr. */
+bool schedules_count(const char *dir, const struct wal_config *config, uint64_t segments,
+                     struct schedule_count *count) MUST_CHECK;

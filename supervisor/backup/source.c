@@ -2,6 +2,8 @@
 #include "supervisor/backup/source.h"
 
 #include <errno.h>
+#include <inttypes.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <time.h>
 
@@ -42,8 +44,10 @@ bool source_open(struct source *source)
         source->position = 0;
     source->begun_ms = read_begun_ms(source->facts);
     bool good = source->meta != NULL && source->facts != NULL;
+    if (!good && error.len == 0)
+        buf_printf(&error, "%s can't be read", path);
     if (!good)
-        source_refuse(&error);
+        source_refuse("%.*s", (int)error.len, (char *)error.ptr);
     buf_release(&error);
     buf_release(&lines);
     return good;
@@ -68,10 +72,15 @@ void source_close(struct source *source)
     buf_release(&source->store.sums);
 }
 
-void source_refuse(const struct buf *error)
+bool source_refuse(const char *format, ...)
 {
-    fprintf(stderr, "sierradb: %.*s\nNothing was restored.\n", (int)error->len,
-            error->len > 0 ? (char *)error->ptr : "");
+    va_list args;
+    va_start(args, format);
+    fprintf(stderr, "sierradb: ");
+    (void)vfprintf(stderr, format, args);
+    fprintf(stderr, "\nNothing was restored.\n");
+    va_end(args);
+    return false;
 }
 
 struct wal_config source_log(const struct source *source, uint32_t bucket)
@@ -132,9 +141,19 @@ bool choice_check(const struct choice *choice, uint32_t bucket)
 {
     if (choice->lookup_errno == 0)
         return true;
-    fprintf(stderr, "sierradb: %s/%s: %s\nNothing was restored.\n", choice->source->store.dir,
-            layout_segment_file(bucket, choice->segments, "").text, strerror(choice->lookup_errno));
-    return false;
+    return source_refuse("%s/%s: %s", choice->source->store.dir,
+                         layout_segment_file(bucket, choice->segments, "").text,
+                         strerror(choice->lookup_errno));
+}
+
+bool choice_check_events(const struct choice *choice, uint32_t bucket, uint64_t events)
+{
+    if (events >= choice->events || choice->corrupt)
+        return true;
+    return source_refuse("%s: bucket %" PRIu32 " ends after %" PRIu64 " of its %" PRIu64
+                         " events. Use another backup, or rescue this one: give it to "
+                         "`sierradb backup --offline` as the data directory",
+                         choice->source->store.dir, bucket, events, choice->events);
 }
 
 /* A log that lacks committed entries of the other is. Otherwise Raft's election rule decides: a

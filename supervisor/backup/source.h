@@ -35,13 +35,15 @@ struct choice {
  * needed. False: a message went to stderr. source_close follows either way. */
 bool source_open(struct source *source);
 void source_close(struct source *source);
-/* Says on stderr what is wrong with a backup. */
-void source_refuse(const struct buf *error);
+/* Says on stderr what is wrong with a backup. Returns false. */
+bool source_refuse(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Whose files those of this bucket are. It has no segment_bytes. */
 struct wal_config source_log(const struct source *source, uint32_t bucket);
 /* What it has of the bucket; zeroed if nothing. */
 struct choice choice_of(const struct source *source, uint32_t bucket);
 /* Whether all its segments were counted. False: a message went to stderr. */
 bool choice_check(const struct choice *choice, uint32_t bucket);
+/* Whether a log with so many events is all that backup.json names. False: as above. */
+bool choice_check_events(const struct choice *choice, uint32_t bucket, uint64_t events);
 /* Both are of the same bucket; `other` may be zeroed. */
 bool choice_is_behind(const struct choice *one, const struct choice *other);
