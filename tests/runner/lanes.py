@@ -14,11 +14,12 @@ from dataclasses import replace
 
 from support.timing import GOAL_FACTOR
 
-from . import results
+from . import processes, results
 from .step import ASAN, ROOT, Load, Step, Test
 
 BACKGROUND_NICE = 10  # against a busy CPU, such a step gets a tenth of it
 BACKGROUND_PATIENCE = 5
+CLEANUP_S = 30  # for a step after Ctrl-C
 TAIL_LINES = 40
 
 
@@ -48,9 +49,7 @@ class Lanes:
     def stop(self) -> None:
         """After Ctrl-C: the steps aren't in the terminal's session, so they haven't seen it."""
         with self.changed:
-            for session in self.sessions:
-                with contextlib.suppress(ProcessLookupError):
-                    os.killpg(session, signal.SIGINT)
+            processes.end(self.sessions, signal.SIGINT, CLEANUP_S)
 
     def run_waiting(self) -> None:
         """Until no step runs, and none can begin."""
@@ -129,7 +128,7 @@ class Lanes:
         in_time = select.select([end], [], [], 60 * step.minutes * (BACKGROUND_PATIENCE if in_background else 1))[0]
         os.close(end)
         if not in_time:
-            os.killpg(process.pid, signal.SIGKILL)
+            processes.end([process.pid], signal.SIGKILL)
         with self.changed:
             self.sessions.remove(process.pid)
         _, status, used = os.wait4(process.pid, 0)

@@ -1,9 +1,12 @@
 """tests/run itself: what runs at the same time, what runs again, and what fails a run."""
 
+import os
 import re
+import select
 import shlex
 import signal
 import sys
+import threading
 from pathlib import Path
 
 import pytest
@@ -11,7 +14,8 @@ from runner import jobs, main, results
 from runner import step as steps
 from runner.lanes import Lanes
 from runner.step import Kind, Load, Step
-from support.timing import GOAL_FACTOR
+from support.node import wait_for
+from support.timing import DEADLINE_S, GOAL_FACTOR
 
 
 @pytest.fixture(autouse=True)
@@ -102,6 +106,29 @@ def test_any_other_failure_stays(tmp_path, first, second):
     behind = Step("behind", Kind.CASES, "echo PASSED b", needs=("wrong",))
     Lanes([wrong, behind], 2).run()
     assert wrong.failed and behind.problem.startswith("not run")
+
+
+@pytest.mark.parametrize("hangs", [False, pytest.param(True, marks=pytest.mark.slow)], ids=["interrupted", "hung"])
+def test_a_step_that_is_ended_leaves_no_node_behind(tmp_path, hangs):
+    script = """
+import pathlib, signal, subprocess, sys
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+node = subprocess.Popen(["sleep", "300"], start_new_session=True)
+pathlib.Path(sys.argv[1]).symlink_to(str(node.pid))
+signal.sigwait([signal.SIGINT])
+print("PASSED its cleanup")"""
+    pid = tmp_path / "pid"
+    step = Step("ended", Kind.CASES, shlex.join([sys.executable, "-c", script, str(pid)]), minutes=0.2 if hangs else 60)
+    lanes = Lanes([step], 2)
+    worker = threading.Thread(target=lanes.work, args=[step])
+    worker.start()
+    wait_for("the step has started its node", pid.is_symlink)
+    with open(os.pidfd_open(int(os.readlink(pid))), "rb") as node:
+        if not hangs:
+            lanes.stop()
+        worker.join()
+        assert select.select([node], [], [], DEADLINE_S)[0]
+    assert step.passed == (not hangs)
 
 
 @pytest.mark.parametrize("cpus, running, fitting", [

@@ -1,0 +1,34 @@
+"""Ends steps with all that they have started. Nodes have sessions of their own, so a signal to a group misses them."""
+
+import contextlib
+import os
+import select
+import signal
+import time
+from collections.abc import Collection
+
+from support.node import process_children
+
+
+def with_descendants(pids: Collection[int]) -> list[int]:
+    return [each for pid in pids for each in (pid, *with_descendants(process_children(pid)))]
+
+
+def end(leaders: Collection[int], number: signal.Signals, patience_s: float = 0) -> None:
+    """Signals the groups of these children, lets them clean up, and kills what is left."""
+    handles = {}  # unlike a pid, none can come to mean another process
+    for pid in with_descendants(leaders):
+        with contextlib.suppress(ProcessLookupError):
+            handles[pid] = os.pidfd_open(pid)
+    deadline = time.monotonic() + patience_s
+    try:
+        for pid in leaders:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(pid, number)
+        for pid in leaders:
+            select.select([handles[pid]], [], [], max(0, deadline - time.monotonic()))
+    finally:
+        for handle in handles.values():
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                signal.pidfd_send_signal(handle, signal.SIGKILL)
+            os.close(handle)
