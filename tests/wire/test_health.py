@@ -5,7 +5,6 @@ import contextlib
 import json
 import os
 import shutil
-import signal
 import socket
 import ssl
 import subprocess
@@ -267,14 +266,14 @@ def test_buckets_that_do_not_start(start, tmp_path):
 
 @pytest.mark.slow
 def test_a_bucket_that_starts_and_keeps_crashing(start):
-    node = start({"bucket.count": 1})
+    """That takes more than one crash a second, which leaves no time to run `status` in between."""
+    node, killed = start({"bucket.count": 1}), []
 
     def crash():
-        bucket = next(p for p in node.status()["processes"] if p["kind"] == "bucket")
-        if bucket["state"] == "up":
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(bucket["pid"], signal.SIGKILL)
-        return "process.unstable" in node.log_text()
+        log = node.log_text()
+        if log.count("event=node.ready") + log.count("event=process.ready") > len(killed):
+            killed.append(node.kill_child(0))
+        return "process.unstable" in log
     wait_for("it counts as a crash loop", crash)
     crashing = "bucketd-0 keeps crashing: the log says why"
     check_shown(node, crashing, f"node 0: {crashing}")
