@@ -22,6 +22,7 @@ expect "the console has its page" says '<title>SierraDB' page /
 expect "and figures" says '^sierradb_' page /metrics
 expect "no process of the node ended meanwhile" says '^webd +[0-9]+ +up +[^ ]+ +0 ' "$sierradb" status
 "$sierradb" stop
-expect "it stops cleanly" wait "$node"
+wait "$node" # `expect` has a subshell, which can't wait for this shell's child
+expect "it stops cleanly" test $? -eq 0
 expect "meson test builds and runs a test" says '^Ok: +1' meson test -C build uuid
 finish
