@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 import zipfile
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from released import ROOT, Release
@@ -25,14 +26,20 @@ def has_program(release: Release) -> bool:
 
 
 def output(folder: Path, client: Path, build: str, port: int) -> str:
-    """Of the folder's program, against a new node. client: where Python finds the package."""
+    """Of the folder's program. client: where Python finds the package."""
+    variables = {"PYTHONPATH": str(client), "PYTHONDONTWRITEBYTECODE": "1"}
+    return printed_by([sys.executable, folder / "program.py"], variables, build, port)
+
+
+def printed_by(command: Sequence[str | Path], variables: Mapping[str, str], build: str, port: int) -> str:
+    """The command gets the URL of a new node as its last argument."""
     with (
         tempfile.TemporaryDirectory(prefix="sierradb-program-") as base,
         Node(os.path.join(base, "data"), port, CONFIG, build) as node,
     ):
         done = subprocess.run(
-            [sys.executable, folder / "program.py", f"redis://127.0.0.1:{port}"],
-            env={"PYTHONPATH": str(client), "PYTHONDONTWRITEBYTECODE": "1"},
+            [*command, f"redis://127.0.0.1:{port}"],
+            env=variables,
             capture_output=True,
             text=True,
             timeout=RUN_DEADLINE_S,
@@ -45,8 +52,12 @@ def output(folder: Path, client: Path, build: str, port: int) -> str:
 
 def compare(release: Release, client: Path, build: str, port: int, result: Result) -> None:
     folder = HERE / release.version
-    old, new = (folder / "program.txt").read_text(encoding="utf-8"), output(folder, client, build, port)
-    changes = difflib.unified_diff(old.splitlines(), new.splitlines(), release.version, "today", lineterm="")
+    expect_same(folder / "program.txt", output(folder, client, build, port), result)
+
+
+def expect_same(recorded: Path, new: str, result: Result) -> None:
+    old = recorded.read_text(encoding="utf-8")
+    changes = difflib.unified_diff(old.splitlines(), new.splitlines(), recorded.parent.name, "today", lineterm="")
     result.expect(old == new, "\n    ".join(["the program prints something else:", *changes]))
 
 

@@ -49,6 +49,7 @@ RELEASES = [
     Release("0.2.0", "df75f5ae7b56a4fd6986f26d9d011b8aa056c2c4"),
     Release("0.3.0", "74b2e0e04362807d747caa19c6f4b0ae6f87f65e"),
     Release("0.4.0", "fa94b0fbdc92186dfd9820f72cf4fefb56af7fe6"),
+    Release("0.5.0", "a746e0ef54ac756769346691a73c397ed3252b0c"),
 ]
 FIRST, NEWEST = RELEASES[0], RELEASES[-1]
 BY_VERSION = {release.version: release for release in RELEASES}

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 import access
 import archiving
 import commits
+import compiled
 import directories
 import formats
 import growth
@@ -32,6 +33,8 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 PARTS = ["interface", "directories", "programs", "access", "rolling", "formats", "positions", "growth", "zones",
          "transactions", "tags", "runs", "workers", "commits", "archive", "mixed"]
 QUICK_PARTS = PARTS[:3]
+# This part needs Node.js and Java, so it runs only when it is named.
+ALL_PARTS = [*PARTS, "libraries"]
 # The quick run opens these, and one directory of each other format.
 QUICK_DIRECTORIES = ["0.4.0/merged", "0.4.0/timed", "0.4.0/archive-plain", "0.4.0/archive-encrypted"]
 BEFORE_ORDER = BEFORE_ZONES = BEFORE_TRANSACTIONS = BEFORE_TAGS = BY_VERSION["0.2.0"]
@@ -70,6 +73,13 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
                 yield case(f"{release.version}/client", None, programs.with_its_client, release)
                 if not options.quick:
                     yield case(f"{release.version}/server", release, programs.with_its_server, release)
+        case "libraries":
+            for release, language in compiled.programs_of(RELEASES):
+                name = f"{release.version}/{language}"
+                yield case(f"{name}-program", None, compiled.with_todays_library, release, language)
+                if not options.quick:
+                    yield case(f"{name}-library", release, compiled.with_its_library, release, language)
+                    yield case(f"{name}-server", release, compiled.with_its_server, release, language)
         case "access":
             yield from (case(f"{each.version}/access", each, access.check, each) for each in RELEASES)
         case "rolling":
@@ -109,7 +119,7 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="tests/upgrade/run", description=__doc__)
-    parser.add_argument("parts", nargs="*", metavar="PART", help=f"only these: {', '.join(PARTS)}")
+    parser.add_argument("parts", nargs="*", metavar="PART", help=f"only these: {', '.join(ALL_PARTS)}")
     parser.add_argument("--quick", action="store_true", help="only what needs no build of a released version")
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(2**31))
     parser.add_argument("--build", default=build_dir())
@@ -121,14 +131,15 @@ def main() -> None:
                         help="only these of tests/cluster, on nodes of two versions")
     parser.add_argument("--release", choices=BY_VERSION, default=NEWEST.version, help="with --mixed: the older one")
     options = parser.parse_args()
-    if unknown := set(options.parts) - set(PARTS):
-        parser.error(f"no part {' '.join(unknown)}; there are: {' '.join(PARTS)}")
+    if unknown := set(options.parts) - set(ALL_PARTS):
+        parser.error(f"no part {' '.join(unknown)}; there are: {' '.join(ALL_PARTS)}")
     if options.record:
         folder = os.path.join(HERE, options.record)
         os.makedirs(folder, exist_ok=True)
         interface.write(options.source, options.build, options.port, folder)
         make_directories.make(options.build, options.port, folder)
         programs.record(options.source, options.build, options.port, folder)
+        compiled.record(options.source, options.build, options.port, folder)
         return
     if not options.quick:
         print(f"seed {options.seed}", flush=True)
