@@ -65,17 +65,6 @@ bucket_core_lib = static_library('bucket_core', bucket_core_sources,
   include_directories: root,
   dependencies: [xxhash, isal, lz4, msgpack], link_with: proto_lib)
 
-# The same with bugs that a test can switch on (core/planted.h).
-if '-DPLANTED_BUGS' in get_option('c_args')
-  bucket_core_planted_lib = bucket_core_lib
-else
-  bucket_core_planted_lib = static_library('bucket_core_planted', bucket_core_sources,
-    include_directories: root,
-    c_args: ['-DPLANTED_BUGS'],
-    dependencies: [xxhash, isal, lz4, msgpack], link_with: proto_lib,
-    build_by_default: false)
-endif
-
 # What lies between the core and netd, and is pure, too.
 bucket_relay_lib = static_library('bucket_relay', 'relay.c', 'report.c', 'settings.c',
   include_directories: root, link_with: [proto_lib, common_lib])

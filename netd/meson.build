@@ -7,11 +7,6 @@ resp_lib = static_library('resp', 'resp/inline.c', 'resp/input.c', 'resp/reader.
 # What ECLUSTER answers.
 cluster_view_lib = static_library('cluster_view', 'cluster/view.c', 'cluster/size_notes.c', 'cluster/zone_notes.c',
   include_directories: root, link_with: [proto_lib, common_lib])
-# With hooks for planted bugs: the simulator compiles these again.
-netd_planted_sources = files('routing/far.c', 'routing/route.c',
-  'transactions/plan.c', 'transactions/transaction.c')
-commands_planted_sources = files('commands/commit/commit.c',
-  'commands/exec/appends.c', 'commands/groups/read.c', 'commands/range.c')
 # All that decides, without sockets, loops and clocks. Whoever links netd.c or the peers brings what env/env.h lists.
 netd_core_lib = static_library('netd_core',
   'netd.c', 'services.c',
@@ -56,7 +51,8 @@ netd_core_lib = static_library('netd_core',
   'subscriptions/caught_up.c', 'subscriptions/wait.c',
   'transactions/admission.c', 'transactions/start.c',
   'transactions/coordinator.c', 'transactions/job.c', 'transactions/operator.c', 'transactions/recovery.c',
-  netd_planted_sources, commands_planted_sources,
+  'routing/far.c', 'routing/route.c', 'transactions/plan.c', 'transactions/transaction.c',
+  'commands/commit/commit.c', 'commands/exec/appends.c', 'commands/groups/read.c', 'commands/range.c',
   'users/acts.c', 'users/redis_names.c', 'users/refusals.c', 'users/equivalent_commands.c',
   'users/user.c', 'users/users.c',
   include_directories: root, dependencies: [crypto, lz4, ssl, xxhash],

@@ -66,7 +66,6 @@ struct services {
     bool told_of_time, told_of_trim; /* the log has said why an XADD with ~ trims nothing */
     uint8_t random[4096];
     size_t random_left;
-    int planted; /* bucketd/core/planted.h */
 };
 
 /* Loop time. */

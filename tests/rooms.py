@@ -18,45 +18,45 @@ ROOMS = {
     "netd/env": "",
     "netd/discovery": "netd/env",
     "netd/peers": "netd/env netd/discovery",
-    "netd/routing": "netd/env bucketd/core/planted.h",
+    "netd/routing": "netd/env",
     "netd/order": "netd/routing",
-    "netd/transactions": "netd/routing bucketd/core/planted.h",
+    "netd/transactions": "netd/routing",
     "netd/users": "",
     "netd/subscriptions": "netd/order netd/routing netd/resp",
     "netd/cluster": "netd/routing netd/peers",
     "netd/tls": "",
     "netd/clients": "netd/env netd/tls netd/users netd/subscriptions netd/routing netd/resp",
     "netd/commands": "netd/services.h netd/clients netd/users netd/subscriptions netd/cluster netd/order"
-                     " netd/transactions netd/routing netd/resp bucketd/core/planted.h"
+                     " netd/transactions netd/routing netd/resp"
                      " netd/commands/args netd/commands/exec/exec.h netd/commands/groups/work.h"
                      " netd/commands/order/ordered.h netd/commands/commit/commit.h",
     "netd/commands/args": "netd/commands/args.h netd/order netd/resp/entry.h",
-    "netd/commands/groups": "netd/commands netd/commands/args netd/resp bucketd/core/planted.h",
-    "netd/commands/exec": "netd/commands netd/commands/args netd/commands/groups/acks.h bucketd/core/planted.h",
-    "netd/commands/commit": "netd/commands netd/commands/args netd/commands/exec/exec.h bucketd/core/planted.h",
+    "netd/commands/groups": "netd/commands netd/commands/args netd/resp",
+    "netd/commands/exec": "netd/commands netd/commands/args netd/commands/groups/acks.h",
+    "netd/commands/commit": "netd/commands netd/commands/args netd/commands/exec/exec.h",
     "netd/commands/order": "netd/commands netd/commands/args netd/order",
     "netd": "netd/commands netd/clients netd/subscriptions netd/cluster netd/order netd/routing netd/peers netd/resp"
             " netd/transactions netd/env",
 
-    "bucketd/core/log": "bucketd/core/env.h bucketd/core/planted.h",
+    "bucketd/core/log": "bucketd/core/env.h",
     "bucketd/core/pager": "bucketd/core/env.h",
     "bucketd/core/index": "bucketd/core/env.h bucketd/core/log bucketd/core/pager",
     "bucketd/core/runs": "bucketd/core/env.h bucketd/core/deletion bucketd/core/index bucketd/core/log",
     "bucketd/core/tables": "bucketd/core/env.h bucketd/core/index bucketd/core/log bucketd/core/runs/pace.h",
     "bucketd/core/scan": "bucketd/core/deletion bucketd/core/index bucketd/core/log bucketd/core/pager"
                          " bucketd/core/runs bucketd/core/tables",
-    "bucketd/core/raft": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log",
+    "bucketd/core/raft": "bucketd/core/env.h bucketd/core/log",
     "bucketd/core/deletion": "bucketd/core/index bucketd/core/log",
     "bucketd/core/repair": "bucketd/core/env.h bucketd/core/deletion bucketd/core/holds bucketd/core/index"
                            " bucketd/core/log bucketd/core/runs bucketd/core/tables",
-    "bucketd/core/timers": "bucketd/core/planted.h bucketd/core/log",
-    "bucketd/core/groups": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log"
+    "bucketd/core/timers": "bucketd/core/log",
+    "bucketd/core/groups": "bucketd/core/env.h bucketd/core/log"
                            " bucketd/core/index/segment_files.h bucketd/core/timers",
     "bucketd/core/derived": "bucketd/core/deletion bucketd/core/groups bucketd/core/holds bucketd/core/index"
                             " bucketd/core/log",
-    "bucketd/core/holds": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log"
+    "bucketd/core/holds": "bucketd/core/env.h bucketd/core/log"
                           " bucketd/core/index/segment_files.h",
-    "bucketd/core/events": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/raft bucketd/core/groups"
+    "bucketd/core/events": "bucketd/core/env.h bucketd/core/raft bucketd/core/groups"
                            " bucketd/core/scan bucketd/core/deletion bucketd/core/index bucketd/core/log"
                            " bucketd/core/derived bucketd/core/holds",
     "bucketd/core/search": "bucketd/core/events/events.h bucketd/core/events/commit.h bucketd/core/index"

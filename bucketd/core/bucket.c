@@ -72,9 +72,6 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
         .replica_count = bucket->config.replica_count,
         .had_log = bucket->config.had_log,
         .listed = config->listed,
-#ifdef PLANTED_BUGS
-        .planted = config->planted,
-#endif
     };
     memcpy(bucket->wal_config.replicas, bucket->config.replicas,
            sizeof bucket->wal_config.replicas);
@@ -233,9 +230,6 @@ static void init_groups(struct bucket *bucket)
     groups->settings = (struct group_settings){.lease_ns = config->lease_ns,
                                                .deliveries_max = config->deliveries_max,
                                                .pending_max = config->pending_max};
-#ifdef PLANTED_BUGS
-    groups->settings.planted = config->planted;
-#endif
     groups->decision.settings = &groups->settings;
     groups->decision.tags.seed = bucket->hash_seed;
     wakeups_init(&groups->wakeups, bucket->events.env, &bucket->timers, &groups->settings,
@@ -252,7 +246,6 @@ static void fill_defaults(struct bucket_config *config)
     for (uint32_t i = 0; i < config->replica_count; i++)
         of_birth |= config->replicas[i] == config->node;
     config->had_log |= config->listed && !of_birth;
-    config->had_log &= !(config->listed && PLANTED(config, PLANT_NEWCOMER_FOUNDS));
     if (config->tick_ns == 0)
         config->tick_ns = TICK_NS_DEFAULT;
     if (config->election_timeout_ns == 0)

@@ -70,9 +70,6 @@ struct bucket_config {
     bool had_log;               /* there was a log here once: an empty directory isn't a new one */
     uint64_t scrub_bytes_per_s; /* repair/scrub.h; 0: off */
     uint64_t scrub_pause_ns;
-#ifdef PLANTED_BUGS
-    int planted; /* enum planted, tests only */
-#endif
 };
 
 struct bucket_stats {

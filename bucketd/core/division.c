@@ -9,7 +9,6 @@
 #include "bucketd/core/groups/state.h"
 #include "bucketd/core/log/entries.h"
 #include "bucketd/core/log/event.h"
-#include "bucketd/core/planted.h"
 #include "bucketd/core/repair/rewrite.h"
 #include "common/partition_map.h"
 #include "proto/lineage.h"
@@ -121,9 +120,7 @@ static enum err divide_segment(struct division *division, uint64_t segment)
     if (err != ERR_OK)
         return err;
     for (uint32_t i = 0; i < task->child_count; i++)
-        division->children[i].next.begun_ms = PLANTED(task->config, PLANT_DIVIDED_AS_NEW)
-                                                  ? UINT64_MAX
-                                                  : entries.front.header.begun_ms;
+        division->children[i].next.begun_ms = entries.front.header.begun_ms;
     err = divide_entries(division, &entries);
     entries_close(&entries);
     const bool ends = segment + 1 == task->segments;
@@ -151,8 +148,6 @@ static enum err divide_entries(struct division *division, struct entries *entrie
     while (entries->idx < last_idx) {
         struct entry_head head;
         struct span bytes;
-        if (PLANTED(task->config, PLANT_DIVIDED_WITH_CUT))
-            entries->read.bytes = entries->read.map.cuts_len = 0;
         enum err err = entries_next(entries, last_idx, &head, &bytes);
         if (err != ERR_OK)
             return err;
@@ -179,8 +174,6 @@ static enum err divide_entry(struct division *division, const struct wal_entry *
         return divide_transaction(division, entry);
     if (wal_record_read(entry->bytes, &(struct wal_point){0}, &record) != NULL)
         return ERR_CORRUPT;
-    if (head->kind == ENTRY_BOUND && PLANTED(division->task->config, PLANT_DIVIDED_UNBOUND))
-        return ERR_OK;
     division->high = max_u64(division->high, record.position);
     enum err err = ERR_OK;
     for (uint32_t i = 0; err == ERR_OK && i < division->task->child_count; i++) {
@@ -262,8 +255,7 @@ static enum err add_transaction(struct division *division, struct child *child,
 {
     struct event_read event;
     if (!event_has_more(entry->bytes) || !event_read(entry->bytes, &event) ||
-        (event.view.more & (MORE_DELETES | MORE_EMPTIED)) != MORE_DELETES ||
-        PLANTED(division->task->config, PLANT_DIVIDED_ENTRY_KEPT))
+        (event.view.more & (MORE_DELETES | MORE_EMPTIED)) != MORE_DELETES)
         return rewrite_add_records(&child->rewrite, entry->bytes);
     if (entry->head->count != 1 ||
         !renumber_deletion(division, &event, state_of(child)->last_idx + 1))
@@ -412,16 +404,13 @@ static enum err add_changes(struct division *division, struct child *child,
 static bool share_changes(struct division *division, struct child *child,
                           const struct wal_entry *entry)
 {
-    const struct wal_config *parent = division->task->config;
     struct change_reader reader = changes_read(wal_entry_changes(entry));
     struct changes *changes = &division->changes;
     changes_clear(changes);
     while (changes_next(&reader)) {
         struct change change = reader.change;
-        if (!takes_change(child, &change) ||
-            (PLANTED(parent, PLANT_DIVIDED_CHANGES_LOST) && change_has_partition(change.kind)))
+        if (!takes_change(child, &change))
             continue;
-        change.group += PLANTED(parent, PLANT_DIVIDED_RENUMBERED);
         changes_add(changes, &change);
     }
     return !reader.at.bad;

@@ -75,8 +75,7 @@ void bucket_set_run_content(struct bucket *bucket, enum run_content content)
 /* A compaction keeps all ids, so their tables are merged during it. */
 uint64_t merging_turn(struct bucket *bucket, uint64_t now)
 {
-    const bool compacts = bucket->reclaim.phase != RECLAIM_IDLE &&
-                          !PLANTED(&bucket->wal_config, PLANT_MERGE_IN_ROUND);
+    const bool compacts = bucket->reclaim.phase != RECLAIM_IDLE;
     const bool may_merge = !repair_waits(bucket) && !raft_is_damaged(bucket->raft) &&
                            !bucket->stopping && bucket->copy == COPY_KEPT;
     const struct upkeep_state state = {.may_merge = may_merge && !compacts,

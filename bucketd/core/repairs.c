@@ -101,8 +101,7 @@ static void on_repaired(void *ctx, uint64_t segment, struct index *index)
     upkeep_on_repaired(&bucket->upkeep, segment);
     (void)table_scheduler_drop_erased(&bucket->term_scheduler, (uint32_t)segment,
                                       index != NULL ? index_term_count(index) : UINT32_MAX);
-    if (!bucket->deletions.possible ||
-        PLANTED(&bucket->wal_config, PLANT_ERASED_KEPT_AFTER_REPAIR))
+    if (!bucket->deletions.possible)
         return;
     erased_clear(&bucket->deletions.done);
     deletes_load(&bucket->events);

@@ -55,11 +55,6 @@ void replica_show_level(const struct bucket *bucket)
     uint64_t until = raft_is_alone(bucket->raft)
                          ? UINT64_MAX
                          : min_u64(raft_level_until(bucket->raft), UINT64_MAX - 1);
-    if (PLANTED(&bucket->wal_config, PLANT_DEPOSED_SHOWS)) {
-        if (!raft_leads(bucket->raft))
-            return;
-        until = UINT64_MAX - 1;
-    }
     if (bucket->config.shelf != NULL)
         shelf_set_level(bucket->config.shelf, until);
 }

@@ -1,7 +1,6 @@
 /* Chunk by chunk, each cut at the first one's watermark. */
 #include "netd/commands/range.h"
 
-#include "bucketd/core/planted.h"
 #include "common/assert.h"
 #include "common/time_unit.h"
 #include "netd/commands/block.h"
@@ -198,8 +197,6 @@ static void begin_behind(struct lookup *lookup, const struct msg *reply)
     }
     const struct msg_number_reply *last = &reply->u.number_reply;
     lookup->scan.from = last->present ? last->value + 1 : last->first;
-    if (PLANTED(lookup->request->services, PLANT_DOLLAR_TOO_EARLY) && last->present)
-        lookup->scan.from--;
     lookup_saw(lookup, last->watermark);
     lookup->seen = last->watermark;
     lookup->new_only = false;

@@ -6,7 +6,6 @@
 
 #include <stdlib.h>
 
-#include "bucketd/core/planted.h"
 #include "common/partition_map.h"
 #include "netd/routing/internal.h"
 
@@ -158,7 +157,6 @@ static bool advance(struct far_reader *reader, const struct msg_events_reply *ch
         return !chunk->more;
     }
     condition->after = stored_event_position(&match) - 1;
-    condition->after += PLANTED(reader->router, PLANT_FAR_SKIPS);
     return true;
 }
 

@@ -134,7 +134,6 @@ struct router {
     struct call_list to_show; /* reads that a shelf may answer, since the last flush */
     LIST_HEAD(, far_append) far_appends;
     struct buf events;      /* from a shelf, on their way to who asked */
-    int planted;            /* enum planted, tests only */
     struct node_clock clock;
     struct route routes[];
 };

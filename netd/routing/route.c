@@ -1,6 +1,5 @@
 /* The calls of one bucket: sends them, takes their answers, and sends them again where a replica
  * refused them or can't answer any more. */
-#include "bucketd/core/planted.h"
 #include "netd/routing/internal.h"
 
 #include <stdio.h>
@@ -173,7 +172,7 @@ static void on_waits(struct target *target, uint32_t index)
     struct route *route = target->route;
     struct slot *slot = &route->slots[index];
     const bool append = slot->kind == SLOT_APPEND;
-    if (slot->kind == SLOT_IN_LINE || (append && PLANTED(route->router, PLANT_LEAVE_FRAME)))
+    if (slot->kind == SLOT_IN_LINE)
         return;
     credit_give_back(&route->credit, slot->price);
     slot->price = 0;
@@ -403,10 +402,6 @@ void route_send_frame(struct route *route, struct target *target)
         route->queued_appends--;
         if (call->sent)
             req->flags |= APPEND_RETRY;
-        if (PLANTED(router, PLANT_DRAWN_AFTER_CLOCK) && !call->sent && req->drawn_after != 0)
-            req->drawn_after = router->clock.position;
-        if (PLANTED(router, PLANT_DRAWN_AFTER_ANEW))
-            req->drawn_after = route->reached;
         if (router->origin != 0) {
             req->origin = router->origin;
             req->epoch = route->epoch;
@@ -473,8 +468,6 @@ static bool waits_for_appends(const struct route *route, const struct call *call
         return false;
     const struct call *oldest =
         route->frame.first != NULL ? route->frame.first : route->appends.first;
-    if (PLANTED(route->router, PLANT_WAITS_BLOCKS_CLOSE) && route->line.first != NULL)
-        oldest = route->line.first;
     return oldest != NULL && oldest->msg.u.append_req.proposal <= call->msg.u.close_req.position;
 }
 

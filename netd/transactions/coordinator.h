@@ -31,7 +31,6 @@ struct coordinator_config {
     void (*random)(void *ctx, uint8_t bytes[static 16]);
     uint64_t hash_seed;
     uint64_t allowance_ms; /* the fixed part of a first try's allowance; 0: the default */
-    int planted;           /* enum planted, tests only */
 };
 
 struct coordinator_stats {

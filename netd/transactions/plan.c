@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "bucketd/core/planted.h"
 #include "common/assert.h"
 #include "common/partition_map.h"
 #include "proto/groups.h"
@@ -15,30 +14,24 @@ static void pack_acks(struct buf *out, struct span acks, uint32_t bucket, uint32
 static bool only_commits(const struct plan *plan, const struct plan_prepare *prepare);
 static void pack_keys(struct plan *plan, struct plan_prepare *prepare);
 static void read_record(struct span *list, struct rec_prepared_key *ret_record);
-static void shuffle(struct plan *plan, const struct coordinator_config *config);
 static void note_reached(struct plan *plan, const struct router *router);
 
 void plan_init(struct plan *plan, const struct coordinator_config *config,
                const struct transaction_request *request)
 {
     const uint32_t bucket_count = config->config->bucket.count;
-    const bool one_by_one = PLANTED(config, PLANT_ALL_KEYS_AT_ONCE);
     *plan = (struct plan){0};
     sort_keys(plan, config->config, request);
     const uint32_t most = request->acks.len > 0 ? bucket_count : plan->key_count;
-    plan->prepares = calloc(one_by_one ? most + plan->key_count : min_u64(most, bucket_count),
-                            sizeof *plan->prepares);
+    plan->prepares = calloc(min_u64(most, bucket_count), sizeof *plan->prepares);
     ASSERT(plan->prepares != NULL);
     for (uint32_t bucket = 0, at = 0; bucket < bucket_count;) {
         struct plan_prepare prepare = {.bucket = bucket, .first = at};
-        while (at < plan->key_count && plan->keys[at].bucket == bucket &&
-               !(one_by_one && at > prepare.first))
+        while (at < plan->key_count && plan->keys[at].bucket == bucket)
             at++;
         prepare.count = at - prepare.first;
-        if (at == plan->key_count || plan->keys[at].bucket != bucket)
-            pack_acks(&prepare.acks, request->acks, bucket++, bucket_count);
-        if ((prepare.count > 0 || prepare.acks.len > 0) &&
-            !(PLANTED(config, PLANT_HOLD_COMMIT_KEY) && only_commits(plan, &prepare)))
+        pack_acks(&prepare.acks, request->acks, bucket++, bucket_count);
+        if (prepare.count > 0 || prepare.acks.len > 0)
             plan->prepares[plan->prepare_count++] = prepare;
     }
     /* If the commit key comes last and alone, its append waits as its prepare would. */
@@ -46,8 +39,6 @@ void plan_init(struct plan *plan, const struct coordinator_config *config,
         plan->prepare_count--;
     for (uint32_t i = 0; i < plan->prepare_count; i++)
         pack_keys(plan, &plan->prepares[i]);
-    if (PLANTED(config, PLANT_ASCENDING))
-        shuffle(plan, config);
     note_reached(plan, config->router);
 }
 
@@ -172,19 +163,6 @@ static void read_record(struct span *list, struct rec_prepared_key *ret_record)
 {
     const enum err err = rec_next_prepared_key(list, ret_record);
     ASSERT(err == ERR_OK);
-}
-
-/* A planted bug. */
-static void shuffle(struct plan *plan, const struct coordinator_config *config)
-{
-    uint8_t random[16];
-    config->random(config->ctx, random);
-    for (uint32_t i = 1; i < plan->prepare_count; i++) {
-        struct plan_prepare *other = &plan->prepares[random[i % sizeof random] % (i + 1)];
-        const struct plan_prepare own = plan->prepares[i];
-        plan->prepares[i] = *other;
-        *other = own;
-    }
 }
 
 /* All tries send the same ids, so they name the same positions. If a client chose any of the ids,

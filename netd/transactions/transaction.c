@@ -8,7 +8,6 @@
  * (ERR_FAR), that is done between two tries, while nothing is held. */
 #include <stdlib.h>
 
-#include "bucketd/core/planted.h"
 #include "common/assert.h"
 #include "netd/routing/far.h"
 #include "netd/transactions/start.h"
@@ -35,7 +34,6 @@ struct tx {
     uint32_t prepared; /* prepares that may hold something */
     enum { OUTCOME_OPEN, OUTCOME_COMMITTED, OUTCOME_REPEATED, OUTCOME_UNKNOWN } outcome;
     struct uuid stored_by;         /* the transaction whose answers are collected */
-    bool part_is_stored;           /* by another transaction, as a prepare has found */
     struct msg_fail_reply failure; /* `error` is ERR_OK while there is none */
     struct buf failure_text;
     /* By submitted key. `count` is 0 until it is known; `events` has no pointer until the end. */
@@ -179,9 +177,8 @@ static void on_prepared(struct coordinator_job *job, uint32_t index, const struc
         if (!job->maybe && err_class(job_error_of(reply)) == ERR_CLASS_NONE)
             tx->prepared--;
     } else if (reply->u.prepare_reply.stored) {
-        tx->part_is_stored = true;
         fail(tx, ERR_EXISTS, "an event of this transaction is already stored by another one");
-    } else if (!PLANTED(&job->coordinator->config, PLANT_COMMIT_ABOVE)) {
+    } else {
         learn(tx, reply->u.prepare_reply.position);
     }
 }
@@ -194,10 +191,8 @@ static void after_prepare(struct coordinator_job *job)
         return;
     }
     /* A repeated transaction gets its first answer, whatever has changed since. */
-    const bool may_repeat =
-        (tx->plan.commit_key->record.flags & APPEND_GIVEN_ID) != 0 &&
-        err_class((enum err)tx->failure.error) == ERR_CLASS_NONE &&
-        (tx->part_is_stored || !PLANTED(&job->coordinator->config, PLANT_TOKEN_FIRST));
+    const bool may_repeat = (tx->plan.commit_key->record.flags & APPEND_GIVEN_ID) != 0 &&
+                            err_class((enum err)tx->failure.error) == ERR_CLASS_NONE;
     if (!may_repeat) {
         conclude(job);
         return;
@@ -237,8 +232,7 @@ static void on_committed(struct coordinator_job *job, uint32_t index, const stru
 static void after_commit(struct coordinator_job *job)
 {
     struct tx *tx = (struct tx *)job;
-    const bool unsure = (job->maybe && !PLANTED(&job->coordinator->config, PLANT_ASK_IF_MAYBE)) ||
-                        err_class((enum err)tx->failure.error) == ERR_CLASS_UNKNOWN;
+    const bool unsure = job->maybe || err_class((enum err)tx->failure.error) == ERR_CLASS_UNKNOWN;
     if (tx->outcome != OUTCOME_OPEN || !unsure) {
         conclude(job);
         return;
@@ -354,8 +348,7 @@ static void on_conditions_read(struct far_reader *reader, const struct msg *fail
 static void settle(struct tx *tx)
 {
     const struct coordinator_config *config = &tx->job.coordinator->config;
-    const uint64_t proposal =
-        PLANTED(config, PLANT_PARTS_ABOVE) ? POSITION_FLOOR : router_next_position(config->router);
+    const uint64_t proposal = router_next_position(config->router);
     if (tx->prepared == 0) {
         collect(&tx->job);
         return;

@@ -15,9 +15,7 @@ DECLARATION = re.compile(r"\w+ \**\w|\w+ \(\*")
 # What decides nothing: checks of ourselves, logs, metrics, and the release of memory, which sanitizers judge.
 BOOKKEEPING = re.compile(r"(\(void\))?(ASSERT|UNREACHABLE|_Static_assert|log_(debug|info|warn|error|event)|buf_printf"
                          r"|snprintf|(\w+_)?(free|release))\(|\(void\)\w+$|\S*\b(counts|stats)(\.|->)"
-                         r"|(static|break|continue|goto)\b|return$|.*PLANTED", re.S)
-# The condition of code that only the simulators' planted bugs run.
-ONLY_PLANTED = re.compile(r"([^|(]*&&\s+)?PLANTED\([^|]*")
+                         r"|(static|break|continue|goto)\b|return$", re.S)
 SWAPS = [(" < ", " <= "), (" <= ", " < "), (" > ", " >= "), (" >= ", " > "), (" == ", " != "), (" != ", " == "),
          (" &&", " ||"), (r" \|\|", " &&"), ("!(?!=)", ""), (r" [+-] 1\b", ""), (r" \+ (?!1\b)", " - "),
          (r"\bmin_(?=\w+\()", "max_"), (r"\bmax_(?=(u\d+|size)\()", "min_"), (r"\btrue\b", "false"),
@@ -60,7 +58,7 @@ def one_line(text: str) -> str:
 def mutations_of(path: str, text: str) -> Iterator[Mutation]:
     code = NOT_CODE.sub(lambda found: re.sub(r"[^\n]", "_" if found[0][0] in "\"'" else " ", found[0]), text)
     for function in FUNCTION.finditer(code):
-        if "invariants" in function[1] or "planted" in function[1]:
+        if "invariants" in function[1]:
             continue
         seen: collections.Counter[str] = collections.Counter()
         for kind, start, end in parts(code, *function.span(2)):
@@ -80,10 +78,7 @@ def parts(code: str, at: int, end: int) -> Iterator[tuple[str, int, int]]:
     while (at := BETWEEN_STATEMENTS.match(code, at, end).end()) < end:
         if head := HEAD.match(code, at):
             stop = find_outside_brackets(code, head.end(), ")")
-            if ONLY_PLANTED.fullmatch(code, head.end(), stop):
-                is_block = code.startswith(") {", stop)
-                stop = find_outside_brackets(code, stop + 1 + 2 * is_block, "}" if is_block else ";")
-            elif head[1] in ("if", "while") and "PLANTED" not in code[at:stop]:
+            if head[1] in ("if", "while"):
                 yield "condition", head.end(), stop
         elif not BOOKKEEPING.match(code[at:(stop := find_outside_brackets(code, at, ";"))]):
             if code.startswith("return ", at):

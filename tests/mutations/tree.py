@@ -60,7 +60,7 @@ class Tree:
                 shutil.copymode(source, target)
         if not (BUILD / "build.ninja").exists():
             subprocess.run(["meson", "setup", BUILD, COPY, "-Doptimization=g", "-Ddebug=false", "-Dtests=enabled",
-                            "-Dc_args=-w -pipe -DPLANTED_BUGS"], stdout=subprocess.DEVNULL, check=True)
+                            "-Dc_args=-w -pipe"], stdout=subprocess.DEVNULL, check=True)
         ninja("build.ninja")
 
     def mutated(self, name: str, content: bytes) -> bytes:

@@ -135,5 +135,6 @@ def checks(build: str, lint: str) -> list[Step]:
         Step("lint", CHECK, lint, needs=("install-packages",), load=BACKGROUND, selection=[]),
         Step("tidy", CHECK, "python3 tests/tidy.py", needs=("install-packages",), load=WAITING),
         Step("docs", CHECK, "python3 tests/doc_tables.py", load=WAITING),
+        Step("sim-planted-edits", CHECK, "tests/sim/planted/run --check", load=WAITING),
         on(build, "symbols", CHECK, "tests/symbols", load=WAITING),
     ]

@@ -1,9 +1,8 @@
-sim_world_sources = ['disk.c', 'disk_tree.c', 'fiber.c', 'node.c', 'sched.c', 'trace.c']
-sim_world = static_library('sim_world', sim_world_sources,
-  include_directories: root, c_args: ['-DPLANTED_BUGS', test_code_args], dependencies: xxhash,
+sim_world = static_library('sim_world', 'disk.c', 'disk_tree.c', 'fiber.c', 'node.c', 'sched.c', 'trace.c',
+  include_directories: root, c_args: test_code_args, dependencies: xxhash,
   build_by_default: false).extract_all_objects(recursive: false)
 
-# Whole clusters in a simulated world (tests/sim/run), with a core that bugs can be planted in.
+# Whole clusters in a simulated world (tests/sim/run).
 csim = executable('csim',
   'cluster/cl_client.c', 'cluster/cl_copies.c', 'cluster/cl_damage.c', 'cluster/cl_durable.c',
   'cluster/cl_faults.c', 'cluster/cl_filter.c', 'cluster/cl_finish.c',
@@ -15,7 +14,7 @@ csim = executable('csim',
   'cluster/cl_readers.c', 'cluster/cl_oracle_divide.c', '../../supervisor/files/verify_positions.c',
   'cluster/cl_zones.c',
   'cluster/cl_cross.c', 'cluster/cl_neighbour_holds.c', 'cluster/cl_oracle_cross.c', 'cluster/cl_oracle_serial.c',
-  'cluster/cl_swarm_cross.c', 'cluster/model_cross.c', netd_planted_sources,
+  'cluster/cl_swarm_cross.c', 'cluster/model_cross.c',
   'cluster/cl_oracle_tags.c', 'cluster/cl_swarm_tags.c', 'cluster/cl_tags.c', 'cluster/model_tags.c',
   'cluster/cl_groups.c', 'cluster/cl_oracle_groups.c', 'cluster/cl_worker.c',
   'cluster/cl_oracle.c', 'cluster/cl_oracle_append.c', 'cluster/cl_oracle_image.c', 'cluster/cl_oracle_log.c',
@@ -24,8 +23,8 @@ csim = executable('csim',
   'cluster/cl_world.c', 'cluster/model.c',
   objects: sim_world,
   include_directories: root,
-  c_args: ['-DPLANTED_BUGS', test_code_args],
-  link_with: [bucket_core_planted_lib, netd_core_lib, proto_lib, common_lib],
+  c_args: test_code_args,
+  link_with: [bucket_core_lib, netd_core_lib, proto_lib, common_lib],
   dependencies: [xxhash])
 test('cluster sim', csim, args: ['--seeds', '20'], suite: 'sim', timeout: test_timeout_s)
 test('cluster sim determinism', csim, args: ['--seeds', '10', '--check-determinism'],
@@ -35,18 +34,18 @@ test('cluster sim determinism', csim, args: ['--seeds', '10', '--check-determini
 nodes_sim = executable('nodes-sim',
   'nodes/actor.c', 'nodes/crowds.c', 'nodes/deadlines.c', 'nodes/faults.c', 'nodes/lasting.c', 'nodes/machine.c',
   'nodes/commits.c', 'nodes/main.c', 'nodes/oracle.c', 'nodes/queues.c', 'nodes/replica.c',
-  'nodes/roles.c', 'nodes/socket.c', 'nodes/wire.c', 'nodes/wire_absent.c', 'nodes/world.c', commands_planted_sources,
+  'nodes/roles.c', 'nodes/socket.c', 'nodes/wire.c', 'nodes/wire_absent.c', 'nodes/world.c',
   objects: sim_world,
   include_directories: root,
-  c_args: ['-DPLANTED_BUGS', test_code_args],
-  link_with: [bucket_core_planted_lib, bucket_relay_lib, netd_core_lib, proto_lib, common_lib],
+  c_args: test_code_args,
+  link_with: [bucket_core_lib, bucket_relay_lib, netd_core_lib, proto_lib, common_lib],
   dependencies: [crypto, lz4, ssl, xxhash])
 test('nodes sim', nodes_sim, args: ['--seeds', '10', '--check-determinism'], suite: 'sim', timeout: test_timeout_s)
 
 # A large cluster without faults, for what it costs (tests/sim/scale).
 scale = executable('scale-sim',
   'large/sc_calls.c', 'large/sc_main.c', 'large/sc_netd.c', 'large/sc_reader.c', 'large/sc_world.c',
-  sim_world_sources, # PLANTED_BUGS changes the core's structs
+  objects: sim_world,
   include_directories: root,
   c_args: test_code_args,
   link_with: [bucket_core_lib, bucket_relay_lib, netd_core_lib, proto_lib, common_lib],

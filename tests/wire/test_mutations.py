@@ -18,12 +18,6 @@ static bool is_late(const struct job *job, int now)
         return false;
     job->counts.checks++;
     return now >= end;
-    if (PLANTED(job, PLANT_A) && now > 1)
-        return true;
-    if (now > 2 && PLANTED(job, PLANT_B)) {
-        job->start = 0;
-        return true;
-    }
 }
 """
 

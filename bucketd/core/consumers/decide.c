@@ -325,10 +325,7 @@ static void answer(struct group_task *task, bool wrote)
     reply->found = buf_span(&consumers->decision.found);
     reply->idle = buf_span(&consumers->decision.idle);
     reply->seen = buf_span(seen);
-    struct buf *out =
-        wrote && PLANTED(events->config, PLANT_GROUP_ANSWERS_EARLY)
-            ? env_reply_to(events->env, task->request.link)
-            : answers_begin(&events->answers, task->request.link, reply->req_id, !wrote);
+    struct buf *out = answers_begin(&events->answers, task->request.link, reply->req_id, !wrote);
     if (out == NULL)
         return;
     msg_pack_group_reply(out, reply);

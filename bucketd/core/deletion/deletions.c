@@ -223,7 +223,7 @@ static void add_erasures(struct deletions *deletions, const struct queued *head,
 uint64_t deletions_first(const struct deletions *deletions, uint32_t partition, struct span stream,
                          uint64_t newest)
 {
-    if (newest == 0 || PLANTED(wal_settings(deletions->wal), PLANT_RISE_EARLY))
+    if (newest == 0)
         return newest;
     const struct erasure_range range = erasures_range(&deletions->queued, partition, stream);
     return range.from < range.below ? range.from : newest;

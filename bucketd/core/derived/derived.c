@@ -32,8 +32,7 @@ void derived_on_entry(struct derived *derived, const struct wal_entry *entry)
         derived_on_commit(derived, entry->commit_idx);
     ledger_on_entry(derived->ledger, entry);
     deletions_on_entry(derived->deletions, entry);
-    if (entry->head->kind != ENTRY_TX &&
-        !(PLANTED(wal_settings(derived->wal), PLANT_HOLD_LOGGED) && derived->recovering))
+    if (entry->head->kind != ENTRY_TX)
         holds_on_entry(derived->holds, entry);
     if (derived->recovering)
         segments_on_entry(derived->segments, entry);
@@ -118,6 +117,5 @@ static void pop_events(struct derived *derived, uint64_t from_idx)
             index_pop(index);
         *derived->stored -= entry->count;
     }
-    if (!PLANTED(wal_settings(derived->wal), PLANT_TERMS_KEPT_AFTER_CUT))
-        index_end_cut(index);
+    index_end_cut(index);
 }

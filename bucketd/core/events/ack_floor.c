@@ -69,8 +69,7 @@ enum err ack_floor_limit(struct events *events, const struct ack_floor *floor, u
     uint32_t reads = 0;
     for (const struct chain *chain = NULL;
          err == ERR_OK && first < unneeded.high && (chain = next_chain(floor, chain)) != NULL;) {
-        if (!PLANTED(events->config, PLANT_PENDING_NOT_NEEDED))
-            err = limit_by_chain(events, chain, &unneeded, &reads);
+        err = limit_by_chain(events, chain, &unneeded, &reads);
     }
     if (err == ERR_OK)
         *end = min_u64(*end, max_u64(first, unneeded.high));
@@ -149,8 +148,7 @@ enum err ack_floor_keeps_event(struct events *events, const struct ack_floor *fl
     for (const struct chain *chain = NULL;
          !is_needed && (chain = next_chain(floor, chain)) != NULL;) {
         const uint64_t number = group_is_ordered(chain->group) ? event.sequence : version;
-        is_needed = chain->group != acknowledging && part_find(chain->part, number) != NULL &&
-                    !PLANTED(events->config, PLANT_PENDING_NOT_NEEDED);
+        is_needed = chain->group != acknowledging && part_find(chain->part, number) != NULL;
     }
     *ret_is_needed = is_needed;
     return ERR_OK;

@@ -47,9 +47,7 @@ void answers_end(struct answers *answers)
 void answers_refuse(struct answers *answers, uint32_t link, const struct msg_fail_reply *reply,
                     bool refusal)
 {
-    bool early = refusal && PLANTED(wal_settings(answers->log), PLANT_CONFLICT_BEFORE_COMMIT);
-    struct buf *out = early ? env_reply_to(answers->env, link)
-                            : answers_begin(answers, link, reply->req_id, refusal);
+    struct buf *out = answers_begin(answers, link, reply->req_id, refusal);
     if (out == NULL)
         return;
     msg_pack_fail_reply(out, reply);

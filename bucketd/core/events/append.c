@@ -215,15 +215,6 @@ static bool may_be_stored(struct appends *appends, uint32_t link, const struct m
     }
     if (!checks_validate(appends->writer, link, req))
         return false;
-    if (PLANTED(events->config, PLANT_GUARDS_FIRST) && !guards_check(events, link, req))
-        return false;
-    if (PLANTED(events->config, PLANT_CONDITION_FIRST) && !conditions_check(events, link, req))
-        return false;
-    if (PLANTED(events->config, PLANT_ACKS_FIRST) && req->acks.len > 0 &&
-        !acks_check(appends->writer->consumers, link, req))
-        return false;
-    if (PLANTED(events->config, PLANT_DUPLICATES_FIRST) && !checks_deadline(events, link, req))
-        return false;
     if (duplicates_are_possible(events, req) && answer_duplicate(events, link, req))
         return false;
     if (waiters_are_possible(appends->transactions) &&
@@ -272,8 +263,6 @@ static bool answer_duplicate(struct events *events, uint32_t link, const struct 
         return true;
     }
     events->counts.duplicates++;
-    if (PLANTED(events->config, PLANT_DUPLICATE_STAMPED))
-        stamps_give(events, req->proposal, events->append.events, (uint32_t)req->count);
     struct msg_append_reply reply = {.req_id = req->req_id,
                                      .first_sequence = found.first_seq,
                                      .count = req->count,

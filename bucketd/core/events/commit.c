@@ -42,11 +42,8 @@ struct partition *commit_partition(const struct partitions *partitions, uint64_t
 /* netd reads it after an event on the shelf, so it moves before that event is shown. */
 static void set_reached(struct partitions *partitions, uint64_t reached)
 {
-    const struct wal_config *config = partitions->config;
-    if (PLANTED(config, PLANT_OLD_WAITS))
-        reached = max_u64(reached, POSITION_OLD_END);
     partitions->reached = reached;
-    if (partitions->shelf != NULL && !PLANTED(config, PLANT_SHELF_WITHOUT_REACHED))
+    if (partitions->shelf != NULL)
         shelf_set_reached(partitions->shelf, reached);
 }
 
@@ -77,7 +74,7 @@ static void hide_parts(void *ctx, const struct hold *hold)
     struct span keys = hold->prepare.keys;
     struct rec_prepared_key key;
     struct rec_new_event event;
-    if (!partitions->shelf->used || PLANTED(partitions->config, PLANT_SHELF_HIDES))
+    if (!partitions->shelf->used)
         return;
     while (rec_next_prepared_key(&keys, &key) == ERR_OK) {
         const uint32_t partition =
@@ -223,7 +220,7 @@ static void show_to_filters(struct partitions *partitions, const struct tail_ent
          shown++) {
         if (wakeups->count > 0)
             wakeups_on_event(wakeups, tail->idx, event.partition, FILTER_EVENT(&event));
-        if (has_gaps && !PLANTED(partitions->config, PLANT_GAP_STAYS_OPEN))
+        if (has_gaps)
             gaps_show_event(gaps, event.partition, event.sequence, event.position,
                             FILTER_EVENT(&event));
     }
@@ -290,8 +287,7 @@ static void show(struct partitions *partitions, const struct wal_entry *entry)
         if (begins)
             shelf_begin(partitions->shelf, &record);
         else
-            shelf_add(partitions->shelf, &record,
-                      PLANTED(partitions->config, PLANT_SHELF_UNTRIMMED) ? 0 : event.first);
+            shelf_add(partitions->shelf, &record, event.first);
     }
 }
 

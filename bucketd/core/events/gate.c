@@ -205,7 +205,7 @@ static enum verdict judge_all(struct gate *gate, const struct msg *msg, const st
     if (verdict == VERDICT_WAIT && (now >= read->deadline_ns || read->prepared_idx != 0))
         return VERDICT_NOT_READY;
     if (verdict != VERDICT_ANSWER || (holds_none(holds) && !holds->lost) ||
-        !msg_waits_for_part(msg) || PLANTED(gate->partitions->config, PLANT_READS_WAIT))
+        !msg_waits_for_part(msg))
         return verdict;
     if (holds->lost && !raft_is_alone(gate->raft)) {
         request_fail(gate->env, read->link, demand->req_id, ERR_READ,

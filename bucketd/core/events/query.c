@@ -186,10 +186,6 @@ static void see_committed(struct events *events, struct source *source)
 {
     const struct partition *p = commit_partition(&events->partitions, source->partition);
     uint64_t committed = p->watermark;
-    if (PLANTED(events->config, PLANT_WATERMARK_INCLUSIVE))
-        committed = min_u64(committed + 1, wal_next_seq(events->wal, source->partition));
-    if (PLANTED(events->config, PLANT_HALF_VISIBLE))
-        committed -= committed > 0;
     source->watermark = min_u64(source->watermark, committed);
     source->end_unknown = p->end_unknown && source->watermark == p->watermark;
 }
@@ -467,8 +463,6 @@ static enum err run_by_position(struct events *events, struct query *query)
         err = run_scan(events, query);
     if (err != ERR_NOTFOUND && err != ERR_FULL)
         return err;
-    if (PLANTED(events->config, PLANT_POSITION_LATE) && err == ERR_NOTFOUND && !source->reverse)
-        source->at = source->watermark = wal_next_seq(events->wal, source->partition);
     query->reached.more = err == ERR_FULL;
     err = positions_end(scans, &reader->positions, source, &reader->fetcher, &query->reached);
     if (err != ERR_OK)
@@ -508,9 +502,7 @@ static void put_on_shelf(struct events *events, struct query *query, const struc
         return;
     struct rec_stored_event record = commit_record(event, 0);
     query->shown =
-        shelf_put(shelf, &record, &source->partition_key,
-                  PLANTED(events->config, PLANT_SHELF_FIRST_LOST) ? 0 : first_of(source),
-                  query->shown);
+        shelf_put(shelf, &record, &source->partition_key, first_of(source), query->shown);
     if (source->reverse && query->shown != 0)
         show_unless_held(events, query);
 }
@@ -520,13 +512,6 @@ static void put_on_shelf(struct events *events, struct query *query, const struc
 static void show_on_shelf(struct events *events, struct query *query,
                           const struct event_view *behind)
 {
-    const struct source *source = &query->reader.source;
-    struct shelf *shelf = events->partitions.shelf;
-    if (behind != NULL && PLANTED(events->config, PLANT_SHOWN_UNCOMMITTED) && shelf != NULL) {
-        put_on_shelf(events, query, behind);
-        shelf_set_watermark(shelf, source->partition, behind->sequence + 1);
-        behind = NULL;
-    }
     if (behind == NULL && query->shown != 0 && query->reader.skipped == 0 &&
         query->changes == events->deletions->changes)
         show_unless_held(events, query);
@@ -535,8 +520,7 @@ static void show_on_shelf(struct events *events, struct query *query,
 static void show_unless_held(struct events *events, const struct query *query)
 {
     const struct source *source = &query->reader.source;
-    if (commit_may_show(&events->partitions, source->partition, source->stream) ||
-        PLANTED(events->config, PLANT_SHELF_NOT_HELD))
+    if (commit_may_show(&events->partitions, source->partition, source->stream))
         shelf_show(events->partitions.shelf, source->partition, source->stream, query->shown);
 }
 
@@ -556,8 +540,6 @@ static void answer_events(struct events *events, struct query *query, bool more)
     if (query->filter != NULL)
         skips_end(&events->partitions, &query->reader, buf_span(&query->records), more);
     uint64_t next = by_position ? query->reached.next : source->at;
-    if (PLANTED(events->config, PLANT_FILTER_SKIPS) && query->filter != NULL && !source->reverse)
-        next += more;
     struct msg_events_reply reply = {.req_id = query->req_id,
                                      .count = query->found,
                                      .more = more,

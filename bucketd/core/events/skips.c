@@ -57,7 +57,6 @@ void skips_begin(struct partitions *partitions, struct reader *reader)
     if (!has_gaps(reader) || source_is_over(source) || (!source->reverse && at < source->at) ||
         !gaps_find(&partitions->gaps, &whose, partition_of(source), at, &gap))
         return;
-    gap.to += PLANTED(partitions->config, PLANT_GAP_TOO_LONG) && gap.to != GAP_OPEN;
     source_skip_to(source, source->reverse ? gap.from : gap.to);
     reader->began_at = source->at;
 }

@@ -25,26 +25,21 @@ static enum err promise(struct events *events, uint64_t position, bool is_for_re
 static enum err write_readers_bound(struct events *events, uint64_t position);
 static enum err write_bound(struct events *events, uint64_t bound);
 static void answer(struct events *events, uint32_t link, const struct msg_close_req *req);
-static bool answers_early(const struct events *events);
 
 void stamps_init(struct events *events)
 {
     const struct wal_config *config = events->config;
-    events->stamps.lane = PLANTED(config, PLANT_LANES)
-                              ? position_lane(0, 1)
-                              : position_lane(config->bucket, config->bucket_count);
+    events->stamps.lane = position_lane(config->bucket, config->bucket_count);
 }
 
 void stamps_give(struct events *events, uint64_t proposal, struct wal_event *list, uint32_t count)
 {
     const struct lane lane = events->stamps.lane;
     uint64_t *high = high_of(events);
-    if (proposal == 0 && (*high == 0 || PLANTED(events->config, PLANT_STICKY)))
+    if (proposal == 0 && *high == 0)
         return;
     uint64_t least = max_u64(proposal != 0 ? proposal : own_proposal(events), *high + 1);
-    if (PLANTED(events->config, PLANT_ABOVE_HIGH) && proposal != 0)
-        least = proposal;
-    uint64_t position = position_place(lane, least, PLANTED(events->config, PLANT_FIT) ? 1 : count);
+    uint64_t position = position_place(lane, least, count);
     list[0].position = position;
     for (uint32_t i = 1; i < count; i++)
         list[i].position = position = position_place(lane, position + 1, 1);
@@ -107,7 +102,7 @@ static enum err promise(struct events *events, uint64_t position, bool is_for_re
     if (position > wal_high(events->wal))
         err = is_for_reader ? write_readers_bound(events, position)
                             : write_bound(events, position + POSITION_BOUND_AHEAD);
-    if (err == ERR_OK && !PLANTED(events->config, PLANT_RAISE_HIGH))
+    if (err == ERR_OK)
         *high = max_u64(*high, position);
     return err;
 }
@@ -136,8 +131,7 @@ uint64_t stamps_time_ms(const struct events *events, uint64_t now_ns)
 
 bool stamps_is_late(struct events *events, const struct msg_append_req *req)
 {
-    if (req->deadline == 0 || (req->flags & APPEND_LOOKS_UP) != 0 ||
-        PLANTED(events->config, PLANT_DEADLINE))
+    if (req->deadline == 0 || (req->flags & APPEND_LOOKS_UP) != 0)
         return false;
     const uint64_t least = max_u64(req->proposal, *high_of(events) + 1);
     return position_place(events->stamps.lane, least, max_u64(req->count, 1)) > req->deadline;
@@ -159,7 +153,7 @@ static uint64_t *high_of(struct events *events)
     const struct wal *wal = events->wal;
     if (stamps->term != wal_term(wal)) {
         stamps->term = wal_term(wal);
-        stamps->high = PLANTED(events->config, PLANT_INHERIT) ? wal_reached(wal) : wal_high(wal);
+        stamps->high = wal_high(wal);
         const uint64_t rest_ns = rest_of_far_bound(events);
         stamps->resume_ns = rest_ns != 0 ? events->env->ops->now_ns(events->env) + rest_ns : 0;
     }
@@ -198,8 +192,6 @@ static enum err write_readers_bound(struct events *events, uint64_t position)
 /* ERR_AGAIN: it must wait for room; ERR_FULL. */
 static enum err write_bound(struct events *events, uint64_t bound)
 {
-    if (PLANTED(events->config, PLANT_BOUND) && wal_high(events->wal) != 0)
-        return ERR_OK;
     const enum err err =
         events_may_write(events) ? events_find_room(events, WAL_BOUND_BYTES_MAX) : ERR_AGAIN;
     if (err != ERR_OK)
@@ -213,29 +205,11 @@ static enum err write_bound(struct events *events, uint64_t bound)
  * up to the position, and the bound. */
 static void answer(struct events *events, uint32_t link, const struct msg_close_req *req)
 {
-    const bool strong = req->strong && !PLANTED(events->config, PLANT_PROOF);
-    const bool early = !strong && answers_early(events);
-    struct buf *out = early ? env_reply_to(events->env, link)
-                            : answers_begin(&events->answers, link, req->req_id, strong);
+    struct buf *out = answers_begin(&events->answers, link, req->req_id, req->strong);
     if (out == NULL)
         return;
     msg_pack_close_reply(out, &(struct msg_close_reply){.req_id = req->req_id,
-                                                        .last = early ? events->partitions.reached
-                                                                      : wal_reached(events->wal),
+                                                        .last = wal_reached(events->wal),
                                                         .empty = events->counts.stored == 0});
     answers_end(&events->answers);
-}
-
-/* Planted bugs: each one doesn't wait for one kind of entry. */
-static bool answers_early(const struct events *events)
-{
-    const struct wal *wal = events->wal;
-    const int ignored = PLANTED(events->config, PLANT_BOUND_COMMITTED) ? ENTRY_BOUND
-                        : PLANTED(events->config, PLANT_DRAIN)         ? ENTRY_TX
-                        : PLANTED(events->config, PLANT_SETTLED)       ? ENTRY_NOOP
-                                                                       : 0;
-    bool early = ignored != 0 && events->partitions.reached != 0;
-    for (uint64_t idx = wal_commit_idx(wal) + 1; early && idx <= wal_last_idx(wal); idx++)
-        early = wal_tail_entry(wal, idx)->kind == ignored;
-    return early;
 }

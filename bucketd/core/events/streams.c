@@ -134,8 +134,6 @@ static struct lsn committed_end(const struct events *events)
     if (raft_is_damaged(events->raft) && !raft_is_alone(events->raft))
         return (struct lsn){.segment = wal_segment(wal)};
     const struct tail_entry *next = wal_tail_entry(wal, wal_commit_idx(wal) + 1);
-    if (PLANTED(events->config, PLANT_LIST_UNCOMMITTED))
-        next = NULL;
     return next != NULL ? next->at : (struct lsn){.segment = UINT64_MAX};
 }
 

@@ -49,8 +49,7 @@ bool trims_apply(struct events *events, uint32_t link, const struct msg_append_r
         else if (!raise_first(events, link, req, &ask, stream))
             return false;
     }
-    if (!PLANTED(events->config, PLANT_FIRST_NOT_CARRIED) || ends->first > event->first_before)
-        event->first = ends->first;
+    event->first = ends->first;
     events->append.deletes_or_trims |= event->first > 0;
     return true;
 }

@@ -11,7 +11,6 @@
 
 #include <stdlib.h>
 
-#include "bucketd/core/planted.h"
 #include "common/limits.h"
 
 /* A decision ends when its changes have so many bytes: the smallest segment must hold them. */
@@ -315,7 +314,6 @@ static void give_new(struct giving *giving, const struct part *part, uint64_t en
     }
     if (!decides || place.number == stands_at)
         return;
-    place.number += PLANTED(decision->settings, PLANT_GROUP_LOOKS_TOO_FAR);
     struct change change = {.kind = CHANGE_NEXT, .group = decision->group->number, .place = place};
     changes_add(&decision->changes, &change);
     decision->needs_entry |= place.number - part->logged >= UNLOGGED_MAX;

@@ -68,9 +68,6 @@ void ledger_init(struct ledger *ledger, struct env *env, const struct wal *wal,
                               .committed = none,
                               .newest = none,
                               .timers.seed = timer_table_seed(&config->cluster_id)};
-#ifdef PLANTED_BUGS
-    ledger->timers.planted = config->planted;
-#endif
 }
 
 void ledger_release(struct ledger *ledger)
@@ -90,12 +87,11 @@ void ledger_begin(struct ledger *ledger, uint64_t segment, const struct wal_poin
     if (segment == 0)
         return;
     const struct wal_config *config = wal_settings(ledger->wal);
-    bool wrong = PLANTED(config, PLANT_GROUPS_OF_OTHER_FILE) && segment > 1;
-    struct format_salt salt = wal_salt(config, segment - 1 - wrong);
+    struct format_salt salt = wal_salt(config, segment - 1);
     struct wal_point end;
     if (groups_file_read(ledger->env->disk, &salt, &ledger->committed, &ledger->timers, &end) ==
             ERR_OK &&
-        (is_same_end(&end, before) || wrong))
+        is_same_end(&end, before))
         return;
     groups_clear(&ledger->committed);
     timer_table_clear(&ledger->timers);
@@ -280,8 +276,6 @@ void ledger_on_roll(struct ledger *ledger, uint64_t segment)
 void ledger_on_deposed(struct ledger *ledger)
 {
     timer_table_rearm(&ledger->timers);
-    if (PLANTED(wal_settings(ledger->wal), PLANT_NEWEST_KEPT))
-        return;
     groups_clear(&ledger->newest);
     ledger->has_newest = false;
 }
@@ -298,10 +292,8 @@ struct groups *ledger_newest(struct ledger *ledger, uint64_t now_ns)
             fits &= item.head.len > 0 || groups_apply(&ledger->newest, item.body, now_ns);
         buf_release(&saved.bytes);
         ledger->has_newest = true;
-        const bool forgets = PLANTED(wal_settings(ledger->wal), PLANT_DELAY_FORGOTTEN);
         if (ledger->newest.pending > 0)
-            groups_resume_delays(&ledger->newest, now_ns,
-                                 forgets ? UINT64_MAX : env_time_ms(ledger->env));
+            groups_resume_delays(&ledger->newest, now_ns, env_time_ms(ledger->env));
         if (!fits)
             lose(ledger, "an entry doesn't fit those before it");
     }

@@ -27,7 +27,6 @@
 struct group_settings {
     uint64_t lease_ns, deliveries_max;
     uint64_t pending_max; /* in one part */
-    int planted;          /* enum planted */
 };
 
 struct quiet_part {

@@ -2,12 +2,10 @@
  * else happens to the event replaces that token, so a stale worker's ticket changes nothing. */
 #include "bucketd/core/groups/rules.h"
 
-#include "bucketd/core/planted.h"
 #include "common/partition_map.h"
 
 static struct group_place place_of(const struct rec_group_ticket *ticket);
-static bool holds(const struct decision *decision, const struct rec_group_ticket *ticket,
-                  const struct pending *event);
+static bool holds(const struct rec_group_ticket *ticket, const struct pending *event);
 
 void tickets_narrow(struct decision *decision)
 {
@@ -20,7 +18,7 @@ void tickets_narrow(struct decision *decision)
         if (event == NULL || event == taken)
             continue;
         const bool is_repeated = req->op == GROUP_NACK && event->holding.token == req->token;
-        if (holds(decision, &ticket, event) || is_repeated) {
+        if (holds(&ticket, event) || is_repeated) {
             place_pack(&decision->held, place_of(&ticket));
             taken = event;
         } else {
@@ -41,7 +39,7 @@ bool tickets_hold(const struct decision *decision, struct span tickets, uint64_t
             continue;
         const struct pending *event = group_find_pending(decision->group, place);
         *label = ticket.label;
-        if (event == NULL || !holds(decision, &ticket, event))
+        if (event == NULL || !holds(&ticket, event))
             return false;
     }
     return true;
@@ -52,10 +50,7 @@ static struct group_place place_of(const struct rec_group_ticket *ticket)
     return (struct group_place){(uint32_t)ticket->partition, ticket->number};
 }
 
-static bool holds(const struct decision *decision, const struct rec_group_ticket *ticket,
-                  const struct pending *event)
+static bool holds(const struct rec_group_ticket *ticket, const struct pending *event)
 {
-    return event->holding.holder >= HOLDER_FIRST &&
-           (event->holding.token == ticket->token ||
-            PLANTED(decision->settings, PLANT_ANY_TICKET_HOLDS));
+    return event->holding.holder >= HOLDER_FIRST && event->holding.token == ticket->token;
 }

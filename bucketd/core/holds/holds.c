@@ -115,8 +115,6 @@ void holds_on_cut(struct holds *holds, uint64_t from_idx)
     struct hold *hold;
     while ((hold = TAILQ_LAST(&holds->settled, hold_list)) != NULL && hold->settled_idx >= from_idx)
         set_settled(holds, hold, 0);
-    if (PLANTED(wal_settings(holds->wal), PLANT_CUT_PREPARE_HOLDS))
-        return;
     while ((hold = TAILQ_LAST(&holds->all, hold_list)) != NULL && hold->idx >= from_idx)
         drop(holds, hold);
 }

@@ -39,8 +39,7 @@ void holds_snapshot_on_roll(struct holds *holds, uint64_t segment)
 void holds_snapshot_load(struct holds *holds, uint64_t segment, const struct wal_point *before)
 {
     const struct wal_config *config = wal_settings(holds->wal);
-    if (segment == 0 || wal_checkpoint_prepares(holds->wal) == 0 ||
-        PLANTED(config, PLANT_HOLDS_LOST_AT_ROLL))
+    if (segment == 0 || wal_checkpoint_prepares(holds->wal) == 0)
         return;
     const struct format_salt salt = wal_salt(config, segment - 1);
     struct buf listed = {0};

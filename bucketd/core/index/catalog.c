@@ -29,8 +29,7 @@ static struct index *new_index(const struct segments *segments);
 static struct segment *add_segment(struct segments *segments, uint64_t number, struct index *index);
 static bool take_dead(struct buf *recovered, uint64_t from_idx, struct recovered_entry *ret_dead);
 static enum err build_index(struct segments *segments, uint32_t i, bool despite_io);
-static bool has_files(const struct segments *segments, struct segment *segment,
-                      const struct segment_inventory *found);
+static bool has_files(struct segment *segment, const struct segment_inventory *found);
 static void start_seal(struct segments *segments, struct segment *segment);
 static void seal_work(struct job *job, struct disk *disk);
 static void seal_done(struct job *job);
@@ -146,7 +145,7 @@ enum err segments_open(struct segments *segments, const struct wal_recovery *rec
         const struct format_salt salt = segment_salt(segments, segments->list[i].number);
         const struct segment_inventory found =
             segment_inventory_take(segments->config.env->disk, &salt);
-        if (has_files(segments, &segments->list[i], &found))
+        if (has_files(&segments->list[i], &found))
             continue;
         log_info(segments->config.env->log, "index.rebuild", "segment=%lu remaining=%lu",
                  segments->list[i].number, older - i);
@@ -178,8 +177,7 @@ void segments_adopt(struct segments *segments, uint64_t number,
     const bool is_listed = segments_find_part(segments, number, &i);
     ASSERT(is_listed);
     struct segment *segment = &segments->list[i];
-    if ((segment->index != NULL && !index_in_files(segment->index)) ||
-        has_files(segments, segment, found))
+    if ((segment->index != NULL && !index_in_files(segment->index)) || has_files(segment, found))
         return;
     log_info(segments->config.env->log, "index.rebuild", "segment=%lu remaining=%u", number,
              segments->unchecked);
@@ -394,11 +392,6 @@ static enum err build_index(struct segments *segments, uint32_t i, bool despite_
     struct rebuild rebuild = {.segments = segments};
     struct wal_scan_result result;
     enum err err = scan_for_index(&rebuild, number, &result);
-    if (err == ERR_NOTFOUND &&
-        PLANTED(wal_settings(segments->config.wal), PLANT_MISSING_AS_EMPTY)) {
-        result = (struct wal_scan_result){0};
-        err = ERR_OK;
-    }
     if (err != ERR_OK || result.problems > 0)
         log_error(segments->config.env->log, "segment.damaged", "segment=%lu problems=%lu error=%s",
                   number, err == ERR_OK ? result.problems : 1, err_name(err));
@@ -474,8 +467,7 @@ static void rebuild_cut(void *ctx, uint64_t from_idx)
 
 /* Whether its data and its index are there; notes what their heads say. If the index is damaged,
  * that is noticed when it is used: it counts no streams before. */
-static bool has_files(const struct segments *segments, struct segment *segment,
-                      const struct segment_inventory *found)
+static bool has_files(struct segment *segment, const struct segment_inventory *found)
 {
     if (found->has_edition) {
         segment->edition = found->edition;
@@ -485,9 +477,7 @@ static bool has_files(const struct segments *segments, struct segment *segment,
         segment->begun = found->counts.begun;
         segment->untagged = found->counts.terms == 0;
     }
-    return found->data_err == ERR_OK && found->has_index &&
-           (!found->lacks_terms ||
-            PLANTED(wal_settings(segments->config.wal), PLANT_TERMS_LOST_AS_NONE));
+    return found->data_err == ERR_OK && found->has_index && !found->lacks_terms;
 }
 
 static void start_seal(struct segments *segments, struct segment *segment)

@@ -251,13 +251,6 @@ static enum err next_part(struct segments *segments, enum err err, uint32_t *lef
     return ERR_OK;
 }
 
-static enum err term_outcome(const struct segments *segments, enum err err)
-{
-    if (err == ERR_CORRUPT && PLANTED(wal_settings(segments->config.wal), PLANT_TERMS_LOST_AS_NONE))
-        return ERR_NOTFOUND;
-    return err;
-}
-
 enum err segments_find_term(struct segments *segments, uint32_t i, uint64_t term,
                             struct term_list *ret_list)
 {
@@ -265,7 +258,7 @@ enum err segments_find_term(struct segments *segments, uint32_t i, uint64_t term
         return ERR_NOTFOUND;
     struct index *index;
     const enum err err = segments_index(segments, i, &index);
-    return term_outcome(segments, err == ERR_OK ? index_find_term(index, term, ret_list) : err);
+    return err == ERR_OK ? index_find_term(index, term, ret_list) : err;
 }
 
 enum err segments_seek_term(struct segments *segments, uint32_t i, struct term_list *list,
@@ -275,7 +268,7 @@ enum err segments_seek_term(struct segments *segments, uint32_t i, struct term_l
     enum err err = segments_index(segments, i, &index);
     if (err == ERR_OK)
         err = index_seek_term(index, list, from, backward, ret_position);
-    return term_outcome(segments, err);
+    return err;
 }
 
 void segments_expect_term(const struct segments *segments, uint64_t term, uint32_t from,

@@ -335,8 +335,7 @@ struct checkpoint wal_checkpoint_of(const struct wal_config *config, uint64_t di
     if (state->stamps.high != 0) {
         checkpoint.open_prepares = state->stamps.open_prepares;
         checkpoint.reached = state->stamps.reached;
-        checkpoint.high = PLANTED(config, PLANT_HIGH_NOT_IN_CHECKPOINT) ? state->stamps.reached
-                                                                        : state->stamps.high;
+        checkpoint.high = state->stamps.high;
     }
     for (uint32_t i = 0; i < voters->count; i++)
         checkpoint.voter[i] = (struct config_voter){.node = voters->list[i].node,

@@ -5,7 +5,6 @@
 #include <lz4.h>
 #include <stdlib.h>
 
-static uint64_t durable_by_offset(const struct wal *wal);
 static struct wal_group *flight_group(const struct wal *wal);
 
 struct wal *wal_new(const struct wal_config *config, struct env *env,
@@ -110,19 +109,7 @@ uint32_t wal_checkpoint_prepares(const struct wal *wal)
 
 uint64_t wal_durable_idx(const struct wal *wal)
 {
-    if (PLANTED(&wal->config, PLANT_OFFSET_WITHOUT_SEGMENT))
-        return durable_by_offset(wal);
     return wal->durable_idx;
-}
-
-/* A planted bug: the offset of what is synced is compared with those of another segment. */
-static uint64_t durable_by_offset(const struct wal *wal)
-{
-    uint64_t idx = wal->durable_idx;
-    const struct tail_entry *next;
-    while ((next = wal_tail_entry(wal, idx + 1)) != NULL && next->at.offset < wal->durable.offset)
-        idx++;
-    return idx;
 }
 
 uint64_t wal_open_batch(const struct wal *wal)

@@ -12,7 +12,6 @@
 
 #include "bucketd/core/env.h"
 #include "bucketd/core/log/format.h"
-#include "bucketd/core/planted.h"
 #include "common/histogram.h"
 #include "common/limits.h"
 #include "common/position.h"
@@ -42,9 +41,6 @@ struct wal_config {
     /* The cluster's nodes may have changed: the log is one of several, whatever the settings say.
      * With had_log, a new one begins without entries. */
     bool listed;
-#ifdef PLANTED_BUGS
-    int planted;
-#endif
 };
 
 /* There may be other replicas: durable isn't committed, and entries may be cut. */

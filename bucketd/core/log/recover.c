@@ -294,7 +294,6 @@ static enum err newest_read(struct wal *wal, struct wal_reader *reader,
         .partition_count = wal->config.partition_count,
         .config = &wal->config,
         .scan = &scan,
-        .all_torn = PLANTED(&wal->config, PLANT_ROT_AS_TORN),
     };
     enum err err = wal_front_find(reader, &wal->config, recovery->segment, front,
                                   &pass->state.next_seq, &what);

@@ -123,7 +123,7 @@ static enum err pass_bad_place(struct wal_pass *pass, bool whole, const char *wh
         return err;
     pass->write_at = max_u64(behind.nonzero_end,
                              min_u64(behind.last.offset + behind.last.bytes, pass->reader->size));
-    if (!pass->complete && (pass->all_torn || (!whole && behind.next == 0))) {
+    if (!pass->complete && !whole && behind.next == 0) {
         pass->torn_bytes = behind.nonzero_end - *offset;
         if (pass->torn_bytes > 0)
             wal_pass_problem(pass, WAL_TORN, *offset, what);

@@ -163,7 +163,6 @@ struct wal_pass {
     const struct wal_scan *scan;
     bool deep;     /* every event and the chain too */
     bool complete; /* nothing can be torn: sealed, or another segment follows */
-    bool all_torn; /* a planted bug: rot is cut like a torn tail */
     uint64_t data_start;
     uint64_t data_limit;                 /* where the footer begins, or the file ends */
     const struct segment_footer *footer; /* NULL: it isn't sealed */

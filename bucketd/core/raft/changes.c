@@ -43,12 +43,9 @@ void changes_turn(struct raft *raft, uint64_t now)
 
 static bool may_change(const struct raft *raft)
 {
-    const struct wal_config *config = &raft->config.wal;
-    bool settled = PLANTED(config, PLANT_CHANGE_UNSETTLED) ? raft->leading.begun_idx != 0
-                                                           : raft_is_settled(raft);
-    bool committed = wal_config_idx(raft->log) <= wal_commit_idx(raft->log) ||
-                     PLANTED(config, PLANT_TWO_CHANGES);
-    return settled && committed && !PLANTED(config, PLANT_EMPTY_DISK_VOTES);
+    bool settled = raft_is_settled(raft);
+    bool committed = wal_config_idx(raft->log) <= wal_commit_idx(raft->log);
+    return settled && committed;
 }
 
 /* A voter that has lost its disk goes at once; one that asks to be let go, if it can be spared. The
@@ -111,8 +108,7 @@ static bool has_caught_up(const struct raft *raft, struct peer *peer, uint64_t n
  * newcomers, unless the cluster was made with two copies and has no more. */
 static uint32_t newcomers_needed(const struct raft *raft)
 {
-    bool pair = (raft->config.wal.replica_count == 2 && raft->wanted.count == 2) ||
-                PLANTED(&raft->config.wal, PLANT_ONE_TO_TWO);
+    bool pair = raft->config.wal.replica_count == 2 && raft->wanted.count == 2;
     return wal_voters(raft->log)->count == 1 && !pair ? 2 : 1;
 }
 

@@ -73,8 +73,7 @@ static bool gives_way(struct raft *raft, uint64_t now)
 
 static uint64_t next_term(const struct raft *raft)
 {
-    uint64_t least = PLANTED(&raft->config.wal, PLANT_TERMS_AGAIN) ? 0 : raft->config.term_min;
-    return max_u64(wal_term(raft->log) + 1, least);
+    return max_u64(wal_term(raft->log) + 1, raft->config.term_min);
 }
 
 static void start_prevote(struct raft *raft)
@@ -110,23 +109,20 @@ static void stand(struct raft *raft, bool by_transfer)
         raft->peers[i].granted = false;
     log_info(raft->env->log, "election.stand", "term=%" PRIu64 " last_idx=%" PRIu64, wal_term(wal),
              wal_last_idx(wal));
-    if (PLANTED(&raft->config.wal, PLANT_GRANT_BEFORE_SYNC))
-        election_on_durable(raft);
 }
 
 void election_on_durable(struct raft *raft)
 {
     uint64_t durable = wal_durable_batch(raft->log);
-    bool early = PLANTED(&raft->config.wal, PLANT_GRANT_BEFORE_SYNC);
     if (raft->standing.phase == ELECTION_VOTE && !raft->standing.asked &&
-        (durable >= raft->vote_batch || early)) {
+        durable >= raft->vote_batch) {
         raft->standing.asked = true;
         raft->standing.asked_ns = raft->env->ops->now_ns(raft->env);
         ask_for_votes(raft, false);
         count_grants(raft);
     }
     struct pending_grant *grant = &raft->grant;
-    if (grant->waits && (durable >= grant->batch || early)) {
+    if (grant->waits && durable >= grant->batch) {
         grant->waits = false;
         if (grant->term == wal_term(raft->log))
             reply_vote(raft, grant->node, grant->term, grant->round, false, grant->granted);

@@ -83,8 +83,6 @@ static bool precede(struct raft *raft, uint32_t node, const struct msg_entries *
 {
     struct wal *wal = raft->log;
     uint64_t term, chain, commit_idx = wal_commit_idx(wal);
-    if (PLANTED(&raft->config.wal, PLANT_TRUST_COMMITTED) && m->prev_idx <= commit_idx)
-        raft->following.verified_idx = max_u64(raft->following.verified_idx, commit_idx);
     if (m->prev_idx < commit_idx && raft->following.verified_idx >= commit_idx)
         return true;
     if (m->prev_idx < commit_idx) {
@@ -97,8 +95,6 @@ static bool precede(struct raft *raft, uint32_t node, const struct msg_entries *
     }
     bool known = wal_point(wal, m->prev_idx, &term, &chain);
     ASSERT(known);
-    if (PLANTED(&raft->config.wal, PLANT_NO_PREV_CHECK))
-        term = m->prev_term, chain = m->prev_chain;
     if (term != m->prev_term && m->prev_idx > commit_idx) {
         refuse(raft, node, m->probe, first_of_term(raft, m->prev_idx, term), term);
         return false;
@@ -153,11 +149,6 @@ static void accept_all(struct raft *raft, const struct msg_entries *m, struct sp
         entries.ptr += head.len;
         entries.len -= head.len;
     }
-    if (PLANTED(&raft->config.wal, PLANT_CUT_ON_SHORT_APPEND) && idx < wal_last_idx(raft->log) &&
-        idx >= wal_commit_idx(raft->log)) {
-        (void)!cut(raft, idx + 1);
-        raft->following.verified_idx = min_u64(raft->following.verified_idx, idx);
-    }
 }
 
 /* An entry of the same term is already there. One of another term is cut, and replaced. */
@@ -170,8 +161,7 @@ static enum err accept_one(struct raft *raft, const struct entry_head *head, str
     if (head->idx <= wal_last_idx(wal)) {
         bool known = wal_point(wal, head->idx, &term, &chain);
         ASSERT(known);
-        if (term == head->term && chain != head->chain &&
-            !PLANTED(&raft->config.wal, PLANT_NO_PREV_CHECK)) {
+        if (term == head->term && chain != head->chain) {
             members_disown(raft, "its entries aren't those of the leader's log");
             return ERR_CORRUPT;
         }
@@ -272,9 +262,7 @@ static void take_parked(struct raft *raft)
 
 void follow_commit(struct raft *raft, uint64_t commit_idx)
 {
-    uint64_t proven = PLANTED(&raft->config.wal, PLANT_COMMIT_BY_LAST_IDX)
-                          ? wal_last_idx(raft->log)
-                          : raft->following.verified_idx;
+    uint64_t proven = raft->following.verified_idx;
     uint64_t idx = min_u64(commit_idx, proven);
     raft->following.told_idx = max_u64(raft->following.told_idx, commit_idx);
     raft->group_idx = max_u64(raft->group_idx, commit_idx);
@@ -315,14 +303,11 @@ enum freshness raft_freshness(const struct raft *raft, uint64_t now)
         return FRESH_BEHIND;
     /* A log that was begun anew holds nothing yet, or only a part, until it has a vote again. */
     bool known = members_disk_id(raft, raft->config.wal.node) == wal_disk_id(raft->log);
-    known |= PLANTED(&raft->config.wal, PLANT_EMPTIED_ANSWERS);
     return known && !raft->foreign ? FRESH_STALE : FRESH_NOTHING;
 }
 
 uint64_t raft_level_until(const struct raft *raft)
 {
-    if (PLANTED(&raft->config.wal, PLANT_READY_TOO_EARLY))
-        return UINT64_MAX;
     /* A damaged log may lack committed events. */
     if (raft->damaged)
         return 0;
@@ -353,9 +338,7 @@ void follow_turn(struct raft *raft)
     }
     if (!raft->owed.ack)
         return;
-    uint64_t durable = PLANTED(&raft->config.wal, PLANT_ACK_BEFORE_SYNC)
-                           ? wal_last_idx(raft->log)
-                           : wal_durable_idx(raft->log);
+    uint64_t durable = wal_durable_idx(raft->log);
     /* Otherwise when the flush ends. */
     if (durable < raft->following.verified_idx && !raft->dropped)
         return;

@@ -429,8 +429,7 @@ void lead_advance_commit(struct raft *raft)
         }
     }
     uint64_t idx = min_u64(matches[quorum - 1], wal_last_idx(wal));
-    bool own_term =
-        idx >= raft->leading.begun_idx || PLANTED(&raft->config.wal, PLANT_COMMIT_OLD_TERM);
+    bool own_term = idx >= raft->leading.begun_idx;
     if (idx <= wal_commit_idx(wal) || !own_term)
         return;
     raft_commit(raft, idx);

@@ -13,8 +13,6 @@ uint32_t members_quorum(const struct raft *raft)
 bool members_is_voter(const struct raft *raft, uint32_t node, uint64_t disk_id)
 {
     const struct wal_voter *voter = members_find(raft, node);
-    if (PLANTED(&raft->config.wal, PLANT_EMPTY_DISK_VOTES))
-        return voter != NULL;
     for (uint32_t i = 0; i < raft->peer_count; i++) {
         const struct peer *peer = &raft->peers[i];
         if (peer->node == node && peer->old_copy && peer->disk_id == disk_id)
@@ -40,8 +38,6 @@ bool members_may_vote(const struct raft *raft, uint64_t your_disk_id)
 {
     uint64_t own = wal_disk_id(raft->log);
     const struct wal_voter *self = members_find(raft, raft->config.wal.node);
-    if (PLANTED(&raft->config.wal, PLANT_EMPTY_DISK_VOTES))
-        return self != NULL;
     if (self == NULL)
         return your_disk_id == own;
     if (self->disk_id != 0)
@@ -86,11 +82,9 @@ bool members_first_config(const struct raft *raft, struct wal_voters *ret_voters
 uint64_t members_sendable_idx(const struct raft *raft, const struct peer *peer)
 {
     const struct wal *wal = raft->log;
-    if (!members_is_voter(raft, peer->node, peer->disk_id) &&
-        !PLANTED(&raft->config.wal, PLANT_FEED_UNCOMMITTED))
+    if (!members_is_voter(raft, peer->node, peer->disk_id))
         return wal_commit_idx(wal);
-    bool unsynced = wal_config_idx(wal) > wal_durable_idx(wal) &&
-                    !PLANTED(&raft->config.wal, PLANT_SEND_UNSYNCED);
+    bool unsynced = wal_config_idx(wal) > wal_durable_idx(wal);
     return unsynced ? wal_durable_idx(wal) : wal_last_idx(wal);
 }
 
@@ -198,13 +192,10 @@ void members_disown(struct raft *raft, const char *why)
  * this term is committed. */
 enum log_verdict members_judge(const struct raft *raft, const struct peer *peer)
 {
-    bool settled = PLANTED(&raft->config.wal, PLANT_LET_GO_UNSETTLED) ? raft_leads(raft)
-                                                                      : raft_is_settled(raft);
-    bool committed = wal_config_idx(raft->log) <= wal_commit_idx(raft->log) ||
-                     PLANTED(&raft->config.wal, PLANT_LET_GO_AT_ONCE);
+    bool settled = raft_is_settled(raft);
+    bool committed = wal_config_idx(raft->log) <= wal_commit_idx(raft->log);
     bool needless = settled && committed && members_find(raft, peer->node) == NULL &&
-                    (peer->term <= wal_term(raft->log) ||
-                     PLANTED(&raft->config.wal, PLANT_TERMS_NOT_COMPARED));
+                    peer->term <= wal_term(raft->log);
     if (needless && peer->health == HEALTH_GIVEN_UP)
         return JUDGED_DISMISSED;
     if (needless && raft->wanted.told && !raft_wants(raft, peer->node))
@@ -216,8 +207,7 @@ enum log_verdict members_judge(const struct raft *raft, const struct peer *peer)
  * own node wants stays: one of the two nodes will soon have newer news. */
 bool members_on_verdict(struct raft *raft, const struct msg_tick *tick)
 {
-    bool current =
-        tick->term >= wal_term(raft->log) || PLANTED(&raft->config.wal, PLANT_TERMS_NOT_COMPARED);
+    bool current = tick->term >= wal_term(raft->log);
     bool unwanted = raft->wanted.told && !raft_wants(raft, raft->config.wal.node);
     if (tick->verdict == JUDGED_OLD_COPY) {
         members_disown(raft, "this disk has held more before: it is an old copy");

@@ -20,8 +20,6 @@ void raft_on_wanted(struct raft *raft, const struct msg_wanted *m)
         log_warn(raft->env->log, "wanted.refused", "bytes=%zu", m->nodes.len);
         return;
     }
-    if (PLANTED(&raft->config.wal, PLANT_OLD_WANTED) && raft_leads(raft) && raft->wanted.told)
-        return;
     if (wanted.bytes_per_s != raft->wanted.bytes_per_s)
         raft->copy_due_ns = 0;
     raft->wanted = wanted;

@@ -82,10 +82,6 @@ void raft_begin_term(struct raft *raft)
 {
     if (raft->leading.begun_idx != 0)
         return;
-    if (PLANTED(&raft->config.wal, PLANT_NO_NOOP) && wal_last_idx(raft->log) > 1) {
-        raft->leading.begun_idx = wal_last_idx(raft->log);
-        return;
-    }
     if (wal_fits(raft->log, WAL_CONFIG_BOUND, ROOM_MUST) != ERR_OK)
         return;
     struct wal_voters voters;

@@ -154,10 +154,9 @@ static enum err copy(struct repair_build *build, struct disk *disk)
 /* Entries of other replicas may have content that was erased here. */
 static enum err finish(struct repair_build *build, struct disk *disk)
 {
-    bool forgets = !PLANTED(&build->salvage.config, PLANT_ERASED_KEPT_AFTER_REPAIR);
     enum err err =
         build->salvage.newest ? rewrite_sync(&build->rewrite) : rewrite_seal(&build->rewrite);
-    return err == ERR_OK && forgets ? erased_remove(disk) : err;
+    return err == ERR_OK ? erased_remove(disk) : err;
 }
 
 static enum err add_chunk(struct repair_build *build)

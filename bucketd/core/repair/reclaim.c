@@ -136,8 +136,7 @@ static void begin_round(struct reclaim *reclaim)
     reclaim->failed = deletions->incomplete ? ERR_CORRUPT : ERR_OK;
     reclaim->disk_id = wal_disk_id(wal);
     const bool large = wal_durable(wal).offset >= reclaim->wal.segment_bytes / LEFT_PART;
-    const bool leaves = (reclaim->erases || (reclaim->trims && large)) &&
-                        !PLANTED(&reclaim->wal, PLANT_IDLE_SEGMENT_STAYS);
+    const bool leaves = reclaim->erases || (reclaim->trims && large);
     reclaim->end = leaves ? wal_leave(wal) : wal_segment(wal);
     if (reclaim->erases)
         reclaim->goal.uncut = reclaim->end;
@@ -210,7 +209,7 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
         return;
     }
     reclaim->rises = reclaim->goal_rises;
-    if (reclaim->erases && !PLANTED(&reclaim->wal, PLANT_ERASED_SENT_AGAIN))
+    if (reclaim->erases)
         reclaim->config.on_erased(reclaim->config.ctx, reclaim->goal.idx);
     log_debug(env->log, "deletion.done", "idx=%" PRIu64, reclaim->goal.idx);
     deletions_end_round(reclaim->config.deletions, &reclaim->goal);
@@ -222,10 +221,6 @@ static void step(struct reclaim *reclaim, uint64_t now)
         reclaim->lacks_room = wal_disk_full(reclaim->config.wal);
         if (wal_durable(reclaim->config.wal).segment < reclaim->end)
             return;
-        if (PLANTED(&reclaim->wal, PLANT_ERASED_NOTED_EARLY) &&
-            erased_write(reclaim->config.env->disk, &reclaim->wal, reclaim->disk_id,
-                         &reclaim->goal) != ERR_OK)
-            reclaim->failed = ERR_IO;
         keep_open_prepares(reclaim);
         if (reclaim->erases)
             upkeep_erase(reclaim->config.upkeep, &reclaim->config.deletions->waiting,
@@ -257,14 +252,12 @@ static void keep_open_prepares(struct reclaim *reclaim)
     for (const struct hold *hold = TAILQ_FIRST(&holds->all);
          hold != NULL && hold->at.segment < reclaim->end; hold = TAILQ_NEXT(hold, by_age)) {
         const struct kept_prepare kept = {hold->idx, hold->prepare.transaction_id};
-        if (!PLANTED(&reclaim->wal, PLANT_OPEN_PREPARE_EMPTIED))
-            buf_append(&reclaim->open, &kept, sizeof kept);
+        buf_append(&reclaim->open, &kept, sizeof kept);
         goal->uncut = min_u64(goal->uncut, hold->at.segment);
     }
     reclaim->kept = (struct kept){.list = BUF_ITEMS(struct kept_prepare, &reclaim->open),
                                   .count = BUF_COUNT(struct kept_prepare, &reclaim->open),
-                                  .all = holds->incomplete ||
-                                         PLANTED(&reclaim->wal, PLANT_SETTLED_PREPARE_KEPT)};
+                                  .all = holds->incomplete};
     if (holds->incomplete && reclaim->erases)
         reclaim->failed = ERR_CORRUPT;
 }
@@ -294,8 +287,7 @@ static void begin_segment(struct reclaim *reclaim, uint64_t segment)
         .minds_tags = reclaim->minds_tags && segments_find_part(segments, segment, &part) &&
                       may_have_tags(&segments->list[part]),
         .minds_cuts = (reclaim->erases || reclaim->back_end > 0) &&
-                      segment >= reclaim->config.deletions->done.uncut &&
-                      !PLANTED(&reclaim->wal, PLANT_CUTS_KEPT),
+                      segment >= reclaim->config.deletions->done.uncut,
     };
 }
 

@@ -86,7 +86,7 @@ static enum err plan_stream(struct reclaim *reclaim)
         compaction->planned += added;
         compaction->trimmed += added;
         compaction->has_erased |= erased > from;
-        reclaim->has_trimmed |= below > erased && !PLANTED(&reclaim->wal, PLANT_RUN_KEEPS_TRIMMED);
+        reclaim->has_trimmed |= below > erased;
     }
     reclaim->version = reclaim->erases ? max_u64(from, erased) : end;
     return ERR_OK;

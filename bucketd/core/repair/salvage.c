@@ -27,8 +27,6 @@ void salvage_work(struct job *job, struct disk *disk)
         salvage->err = read_before(salvage, disk);
     if (salvage->err == ERR_OK && !salvage->newest)
         read_behind(salvage, disk);
-    if (PLANTED(&salvage->config, PLANT_HIGH_LOST_BY_REPAIR))
-        salvage->start.state.stamps = (struct wal_stamps){0};
 }
 
 _Static_assert(offsetof(struct salvage, job) == 0, "a job is its salvage");

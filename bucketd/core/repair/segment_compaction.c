@@ -236,11 +236,6 @@ static bool empty_entry(struct segment_compaction *compaction, struct span entry
         const bool goes = !was_empty && erasures_have(&compaction->plan, view->partition,
                                                       view->stream, view->version);
         chain = was_empty ? event.chain : wal_chain(chain, head.term, entry.ptr + at, event.len);
-        if (goes && PLANTED(&compaction->config, PLANT_END_NOT_COMPARED) &&
-            head.idx == compaction->footer.last_idx && head.count == 1)
-            head.chain = ++chain;
-        if (PLANTED(&compaction->config, PLANT_EMPTIED_UNSTAMPED))
-            event.view.position = 0;
         if (goes)
             out->len +=
                 event_write_emptied(buf_reserve(out, event.len + EVENT_BYTES_BOUND), &event, chain);
@@ -275,8 +270,7 @@ static bool empty_prepare(struct segment_compaction *compaction, struct span ent
 static enum err finish(struct segment_compaction *compaction)
 {
     const struct wal_state *end = &compaction->rewrite.state;
-    if (end->last_chain != compaction->footer.last_chain &&
-        !PLANTED(&compaction->config, PLANT_END_NOT_COMPARED))
+    if (end->last_chain != compaction->footer.last_chain)
         return ERR_CORRUPT;
     const enum err err = rewrite_seal(&compaction->rewrite);
     if (err == ERR_OK)

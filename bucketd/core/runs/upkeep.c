@@ -111,7 +111,7 @@ void upkeep_erase(struct upkeep *upkeep, const struct erasures *erasures, uint64
     upkeep->erasures = erasures;
     upkeep->erased_segment = segment;
     upkeep->erase_bytes_per_s = bytes_per_s;
-    upkeep->erasures_at = PLANTED(settings_of(upkeep), PLANT_RUN_NOT_ERASED) ? SIZE_MAX : 0;
+    upkeep->erasures_at = 0;
     upkeep->ends_erasure = false;
 }
 
@@ -397,10 +397,9 @@ static void work(struct job *job, struct disk *disk)
 static enum err erase(struct upkeep *upkeep, struct disk *disk)
 {
     const struct runs *runs = upkeep->config.runs;
-    const bool spares_outputs = PLANTED(settings_of(upkeep), PLANT_RUN_MERGED_NOT_ERASED);
     const uint64_t segment = upkeep->batch_segment;
     enum err result = ERR_OK;
-    for (uint32_t i = 0; i < (spares_outputs ? runs->count : runs_any_count(runs)); i++) {
+    for (uint32_t i = 0; i < runs_any_count(runs); i++) {
         const struct run *run = runs_any(runs, i);
         const bool is_dropped = result != ERR_OK && run->to > upkeep->failed->from;
         const bool has_events =

@@ -67,7 +67,6 @@ static enum err search_table(struct id_search *search, struct lookup_table *tabl
                              struct event_view *ret_event)
 {
     struct scans *scans = search->scans;
-    const struct wal_config *config = wal_settings(scans->wal);
     const uint64_t hash = index_hash_event(index_file_seed(&scans->salt), search->query.event_id);
     struct table_hit hit;
     enum err err = tables_seek(scans->ids, table, hash, search->left - 1, true, &hit);
@@ -82,17 +81,8 @@ static enum err search_table(struct id_search *search, struct lookup_table *tabl
         return ERR_AGAIN;
     search->left = hit.segment + 1;
     err = try_offsets(search, &hit, ret_event);
-    if (err == ERR_NOTFOUND && PLANTED(config, PLANT_TABLE_STALE_BELIEVED) && hit.count > 0)
-        search->left = hit.segment;
-    else if (err == ERR_NOTFOUND)
+    if (err == ERR_NOTFOUND)
         err = search_segments(search, hit.segment, ret_event);
-    if (err == ERR_NOTFOUND && PLANTED(config, PLANT_TABLE_STOPS_AT_COLLISION))
-        search->left = table_range_of(table).from;
-    if (err == ERR_OK && PLANTED(config, PLANT_TABLE_DROPS_DELETED) &&
-        (ret_event->more & MORE_EMPTIED) != 0) {
-        search->left = hit.segment;
-        return ERR_NOTFOUND;
-    }
     return err;
 }
 

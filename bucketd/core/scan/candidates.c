@@ -482,9 +482,6 @@ static enum err open_by_table(struct walk *walk, struct item *item)
     const struct join *join = &item->join;
     struct lookup_table *table = tables_covering(scans->terms, part);
     item->has_offsets = false;
-    if (table == NULL && PLANTED(wal_settings(scans->wal), PLANT_TERM_TABLE_LOST) &&
-        part < tables_end_before(scans->terms, UINT32_MAX))
-        return ERR_NOTFOUND;
     if (table == NULL)
         return ERR_OK;
     enum err err = join_tags(walk, table, item, part);
@@ -496,8 +493,7 @@ static enum err open_by_table(struct walk *walk, struct item *item)
     err = segments_edition(scans->segments, part, &edition);
     if (err == ERR_AGAIN)
         fetch_alone_ahead(scans, (struct event_address){part, join->hit.offsets[0]}, 0);
-    item->has_offsets = (err == ERR_OK && (uint32_t)edition == join->hit.edition) ||
-                        PLANTED(wal_settings(scans->wal), PLANT_TERM_OFFSETS_STALE);
+    item->has_offsets = err == ERR_OK && (uint32_t)edition == join->hit.edition;
     return err == ERR_AGAIN ? err : ERR_OK;
 }
 

@@ -100,8 +100,7 @@ enum err fetch_copy(struct scans *scans, struct fetcher *fetcher, struct span re
 {
     if (!decode_checked(fetcher, record, ret_event))
         return ERR_CORRUPT;
-    if (erasures_count(&scans->deletions->waiting) > 0 &&
-        !PLANTED(wal_settings(scans->wal), PLANT_RUN_SHOWS_ERASED))
+    if (erasures_count(&scans->deletions->waiting) > 0)
         deletions_hide(scans->deletions, ret_event);
     return ERR_OK;
 }

@@ -93,9 +93,6 @@ static enum err find(struct match *match, uint64_t *ret_sequence)
     err = take_next(match, ret_sequence);
     match->cost += match->reader->cost + match->reader->owed;
     bool follows_one = true;
-    if (PLANTED(wal_settings(match->scans->wal), PLANT_AFTER_OFF_BY_ONE) && err == ERR_OK &&
-        *ret_sequence > 0)
-        err = is_above(match, *ret_sequence - 1, &follows_one);
     return follows_one ? err : ERR_NOTFOUND;
 }
 

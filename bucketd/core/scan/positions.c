@@ -36,8 +36,6 @@ enum err positions_begin(struct scans *scans, struct position_range *range, stru
         err = meet(scans, range, source->partition, sequence - 1, fetcher);
     if (err != ERR_OK)
         return err;
-    if (PLANTED(wal_settings(scans->wal), PLANT_AFTER_OFF_BY_ONE) && !source->reverse)
-        sequence += sequence > 0;
     source->at = sequence - (source->reverse && sequence > 0);
     source->wrapped = source->reverse && sequence == 0;
     range->has_begun = true;

@@ -324,19 +324,10 @@ static bool is_hidden(const struct reader *reader, const struct event_view *even
 static enum err judge_by_query(struct scans *scans, struct reader *reader,
                                const struct event_view *event, bool *ret_is_wanted)
 {
-    const struct wal_config *config = wal_settings(scans->wal);
     const struct filter *filter = reader->filter;
     const bool is_erased = (event->more & MORE_EMPTIED) != 0;
-    struct filter_event judged = *FILTER_EVENT(event);
-    if (PLANTED(config, PLANT_KEY_IGNORED) && filter->has_key)
-        judged.partition_key = filter->key;
-    bool passes = filter_passes(filter, &judged);
+    const bool passes = filter_passes(filter, FILTER_EVENT(event));
     bool is_deleted = (is_erased && filter->has_key) || is_hidden(reader, event);
-    if (PLANTED(config, is_erased ? PLANT_DELETED_MATCHES : PLANT_TERM_BELIEVED) &&
-        filter->item_tag_count > 0 && filter->item_name_count == 0) {
-        passes = true;
-        is_deleted = false;
-    }
     if (passes && !is_deleted && filter->has_key && scans->deletions->possible) {
         const enum err err = find_deletion(scans, reader, event, &is_deleted);
         if (err != ERR_OK)
@@ -379,7 +370,6 @@ static enum err find_deletion(struct scans *scans, struct reader *reader,
     else
         *ret_is_deleted = event->version <
                           deletions_first(deletions, event->partition, event->stream, stream.first);
-    *ret_is_deleted &= !PLANTED(wal_settings(scans->wal), PLANT_DELETED_MATCHES);
     return ERR_OK;
 }
 

@@ -121,8 +121,6 @@ static enum err find_newest_in_runs(struct scans *scans, struct run_search *sear
     cursor->i = search->covered - 1;
     cursor->stream = runs_stream_of(&BUF_ITEMS(struct run_hit, &search->hits)->bundle);
     cursor->covered_versions = cursor->stream.first_version;
-    if (PLANTED(wal_settings(scans->wal), PLANT_RUN_UNTRIMMED))
-        cursor->stream.first = 0;
     return ERR_OK;
 }
 

@@ -20,11 +20,6 @@ static enum err seek_in_page(const struct table_file *file, const struct table_p
 static void update_sums(struct tables *tables);
 static void free_table(struct tables *tables, struct lookup_table *table);
 
-static const struct wal_config *settings_of(const struct tables *tables)
-{
-    return wal_settings(tables->segments->config.wal);
-}
-
 static uint64_t filters_bytes_max(const struct tables *tables)
 {
     return tables->segments->config.index_bytes_max / FILTERS_PART;
@@ -107,8 +102,6 @@ enum err tables_seek(struct tables *tables, struct lookup_table *table, uint64_t
         *absent = hash | 1;
     if (err == ERR_OK || err == ERR_NOTFOUND || err == ERR_AGAIN)
         return err;
-    if (PLANTED(settings_of(tables), PLANT_TABLE_LOST_AS_NONE))
-        return ERR_NOTFOUND;
     tables_on_damage(tables, table, err);
     return ERR_CHANGED;
 }

@@ -7,7 +7,6 @@
 #include "bucketd/core/log/decode.h"
 #include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/event.h"
-#include "bucketd/core/planted.h"
 #include "common/assert.h"
 
 static void on_event(struct timer_table *table, uint64_t idx, const struct event_view *event);
@@ -99,8 +98,7 @@ void timer_table_on_append(struct timer_table *table, uint64_t idx, uint32_t par
                            struct span stream)
 {
     const struct timer_slot slot = timer_slot_of(table, partition, stream, false);
-    if (!PLANTED(table, PLANT_SCHEDULE_TWICE))
-        end_schedule(table, idx, &slot);
+    end_schedule(table, idx, &slot);
     retentions_on_append(table, idx, slot);
 }
 
@@ -289,8 +287,7 @@ bool timer_table_load(struct timer_table *table, struct span bytes)
         memcpy(&stored, bytes.ptr + (i * sizeof stored), sizeof stored);
         if (stored.due_ms >= POSITION_MAX / NS_PER_MS)
             return false;
-        if (!PLANTED(table, PLANT_SCHEDULE_NOT_LOADED))
-            change_schedule(table, &(struct deferred_change){.schedule = stored});
+        change_schedule(table, &(struct deferred_change){.schedule = stored});
     }
     bytes = span_of(bytes.ptr + (count * sizeof stored), bytes.len - (count * sizeof stored));
     return retentions_load(table, bytes);

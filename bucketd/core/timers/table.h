@@ -39,7 +39,6 @@ struct deferred_change {
 /* A table is empty if all but its first three fields are zero. */
 struct timer_table {
     uint64_t seed; /* The hashes of streams start from timer_table_seed. */
-    int planted;   /* This is an enum planted. */
     /* Once the table has this many schedules, further changes go into the backlog. 0 turns that
      * off. */
     uint64_t defers_from;

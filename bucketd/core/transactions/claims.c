@@ -28,8 +28,6 @@ struct census {
 static bool of_key(const struct visit *visit, const struct msg_append_req *req, uint32_t index);
 static bool of_deletion(const struct visit *visit, const struct msg_append_req *req);
 static bool of_acks(const struct visit *visit, struct span list);
-static bool is_planted_free(const struct events *events, const struct claim *claim,
-                            const struct hold *hold);
 static bool is_not_own(void *ctx, const struct claim *claim);
 static bool note(void *ctx, const struct claim *claim);
 static int compare_sightings(const void *a, const void *b);
@@ -82,7 +80,7 @@ const struct hold *claims_holder(const struct events *events, const struct claim
         hold = holds_of_place(holds, claim->name, claim->group, claim->place);
         break;
     }
-    return hold != NULL && is_planted_free(events, claim, hold) ? NULL : hold;
+    return hold;
 }
 
 const char *claims_problem(const struct transactions *transactions,
@@ -158,26 +156,6 @@ static bool of_acks(const struct visit *visit, struct span list)
         }
     }
     return true;
-}
-
-/* Planted bugs: each one doesn't hold one kind of thing. */
-static bool is_planted_free(const struct events *events, const struct claim *claim,
-                            const struct hold *hold)
-{
-    const bool written = PLANTED(events->config, PLANT_HOLD_WRITTEN);
-    if (claim->kind == CLAIM_PLACE)
-        return PLANTED(events->config, PLANT_HOLD_ACKS);
-    if (claim->kind != CLAIM_KEY)
-        return written ||
-               (claim->kind == CLAIM_STREAM && PLANTED(events->config, PLANT_BEGUN_WHILE_HELD));
-    if (!written && !PLANTED(events->config, PLANT_HOLD_WATCHED))
-        return false;
-    struct span keys = hold->prepare.keys;
-    for (struct rec_prepared_key key; rec_next_prepared_key(&keys, &key) == ERR_OK;) {
-        if (uuid_equal(&key.partition_key, &claim->id))
-            return written == (key.count > 0);
-    }
-    return false;
 }
 
 /* The commit's key is held by its own prepare, but nothing else of it may be. */

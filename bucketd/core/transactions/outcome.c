@@ -18,8 +18,7 @@ enum err outcome_step(struct events *events, const struct settle_request *reques
     if (!append_leave(events))
         return ERR_AGAIN;
     reply.committed = err == ERR_OK;
-    if (err == ERR_NOTFOUND ||
-        (err != ERR_OK && PLANTED(events->config, PLANT_UNREADABLE_IS_UNKNOWN)))
+    if (err == ERR_NOTFOUND)
         err = close_deadline(events, request->queued.msg.u.outcome_req.deadline);
     if (err == ERR_AGAIN)
         return err;
@@ -32,10 +31,8 @@ enum err outcome_step(struct events *events, const struct settle_request *reques
                                      : "stored data is corrupt; see sierradb verify");
         return ERR_OK;
     }
-    struct buf *out = PLANTED(events->config, PLANT_PROMISE_DURABLE)
-                          ? env_reply_to(events->env, request->queued.link)
-                          : answers_begin(&events->answers, request->queued.link,
-                                          queued_request_id(&request->queued), false);
+    struct buf *out = answers_begin(&events->answers, request->queued.link,
+                                    queued_request_id(&request->queued), false);
     if (out != NULL)
         msg_pack_outcome_reply(out, &reply);
     answers_end(&events->answers);
@@ -51,9 +48,7 @@ static enum err find_commit(struct events *events, const struct msg_outcome_req 
         reader_find(&events->scans, &events->append.reader, &req->commit_event, 0, 1, &event);
     if (err != ERR_OK)
         return err;
-    if ((!uuid_equal(&event.transaction_id, &req->transaction_id) &&
-         !PLANTED(events->config, PLANT_SAME_TRANSACTION)) ||
-        ((event.more & MORE_EMPTIED) != 0 && PLANTED(events->config, PLANT_EMPTIED_AS_ABORT)))
+    if (!uuid_equal(&event.transaction_id, &req->transaction_id))
         return ERR_NOTFOUND;
     *ret_position = position_in_transaction(events->stamps.lane, event.position, event.count - 1);
     return ERR_OK;
@@ -63,5 +58,5 @@ static enum err close_deadline(struct events *events, uint64_t deadline)
 {
     if (raft_is_damaged(events->raft))
         return ERR_CORRUPT;
-    return PLANTED(events->config, PLANT_PROMISE_FIRST) ? ERR_OK : stamps_promise(events, deadline);
+    return stamps_promise(events, deadline);
 }

@@ -88,7 +88,7 @@ static void tell(struct transactions *transactions, const struct hold *hold)
 {
     struct events *events = transactions->events;
     const uint32_t link = transactions->netd_link;
-    if (link == PAGER_NO_LINK || PLANTED(events->config, PLANT_OVERDUE))
+    if (link == PAGER_NO_LINK)
         return;
     struct buf *out = env_reply_to(events->env, link);
     if (out != NULL)

@@ -30,7 +30,7 @@ bool prepare_check(struct transactions *transactions, uint32_t link,
     struct events *events = transactions->events;
     const char *problem = request_problem(req);
     const struct hold *own = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
-    if (problem == NULL && own != NULL && !PLANTED(events->config, PLANT_OWN_HOLD)) {
+    if (problem == NULL && own != NULL) {
         answer(
             events, link,
             &(struct msg_prepare_reply){.req_id = req->req_id, .position = own->prepare.position});
@@ -162,9 +162,7 @@ static bool do_conditions_hold(struct transactions *transactions, uint32_t link,
 
 static void answer(struct events *events, uint32_t link, const struct msg_prepare_reply *reply)
 {
-    struct buf *out = PLANTED(events->config, PLANT_ANSWER_COMMITTED)
-                          ? env_reply_to(events->env, link)
-                          : answers_begin(&events->answers, link, reply->req_id, false);
+    struct buf *out = answers_begin(&events->answers, link, reply->req_id, false);
     if (out == NULL)
         return;
     msg_pack_prepare_reply(out, reply);

@@ -61,11 +61,10 @@ static enum err commit(struct transactions *transactions, struct settle_request 
                        const struct hold *hold)
 {
     struct events *events = transactions->events;
-    const bool ends_first = PLANTED(events->config, PLANT_SETTLED_LAST);
     const struct span all = hold->prepare.keys;
     struct span keys = all;
     struct msg_append_req part = part_of(request, hold);
-    enum err err = ends_first ? end_hold(transactions, hold, true) : ERR_OK;
+    enum err err = ERR_OK;
     if (request->done_bytes > 0)
         keys = span_of(all.ptr + request->done_bytes, all.len - request->done_bytes);
     while (err == ERR_OK && checks_next_key(events, &keys, &part)) {
@@ -80,14 +79,13 @@ static enum err commit(struct transactions *transactions, struct settle_request 
     if (err == ERR_OK && !hold->has_parts && hold->prepare.acks.len > 0 &&
         part.proposal >= POSITION_FLOOR)
         err = stamps_promise(events, part.proposal);
-    return err == ERR_OK && !ends_first ? end_hold(transactions, hold, true) : err;
+    return err == ERR_OK ? end_hold(transactions, hold, true) : err;
 }
 
 static enum err store_part(struct transactions *transactions, struct settle_request *request,
                            const struct hold *hold, const struct msg_append_req *part)
 {
     struct events *events = transactions->events;
-    const bool limits = PLANTED(events->config, PLANT_LIMIT_AT_SETTLE);
     const uint32_t count = (uint32_t)part->count;
     struct duplicate found;
     if (!events_may_write(events))
@@ -100,9 +98,6 @@ static enum err store_part(struct transactions *transactions, struct settle_requ
         return ERR_AGAIN;
     if (err == ERR_NOTFOUND) {
         err = events_find_room_but(events, wal_entry_bound(events->append.events, count), 0);
-        if (limits &&
-            (err != ERR_OK || events->append.bytes > transactions->writer->event_bytes_max))
-            return ERR_OK;
         if (err == ERR_OK)
             found.first_seq = store_events(transactions->writer, part);
     }
@@ -126,8 +121,7 @@ static enum err find_part(struct transactions *transactions, const struct hold *
     if (commit_partition(&events->partitions, part->partition) == NULL ||
         checks_unpack(events, part, UINT64_MAX) != NULL)
         return ERR_READ;
-    if ((own_from_idx != 0 && hold->idx >= own_from_idx) ||
-        PLANTED(events->config, PLANT_SKIP_STORED))
+    if (own_from_idx != 0 && hold->idx >= own_from_idx)
         return ERR_NOTFOUND;
     const enum err err = duplicates_find(events, part, found);
     return err == ERR_READ && is_damage_older(events, hold) ? ERR_NOTFOUND : err;

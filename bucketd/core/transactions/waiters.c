@@ -58,7 +58,6 @@ static enum err resume_own(struct transactions *transactions, const struct msg_a
 static struct obstacles find_obstacles(struct transactions *transactions,
                                        const struct msg_append_req *req,
                                        const struct waiter *waiter);
-static bool is_planted_pass(const struct events *events, const struct msg_append_req *req);
 static bool look_at(void *ctx, const struct claim *claim);
 static bool writer_hash(const struct transactions *transactions, const struct msg_append_req *req,
                         uint64_t *ret_hash);
@@ -290,11 +289,9 @@ static struct obstacles find_obstacles(struct transactions *transactions,
     const struct line *line = &transactions->line;
     struct obstacles found = {.transactions = transactions, .is_new = waiter == NULL};
     uint64_t writer = 0;
-    if (is_planted_pass(events, req) ||
-        (stamps_is_late(events, req) && !PLANTED(events->config, PLANT_LATE_NEVER_WAITS)))
+    if (stamps_is_late(events, req))
         return found;
-    if (req->deadline != 0 && (req->flags & APPEND_LOOKS_UP) == 0 &&
-        !PLANTED(events->config, PLANT_OWN_HOLD))
+    if (req->deadline != 0 && (req->flags & APPEND_LOOKS_UP) == 0)
         found.own = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
     found.commits_own = found.own != NULL && (req->flags & APPEND_PREPARES) == 0;
     if (waiter != NULL)
@@ -304,13 +301,6 @@ static struct obstacles find_obstacles(struct transactions *transactions,
     (void)claims_each(events, req, look_at, &found);
     found.is_behind &= found.own == NULL;
     return found;
-}
-
-static bool is_planted_pass(const struct events *events, const struct msg_append_req *req)
-{
-    if ((req->flags & APPEND_DELETES) != 0)
-        return PLANTED(events->config, PLANT_DELETION_PASSES_HOLD);
-    return req->events_in_all == 0 && PLANTED(events->config, PLANT_PLAIN_WAITS);
 }
 
 static bool look_at(void *ctx, const struct claim *claim)
@@ -332,7 +322,7 @@ static bool writer_hash(const struct transactions *transactions, const struct ms
                         uint64_t *ret_hash)
 {
     const uint64_t names[] = {req->origin, req->connection};
-    if (req->connection == 0 || PLANTED(transactions->events->config, PLANT_SAME_WRITER))
+    if (req->connection == 0)
         return false;
     *ret_hash = XXH3_64bits_withSeed(names, sizeof names, transactions->seed - 1);
     return true;

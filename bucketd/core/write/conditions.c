@@ -23,7 +23,7 @@ bool conditions_check(struct events *events, uint32_t link, const struct msg_app
     for (uint64_t i = 0; rec_next_condition(&list, &condition) == ERR_OK; i++) {
         struct msg_fail_reply refusal = {.condition = i, .label = condition.label};
         const enum err err = find_match(events, req, &condition, &refusal.position);
-        if (err == ERR_NOTFOUND || (err == ERR_FAR && PLANTED(events->config, PLANT_FAR_HOLDS)))
+        if (err == ERR_NOTFOUND)
             continue;
         if (err == ERR_OK || err == ERR_FAR)
             refuse(events, link, req, refusal, err == ERR_OK ? ERR_CHANGED : ERR_FAR);
@@ -114,11 +114,9 @@ static enum err find_match(struct events *events, const struct msg_append_req *r
         match_find(&events->scans, &scratch->reader, &request,
                    condition->was_read ? &scratch->budget_after_read : &scratch->budget, &sequence);
     filter_free(filter);
-    const bool is_ignored =
-        PLANTED(events->config, PLANT_CONDITION_ON_COMMITTED) && sequence >= partition->watermark;
-    if (err == ERR_OK && !is_ignored && condition->label != 0)
+    if (err == ERR_OK && condition->label != 0)
         return find_position(events, req, sequence, position);
-    return err == ERR_OK && is_ignored ? ERR_NOTFOUND : err;
+    return err;
 }
 
 static enum err find_position(struct events *events, const struct msg_append_req *req,
@@ -143,11 +141,5 @@ static void refuse(struct events *events, uint32_t link, const struct msg_append
     reply.text = span_str(err_text(verdict));
     reply.watermark = wal_next_seq(events->wal, (uint32_t)req->partition);
     events->counts.conflicts += verdict == ERR_CHANGED;
-    if (verdict == ERR_FAR || !PLANTED(events->config, PLANT_CONDITION_TOLD_EARLY)) {
-        checks_refuse(events, link, &reply, verdict == ERR_CHANGED);
-        return;
-    }
-    struct buf *out = env_reply_to(events->env, link);
-    if (out != NULL)
-        msg_pack_fail_reply(out, &reply);
+    checks_refuse(events, link, &reply, verdict == ERR_CHANGED);
 }

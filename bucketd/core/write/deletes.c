@@ -354,7 +354,7 @@ void deletes_load(struct events *events)
                 deletions->incomplete |= !is_lost(events, err);
             else if (event.sequence >= events->partitions.list[slot].watermark)
                 break;
-            else if (!PLANTED(events->config, PLANT_ERASURES_NOT_LOADED))
+            else
                 deletions_take(deletions, &event);
         }
         deletions_set_length(deletions, partition, version);

@@ -11,8 +11,7 @@
 
 static enum err find_event(struct events *events, const struct msg_append_req *req, uint32_t i,
                            struct event_view *ret_stored);
-static enum err judge_command(const struct events *events, const struct command_record *asked,
-                              const struct event_view *stored);
+static enum err judge_command(const struct command_record *asked, const struct event_view *stored);
 static bool same_content(const struct rec_new_event *asked, const struct event_view *stored);
 static bool same_schedule(struct span asked, struct span stored);
 
@@ -25,8 +24,7 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
     for (uint32_t i = 0; i < req->count; i++) {
         struct event_view stored;
         enum err err = find_event(events, req, i, &stored);
-        if (err == ERR_NOTFOUND || (PLANTED(events->config, PLANT_RETRY_UNERASES) &&
-                                    err == ERR_OK && (stored.more & MORE_EMPTIED) != 0)) {
+        if (err == ERR_NOTFOUND) {
             same = false;
             continue;
         }
@@ -36,7 +34,7 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
             found->event_id = &scratch->records[i].event_id;
         struct command_record command;
         if (extensions_command(scratch->records[i].extensions, &command) && !command.is_copy)
-            err = judge_command(events, &command, &stored);
+            err = judge_command(&command, &stored);
         found->position = position_of(stored.position, stored.partition, stored.sequence);
         if (err != ERR_OK)
             return err;
@@ -50,8 +48,7 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
                (req->events_in_all == 0 || stored.events_in_all == req->events_in_all) &&
                uuid_equal(&found->transaction_id, &stored.transaction_id) &&
                uuid_equal(&key, &req->partition_key);
-        if (!PLANTED(events->config, PLANT_REPEATED_ANEW))
-            scratch->events[i].version = stored.version;
+        scratch->events[i].version = stored.version;
         scratch->events[i].timestamp_ms = stored.timestamp_ms;
         scratch->events[i].position = stored.position;
         for (struct deletion deletion; deletion_next(&stored.deletes, &deletion);)
@@ -78,7 +75,7 @@ enum err duplicates_find_command(struct events *events, const struct rec_guard *
     if (err != ERR_OK)
         return err == ERR_AGAIN ? ERR_AGAIN : ERR_READ;
     *position = position_of(stored.position, stored.partition, stored.sequence);
-    return judge_command(events, &(struct command_record){.request_hash = guard->length}, &stored);
+    return judge_command(&(struct command_record){.request_hash = guard->length}, &stored);
 }
 
 void duplicates_refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
@@ -130,14 +127,13 @@ static enum err find_event(struct events *events, const struct msg_append_req *r
 }
 
 /* The stored event has a command's id. ERR_OK: this very request has stored it. */
-static enum err judge_command(const struct events *events, const struct command_record *asked,
-                              const struct event_view *stored)
+static enum err judge_command(const struct command_record *asked, const struct event_view *stored)
 {
     struct command_record record;
     if (!extensions_command(stored->extensions, &record))
         return ERR_EXISTS;
     const bool is_own = record.request_hash == asked->request_hash && !record.is_copy;
-    return is_own || PLANTED(events->config, PLANT_ANY_REQUEST_IS_OWN) ? ERR_OK : ERR_REPEAT;
+    return is_own ? ERR_OK : ERR_REPEAT;
 }
 
 /* A late retry must not bring erased content back. Of a deletion, the leader wrote a part. */

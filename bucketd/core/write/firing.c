@@ -68,7 +68,6 @@ uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers
         return UINT64_MAX;
     const uint64_t now_ns = events->env->ops->now_ns(events->env);
     const uint64_t time_ms = firing_time_ms(writer);
-    const uint64_t early_ms = PLANTED(events->config, PLANT_SCHEDULE_EARLY) ? OWN_RETRY_MS - 1 : 0;
     if (now_ns < firing->rest_until_ns || time_ms == 0)
         return time_ms == 0 ? UINT64_MAX : firing->rest_until_ns;
     firing->last_idx = 0;
@@ -78,8 +77,8 @@ uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers
         if (timer == NULL)
             return UINT64_MAX;
         const uint64_t due_ms = timer->at_ns / NS_PER_MS;
-        if (due_ms > time_ms + early_ms)
-            return now_ns + (min_u64(due_ms - time_ms - early_ms, SLEEP_MS_MAX) * NS_PER_MS);
+        if (due_ms > time_ms)
+            return now_ns + (min_u64(due_ms - time_ms, SLEEP_MS_MAX) * NS_PER_MS);
         const bool may_write =
             events_may_write(events) && (raft_is_alone(events->raft) || !stamps_are_ahead(events));
         const enum err err =

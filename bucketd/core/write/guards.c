@@ -11,10 +11,6 @@ static void refuse(struct events *events, uint32_t link, const struct msg_append
 bool guards_check(struct events *events, uint32_t link, const struct msg_append_req *req)
 {
     struct span list = req->guards;
-    if (PLANTED(events->config, PLANT_GUARDS_ON_COMMITTED) &&
-        commit_partition(&events->partitions, req->partition)->watermark <
-            wal_next_seq(events->wal, (uint32_t)req->partition))
-        return true;
     while (list.len > 0) {
         struct rec_guard guard;
         if (rec_next_guard(&list, &guard) != ERR_OK || guard.kind > GUARD_COMMAND) {
@@ -63,8 +59,7 @@ static bool is_intact(const struct events *events, const struct msg_append_req *
     if (guard->length >= end)
         return guard->length == end;
     return last_erasures_find(&events->deletions->last, partition,
-                              guard->kind == GUARD_INTACT ? guard->stream : key) <= guard->length ||
-           PLANTED(events->config, PLANT_ALWAYS_INTACT);
+                              guard->kind == GUARD_INTACT ? guard->stream : key) <= guard->length;
 }
 
 static void refuse(struct events *events, uint32_t link, const struct msg_append_req *req,

@@ -119,7 +119,7 @@ static enum err prepare_copy(struct writer *writer, const struct schedule_timer 
         !versions_give(events, PAGER_NO_LINK, ret_req))
         return events->append.waits ? ERR_AGAIN : ERR_CORRUPT;
     const bool follows = events->append.events[0].version == event.version + 1;
-    return follows || PLANTED(events->config, PLANT_SCHEDULE_TWICE) ? ERR_OK : ERR_CORRUPT;
+    return follows ? ERR_OK : ERR_CORRUPT;
 }
 
 /* The heap shows only its first timer, so the others are taken out for a moment. */

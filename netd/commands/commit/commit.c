@@ -10,7 +10,6 @@
 
 #include <stdlib.h>
 
-#include "bucketd/core/planted.h"
 #include "common/assert.h"
 #include "common/partition_map.h"
 #include "netd/commands/append.h"
@@ -55,8 +54,7 @@ enum handled cmd_ecommit(struct request *request, struct args *args)
     request->cancel = release;
     request_mark_deciding(request);
     commit->asks_command = commit->command.kind == GUARD_COMMAND &&
-                           (exec->append_count == 0 || request->append.several_keys) &&
-                           !PLANTED(request->services, PLANT_CONFLICT_BEFORE_REPEAT);
+                           (exec->append_count == 0 || request->append.several_keys);
     if (exec->append_count > 0)
         exec_appends_send(exec);
     else if (exec->keys.list.len > 0)

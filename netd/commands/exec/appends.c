@@ -3,7 +3,6 @@
  * changed, if all conditions hold, and if the events that XACK names are pending. */
 #include <stdlib.h>
 
-#include "bucketd/core/planted.h"
 #include "common/assert.h"
 #include "common/data_format.h"
 #include "netd/commands/append.h"
@@ -150,9 +149,6 @@ static enum handled admit_keys(struct exec *exec)
 void exec_appends_send(struct exec *exec)
 {
     struct span guards = buf_span(&exec->guard_records);
-    if (PLANTED(exec->request->services, PLANT_FIRST_GUARD_DROPPED) &&
-        rec_next_guard(&guards, &(struct rec_guard){0}) != ERR_OK)
-        guards.len = 0;
     if (key_count(exec) > 0)
         submit(exec);
     else

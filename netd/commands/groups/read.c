@@ -6,7 +6,6 @@
  * Events that were given and won't reach the client are given back. */
 #include <stdlib.h>
 
-#include "bucketd/core/planted.h"
 #include "common/assert.h"
 #include "common/data_format.h"
 #include "netd/commands/append.h"
@@ -111,7 +110,7 @@ static enum handled start(struct group_work *work, struct args *args)
     reading->source_count = count;
     reading->count =
         min_u64(xread.count > 0 ? (uint64_t)xread.count : UINT64_MAX, GROUP_EVENTS_MAX);
-    reading->flags = xread.no_ack || PLANTED(services, PLANT_DELIVERY_FORGOTTEN) ? GROUP_NO_ACK : 0;
+    reading->flags = xread.no_ack ? GROUP_NO_ACK : 0;
     reading->token = work->req.token;
     if (!args_group_name(&xread.names, &work->req.group) ||
         !args_consumer(&xread.names, &work->req.consumer) || !take_sources(work, args))

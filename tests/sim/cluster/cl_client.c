@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "common/assert.h"
 #include "tests/sim/cluster/cl_internal.h"
 

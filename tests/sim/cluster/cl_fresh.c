@@ -1,6 +1,6 @@
 /* How fresh the users want their reads, and whether these are: a read sees all that its node has
  * acknowledged, also before its netd started again; a linearizable one all that was committed. */
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
 

@@ -20,7 +20,7 @@
 #include <sys/resource.h>
 #include <time.h>
 
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "tests/sim/cluster/cl_internal.h"
 #include "tests/sim/cluster/cl_run.h"
 
@@ -46,6 +46,10 @@ static void print_totals(const struct cl_totals *sum, double seconds, double cpu
 int main(int argc, char **argv)
 {
     struct arguments args = parse(argc, argv);
+    if (!CAN_PLANT && (args.all_plants || cl_planted_bug(&args.options) != PLANT_NONE)) {
+        fputs(PLANTED_BUILD_NEEDED, stderr);
+        return 2;
+    }
     setvbuf(stdout, NULL, _IOLBF, 1 << 16);
     if (args.options.trace)
         return run_traced(&args);

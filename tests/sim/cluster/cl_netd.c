@@ -1,7 +1,7 @@
 /* A client's netd: the real router (netd/routing), subscriptions (netd/subscriptions) and order
  * (netd/order), joined as netd/netd.c joins them. Around them are the links to the nodes, and
  * time. */
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "common/assert.h"
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
@@ -163,14 +163,14 @@ void netd_init(struct cl_client *client)
                                                          .read_clocks = positions_read_clocks});
     plant_in_new_router(bucket, netd->router);
     netd->hubs = new_hubs(client);
-    netd->coordinator = coordinator_new(
-        &(struct coordinator_config){.config = config,
-                                     .log = &netd->log,
-                                     .router = netd->router,
-                                     .ctx = client,
-                                     .random = cross_draw_id,
-                                     .allowance_ms = client->workload->cross.allowance_ms,
-                                     .planted = cl_planted_bug(&cluster->options)});
+    struct coordinator_config coordinator = {.config = config,
+                                             .log = &netd->log,
+                                             .router = netd->router,
+                                             .ctx = client,
+                                             .random = cross_draw_id,
+                                             .allowance_ms = client->workload->cross.allowance_ms};
+    PLANT(&coordinator, cl_planted_bug(&cluster->options));
+    netd->coordinator = coordinator_new(&coordinator);
     order_init(&netd->order, netd->router, config, netd_now_ms(client));
     if (cl_has(cluster, CL_ORDER))
         link_neighbour(client);

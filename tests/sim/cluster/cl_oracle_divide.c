@@ -8,7 +8,7 @@
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/prepare.h"
 #include "bucketd/core/log/segment.h"
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "supervisor/files/verify_positions.h"
 
 #define SEED_SHARE   4U
@@ -66,9 +66,7 @@ void oracle_divide_at_rest(struct oracle *oracle)
                                               .partition_count = config->partition_count,
                                               .segment_bytes = config->segment_bytes,
                                               .replica_count = config->replica_count}};
-#ifdef PLANTED_BUGS
-        parent.config.planted = cl_planted_bug(&cluster->options);
-#endif
+        PLANT(&parent.config, cl_planted_bug(&cluster->options));
         /* Damage that the replica hasn't met yet would end a backup. */
         if (read_log(&parent) == NULL)
             divide(oracle, &parent, (uint32_t)min_u64(most, 2U << (seed / SEED_SHARE + i) % 3));

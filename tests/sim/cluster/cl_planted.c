@@ -1,6 +1,6 @@
 /* Bugs planted in what processes say to each other. Those of the cores are in the cores
- * (bucketd/core/planted.h), those of disks in tests/sim/disk.c. */
-#include "bucketd/core/planted.h"
+ * (tests/sim/planted/planted.h), those of disks in tests/sim/disk.c. */
+#include "tests/sim/planted/planted.h"
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
 
@@ -100,7 +100,7 @@ void plant_in_netd(const struct cl_client *client, struct span *frame, struct bu
 
 static bool is_of_netd_order(const struct bucket_config *config)
 {
-    return config->planted >= PLANT_CHAIN && config->planted <= PLANT_GAP_AT_HUB;
+    return PLANTED_IN(config) >= PLANT_CHAIN && PLANTED_IN(config) <= PLANT_GAP_AT_HUB;
 }
 
 void plant_in_proposal(struct cl_client *client, struct call *call, uint64_t clock)

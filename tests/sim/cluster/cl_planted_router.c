@@ -1,14 +1,12 @@
 /* See cl_planted_router.h. */
 #include "tests/sim/cluster/cl_planted_router.h"
 
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "netd/routing/internal.h"
 
 void plant_in_new_router(const struct bucket_config *config, struct router *router)
 {
-#ifdef PLANTED_BUGS
-    router->planted = config->planted;
-#endif
+    PLANT(router, PLANTED_IN(config));
     if (PLANTED(config, PLANT_START_KNOWS_ALL))
         router->routes[config->bucket].fresh.recent_until_ms[WRITE_FORGOTTEN] = 0;
 }

@@ -1,6 +1,6 @@
 /* How a simulated netd gives positions: wall clocks that are wrong and jump, the moment when
  * positions begin, restarts, and what each append must come behind. */
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
 

@@ -12,7 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "tests/sim/cluster/cl_internal.h"
 
 #if defined(__SANITIZE_ADDRESS__)

@@ -1,7 +1,7 @@
 /* What a seed tries: every seed leaves out some faults and some kinds of work, so that none hides
  * another. */
 #include "bucketd/core/index/terms.h"
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "common/placement.h"
 #include "tests/sim/cluster/cl_internal.h"
 
@@ -142,9 +142,7 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
     swarm->config.read_files = PICK(&of_limits, 0, 0, 0, 24);
     swarm->config.read_jobs = 3;
     draw_runs(swarm, options->plant, &of_limits);
-#ifdef PLANTED_BUGS
-    swarm->config.planted = cl_planted_bug(options);
-#endif
+    PLANT(&swarm->config, cl_planted_bug(options));
 }
 
 static void obey_options(struct cl_swarm *swarm, const struct cl_options *options)

@@ -1,6 +1,6 @@
 /* What a seed with transactions over several keys draws, and what each of their planted bugs needs
  * to show itself. */
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "common/placement.h"
 #include "tests/sim/cluster/cl_internal.h"
 

@@ -1,6 +1,6 @@
 /* What a seed with tags draws, and what each of their planted bugs needs to show itself. */
 #include "bucketd/core/index/terms.h"
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "tests/sim/cluster/cl_internal.h"
 
 enum need {

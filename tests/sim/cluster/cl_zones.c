@@ -4,7 +4,7 @@
  * After the last storm, placement settles. Then a whole zone ends, and never comes back. */
 #include <stdlib.h>
 
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "netd/cluster/ranks.h"
 #include "proto/roster_records.h"
 #include "tests/sim/cluster/cl_internal.h"

@@ -4,6 +4,7 @@
 #include "common/config_keys.h"
 #include "common/data_format.h"
 #include "tests/sim/nodes/world.h"
+#include "tests/sim/planted/planted.h"
 
 /* Boots are made from the time of day, in microseconds. */
 #define BOOT_FIRST (NODE_EPOCH_MS * 1000)
@@ -167,7 +168,7 @@ static void start_netd(void *ctx, uint64_t unused)
                                       .supervisor_outbox = supervisor_outbox};
     trace_line(&world->trace, "n%u: netd starts", machine->index);
     ASSERT(netd_init(&process->netd, &around, &process->config, &args) == ERR_OK);
-    process->netd.services.planted = world->options.plant;
+    PLANT(&process->netd.services, world->options.plant);
     for (uint32_t i = 0; i < world->bucket_count; i++)
         replica_on_netd(&machine->replicas[i]);
     sched_after(&world->sched, NETD_TICK_MS * MS, on_tick, process, 0);

@@ -6,7 +6,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "bucketd/core/planted.h"
+#include "tests/sim/planted/planted.h"
 #include "tests/sim/nodes/world.h"
 
 /* Each planted bug must be found within so many. */
@@ -137,6 +137,10 @@ static int look_for_plant(struct options *options, struct outcome *outcome)
 int main(int argc, char **argv)
 {
     struct command_line line = parse(argc, argv);
+    if (!CAN_PLANT && line.options.plant != PLANT_NONE) {
+        fputs(PLANTED_BUILD_NEEDED, stderr);
+        return 2;
+    }
     struct outcome *outcome =
         mmap(NULL, sizeof *outcome, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     ASSERT(outcome != MAP_FAILED);

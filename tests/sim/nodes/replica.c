@@ -6,6 +6,7 @@
 #include "common/partition_map.h"
 #include "common/placement.h"
 #include "tests/sim/nodes/world.h"
+#include "tests/sim/planted/planted.h"
 
 #define SHELF_BYTES     (100U << 10)
 #define OPEN_FILES      1024U
@@ -223,9 +224,7 @@ void replica_start(struct replica *replica)
     process->config.shelf = &replica->shelf;
     process->config.timers_per_turn = 1;
     process->config.idle_settings_max = 1;
-#ifdef PLANTED_BUGS
-    process->config.planted = machine->world->options.plant;
-#endif
+    PLANT(&process->config, machine->world->options.plant);
     const struct relay_ops ops = {.ctx = replica,
                                   .netd_outbox = netd_outbox,
                                   .on_peer = on_peer,

@@ -1,5 +1,6 @@
-/* Bugs planted on purpose, in the tests' builds only: the simulator must find each.
- * Elsewhere PLANTED is false, and the compiler drops what depends on it. */
+/* Bugs that are planted on purpose: the simulators must find each. The product has none of them.
+ * tests/sim/planted/run writes them into a copy of the source, each behind a PLANTED switch, and
+ * builds that copy with PLANTED_BUGS. In any other build, no bug can be switched on. */
 #pragma once
 
 enum planted {
@@ -195,14 +196,22 @@ enum planted {
     PLANT_SCHEDULE_TWICE,      /* no later event ends a schedule, not even its copy */
     PLANT_PENDING_NOT_NEEDED,  /* ACKED looks only at how far groups have read */
     /* Of ECOMMIT: and for these. */
-    PLANT_ANY_REQUEST_IS_OWN, /* a second request for a command is told that it has committed */
-    PLANT_ALWAYS_INTACT,      /* INTACT overlooks erasures */
-    PLANT_ANY_TICKET_HOLDS,   /* a ticket outlives its delivery */
+    PLANT_ANY_REQUEST_IS_OWN,     /* a second request for a command is told that it has committed */
+    PLANT_ALWAYS_INTACT,          /* INTACT overlooks erasures */
+    PLANT_ANY_TICKET_HOLDS,       /* a ticket outlives its delivery */
     PLANT_CONFLICT_BEFORE_REPEAT, /* another bucket's conflict hides that a command is done */
 };
 
+/* The edits add a field `planted` to the configurations and states that a simulator passes here. */
 #ifdef PLANTED_BUGS
-#define PLANTED(config, bug) ((config)->planted == (int)(bug))
+#define CAN_PLANT          true
+#define PLANT(config, bug) ((void)((config)->planted = (bug)))
+#define PLANTED_IN(config) ((config)->planted)
 #else
-#define PLANTED(config, bug) ((void)(config), false)
+#define CAN_PLANT          false
+#define PLANT(config, bug) ((void)(config), (void)(bug))
+#define PLANTED_IN(config) ((void)(config), (int)PLANT_NONE)
 #endif
+#define PLANTED(config, bug) (PLANTED_IN(config) == (int)(bug))
+
+#define PLANTED_BUILD_NEEDED "this build has no planted bugs: use tests/sim/run --plant NAME\n"
