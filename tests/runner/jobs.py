@@ -105,6 +105,7 @@ def libraries() -> list[Step]:
         steps.library_tests(RELEASE, "libraries-node", "conformance"),
         steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'"),
         steps.library_tests(RELEASE, "libraries-together", "tests/libraries"),
+        steps.released_programs(RELEASE),
         *(on(RELEASE, f"libraries-plants-{language}", SCENARIOS, f"tests/adapter/plants {language}",
              needs=(f"build-{language}",), load=WAITING) for language in LANGUAGES),
         steps.web_lint(),

@@ -50,6 +50,7 @@ def libraries() -> list[Step]:
         *preparations(ASAN),
         library_tests(ASAN, "libraries-node", "conformance -m 'not slow'"),
         *library_builds(ASAN),
+        released_programs(ASAN, "--quick"),
         web_lint(),
     ]
 
@@ -106,6 +107,12 @@ def library_builds(build: str) -> list[Step]:
         Step(f"build-{name}", CHECK, f"tests/libraries/build {name}", needs=("install-packages",)),
         Step(f"libraries-lint-{name}", CHECK, f"tests/libraries/build {name} --lint", needs=(f"build-{name}",)),
         on(build, f"libraries-{name}", CASES, f"tests/libraries/own {name}", needs=(f"build-{name}",)))]
+
+
+def released_programs(build: str, options: str = "") -> Step:
+    """The programs that were written for the released libraries for TypeScript and Java."""
+    return on(build, "libraries-released", SCENARIOS, f"tests/upgrade/run libraries {options}".rstrip(),
+              needs=tuple(f"build-{language}" for language in LANGUAGES))
 
 
 def web_lint() -> Step:
