@@ -15,7 +15,8 @@
 /* Where a version of cgroups says how much memory a group may have, and has. */
 struct cgroup_names {
     const char *controller, *limit, *usage;
-    const char *throttle; /* above this, the kernel slows the group down; NULL: there is none */
+    const char *throttle;  /* above this, the kernel slows the group down; NULL: there is none */
+    const char *inherited; /* in memory.stat: the lowest limit above it; NULL: there is none */
     const char *file_pages[2]; /* in memory.stat: the kernel takes these back when it needs them */
 };
 
@@ -23,6 +24,7 @@ static const struct cgroup_names VERSION_1 = {
     .controller = "/memory",
     .limit = "memory.limit_in_bytes",
     .usage = "memory.usage_in_bytes",
+    .inherited = "hierarchical_memory_limit ",
     .file_pages = {"total_active_file ", "total_inactive_file "}};
 static const struct cgroup_names VERSION_2 = {.controller = "",
                                               .limit = "memory.max",
@@ -31,6 +33,7 @@ static const struct cgroup_names VERSION_2 = {.controller = "",
                                               .file_pages = {"active_file ", "inactive_file "}};
 
 static struct memory machine_memory(void);
+static bool names_memory(const char *line);
 static void lower_by_groups(struct memory *memory, const char *mount,
                             const struct cgroup_names *names, char *group);
 static uint64_t read_number(const char *dir, const char *name, const char *prefix,
@@ -61,7 +64,7 @@ void resources_lower_by_cgroups(struct memory *memory, const char *membership_pa
         *strchrnul(line, '\n') = '\0';
         if (strncmp(line, "0::/", strlen("0::/")) == 0)
             lower_by_groups(memory, mount, &VERSION_2, strchr(line, '/'));
-        else if (strstr(line, ":memory:/") != NULL)
+        else if (names_memory(line))
             lower_by_groups(memory, mount, &VERSION_1, strchr(line, '/'));
     }
     (void)fclose(file);
@@ -86,7 +89,17 @@ static struct memory machine_memory(void)
     return (struct memory){.total_bytes = total, .available_bytes = available_kib << 10};
 }
 
-/* The group and all above it. A container may see its own group as the mount's root. */
+/* Controllers may share a hierarchy, as in "7:cpu,memory:/group". */
+static bool names_memory(const char *line)
+{
+    const char *name = strstr(line, "memory");
+    const char *group = strchr(line, '/');
+    return name != NULL && group != NULL && name > line && name < group &&
+           strchr(":,", name[-1]) != NULL && strchr(":,", name[strlen("memory")]) != NULL;
+}
+
+/* The group and all above it. A container may see its own group as the mount's root. Only version 1
+ * then tells the limit of the hidden groups, such as that of an ECS task. */
 static void lower_by_groups(struct memory *memory, const char *mount,
                             const struct cgroup_names *names, char *group)
 {
@@ -98,6 +111,8 @@ static void lower_by_groups(struct memory *memory, const char *mount,
         uint64_t limit = read_number(dir, names->limit, "", UINT64_MAX);
         if (names->throttle != NULL)
             limit = min_u64(limit, read_number(dir, names->throttle, "", UINT64_MAX));
+        if (names->inherited != NULL)
+            limit = min_u64(limit, read_number(dir, "memory.stat", names->inherited, UINT64_MAX));
         if (limit > INT64_MAX / 2) /* version 1 has a huge number for none */
             continue;
         uint64_t used = read_number(dir, names->usage, "", 0);

@@ -150,6 +150,14 @@ START_TEST(the_lowest_limit_of_the_cgroups_counts)
     expect_memory("0::/pod/node\n", 2000, 800);
     expect_memory("0::/pod/slowed\n", 1000, 300);
     expect_memory("5:cpu:/pod\n4:memory:/docker/1234\n", 3000, 600);
+    expect_memory("4:cpu,memory,pids:/docker/1234\n", 3000, 600);
+    expect_memory("5:cpu:/a:memory:/b\n3:name=memory:/\n", 9000, 8000);
+    /* Only a group that the container can't see has a limit. */
+    write_file("memory/memory.limit_in_bytes", "9223372036854771712\n");
+    write_file("memory/memory.stat", "hierarchical_memory_limit 4000\ntotal_active_file 200\n");
+    expect_memory("4:memory:/ecs/task/container\n", 4000, 1300);
+    write_file("memory/memory.stat", "hierarchical_memory_limit 9223372036854771712\n");
+    expect_memory("4:memory:/ecs/task/container\n", 9000, 8000);
     for (unsigned i = 0; i < count; i++)
         ck_assert_int_eq(unlink(files[i][0]), 0);
     for (unsigned i = 4; i-- > 0;)
