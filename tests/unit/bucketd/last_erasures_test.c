@@ -1,6 +1,7 @@
 /* The table behind INTACT, beyond its bound. */
 #include "bucketd/core/deletion/last_erasures.h"
 
+#include <malloc.h>
 #include <stdio.h>
 
 #include "tests/unit/run.h"
@@ -31,9 +32,29 @@ START_TEST(it_errs_only_towards_later_and_only_for_old_reads)
 }
 END_TEST
 
+static size_t allocated(void)
+{
+    const struct mallinfo2 info = mallinfo2();
+    return info.uordblks + info.hblkhd;
+}
+
+/* Under AddressSanitizer mallinfo2 counts nothing, and its leak check judges instead. */
+START_TEST(forgotten_erasures_give_their_memory_back)
+{
+    struct last_erasures last = {0};
+    char name[NAME_LEN + 1];
+    const size_t before = allocated();
+    for (uint32_t i = 1; i <= ERASURES; i++)
+        last_erasures_add(&last, 3, &(struct deletion){.stream = name_of(name, i)}, i);
+    last_erasures_release(&last);
+    ck_assert_uint_lt(allocated(), before + (1U << 20));
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("last_erasures");
     tcase_add_test(tcase, it_errs_only_towards_later_and_only_for_old_reads);
+    tcase_add_test(tcase, forgotten_erasures_give_their_memory_back);
     return run_case(tcase);
 }
