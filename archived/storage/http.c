@@ -1,15 +1,16 @@
 /* A request ends when it has been silent for a while, or has missed its deadline. The deadline
  * grows with the bytes that were transferred, so one setting suits objects of any size, and a
- * connection that crawls fails as early as one that hangs. */
+ * connection that crawls fails as early as one that hangs. Each limit grows with that setting. */
 #include "archived/storage/http.h"
 
 #include "common/archive_url.h"
 #include "common/assert.h"
 #include "common/clock.h"
 
-#define CONNECT_S 10L
-#define SILENCE_S 30L
-#define MIB       (1U << 20)
+#define PROMPT_MS_MIN  10000U
+#define PROMPT_SHARE   6U
+#define SILENCE_MS_MIN 30000U
+#define MIB            (1U << 20)
 
 #define SET(http, option, value) ASSERT(curl_easy_setopt((http)->curl, option, value) == CURLE_OK)
 
@@ -24,6 +25,16 @@ static void set_proxy(struct http *http, const char *setting);
 static struct curl_slist *list_headers(struct span lines);
 static enum err fail(struct http *http, const struct http_request *request, CURLcode code,
                      bool has_proxy);
+
+uint64_t http_prompt_ms(uint64_t timeout_ms)
+{
+    return min_u64(timeout_ms, max_u64(timeout_ms / PROMPT_SHARE, PROMPT_MS_MIN));
+}
+
+uint64_t http_silence_ms(uint64_t timeout_ms)
+{
+    return max_u64(timeout_ms, SILENCE_MS_MIN);
+}
 
 void http_init(struct http *http, struct storage *storage)
 {
@@ -93,8 +104,8 @@ static void set_options(struct http *http, struct transfer *transfer)
     SET(http, CURLOPT_NOSIGNAL, 1L);
     SET(http, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     SET(http, CURLOPT_USERAGENT, "sierradb/" SIERRADB_VERSION);
-    SET(http, CURLOPT_CONNECTTIMEOUT, CONNECT_S);
-    SET(http, CURLOPT_LOW_SPEED_TIME, SILENCE_S);
+    SET(http, CURLOPT_CONNECTTIMEOUT_MS, (long)http_prompt_ms(request->timeout_ms));
+    SET(http, CURLOPT_LOW_SPEED_TIME, (long)((http_silence_ms(request->timeout_ms) + 999) / 1000));
     SET(http, CURLOPT_LOW_SPEED_LIMIT, 1L);
     SET(http, CURLOPT_NOPROGRESS, 0L);
     SET(http, CURLOPT_XFERINFOFUNCTION, on_progress);
@@ -156,8 +167,11 @@ static enum err fail(struct http *http, const struct http_request *request, CURL
     if (code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_CACERT_BADFILE)
         return storage_fail(http->storage, ERR_IO, "%.*s: %s; see archive.ca_file", len, peer,
                             reason);
+    const bool is_late = code == CURLE_ABORTED_BY_CALLBACK || code == CURLE_OPERATION_TIMEDOUT;
+    const char *advice = request->if_late != NULL ? request->if_late : "see archive.timeout_ms";
     if (code == CURLE_ABORTED_BY_CALLBACK)
-        reason = "the request missed its deadline; see archive.timeout_ms";
-    return storage_fail(http->storage, ERR_AGAIN, "%.*s%s: %s", len, peer,
-                        has_proxy ? " through archive.proxy" : "", reason);
+        reason = "the request missed its deadline";
+    return storage_fail(http->storage, ERR_AGAIN, "%.*s%s: %s%s%s", len, peer,
+                        has_proxy ? " through archive.proxy" : "", reason, is_late ? "; " : "",
+                        is_late ? advice : "");
 }

@@ -20,6 +20,7 @@ struct http_request {
     struct span body;    /* of a PUT or a POST */
     bool is_direct;      /* it bypasses archive.proxy */
     uint64_t timeout_ms; /* each MiB that is transferred adds as much */
+    const char *if_late; /* the advice if time runs out; NULL: see archive.timeout_ms */
     struct buf *to;      /* is replaced by the reply's body */
     uint64_t bytes_max;  /* of a longer body more than these arrive, but not all */
 };
@@ -28,6 +29,11 @@ struct http_reply {
     long status;
     uint64_t date_ms; /* since 1970, by the server's clock */
 };
+
+/* How long a server may take for what needs no work, such as accepting a connection. */
+uint64_t http_prompt_ms(uint64_t timeout_ms);
+/* How long a request may go without a byte, although its transfer has extended its deadline. */
+uint64_t http_silence_ms(uint64_t timeout_ms);
 
 void http_init(struct http *http, struct storage *storage);
 void http_release(struct http *http);

@@ -11,7 +11,7 @@
 #include "archived/storage/reply.h"
 #include "archived/storage/sign.h"
 
-#define TIMEOUT_MS_MAX  10000U
+#define PATH_SECRET_LEN 16U /* a shorter end of a path is a word, as in /v1/credentials */
 #define REPLY_BYTES_MAX (1U << 20)
 #define SESSION_NAME    "sierradb"
 #define INSTANCE_ROLES  "/latest/meta-data/iam/security-credentials/"
@@ -20,7 +20,9 @@ struct fetching {
     struct http http;
     struct role role;
     struct buf path, headers, form; /* of the next request; the path follows the role's URL */
-    struct buf body;                /* of the last reply */
+    uint64_t timeout_ms;            /* of the next request, as are the two kinds of advice */
+    const char *if_late, *if_missing;
+    struct buf body; /* of the last reply */
     uint64_t date_ms;
 };
 
@@ -37,7 +39,7 @@ bool provider_fetch(struct storage *storage, struct credentials *credentials,
         [ARCHIVE_PROVIDER_WEB_IDENTITY] = ask_web_identity,
         [ARCHIVE_PROVIDER_CONTAINER] = ask_container,
         [ARCHIVE_PROVIDER_INSTANCE] = ask_instance};
-    struct fetching fetching = {0};
+    struct fetching fetching = {.timeout_ms = storage->access->config->archive.timeout_ms};
     struct buf error = {0};
     uint64_t end_ms = 0;
     http_init(&fetching.http, storage);
@@ -80,20 +82,29 @@ static bool ask_container(struct fetching *fetching)
     if (token->len > 0)
         buf_printf(&fetching->headers, "Authorization: %.*s%c", (int)token->len, (char *)token->ptr,
                    '\0');
+    fetching->if_late = "check that the container's agent works, or raise archive.timeout_ms";
     return ask(fetching, "GET");
 }
 
-/* It never falls back to IMDSv1, which has no session. */
+/* IMDSv1, which has no session, is never tried. IMDS makes a session at once, but the reply never
+ * reaches a container that lies beyond the instance's hop limit. */
 static bool ask_instance(struct fetching *fetching)
 {
     struct buf *url = &fetching->role.url;
     struct buf *token = &fetching->role.token;
+    const uint64_t timeout_ms = fetching->timeout_ms;
     url->len -= url->ptr[url->len - 1] == '/';
     buf_printf(&fetching->path, "/latest/api/token");
     buf_printf(&fetching->headers, "x-aws-ec2-metadata-token-ttl-seconds: 60%cContent-Type:%c",
                '\0', '\0');
+    fetching->timeout_ms = http_prompt_ms(timeout_ms);
+    fetching->if_late = "in a container, raise the hop limit of the instance's metadata options to "
+                        "2; otherwise check archive.credentials_url";
     if (!ask(fetching, "PUT"))
         return false;
+    fetching->timeout_ms = timeout_ms;
+    fetching->if_late = NULL;
+    fetching->if_missing = "; attach an IAM role to the instance";
     if (!credentials_take_token(buf_span(&fetching->body), token))
         return refuse(fetching, 200, "has sent no session token");
     fetching->path.len = fetching->headers.len = 0;
@@ -113,7 +124,6 @@ static bool ask_instance(struct fetching *fetching)
 static bool ask(struct fetching *fetching, const char *method)
 {
     const struct role *role = &fetching->role;
-    const struct config *config = fetching->http.storage->access->config;
     struct http_reply reply = {0};
     struct buf url = {0};
     struct buf peer = {0};
@@ -121,16 +131,17 @@ static bool ask(struct fetching *fetching, const char *method)
     buf_append_span(&url, buf_span(&fetching->path));
     buf_append_zeros(&url, 1);
     buf_printf(&peer, "the credentials provider %.*s", (int)role->origin_len, (char *)url.ptr);
-    const struct http_request request = {
-        .method = method,
-        .url = (char *)url.ptr,
-        .peer = buf_span(&peer),
-        .headers = buf_span(&fetching->headers),
-        .body = buf_span(&fetching->form),
-        .is_direct = role->provider != ARCHIVE_PROVIDER_WEB_IDENTITY,
-        .timeout_ms = min_u64(config->archive.timeout_ms, TIMEOUT_MS_MAX),
-        .to = &fetching->body,
-        .bytes_max = REPLY_BYTES_MAX};
+    const struct http_request request = {.method = method,
+                                         .url = (char *)url.ptr,
+                                         .peer = buf_span(&peer),
+                                         .headers = buf_span(&fetching->headers),
+                                         .body = buf_span(&fetching->form),
+                                         .is_direct =
+                                             role->provider != ARCHIVE_PROVIDER_WEB_IDENTITY,
+                                         .timeout_ms = fetching->timeout_ms,
+                                         .if_late = fetching->if_late,
+                                         .to = &fetching->body,
+                                         .bytes_max = REPLY_BYTES_MAX};
     const enum err err = http_send(&fetching->http, &request, &reply);
     buf_release(&url);
     buf_release(&peer);
@@ -139,16 +150,31 @@ static bool ask(struct fetching *fetching, const char *method)
            (http_is_success(reply.status) || refuse(fetching, reply.status, "refuses"));
 }
 
+/* With ECS, the end of the path is a secret, which an error may repeat. */
+static struct span secret_of_path(const struct role *role)
+{
+    const struct span path =
+        span_of(role->url.ptr + role->origin_len, role->url.len - role->origin_len);
+    const uint8_t *slash = memrchr(path.ptr, '/', path.len);
+    const size_t len = slash != NULL ? (size_t)(path.ptr + path.len - slash) - 1 : 0;
+    return len >= PATH_SECRET_LEN ? span_of(slash + 1, len) : span_str("");
+}
+
 /* Returns false. */
 static bool refuse(struct fetching *fetching, long status, const char *what)
 {
     const struct role *role = &fetching->role;
+    const char *advice = status == 404 && fetching->if_missing != NULL ? fetching->if_missing : "";
     struct reply reply = {0};
-    reply_parse_error(buf_span(&fetching->body), buf_span(&role->token), &reply);
+    if (http_is_success(status))
+        reply_parse_error(buf_span(&fetching->body), buf_span(&role->token), &reply);
+    else
+        reply_parse_refusal(buf_span(&fetching->body), buf_span(&role->token), &reply);
+    reply_hide(&reply, secret_of_path(role));
     (void)storage_fail(fetching->http.storage, ERR_IO,
-                       "the credentials provider %.*s %s: %ld%s%.60s%s%.140s",
+                       "the credentials provider %.*s %s: %ld%s%.60s%s%.240s%s",
                        (int)min_u64(role->origin_len, 100), (char *)role->url.ptr, what, status,
                        reply.code[0] != '\0' ? " " : "", reply.code,
-                       reply.message[0] != '\0' ? ": " : "", reply.message);
+                       reply.message[0] != '\0' ? ": " : "", reply.message, advice);
     return false;
 }

@@ -6,6 +6,7 @@
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 #include <time.h>
 
 #include "common/assert.h"
@@ -41,6 +42,7 @@ static const char *const json_parts[PARTS] = {"AccessKeyId", "SecretAccessKey", 
 static bool walk_xml(struct span xml, element_fn *on_element, void *ctx);
 static json_t *load_json(struct span body);
 static const char *json_text(const json_t *object, const char *name);
+static const char *json_text_any_case(json_t *object, const char *name);
 static uint64_t parse_time(const char *text);
 
 /* --- Listings and errors --- */
@@ -124,10 +126,45 @@ void reply_parse_error(struct span body, struct span secret, struct reply *reply
     if (json == NULL) {
         (void)reply_parse(body, reply);
     } else {
-        (void)snprintf(reply->code, sizeof reply->code, "%s", json_text(json, "Code"));
-        (void)snprintf(reply->message, sizeof reply->message, "%s", json_text(json, "Message"));
+        (void)snprintf(reply->code, sizeof reply->code, "%s", json_text_any_case(json, "code"));
+        (void)snprintf(reply->message, sizeof reply->message, "%s",
+                       json_text_any_case(json, "message"));
         json_decref(json);
     }
+    reply_hide(reply, secret);
+}
+
+/* Returns the title of a page, and of any other body all of it. */
+static struct span words_of(struct span body)
+{
+    static const char tag[] = "<title>";
+    while (body.len > 0 && body.ptr[0] <= ' ')
+        body = span_of(body.ptr + 1, body.len - 1);
+    if (body.len > 0 && body.ptr[0] == '<') {
+        const uint8_t *title = memmem(body.ptr, body.len, tag, strlen(tag));
+        if (title == NULL)
+            return span_str("");
+        title += strlen(tag);
+        const uint8_t *end = memchr(title, '<', body.len - (size_t)(title - body.ptr));
+        body = span_of(title, end != NULL ? (size_t)(end - title) : 0);
+    }
+    while (body.len > 0 && body.ptr[body.len - 1] <= ' ')
+        body.len--;
+    return body;
+}
+
+void reply_parse_refusal(struct span body, struct span secret, struct reply *reply)
+{
+    reply_parse_error(body, span_str(""), reply);
+    const struct span words = words_of(body);
+    if (reply->code[0] == '\0' && reply->message[0] == '\0' && words.len > 0)
+        (void)snprintf(reply->message, sizeof reply->message, "%.*s",
+                       (int)min_u64(words.len, sizeof reply->message), (const char *)words.ptr);
+    reply_hide(reply, secret);
+}
+
+void reply_hide(struct reply *reply, struct span secret)
+{
     /* Callers decide by the code, so a short secret, which a word may contain, doesn't hide it. */
     if (secret.len >= QUOTE_LEN && quotes(reply->code, secret))
         reply->code[0] = '\0';
@@ -243,6 +280,16 @@ static const char *json_text(const json_t *object, const char *name)
 {
     const char *text = json_string_value(json_object_get(object, name));
     return text != NULL ? text : "";
+}
+
+/* The agent of ECS writes "message" where IMDS writes "Message". */
+static const char *json_text_any_case(json_t *object, const char *name)
+{
+    for (void *at = json_object_iter(object); at != NULL; at = json_object_iter_next(object, at)) {
+        if (strcasecmp(json_object_iter_key(at), name) == 0)
+            return json_text(object, json_object_iter_key(at));
+    }
+    return "";
 }
 
 /* 2026-12-30T04:32:39.123Z, or with an offset such as +02:00, cut to seconds. 0: it is no time. */

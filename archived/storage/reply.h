@@ -33,6 +33,11 @@ bool reply_parse(struct span xml, struct reply *reply);
 /* Sets `code` and `message` of a zeroed reply from any body. They will be logged, so one that
  * quotes a piece of `secret` stays empty. */
 void reply_parse_error(struct span body, struct span secret, struct reply *reply);
+/* The same for a reply whose status is an error. Such a body has no credentials, so plain text or
+ * the title of a page may serve as the message. */
+void reply_parse_refusal(struct span body, struct span secret, struct reply *reply);
+/* Empties a `code` or `message` that quotes a piece of a further secret. */
+void reply_hide(struct reply *reply, struct span secret);
 /* Of any provider. *ret_end_ms: when they expire, since 1970. False: a part is missing or wrong. */
 bool reply_parse_credentials(struct span body, struct credentials *credentials,
                              uint64_t *ret_end_ms);

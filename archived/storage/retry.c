@@ -21,8 +21,10 @@ uint64_t retry_pause_ms(struct retry *retry, bool has_succeeded, uint64_t now_ms
 {
     if (retry->failures++ == 0)
         retry->first_failure_ms = now_ms;
-    if (has_succeeded ? now_ms - retry->first_failure_ms >= RETRY_MS_MAX
-                      : retry->failures >= RETRY_FIRST_CONTACT_TRIES)
+    const uint64_t failing_ms = now_ms - retry->first_failure_ms;
+    if (has_succeeded
+            ? failing_ms >= RETRY_MS_MAX
+            : retry->failures >= RETRY_FIRST_CONTACT_TRIES || failing_ms >= RETRY_FIRST_CONTACT_MS)
         return 0;
     const uint64_t doublings = min_u64(retry->failures - 1, DOUBLINGS_MAX);
     const uint64_t pause_ms = min_u64((uint64_t)FIRST_PAUSE_MS << doublings, RETRY_PAUSE_MS_MAX);

@@ -1,13 +1,15 @@
 /* When a command repeats a failed request. The daemon doesn't: its planner has its own backoff.
  *
  * Only ERR_AGAIN is repeated, with exponential backoff and jitter. Until some request of the
- * process has succeeded, the settings may be wrong, so a request gives up after 3 s. From then on
- * the storage is known to exist, and a request outlasts 10 minutes of errors. */
+ * process has succeeded, the settings may be wrong, so a request gives up after 3 s of errors,
+ * or when it has missed a long deadline twice. From then on the storage is known to exist, and a
+ * request outlasts 10 minutes of errors. */
 #pragma once
 
 #include "archived/storage/storage.h"
 
 #define RETRY_FIRST_CONTACT_TRIES 6U
+#define RETRY_FIRST_CONTACT_MS    10000U
 #define RETRY_MS_MAX              600000U
 #define RETRY_PAUSE_MS_MAX        5000U
 

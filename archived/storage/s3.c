@@ -19,8 +19,9 @@ struct s3 {
     struct http http;
     struct archive_url url;
     bool is_virtual_hosted;
-    struct buf origin; /* SCHEME://HOST, with the bucket in it if virtual-hosted */
-    struct span host;  /* in the origin */
+    bool is_bucket_in_endpoint; /* so it seems, since the host's name begins with the bucket's */
+    struct buf origin;          /* SCHEME://HOST, with the bucket in it if virtual-hosted */
+    struct span host;           /* in the origin */
     struct buf xml;
 };
 
@@ -45,6 +46,11 @@ struct paging {
     bool is_over;
 };
 
+struct search {
+    const char *name;
+    bool is_found;
+};
+
 struct version_paging {
     struct span prefix;
     struct version_page *page;
@@ -54,10 +60,12 @@ struct version_paging {
 
 static const struct storage_ops s3_ops;
 
+static enum err run_on_object(struct s3 *s3, struct exchange *exchange);
 static enum err run(struct s3 *s3, struct exchange *exchange);
 static enum err send_signed(struct s3 *s3, struct exchange *exchange,
                             const struct credentials *credentials);
 static enum err judge(struct s3 *s3, struct exchange *exchange, struct span token);
+static enum err blame_endpoint(struct s3 *s3, const struct exchange *exchange, enum err err);
 
 struct storage *s3_open(struct access *access)
 {
@@ -72,6 +80,9 @@ struct storage *s3_open(struct access *access)
            archive_endpoint_parse(endpoint, &host) == NULL);
     s3->is_virtual_hosted =
         config->archive.virtual_hosted && archive_bucket_fits_host(s3->url.bucket, host);
+    s3->is_bucket_in_endpoint = host.len > s3->url.bucket.len &&
+                                host.ptr[s3->url.bucket.len] == '.' &&
+                                memcmp(host.ptr, s3->url.bucket.ptr, s3->url.bucket.len) == 0;
     const size_t scheme_len = (size_t)((const char *)host.ptr - endpoint);
     buf_append(&s3->origin, endpoint, scheme_len);
     if (s3->is_virtual_hosted)
@@ -101,14 +112,14 @@ static enum err put(struct storage *storage, const char *key, struct span bytes)
 static enum err get(struct storage *storage, const char *key, uint64_t bytes_max, struct buf *to)
 {
     struct exchange exchange = {.method = "GET", .key = key, .to = to, .bytes_max = bytes_max};
-    const enum err err = run((struct s3 *)storage, &exchange);
+    const enum err err = run_on_object((struct s3 *)storage, &exchange);
     return exchange.has_no_key ? ERR_NOTFOUND : exchange.is_cold ? ERR_COLD : err;
 }
 
 static enum err remove_object(struct storage *storage, const char *key)
 {
     struct exchange exchange = {.method = "DELETE", .key = key};
-    const enum err err = run((struct s3 *)storage, &exchange);
+    const enum err err = run_on_object((struct s3 *)storage, &exchange);
     return exchange.has_no_key ? ERR_OK : err;
 }
 
@@ -296,6 +307,37 @@ static const struct storage_ops s3_ops = {
 
 /* --- One request --- */
 
+static bool on_searched(void *ctx, const struct storage_item *item)
+{
+    struct search *search = ctx;
+    search->is_found = !item->is_folder && strcmp(item->name, search->name) == 0;
+    return !search->is_found;
+}
+
+/* Not every server says NoSuchKey for a missing object. One that lets us list only our prefix may
+ * say AccessDenied, and a gateway may drop the code. The folder's listing then decides. */
+static enum err run_on_object(struct s3 *s3, struct exchange *exchange)
+{
+    const enum err err = run(s3, exchange);
+    const long status = exchange->reply.status;
+    if (err != ERR_IO || exchange->has_no_key || exchange->is_cold ||
+        (status != 403 && status != 404))
+        return err;
+    const struct storage refused = s3->storage;
+    const char *slash = strrchr(exchange->key, '/');
+    struct search search = {.name = slash != NULL ? slash + 1 : exchange->key};
+    struct storage_key folder;
+    (void)snprintf(folder.text, sizeof folder.text, "%.*s", (int)(search.name - exchange->key),
+                   exchange->key);
+    const enum err listed = list(&s3->storage, folder.text, on_searched, &search);
+    access_count(s3->storage.access, REQUEST_LIST, listed == ERR_OK);
+    if (listed == ERR_AGAIN)
+        return listed;
+    exchange->has_no_key = listed == ERR_OK && !search.is_found;
+    memcpy(s3->storage.error, refused.error, sizeof refused.error);
+    return err;
+}
+
 static enum err run(struct s3 *s3, struct exchange *exchange)
 {
     struct credentials credentials;
@@ -354,13 +396,13 @@ static enum err send_signed(struct s3 *s3, struct exchange *exchange,
                                          .timeout_ms = config->archive.timeout_ms,
                                          .to = exchange->to,
                                          .bytes_max = max_u64(exchange->bytes_max, XML_BYTES_MAX)};
-    const enum err err = http_send(&s3->http, &request, &exchange->reply);
+    enum err err = http_send(&s3->http, &request, &exchange->reply);
     buf_release(&path);
     buf_release(&url);
     secret_release(&headers);
-    if (err != ERR_OK || http_is_success(exchange->reply.status))
-        return err;
-    return judge(s3, exchange, span_str(credentials->token));
+    if (err == ERR_OK && !http_is_success(exchange->reply.status))
+        err = judge(s3, exchange, span_str(credentials->token));
+    return err != ERR_OK && exchange->key == NULL ? blame_endpoint(s3, exchange, err) : err;
 }
 
 /* --- Refusals --- */
@@ -402,7 +444,7 @@ static enum err judge(struct s3 *s3, struct exchange *exchange, struct span toke
     const long status = exchange->reply.status;
     const char *region = http_header(&s3->http, "x-amz-bucket-region");
     struct reply reply = {0};
-    reply_parse_error(buf_span(exchange->to), token, &reply);
+    reply_parse_refusal(buf_span(exchange->to), token, &reply);
     exchange->has_no_key = status == 404 && strcmp(reply.code, "NoSuchKey") == 0;
     exchange->is_cold = strcmp(reply.code, "InvalidObjectState") == 0;
     exchange->lacks_credentials = is_about_credentials(reply.code);
@@ -414,8 +456,23 @@ static enum err judge(struct s3 *s3, struct exchange *exchange, struct span toke
                           strcmp(reply.code, "RequestTimeTooSkewed") != 0);
     const bool is_elsewhere = region[0] != '\0' && strcmp(region, config->archive.region) != 0;
     return storage_fail(
-        &s3->storage, passes ? ERR_AGAIN : ERR_IO, "%s %.100s: %ld %.60s%s%.140s%s%s%.30s",
-        exchange->key != NULL ? exchange->method : "LIST", config->archive.url, status, reply.code,
-        reply.message[0] != '\0' ? ": " : "", reply.message, advice_for(status, reply.code),
-        is_elsewhere ? "; the bucket is in " : "", is_elsewhere ? region : "");
+        &s3->storage, passes ? ERR_AGAIN : ERR_IO, "%s %.100s: %ld%s%.60s%s%.140s%s%s%.30s",
+        exchange->key != NULL ? exchange->method : "LIST", config->archive.url, status,
+        reply.code[0] != '\0' ? " " : "", reply.code, reply.message[0] != '\0' ? ": " : "",
+        reply.message, advice_for(status, reply.code), is_elsewhere ? "; the bucket is in " : "",
+        is_elsewhere ? region : "");
+}
+
+/* A host that is named after the bucket takes the bucket in a listing's path for a key. With
+ * archive.virtual_hosted the host has the name twice, and isn't found or has no certificate. */
+static enum err blame_endpoint(struct s3 *s3, const struct exchange *exchange, enum err err)
+{
+    const bool is_unreached = s3->is_virtual_hosted && exchange->reply.status == 0;
+    if (!exchange->has_no_key && !(s3->is_bucket_in_endpoint && (err == ERR_IO || is_unreached)))
+        return err;
+    const struct storage failed = s3->storage;
+    return storage_fail(&s3->storage, err,
+                        "%.280s; archive.endpoint seems to contain the bucket: name the bucket "
+                        "only in archive.url",
+                        failed.error);
 }

@@ -117,7 +117,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     free(text);
     try_credentials(input);
     try_keys(input);
-    reply_parse_error(input, span_of(input.ptr, min_u64(len, 64)), &(struct reply){0});
+    reply_parse_refusal(input, span_of(input.ptr, min_u64(len, 64)), &(struct reply){0});
     (void)reply_parse(input, &(struct reply){.on_item = on_item});
     try_blocks(input);
     try_entries(input);

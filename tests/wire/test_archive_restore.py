@@ -420,9 +420,11 @@ def test_a_resumed_restore_has_the_content_of_a_fresh_one(start: Start, server: 
 # --- A live archive ---
 
 
+@pytest.mark.parametrize("missing", [refusal(404, "NoSuchKey"), refusal(403, "AccessDenied"), Answer(404)],
+                         ids=["as S3", "as Ceph", "without a code"])
 @pytest.mark.parametrize("command", ["restore", "restore --end", "verify"])
 def test_objects_that_a_merge_has_just_deleted(start: Start, source: Source, server: FolderServer, target: Target,
-                                               command: str) -> None:
+                                               command: str, missing: Answer) -> None:
     """The same log, uploaded in one go, takes the place of all objects at the second GET."""
     merged = server.folder.with_name("merged")
     node = start(QUICK | {"archive.url": merged}, wait=None)
@@ -434,7 +436,8 @@ def test_objects_that_a_merge_has_just_deleted(start: Start, source: Source, ser
     def merge(asked: Asked) -> Answer:
         if asked.kind == "GET" and server.downloads:
             server.folder = merged
-        return server.answer(asked)
+        answer = server.answer(asked)
+        return missing if answer.status == 404 else answer
 
     server.behaviour = merge
     if command == "verify":

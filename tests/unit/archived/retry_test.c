@@ -24,6 +24,14 @@ START_TEST(a_wrong_endpoint_fails_within_seconds)
 }
 END_TEST
 
+START_TEST(an_endpoint_that_has_never_answered_misses_only_two_deadlines)
+{
+    struct retry retry = {0};
+    ck_assert_uint_gt(retry_pause_ms(&retry, false, 60000, 0), 0);
+    ck_assert_uint_eq(retry_pause_ms(&retry, false, 120000, 0), 0);
+}
+END_TEST
+
 START_TEST(a_known_storage_gets_ten_minutes_and_few_requests)
 {
     static const uint32_t randoms[] = {0, 2499, UINT32_MAX};
@@ -39,6 +47,7 @@ int main(void)
 {
     TCase *tcase = tcase_create("archive_retry");
     tcase_add_test(tcase, a_wrong_endpoint_fails_within_seconds);
+    tcase_add_test(tcase, an_endpoint_that_has_never_answered_misses_only_two_deadlines);
     tcase_add_loop_test(tcase, a_known_storage_gets_ten_minutes_and_few_requests, 0, 3);
     return run_case(tcase);
 }

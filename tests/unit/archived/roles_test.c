@@ -209,6 +209,29 @@ START_TEST(an_error_that_quotes_the_token_loses_its_message)
 }
 END_TEST
 
+START_TEST(a_refusal_has_its_reason_in_any_form)
+{
+    static const char *const rows[][3] = {
+        {"this pod has no role association\n", "", "this pod has no role association"},
+        {"{\"code\": \"InvalidIdInRequest\", \"message\": \"why\"}", "InvalidIdInRequest", "why"},
+        {"{\"error\": \"why\"}", "", "{\"error\": \"why\"}"},
+        {"\n<!DOCTYPE html><html><title>Blocked by policy</title><p>", "", "Blocked by policy"},
+        {"<Error><Code>Bad</Code></Error>", "Bad", ""},
+        {"<html><title>cut", "", ""},
+        {"<html></html>", "", ""},
+        {" \r\n", "", ""},
+        {"", "", ""},
+        {"the token abcdefghijklmnopqrstuvwxyz is wrong", "", ""},
+        {"{\"message\": \"not defghijklmnopqrstu\"}", "", ""}};
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        struct reply reply = {0};
+        reply_parse_refusal(span_str(rows[i][0]), span_str("abcdefghijklmnopqrstuvwxyz"), &reply);
+        ck_assert_str_eq(reply.code, rows[i][1]);
+        ck_assert_str_eq(reply.message, rows[i][2]);
+    }
+}
+END_TEST
+
 START_TEST(renewals_are_early_and_failed_ones_pause)
 {
     const uint64_t now_ms = 1000;
@@ -258,6 +281,7 @@ int main(void)
     tcase_add_loop_test(tcase, a_token_arrives_whole_or_not_at_all, 0, 2);
     tcase_add_test(tcase, a_continuation_token_may_be_long);
     tcase_add_test(tcase, an_error_that_quotes_the_token_loses_its_message);
+    tcase_add_test(tcase, a_refusal_has_its_reason_in_any_form);
     tcase_add_test(tcase, renewals_are_early_and_failed_ones_pause);
     tcase_add_test(tcase, a_list_has_a_key_on_each_line);
     return run_case(tcase);
