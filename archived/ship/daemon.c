@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "archived/core/rounds.h"
+#include "archived/ship/key_files.h"
 #include "archived/ship/peer_reader.h"
 #include "archived/ship/workers.h"
 #include "common/archive_url.h"
@@ -17,8 +18,9 @@
 #include "proto/child.h"
 #include "supervisor/operator/control_client.h"
 
-#define REPORT_MS_MIN 50
-#define LOG_AGAIN_MS  60000U
+#define REPORT_MS_MIN  50
+#define LOG_AGAIN_MS   60000U
+#define PROBE_REPORT_S 5
 
 struct daemon {
     struct access *access;
@@ -30,13 +32,19 @@ struct daemon {
     struct rounds rounds;
     bool can_ship;                  /* the key has been read */
     char error[STORAGE_ERROR_SIZE]; /* of this thread */
-    int64_t report_at_ms;           /* the workers' next change is reported no sooner */
+    char key_problem[STORAGE_ERROR_SIZE];
+    int64_t report_at_ms; /* the workers' next change is reported no sooner */
     bool has_logged_failure;
     uint64_t logged_ms;
     uint64_t logged_state;
     char damage[SHIPPER_ERROR_SIZE]; /* the latest; it stays when the bucket's leader changes */
     int64_t damage_until_ms, damage_logged_ms;
     char logged_damage[SHIPPER_ERROR_SIZE];
+};
+
+struct probe {
+    struct storage *storage;
+    enum archive_prefix prefix;
 };
 
 static void carry_out(struct daemon *daemon, enum round_action action);
@@ -153,24 +161,52 @@ static void begin_round(struct daemon *daemon)
                        error.len > 0 ? (char *)error.ptr : "");
     buf_release(&error);
     daemon->can_ship |= is_loaded;
-    if (daemon->can_ship)
+    if (daemon->can_ship) {
         workers_start(daemon->workers);
+        key_files_check(daemon->access, daemon->workers, daemon->key_problem);
+    }
     rounds_on_begun(lock_rounds(daemon), daemon->can_ship, now_ms());
     workers_unlock(daemon->workers);
 }
 
+static void *run_probe(void *ctx)
+{
+    struct probe *probe = ctx;
+    struct buf generations = {0};
+    const enum err err = storage_read_generations(probe->storage, &generations);
+    probe->prefix = err != ERR_OK          ? ARCHIVE_PREFIX_UNKNOWN
+                    : generations.len == 0 ? ARCHIVE_PREFIX_EMPTY
+                                           : ARCHIVE_PREFIX_USED;
+    buf_release(&generations);
+    return NULL;
+}
+
+/* False: the thread still runs. */
+static bool join_soon(pthread_t thread)
+{
+    struct timespec until;
+    ASSERT(clock_gettime(CLOCK_REALTIME, &until) == 0);
+    until.tv_sec += PROBE_REPORT_S;
+    return pthread_timedjoin_np(thread, NULL, &until) == 0;
+}
+
+/* A listing may take all of archive.timeout_ms. Reports go on meanwhile, or the supervisor would
+ * blame this process. */
 static void probe_prefix(struct daemon *daemon)
 {
-    struct storage *storage = storage_open(daemon->access);
-    struct buf generations = {0};
-    const enum err err = storage_read_generations(storage, &generations);
-    const enum archive_prefix prefix = err != ERR_OK          ? ARCHIVE_PREFIX_UNKNOWN
-                                       : generations.len == 0 ? ARCHIVE_PREFIX_EMPTY
-                                                              : ARCHIVE_PREFIX_USED;
-    memcpy(daemon->error, storage->error, sizeof daemon->error);
-    buf_release(&generations);
-    storage_close(storage);
-    rounds_on_prefix(lock_rounds(daemon), prefix, now_ms());
+    struct probe probe = {.storage = storage_open(daemon->access)};
+    pthread_t thread;
+    ASSERT(pthread_create(&thread, NULL, run_probe, &probe) == 0);
+    while (!join_soon(thread)) {
+        if (daemon->error[0] == '\0')
+            (void)snprintf(daemon->error, sizeof daemon->error,
+                           "still waiting for the listing of %.300s",
+                           daemon->access->config->archive.url);
+        (void)report(daemon, false);
+    }
+    memcpy(daemon->error, probe.storage->error, sizeof daemon->error);
+    storage_close(probe.storage);
+    rounds_on_prefix(lock_rounds(daemon), probe.prefix, now_ms());
     workers_unlock(daemon->workers);
     (void)report(daemon, false);
 }
@@ -268,6 +304,8 @@ static struct msg report(struct daemon *daemon, bool wants_points)
     struct span refusal;
     const struct shipper_report sum = collect_reports(daemon, &buckets);
     const char *error = daemon->error[0] != '\0' ? daemon->error : sum.error;
+    if (error[0] == '\0')
+        error = daemon->key_problem;
     const struct peer_check peer = peer_reader_state(daemon->peer_reader);
     pack_checks(daemon, &peer, &checks);
     log_trouble(daemon, error[0] != '\0' ? error : peer.error, buf_span(&buckets));

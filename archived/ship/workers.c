@@ -75,6 +75,21 @@ void workers_unlock(struct workers *workers)
     pthread_mutex_unlock(&workers->lock);
 }
 
+bool workers_need_key(struct workers *workers, uint64_t key_id)
+{
+    bool is_needed = false;
+    for (uint32_t i = 0; i < workers->env.config->bucket.count && !is_needed; i++) {
+        struct guarded_bucket *bucket = &workers->buckets[i];
+        pthread_mutex_lock(&bucket->lock);
+        const struct listing *listing =
+            bucket->io != NULL ? &bucket->io->shipper.plan.listing : NULL;
+        for (size_t k = 0; listing != NULL && k < listing_count(listing); k++)
+            is_needed |= listing_at(listing, k)->name.key_id == key_id;
+        pthread_mutex_unlock(&bucket->lock);
+    }
+    return is_needed;
+}
+
 /* --- In the threads --- */
 
 static void *work(void *ctx)

@@ -14,3 +14,5 @@ void workers_start(struct workers *workers);
 /* The dispatch may be used until workers_unlock, which lets the threads see its news. */
 struct dispatch *workers_lock(struct workers *workers);
 void workers_unlock(struct workers *workers);
+/* A bucket that the node leads has an object with this key. The caller holds no lock. */
+bool workers_need_key(struct workers *workers, uint64_t key_id);

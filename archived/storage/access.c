@@ -77,7 +77,7 @@ static bool read_key(struct access *access, struct archive_key *ret_key, struct 
     return is_key;
 }
 
-static bool read_old_keys(struct access *access, struct buf *error)
+static bool read_old_keys(struct access *access, struct buf *keys, struct buf *error)
 {
     const char *path = access->config->archive.old_keys_file;
     struct buf text = {0};
@@ -85,7 +85,7 @@ static bool read_old_keys(struct access *access, struct buf *error)
         return true;
     const bool is_read =
         read_file(access, OPENER_ARCHIVE_OLD_KEYS, "archive.old_keys_file", &text, error);
-    const unsigned line = is_read ? archive_key_parse_list(buf_span(&text), &access->old_keys) : 0;
+    const unsigned line = is_read ? archive_key_parse_list(buf_span(&text), keys) : 0;
     if (line != 0)
         buf_printf(error, "archive.old_keys_file: %s:%u: expected a key of at least %u characters",
                    path, line, ARCHIVE_KEY_TEXT_MIN);
@@ -99,13 +99,28 @@ static bool load_keys(struct access *access, struct buf *error)
     struct archive_key key;
     if (access->config->archive.key_file[0] == '\0' || access->key.id != 0)
         return true;
-    if (read_key(access, &key, error) && read_old_keys(access, error)) {
+    if (read_key(access, &key, error) && read_old_keys(access, &access->old_keys, error)) {
         key.next =
             access->old_keys.len > 0 ? BUF_ITEMS(struct archive_key, &access->old_keys) : NULL;
         access->key = key;
     }
     explicit_bzero(&key, sizeof key);
     return access->key.id != 0;
+}
+
+bool access_read_key_ids(struct access *access, struct buf *ids, struct buf *error)
+{
+    struct archive_key key;
+    struct buf old_keys = {0};
+    const bool is_read = read_key(access, &key, error) && read_old_keys(access, &old_keys, error);
+    ids->len = 0;
+    if (is_read)
+        BUF_PUSH(uint64_t, ids, key.id);
+    for (size_t i = 0; is_read && i < BUF_COUNT(struct archive_key, &old_keys); i++)
+        BUF_PUSH(uint64_t, ids, BUF_ITEMS(struct archive_key, &old_keys)[i].id);
+    explicit_bzero(&key, sizeof key);
+    secret_release(&old_keys);
+    return is_read;
 }
 
 /* --- Credentials --- */

@@ -48,7 +48,10 @@ void access_release(struct access *access);
 /* Reads the files again, and makes no request. False: *error says what is wrong, and what was read
  * before stays. */
 bool access_load(struct access *access, struct buf *error);
-/* The same for only the credentials, where they are in a file or in variables. */
+/* The keys in use stay as they were first read, but a restore would read the files. This replaces
+ * *ids by the ids (uint64_t) of the keys that they have now. False: *error says what is wrong. */
+bool access_read_key_ids(struct access *access, struct buf *ids, struct buf *error);
+/* The same as access_load for only the credentials, where they are in a file or in variables. */
 bool access_reload_credentials(struct access *access, struct buf *error);
 /* From the settings, the variables and the token's file. *role is zeroed, and needs a release. */
 bool access_read_role(struct access *access, struct role *role, struct buf *error);

@@ -141,7 +141,7 @@ static bool check_keys(const struct archive *archive)
                     own == 0  ? "is encrypted: set archive.key_file (SIERRADB_ARCHIVE_KEY_FILE)"
                     : id == 0 ? "has objects that aren't encrypted, but archive.key_file is set"
                               : "is encrypted with another key than those of archive.key_file and "
-                                "archive.old_keys_file");
+                                "archive.old_keys_file: see `sierradb archive list`");
             return false;
         }
     }

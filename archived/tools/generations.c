@@ -19,11 +19,13 @@ struct summary {
     bool is_whole;   /* no bucket has a gap */
     uint64_t age_ms; /* of its newest object */
     bool is_encrypted;
+    bool lacks_key; /* keys are configured, but they don't open all objects */
 };
 
 static bool summarise(struct archive *archive, uint64_t generation, struct summary *ret_summary)
 {
     const int64_t now_ms = (int64_t)clock_monotonic_ms();
+    const struct archive_key *keys = &archive->access->key;
     struct archive_text gap;
     archive_forget(archive);
     archive->generation = generation;
@@ -40,7 +42,9 @@ static bool summarise(struct archive *archive, uint64_t generation, struct summa
         for (size_t i = 0; i < listing_count(listing); i++) {
             const int64_t age_ms = now_ms - listing_at(listing, i)->stored_ms;
             summary.age_ms = min_u64(summary.age_ms, age_ms > 0 ? (uint64_t)age_ms : 0);
-            summary.is_encrypted |= listing_at(listing, i)->name.key_id != 0;
+            const uint64_t key_id = listing_at(listing, i)->name.key_id;
+            summary.is_encrypted |= key_id != 0;
+            summary.lacks_key |= keys->id != 0 && archive_key_find(keys, key_id) == NULL;
         }
     }
     *ret_summary = summary;
@@ -65,11 +69,27 @@ static json_t *count_by_key(const struct archive *archive)
     return counts;
 }
 
-/* An old key is needed until it has left this line. */
+static void describe_key(const struct archive *archive, uint64_t id, struct buf *out)
+{
+    const struct archive_key *own = &archive->access->key;
+    buf_printf(out, "%s ", generation_name(archive->generation).text);
+    if (id == 0)
+        buf_printf(out, "has objects that aren't encrypted\n");
+    else
+        buf_printf(out, "needs the key %08" PRIx64 "%s\n", id,
+                   id == own->id                       ? " of archive.key_file"
+                   : archive_key_find(own, id) != NULL ? " of archive.old_keys_file"
+                                                       : ", which isn't configured");
+}
+
+/* An old key is needed until it has left these lines. Leaders encrypt only their own generation
+ * again, so an earlier one keeps its key for good. */
 static void describe_keys(const struct archive *archive, struct buf *out)
 {
+    const struct archive_key *own = &archive->access->key;
     json_t *counts = count_by_key(archive);
-    if (json_object_size(counts) > 1) {
+    const bool has_several = json_object_size(counts) > 1;
+    if (has_several) {
         buf_printf(out,
                    "%s has objects of several keys:", generation_name(archive->generation).text);
         const char *comma = "";
@@ -78,6 +98,11 @@ static void describe_keys(const struct archive *archive, struct buf *out)
             buf_printf(out, "%s %lld of %s", comma, json_integer_value(json_object_iter_value(at)),
                        json_object_iter_key(at));
         buf_printf(out, "\n");
+    }
+    for (void *at = json_object_iter(counts); at != NULL; at = json_object_iter_next(counts, at)) {
+        const uint64_t id = strtoull(json_object_iter_key(at), NULL, 16);
+        if (has_several || id != own->id || own->next != NULL)
+            describe_key(archive, id, out);
     }
     json_decref(counts);
 }
@@ -170,6 +195,9 @@ static bool may_remove(struct archive *archive, struct summary *ret_summary)
     if (!own.is_whole || own.cut == 0 || archive->bucket_count < task->own_bucket_count)
         return refuse("this node's own generation isn't complete yet, so the other one may be the "
                       "only backup: see `sierradb cluster status`");
+    if (own.lacks_key)
+        return refuse("the configured keys don't open this node's own generation, so the other one "
+                      "may be the only backup: see `sierradb archive list`");
     if (!summarise(archive, task->generation, ret_summary))
         return false;
     return ret_summary->age_ms >= QUIET_MS_MIN ||

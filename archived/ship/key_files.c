@@ -1,0 +1,46 @@
+/* A rotation changes both files before the restart, so a key may be in either of them. An old key
+ * may leave once no object has it. */
+#include "archived/ship/key_files.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+static uint64_t find_lost_key(const struct access *access, struct workers *workers,
+                              const struct buf *ids);
+
+void key_files_check(struct access *access, struct workers *workers,
+                     char problem[static STORAGE_ERROR_SIZE])
+{
+    struct buf ids = {0};
+    struct buf error = {0};
+    problem[0] = '\0';
+    if (access->key.id == 0)
+        return;
+    const bool is_read = access_read_key_ids(access, &ids, &error);
+    const uint64_t lost = is_read ? find_lost_key(access, workers, &ids) : 0;
+    if (!is_read)
+        (void)snprintf(problem, STORAGE_ERROR_SIZE,
+                       "%.*s; a restore and the next start need that file: put it back",
+                       (int)min_u64(error.len, 300), (const char *)error.ptr);
+    else if (lost != 0)
+        (void)snprintf(problem, STORAGE_ERROR_SIZE,
+                       "%s no longer has the key %08" PRIx64 ", which the archive is encrypted "
+                       "with: put it back, since nothing can be restored without it",
+                       lost == access->key.id ? "archive.key_file" : "archive.old_keys_file", lost);
+    buf_release(&ids);
+    buf_release(&error);
+}
+
+/* Returns the id of a key that is in use and isn't among `ids`, or 0. */
+static uint64_t find_lost_key(const struct access *access, struct workers *workers,
+                              const struct buf *ids)
+{
+    for (const struct archive_key *key = &access->key; key != NULL; key = key->next) {
+        bool is_kept = false;
+        for (size_t i = 0; i < BUF_COUNT(uint64_t, ids); i++)
+            is_kept |= BUF_ITEMS(uint64_t, ids)[i] == key->id;
+        if (!is_kept && (key == &access->key || workers_need_key(workers, key->id)))
+            return key->id;
+    }
+    return 0;
+}

@@ -1,0 +1,9 @@
+/* Notices when the key files no longer open the archive. A node keeps the keys that it has read at
+ * its start, so uploads go on, but a restore or the next start would lack a key. */
+#pragma once
+
+#include "archived/ship/workers.h"
+
+/* Sets `problem` to what is wrong with the files, or to "". The keys have been loaded. */
+void key_files_check(struct access *access, struct workers *workers,
+                     char problem[static STORAGE_ERROR_SIZE]);
