@@ -172,7 +172,7 @@ def categories(flags):
     return " ".join(f"`@{name.lower()}`" for name in re.findall(r"IN_(\w+)", flags))
 
 
-def reference_head(row, subcommands):
+def reference_head(row, subcommands, needs):
     """What commands.def knows of a command: syntax, summary and permission."""
     name, key, summary, syntax, flags, right, finder = row[0], row[5], *row[7:12]
     # A command with subcommands has a line for each; "|" also separates the values of an argument.
@@ -196,6 +196,9 @@ def reference_head(row, subcommands):
         permission += f"; {KEY_RIGHTS[right]} access to its keys"
     elif right != "0":
         permission += f"; sees only streams with {KEY_RIGHTS[right]} access"
+    if row[6] == "deletion":
+        permission += ", which must match `deletion.streams`"
+    permission = "; ".join([permission, *needs])
     if "COMMAND_NO_MULTI" in row[4]:
         summary += " Not allowed in a transaction."
     text = wrap(summary, LINE_COLUMNS_MAX, "")
@@ -219,7 +222,8 @@ def check_reference(write):
             yield f"{REFERENCE}: {name} needs a section with Reply, Errors and Cost"
             continue
         subcommands = [sub[1:] for _, sub in rows(table, "SUBCOMMAND") if sub[0] == name and sub[1] != "HELP"]
-        head = "\n".join(reference_head(row, subcommands)) + "\n"
+        needs = [need[2] for _, need in rows(table, "NEEDS") if need[0] == name]
+        head = "\n".join(reference_head(row, subcommands, needs)) + "\n"
         begin, end = section.start(1), text.index("* **Reply:", section.start(1))
         if text[begin:end] != head and not write:
             yield f"{REFERENCE}: {name} is out of step: tests/doc_tables.py --write"

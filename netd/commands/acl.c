@@ -1,12 +1,17 @@
 /* ACL: who the users are, and what they may do. They are changed in their file alone. */
 #include "netd/clients/accounts.h"
 #include "netd/commands/command.h"
+#include "netd/commands/needs.h"
 
 enum acl { ACL_WHOAMI, ACL_CAT, ACL_USERS, ACL_LIST, ACL_DRYRUN, ACL_HELP, ACL_SETUSER };
 
 static enum handled list_users(struct request *request, bool whole);
 static enum handled list_categories(struct request *request, struct args *args);
 static enum handled try_command(struct request *request, struct args *args);
+static enum permission ask(const struct config *config, const struct user *user,
+                           const struct command *command, struct args args, struct buf *denied);
+static void print_reason(const struct command *command, enum permission permission,
+                         struct span denied, struct buf *out);
 static enum handled refuse_change(struct request *request);
 
 enum handled cmd_acl(struct request *request, struct args *args)
@@ -105,22 +110,51 @@ static enum handled try_command(struct request *request, struct args *args)
     if (command->arity < 0 ? count < (uint32_t)-command->arity : count != (uint32_t)command->arity)
         return args_wrong_number(args, command_lower_name(command, name)), HANDLED_FAILED;
     struct buf denied = {0}, text = {0};
-    enum permission permission = rights_ask(user, command, arguments, count,
-                                            request->services->config->partition.count, &denied);
+    enum permission permission = ask(request->services->config, user, command,
+                                     (struct args){.at = arguments, .left = count}, &denied);
     if (permission == PERMITTED)
         resp_simple_str(request_out(request), "OK");
     else if (permission == NOT_PARSED)
         buf_append_span(args->error, buf_span(&denied));
     else {
-        buf_printf(&text, "This user has no permissions to %s the '",
-                   permission == NO_KEY ? "access" : "run");
-        buf_append_span(&text, buf_span(&denied));
-        buf_printf(&text, "' %s", permission == NO_KEY ? "key" : "command");
+        print_reason(command, permission, buf_span(&denied), &text);
         resp_bulk(request_out(request), buf_span(&text));
     }
     buf_release(&denied);
     buf_release(&text);
     return permission == NOT_PARSED ? HANDLED_FAILED : HANDLED_DONE;
+}
+
+/* `args` begin with the command's name. */
+static enum permission ask(const struct config *config, const struct user *user,
+                           const struct command *command, struct args args, struct buf *denied)
+{
+    enum permission permission =
+        rights_ask(user, command, args.at, args.left, config->partition.count, denied);
+    if (permission != PERMITTED)
+        return permission;
+    struct buf ignored = {0};
+    args = (struct args){.at = args.at + 1, .left = args.left - 1, .error = &ignored};
+    denied->len = 0;
+    permission = needs_ask_deletion(user, command, &args, config, denied);
+    buf_release(&ignored);
+    return permission;
+}
+
+/* Where Redis has the same rule, the words are those of Redis. */
+static void print_reason(const struct command *command, enum permission permission,
+                         struct span denied, struct buf *out)
+{
+    if (permission == NO_OTHER_COMMAND) {
+        needs_print_other_command(command, command_find(denied)->name, out);
+    } else if (permission == NO_OTHER_ACCESS) {
+        buf_append_span(out, denied);
+    } else {
+        buf_printf(out, "This user has no permissions to %s the '",
+                   permission == NO_KEY ? "access" : "run");
+        buf_append_span(out, denied);
+        buf_printf(out, "' %s", permission == NO_KEY ? "key" : "command");
+    }
 }
 
 static enum handled refuse_change(struct request *request)

@@ -36,6 +36,7 @@ enum command_flags {
     COMMAND_ANY_REPLICA = 512, /* it tells of the replicas that it finds, however old they are */
     COMMAND_ORDERED = 1024,    /* it reads `$all` and other ordered keys, too */
     COMMAND_CONDITION = 2048, /* only between MULTI and EXEC: the appends depend on it */
+    COMMAND_NEEDS_MORE = 4096, /* it has a NEEDS row with a check */
 };
 
 struct command {
@@ -62,6 +63,8 @@ enum permission {
     NO_COMMAND, /* *denied: "client|list" */
     NO_KEY,     /* *denied: the key */
     NOT_PARSED, /* *denied: the parser's error */
+    NO_OTHER_COMMAND, /* *denied: "XDEL", whose work the command does */
+    NO_OTHER_ACCESS,  /* *denied: the reason, as a sentence */
 };
 /* What this user may do with the command and its arguments, its name included. */
 enum permission rights_ask(const struct user *user, const struct command *command,

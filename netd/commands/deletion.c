@@ -16,7 +16,6 @@
 struct deletion {
     struct args keys;
     const char *event_name;
-    const char *right;           /* a further command that the user must be allowed; NULL: none */
     struct rec_deletion_ask ask; /* without the stream */
 };
 
@@ -78,7 +77,6 @@ enum handled cmd_eerase(struct request *request, struct args *args)
         return HANDLED_FAILED;
     const bool is_whole = deletion.ask.kind == DELETION_STREAM;
     deletion.event_name = is_whole ? DELETION_NAME_DELETED : DELETION_NAME_ERASED;
-    deletion.right = is_whole ? "DEL" : "XDEL";
     return start(request, &deletion);
 }
 
@@ -108,19 +106,17 @@ enum handled cmd_xcfgset(struct request *request, struct args *args)
     return start(request,
                  &(struct deletion){.keys = keys,
                                     .event_name = DELETION_NAME_CONFIGURED,
-                                    .right = "XTRIM",
                                     .ask = {.kind = DELETION_CONFIGURE,
                                             .number = retention.max_len,
                                             .max_age_s = retention.max_age_s,
                                             .flags = retention.acked ? DELETION_ACKED : 0}});
 }
 
-/* Users who may write but not XDEL must not erase with these. */
 static enum handled dequeue(struct request *request, struct args *args, uint64_t flags)
 {
     if (!args_lack_partition_key(args, request->command->name))
         return HANDLED_FAILED;
-    struct deletion deletion = {.keys = take_keys(args, 1), .right = "XDEL"};
+    struct deletion deletion = {.keys = take_keys(args, 1)};
     struct args ids;
     bool acked = false;
     if (((flags & DELETION_ACKNOWLEDGES) != 0 && !args_group_name(args, &deletion.ask.group)) ||
@@ -135,7 +131,6 @@ static enum handled erase_below(struct request *request, struct args *args)
 {
     struct deletion deletion = {.keys = take_keys(args, 1),
                                 .event_name = DELETION_NAME_ERASED,
-                                .right = "XDEL",
                                 .ask = {.kind = DELETION_EVENTS, .flags = DELETION_LEADING}};
     args->at += 2;
     args->left -= 2;
@@ -180,8 +175,6 @@ static enum handled start(struct request *request, const struct deletion *deleti
     enum handled handled = check_keys(request, deletion);
     if (handled != HANDLED_LATER)
         return handled;
-    if (deletion->right != NULL && !rights_may_run(request, deletion->right))
-        return rights_refuse_command(request, deletion->right);
     const struct rec_deletion_ask *ask = &deletion->ask;
     if (ask->kind == DELETION_EVENTS && ask->versions.len == 0 && ask->flags == 0) {
         resp_number(request_out(request), 0);

@@ -103,7 +103,7 @@ static enum handled find(struct request *request, struct args *args, enum find_w
 static bool put_readable(const struct request *request, struct buf *patterns)
 {
     const struct user *user = request->replies->client->account;
-    if (user == NULL || user->all_keys || user_may_pattern(user, span_str("*"), KEY_READ) ||
+    if (rights_cover_all(request, KEY_READ) ||
         user_may_pattern(user, span_str("$partition-*"), KEY_READ))
         return true;
     const size_t before = patterns->len;

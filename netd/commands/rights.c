@@ -1,5 +1,5 @@
-/* What users may do: the one place that checks. Which streams a command is about is found by the
- * functions that the command itself parses its arguments with. */
+/* What users may do: the one place that checks, so ACL DRYRUN knows all of it. Which streams a
+ * command is about is found by the functions that the command itself parses its arguments with. */
 #include "common/operator_key.h"
 #include "common/retention.h"
 #include "netd/clients/accounts.h"
@@ -7,6 +7,7 @@
 #include "netd/commands/args/order.h"
 #include "netd/commands/args/query.h"
 #include "netd/commands/command.h"
+#include "netd/commands/needs.h"
 #include "proto/filter.h"
 
 /* The keys of one command, as they are found. */
@@ -30,6 +31,8 @@ static keys_finder *const finders[] = {
 #include "netd/commands/commands.def"
 };
 
+static enum permission ask_keys(const struct user *user, const struct command *command,
+                                struct args args, uint32_t partition_count, struct buf *denied);
 static bool keys_at_place(struct args *args, struct keys *keys, int place);
 static void ask_key(struct keys *keys, const struct key *key);
 
@@ -47,20 +50,20 @@ enum permission rights_ask(const struct user *user, const struct command *comman
         buf_printf(denied, "%s", act_name(&command_acts.list[act], name));
         return NO_COMMAND;
     }
-    if (user->all_keys)
-        return PERMITTED;
     struct buf error = {0};
     struct args args = {.at = arguments + 1, .left = count - 1, .error = &error};
-    struct keys keys = {
-        .user = user, .right = command->right, .partition_count = partition_count, .name = denied};
-    bool parsed = finders[number] != NULL ? finders[number](&args, &keys)
-                                          : keys_at_place(&args, &keys, command->key);
-    if (!parsed) {
+    enum permission permission =
+        user->all_keys ? PERMITTED : ask_keys(user, command, args, partition_count, denied);
+    if (permission == PERMITTED && (command->flags & COMMAND_NEEDS_MORE) != 0) {
+        denied->len = 0;
+        permission = needs_ask(user, command, &args, partition_count, denied);
+    }
+    if (permission == NOT_PARSED) {
         denied->len = 0;
         buf_append_span(denied, buf_span(&error));
     }
     buf_release(&error);
-    return !parsed ? NOT_PARSED : keys.denied ? NO_KEY : PERMITTED;
+    return permission;
 }
 
 bool rights_refuse(struct request *request, const struct resp_arg *arguments, uint32_t count)
@@ -81,7 +84,16 @@ bool rights_refuse(struct request *request, const struct resp_arg *arguments, ui
                      buf_span(denied));
         return true;
     }
-    if (permission == NO_COMMAND)
+    if (permission == NO_OTHER_COMMAND) {
+        const struct command *other = command_find(buf_span(denied));
+        denied->len = 0;
+        rights_refuse_command(request, other->name);
+        request_done(request);
+        return true;
+    }
+    if (permission == NO_OTHER_ACCESS)
+        buf_append_span(&text, buf_span(denied));
+    else if (permission == NO_COMMAND)
         buf_printf(&text, "this user has no permissions to run the '%.*s' command",
                    (int)denied->len, (const char *)denied->ptr);
     else if (finders[command - commands] == keys_query)
@@ -138,10 +150,7 @@ enum handled rights_refuse_command(struct request *request, const char *command)
 {
     struct client *client = request->replies->client;
     struct buf *text = &request->services->error;
-    char name[ACT_NAME_LEN];
-    buf_printf(text, "this user has no permissions to run the '%s' command, which %s needs",
-               act_name(&command_acts.list[command_find(span_str(command)) - commands], name),
-               request->command->name);
+    needs_print_other_command(request->command, command, text);
     accounts_refused(client, span_str(client->user), command);
     request_error(request, "NOPERM", buf_span(text));
     return HANDLED_DONE;
@@ -152,18 +161,26 @@ enum handled rights_refuse_deletion(struct request *request, struct span stream)
     struct client *client = request->replies->client;
     struct buf *text = &request->services->error;
     if (rights_may_delete(request, stream)) {
-        buf_printf(text, "this user has no permissions to run the 'xtrim' command, which MAXLEN "
-                         "and MINID need");
+        needs_print_untrimmable(text);
         accounts_refused(client, span_str(client->user), "XTRIM");
     } else {
-        buf_append_span(text, stream);
-        buf_printf(text, " matches none of deletion.streams");
+        needs_print_undeletable(stream, text);
     }
     request_error(request, "NOPERM", buf_span(text));
     return HANDLED_DONE;
 }
 
 /* --- keys --- */
+
+static enum permission ask_keys(const struct user *user, const struct command *command,
+                                struct args args, uint32_t partition_count, struct buf *denied)
+{
+    keys_finder *finder = finders[command - commands];
+    struct keys keys = {
+        .user = user, .right = command->right, .partition_count = partition_count, .name = denied};
+    bool parsed = finder != NULL ? finder(&args, &keys) : keys_at_place(&args, &keys, command->key);
+    return !parsed ? NOT_PARSED : keys.denied ? NO_KEY : PERMITTED;
+}
 
 static bool keys_at_place(struct args *args, struct keys *keys, int place)
 {
@@ -289,8 +306,21 @@ static bool keys_query(struct args *args, struct keys *keys)
     return parsed;
 }
 
-/* Each clause needs what its counterpart in MULTI needs. Who may read a partition may guard its
- * streams, which a query has shown. */
+/* Each clause needs the keys that its counterpart in MULTI needs. Who may read a partition may
+ * guard its streams, which a query has shown. */
+static void ask_clause(struct keys *keys, const struct commit_clause *clause,
+                       const struct buf *filter)
+{
+    const bool writes = clause->kind == CLAUSE_EVENT || clause->kind == CLAUSE_ACK;
+    keys->right = writes ? KEY_WRITE : clause->kind == CLAUSE_UNLESS ? KEY_READ : 0;
+    ask_key(keys, &clause->key);
+    keys->right = KEY_READ;
+    if (keys->denied && clause->kind == CLAUSE_UNLESS)
+        ask_filter(keys, filter);
+    else if (keys->denied && clause->kind == CLAUSE_INTACT)
+        ask_partition(keys, clause->key.partition);
+}
+
 static bool keys_commit(struct args *args, struct keys *keys)
 {
     struct commit_parser parser = {.partition_count = keys->partition_count};
@@ -300,16 +330,8 @@ static bool keys_commit(struct args *args, struct keys *keys)
         ask_key(keys, &parser.scope);
     while (parsed && args->left > 0 && !keys->denied) {
         parsed = args_commit_clause(args, &parser, &clause);
-        if (!parsed)
-            break;
-        const bool writes = clause.kind == CLAUSE_EVENT || clause.kind == CLAUSE_ACK;
-        keys->right = writes ? KEY_WRITE : clause.kind == CLAUSE_UNLESS ? KEY_READ : 0;
-        ask_key(keys, &clause.key);
-        keys->right = KEY_READ;
-        if (keys->denied && clause.kind == CLAUSE_UNLESS)
-            ask_filter(keys, &parser.filter);
-        else if (keys->denied && clause.kind == CLAUSE_INTACT)
-            ask_partition(keys, clause.key.partition);
+        if (parsed)
+            ask_clause(keys, &clause, &parser.filter);
     }
     buf_release(&parser.filter);
     return parsed;

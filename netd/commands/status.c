@@ -15,10 +15,6 @@ enum handled cmd_estatus(struct request *request, struct args *args)
     }
     if (!args_end(args))
         return HANDLED_FAILED;
-    if (!of_cluster && !rights_show(request, span_str("$all"), KEY_READ))
-        return command_refuse(request, "NOPERM",
-                              "a node's status names the streams of all groups: this user needs "
-                              "the permission to read $all");
     LIST_INSERT_HEAD(&request->services->inquiries[of_cluster].waiting, request, in_inquiry);
     request->cancel = cancel;
     request->read_ns = 0; /* it is neither an append nor a read */

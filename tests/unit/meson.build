@@ -37,6 +37,7 @@ unit_tests = [
   ['ecommit', ['netd/ecommit_test.c', 'netd/command_run.c'], [netd_lib]],
   ['etransactions', ['netd/etransactions_test.c', 'netd/command_run.c'], [netd_lib]],
   ['exec', ['netd/exec_test.c', 'netd/command_run.c'], [netd_lib]],
+  ['rights', ['netd/rights_test.c', 'netd/command_run.c'], [netd_lib]],
   ['arrivals', 'netd/arrivals_test.c', [netd_core_lib, common_lib]],
   ['transaction', 'netd/transaction_test.c', [netd_core_lib, common_lib]],
   ['tls', 'netd/tls_test.c', [netd_lib]],

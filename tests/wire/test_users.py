@@ -60,7 +60,8 @@ def test_rights_are_those_of_redis(users: Callable[..., Users], tmp_path: Path, 
             words.insert(0, "+@all")
         if chance.random() < 0.2:
             words.append("~*")
-    ours = users("".join(f"user {name} on nopass {' '.join(words)}\n" for name, words in rules.items()))
+    ours = users("".join(f"user {name} on nopass {' '.join(words)}\n" for name, words in rules.items()),
+                 **{"deletion.streams": "*"})
     redis = RedisServer(tmp_path, next_port())
     lines = WITHOUT_KEYS + [[key if word == "KEY" else word for word in line] for line in WITH_KEYS for key in KEYS]
     compared = allowed = 0

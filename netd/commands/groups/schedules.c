@@ -13,8 +13,6 @@ static int by_due_time(const void *a, const void *b);
 
 enum handled cmd_eschedules(struct request *request, struct args *args)
 {
-    if (!rights_show(request, span_str("$all"), KEY_READ))
-        return command_refuse(request, "NOPERM", "ESCHEDULES needs the permission to read $all");
     return group_start(request, args, start);
 }
 

@@ -11,7 +11,6 @@
 static enum handled start(struct request *request, const struct ordered_args *asked);
 static enum handled admit_projecting(struct request *request, struct args *args,
                                      struct ordered_args *asked);
-static bool may_see_deletions(const struct request *request, const struct key *key);
 
 enum handled ordered_admit(struct request *request, const struct key *key)
 {
@@ -117,10 +116,6 @@ static enum handled admit_projecting(struct request *request, struct args *args,
                                  options->wants_whole || options->reader.len > 0))
         return args_fail(args, "AFTER, DELETIONS, WHOLE and READER only read forwards"),
                HANDLED_FAILED;
-    if (options->wants_deletions && !may_see_deletions(request, &asked->key))
-        return command_refuse(request, "NOPERM",
-                              "DELETIONS on this key shows those of all streams: it needs the "
-                              "permission to read $deletions-* or $all");
     if (!options->has_checkpoint)
         return HANDLED_LATER;
     if (asked->range.from != 0)
@@ -128,12 +123,4 @@ static enum handled admit_projecting(struct request *request, struct args *args,
                HANDLED_FAILED;
     asked->range.from = min_u64(options->checkpoint.position + 1, POSITION_MAX);
     return append_check_format(request, DATA_FORMAT_COMMITS);
-}
-
-/* An erased event has lost its type and tags. */
-static bool may_see_deletions(const struct request *request, const struct key *key)
-{
-    const struct user *user = request->replies->client->account;
-    return key_is_category(key) || rights_show(request, span_str("$all"), KEY_READ) ||
-           user_may_pattern(user, span_str("$deletions-*"), KEY_READ);
 }
