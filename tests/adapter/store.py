@@ -27,14 +27,17 @@ def users_line(tenant):
 
 
 def shop_lines():
-    """`shop` has its application's keys, and what the guide adds. The others have more, or are from before 0.5.0."""
+    """`shop` has its application's keys, and what the guide adds. `wide` has more. `older` and `writer` may not run
+    ECOMMIT, and `plain` has no permission for snapshots."""
     guide = Path(ROOT, "docs", "guides", "libraries.md").read_text(encoding="utf-8").partition("\n## Permissions\n")[2]
     added = " ".join(pattern for pattern in re.findall(r"`(\S*~\S+)`", guide)
                      if not re.search("partition|command", pattern))
     own = "~*t" + "[0-9a-f]" * 12 + "* ~*{school} ~? ~s-* ~account-* ~person-* ~order-* ~routed-* ~$ce-* ~$et-* ~$tag-*"
     commands = re.search(r"the commands `(.*?)`", guide)[1]
     return (f"user shop on >password {own} {added} {commands}\n"
-            f"user wide on >password ~* {commands}\nuser older on >password ~* {commands} -ecommit -eerase\n")
+            f"user wide on >password ~* {commands}\nuser older on >password ~* {commands} -ecommit -eerase\n"
+            "user writer on >password %W~* +hello +econsistency +multi +exec +unwatch +xadd +eappend\n"
+            f"user plain on >password {own} {commands}\n")
 
 
 class Store:

@@ -1,12 +1,15 @@
 """The Python library's markers, and its older path, here for a user who may not run ECOMMIT. tests/upgrade runs it
 against older servers."""
 
+import contextlib
+import itertools
 import uuid
 
 import pytest
 import shop
 from driven import Driven
-from sierradb import Client, Group, NewEvent, RefusedError
+from sierradb import Client, ConflictError, Group, NewEvent, RefusedError, UnknownOutcomeError
+from sierradb.keys import keyed_id
 from vectors import VECTORS
 
 
@@ -89,3 +92,100 @@ def test_keys_workers_and_erasure(db, connect, store, name):
     assert older.erase(name, [0]).count == 1 and db.execute(["XPENDING", f"{name}-jobs", "g"])[0][0] == 0
     older.erase(name)
     assert not list(db.read(name))
+
+
+def as_before(db, events, guarded, key):
+    """Appends as the older path of 0.4.0 and 0.5.0 did, where the streams `guarded` were expected to be empty."""
+    commands, left = [], set(guarded)
+    for number, event in enumerate(events):
+        if event.stream in left:
+            options = "EXPECTED_VERSION", "empty", "IDEMPOTENCY_KEY", f"{key}-{number}", "PAYLOAD", event.payload
+            commands.append(["EAPPEND", event.stream, event.type, *options])
+        else:
+            fields = "event_name", event.type, "payload", event.payload
+            commands.append(["XADD", event.stream, "IDMP", key, number, "*", *fields])
+        left.discard(event.stream)
+    db.execute(["MULTI"], *commands, ["EXEC"])
+
+
+def transfer(name, targets):
+    return [NewEvent(f"{name}-{target}", "Paid", str(number)) for number, target in enumerate(targets)]
+
+
+@pytest.mark.parametrize("targets", ["a", "aba"])
+@pytest.mark.parametrize("first", ["wide", "older", "0.5.0"])
+def test_a_key_is_one_append_on_each_path(connect, store, name, first, targets):
+    """Each repeat expects nothing, the versions of the first try, or those that it has just read."""
+    clients = {user: connect(*store.urls(user)) for user in ("wide", "older", "writer")}
+    for trial, guarded in enumerate(["", "a", "b", "ab"] if "b" in targets else ["", "a"]):
+        prefix = f"{name}-{trial}"
+        events, versions = transfer(prefix, targets), [0, 0, 1][:len(targets)]
+        empty = {f"{prefix}-{target}": None for target in guarded}
+        if first == "0.5.0":
+            as_before(clients["wide"], events, empty, "k")
+        else:
+            clients[first].append(*events, expected=empty, key="k")
+        current = {event.stream: version for event, version in zip(events, versions)}
+        for client, expected in itertools.product(clients.values(), ({}, empty, current)):
+            assert client.append(*events, expected=expected, key="k") == versions
+        assert clients["older"].append(*events, expected={f"{prefix}-only-read": 5}, key="k") == versions
+        assert {stream: len(list(clients["wide"].read(stream))) - 1 for stream in current} == current
+
+
+@pytest.mark.parametrize("first", ["wide", "older", "0.5.0"])
+def test_the_older_path_refuses_a_key_that_has_stored_other_events(db, connect, store, name, first):
+    older, (debit, credit) = connect(*store.urls("older")), transfer(name, "ab")
+    if first == "0.5.0":
+        as_before(db, [debit, credit], [debit.stream, credit.stream], "k")
+    else:
+        connect(*store.urls(first)).append(debit, credit, key="k")
+    other = NewEvent(debit.stream, "Other")
+    for events in [credit, debit], [credit], [other, credit], [other, debit, credit]:
+        for expected in {}, {events[0].stream: 0}:
+            with pytest.raises(RefusedError, match="^EXISTS"):
+                older.append(*events, expected=expected, key="k")
+    assert [len(list(db.read(event.stream))) for event in (debit, credit)] == [1, 1]
+
+
+@pytest.mark.parametrize("code, error", [("READERR", RefusedError), ("TRYAGAIN", None)])
+def test_a_probe_that_fails_rules_no_key_out(db, connect, lossy, name, code, error):
+    proxy, url = lossy
+    as_before(db, events := transfer(name, "a"), [events[0].stream], "k")
+    proxy.replies.update({command: [f"-{code} by the proxy\r\n".encode()] for command in ("EAPPEND", "EMAPPEND")})
+    with pytest.raises(error) if error else contextlib.nullcontext():
+        assert connect(url, routes=False).append(*events, key="k") == [0]
+    assert len(list(db.read(events[0].stream))) == 1
+
+
+def test_a_delayed_copy_on_the_older_path(db, connect, lossy, name):
+    """The copy expects an empty stream, so an erasure makes its guard true again."""
+    proxy, url = lossy
+    older = connect(url, routes=False)
+    proxy.hold_back, proxy.before_break = "EAPPEND", lambda: db.append(NewEvent(name, "Other"))
+    with pytest.raises(ConflictError) as raised:
+        older.append(NewEvent(name, "Own"), expected={name: None})
+    assert not raised.value.is_final
+
+    def pay(view):
+        if view.read(name):
+            proxy.replies["EAPPEND"] = [b"-READERR by the proxy\r\n"]
+        return NewEvent(name, "Paid")
+
+    db.erase(name)
+    proxy.hold_back = "EAPPEND"
+    with pytest.raises(UnknownOutcomeError):
+        older.decide(pay)
+
+
+@pytest.mark.parametrize("vector", VECTORS["streams"], ids=lambda vector: vector["partition_key"])
+def test_the_ids_of_keys_are_in_the_vectors(vector):
+    ids = [str(keyed_id(vector["stream"], vector["id"].encode(), number)) for number in (b"0", b"1")]
+    assert ids == vector["key_event_ids"]
+
+
+def test_an_erasure_that_may_leave_snapshots_warns(db, connect, store, name, caplog):
+    name = f"order-{name[1:]}"
+    db.append(*[NewEvent(name, "E", tags=[name])] * 2)
+    assert db.erase(name, [0]).count == 1 and not caplog.messages
+    assert connect(*store.urls("plain")).erase_tag(name) == [name]
+    assert [name in message and "~folded-*" in message for message in caplog.messages] == [True]

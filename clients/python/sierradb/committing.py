@@ -85,9 +85,23 @@ class Commit:
         conditions = [(query, after) for query, after, _ in self.conditions]
         return (
             yield from older.append(
-                session, self.events, self.expected, conditions, key=self.key, more=more, deadline=deadline
+                session,
+                self.events,
+                self.expected,
+                conditions,
+                key=self.key,
+                is_callers_key=self.is_callers_key,
+                more=more,
+                deadline=deadline,
+                on_doubt=self._doubt,
             )
         )
+
+    def is_ended_by(self, conflict: ConflictError) -> bool:
+        """True: no copy can be stored later. Versions only rise, but a deletion can empty a stream or a query."""
+        wanted = self.expected[conflict.source] if conflict.kind == "version" else None
+        is_lasting = wanted is not None and conflict.version is not None and conflict.version > wanted
+        return is_lasting or not (self.events and self.is_in_doubt)
 
     def _doubt(self) -> None:
         self.is_in_doubt = True
@@ -144,17 +158,11 @@ def append(
     try:
         return (yield from commit.send_by_any_path(session, session.deadline()))
     except ConflictError as conflict:
-        conflict.is_final = not commit.is_in_doubt or is_lasting(conflict, expected)
+        conflict.is_final = commit.is_ended_by(conflict)
         raise
     except UnknownOutcomeError as unknown:
         unknown.key, unknown.events = commit.key, tuple(commit.events)
         raise
-
-
-def is_lasting(conflict: ConflictError, expected: Mapping[str, int | None]) -> bool:
-    """Versions only rise, but a deletion can empty a stream or a query."""
-    wanted = expected[conflict.source] if conflict.kind == "version" else None
-    return wanted is not None and conflict.version is not None and conflict.version > wanted
 
 
 def cancel(session: Session, stream: str) -> Operation[bool]:

@@ -12,7 +12,7 @@ from .committing import Commit
 from .contention import Contention
 from .decision import Decision, as_list
 from .effects import Call, Operation
-from .errors import ConflictError, RefusedError, UnavailableError, UnknownOutcomeError, UnsupportedError
+from .errors import ConflictError, Error, RefusedError, UnavailableError, UnknownOutcomeError, UnsupportedError
 from .hooks import with_metadata
 from .keys import beside, is_too_long
 from .model import NewEvent, Outcome
@@ -53,6 +53,10 @@ def decide(
             decision.retry(result)
             pause_s = min(2 * pause_s, PAUSE_S_MAX / 10)
         return result
+    except Error as error:
+        if command.is_in_doubt and not isinstance(error, UnknownOutcomeError):
+            raise UnknownOutcomeError("A delayed copy of an earlier try may have taken effect") from error
+        raise
     finally:
         contention.end()
 
@@ -64,6 +68,7 @@ class Submission:
         self._decision, self._session = decision, decision.session
         self._id, self._scope = command_id, scope
         self._doubtful: Commit | None = None  # a try without an id, of which a copy is unanswered
+        self.is_in_doubt = False  # a try has met a conflict, but a copy of it may still be stored
         self.was_unconfirmed = False  # the last try would have stored nothing
 
     def try_once(self, function: Callable[..., Any]) -> Operation[Outcome | ConflictError]:
@@ -85,6 +90,7 @@ class Submission:
             else:
                 outcome = yield from (self._store if events else self._confirm)(commit, marker)
         except ConflictError as conflict:
+            self.is_in_doubt |= not commit.is_ended_by(conflict)
             is_repeat = conflict.source == marker if self._scope else (yield from self._is_marked(marker))
             return Outcome([], [], is_repeat=True) if is_repeat else conflict
         if not events and self._doubtful and (late := (yield from self._resend(self._doubtful))):
@@ -133,7 +139,8 @@ class Submission:
     def _resend(self, doubtful: Commit) -> Operation[Outcome | None]:
         """The function may have refused only because it has seen the events of its own delayed copy."""
         try:
-            return Outcome(list(doubtful.events), *(yield from doubtful.send(self._session, self._decision.deadline)))
+            versions = yield from doubtful.send_by_any_path(self._session, self._decision.deadline)
+            return Outcome(list(doubtful.events), versions)
         except ConflictError:
             return None
         except (RefusedError, UnavailableError) as error:

@@ -12,7 +12,7 @@ from .errors import RefusedError, UnsupportedError
 from .folding import snapshots_of
 from .model import Erased
 from .nodes import as_map
-from .reading import BLOCK_MS, PAGE_EVENTS, Cursor
+from .reading import BLOCK_MS, PAGE_EVENTS, Cursor, logger
 from .session import Session, Stop
 
 POLL_S_MIN, POLL_S_MAX = 0.05, 10.0
@@ -31,16 +31,29 @@ def erase(session: Session, stream: str, versions: Iterable[int] | None) -> Oper
     return Erased(stream, count, None if None in receipts else max(filter(None, receipts), default=0))
 
 
-def erase_snapshots(session: Session, stream: str) -> Operation[int | None]:
-    """Returns the receipt."""
-    if (home := snapshots_of(stream)) and (yield from next_version(session, home)):
-        return (yield from erase_page(session, home, None)).receipt
-    return 0
+def erase_snapshots(session: Session, stream: str, *, warns: bool = True) -> Operation[int | None]:
+    """Returns the receipt. An application without snapshots needs no permission for them, so a refusal only warns."""
+    if not (home := snapshots_of(stream)):
+        return 0
+    try:
+        end = yield from next_version(session, home)
+    except RefusedError as error:
+        if error.code != "NOPERM":
+            raise
+        if warns:
+            logger.warning("any snapshots of %s keep the erased content: the user needs ~folded-* (%s)", stream, error)
+        return 0
+    return (yield from erase_page(session, home, None)).receipt if end else 0
 
 
 def erase_page(session: Session, stream: str, versions: list[int] | None) -> Operation[Erased]:
     """Only of the events that are there now, so that a late copy of the request takes no newer one."""
-    end = yield from next_version(session, stream)
+    try:
+        end = yield from next_version(session, stream)
+    except RefusedError as error:
+        if error.code != "NOPERM":
+            raise
+        end = None  # the user may erase the stream, but not read it
     if end is not None and session.offers("erasures"):
         chosen = [version for version in ([end - 1] if versions is None else versions) if version < end]
         if not chosen or end == 0:
@@ -53,12 +66,12 @@ def erase_page(session: Session, stream: str, versions: list[int] | None) -> Ope
 
 
 def next_version(session: Session, stream: str) -> Operation[int | None]:
-    """Trimmed events count. None: the server is older, or the user may not read the stream."""
+    """Trimmed events count. None: the server is older."""
     try:
         words = "ESCAN", stream, "+", "-", "STATE", "COUNT", 0
         state = as_map((yield from session.ask(*words, stream=stream, feature="erasures")))
     except RefusedError as error:
-        if error.code not in ("UPGRADE", "NOPERM"):
+        if error.code != "UPGRADE":
             raise
         return None
     return int(state[b"first"] if state[b"last"] is None else state[b"last"] + 1)
@@ -73,7 +86,8 @@ def erase_tag(session: Session, tag: str) -> Operation[list[str]]:
         for event in (yield from cursor.page(session)):
             found[event.stream].append(event.version)
         for stream, versions in found.items():
-            yield from erase_snapshots(session, stream)  # also beforehand: a repeat wouldn't find the stream again
+            # The snapshots also go beforehand, since a repeat wouldn't find the stream again.
+            yield from erase_snapshots(session, stream, warns=False)
             yield from erase(session, stream, versions)
         streams |= found.keys()
     return sorted(streams)

@@ -8,6 +8,8 @@ from uuid import UUID
 NAMESPACE = UUID("219bd637-e279-53e9-9e2b-eabe5d9120cc")
 EXPLICIT = re.compile(r"\{([0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12})\}(?=.)", re.DOTALL)
 NAME_BYTES_MAX = 255
+# An event's id has these bits of its partition key, and the version and the variant of RFC 9562.
+PARTITION_BITS, VERSION_BITS, VERSION_8 = 0xFFFF << 46, 0xF << 76 | 3 << 62, 8 << 76 | 2 << 62
 HASH_TAG = re.compile(r"[^{]*\{([^}]+)\}")
 
 
@@ -38,6 +40,19 @@ def key_of(stream: str) -> UUID:
     """Also of `{UUID}name`."""
     explicit = EXPLICIT.match(stream)
     return UUID(explicit[1]) if explicit else derived_key(stream)
+
+
+def keyed_id(stream: str, producer: bytes, token: bytes) -> UUID | None:
+    """The id of `XADD stream IDMP producer token`, or of `IDEMPOTENCY_KEY token` if the producer is empty.
+
+    Returns None if one of them is too long for the server.
+    """
+    key, texts = key_of(stream), (encode(bare_name(stream)), producer, token)
+    if any(len(text) > NAME_BYTES_MAX for text in texts):
+        return None
+    named = key.bytes + b"".join(bytes([len(text)]) + text for text in texts) + bytes(4)
+    number = int.from_bytes(hashlib.sha1(named, usedforsecurity=False).digest()[:16])
+    return UUID(int=number & ~(PARTITION_BITS | VERSION_BITS) | key.int & PARTITION_BITS | VERSION_8)
 
 
 def partition_of(stream: str, partition_count: int) -> int:

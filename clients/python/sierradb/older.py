@@ -3,30 +3,84 @@
 Libraries in other languages have none of this.
 """
 
+import contextlib
+import functools
+import itertools
 import re
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from typing import Any
+from uuid import UUID
 
 from .effects import Command, Operation
 from .errors import ConflictError, RefusedError
-from .keys import bare_name, decode, key_of
-from .model import Event, NewEvent, Query, Versions, Word
+from .keys import bare_name, decode, key_of, keyed_id
+from .model import Event, NewEvent, Query, Versions, Word, to_bytes
 from .nodes import as_map
 from .reading import Cursor
-from .session import Session, check
+from .session import Session, check, code_of
 
 # No stream gets that far, and it is no timestamp either.
 NO_VERSION = 999_999_998
+# A key whose events come in another order is recognised by the ids of so many numbers in each stream, as by ECOMMIT.
+NUMBERS_SEARCHED = 8
+
+Request = Callable[[Sequence[Command]], Operation[list[Any]]]
 
 
-def append_of(event: NewEvent, key: str, number: int, expected: int | str | None) -> Command:
-    """Only EAPPEND knows an empty stream after DEL. Only XADD takes a schedule, and needs no version where
-    append.strict_versioning is set."""
-    if expected is None or event.due is not None:
+def append_of(event: NewEvent, key: str, number: int, expected: int | str | None, *, is_legacy: bool) -> Command:
+    """Either command gives the event the id that ECOMMIT would, unless it `is_legacy`: see `trace_key`.
+
+    Only EAPPEND knows an empty stream after DEL. Only XADD takes a schedule, and needs no version where
+    append.strict_versioning is set.
+    """
+    if (expected is None or event.due is not None) and not is_legacy:
         entry = f"{expected + 1}-1" if isinstance(expected, int) else "*"
         return ["XADD", event.stream, "IDMP", key, number, entry, "event_name", event.type, *event.options()]
-    guards = "EXPECTED_VERSION", expected, "IDEMPOTENCY_KEY", f"{key}-{number}"
-    return ["EAPPEND", event.stream, event.type, *guards, *event.options()]
+    event_id = None if is_legacy else ids_of(event.stream, key, number)[0]
+    name = ("EVENT_ID", str(event_id)) if event_id else ("IDEMPOTENCY_KEY", f"{key}-{number}")
+    version = NO_VERSION if expected is None else expected
+    return ["EAPPEND", event.stream, event.type, "EXPECTED_VERSION", version, *name, *event.options()]
+
+
+def ids_of(stream: str, key: str, number: int) -> tuple[UUID | None, UUID | None]:
+    """Returns the id that ECOMMIT gives this event, and its legacy id."""
+    return keyed_id(stream, to_bytes(key), b"%d" % number), keyed_id(stream, b"", to_bytes(f"{key}-{number}"))
+
+
+def probe_of(command: Command) -> Command:
+    """Returns an append that can't be stored. The server looks for its id first, so a repeat gets its first reply."""
+    if command[0] == "XADD":
+        return [*command[:5], f"{NO_VERSION}-1", *command[6:]]
+    return [*command[:4], NO_VERSION, *command[5:]]
+
+
+def trace_key(
+    session: Session, firsts: Mapping[str, int], key: str, deadline: float | None
+) -> Operation[tuple[bool, set[int]]]:
+    """Returns whether the key is used in one of these streams, and the numbers of the events with legacy ids.
+
+    `firsts` has the number of each stream's first event. Up to 0.5.0, this library gave that event the id of
+    `IDEMPOTENCY_KEY key-N` if the stream had an expected version. Probes need no permission to read.
+    """
+    probes: list[Command] = []
+    for stream, first in firsts.items():
+        ids = [one for number in sorted({first, *range(NUMBERS_SEARCHED)}) for one in ids_of(stream, key, number)]
+        events: list[Command] = [
+            (stream, "Probe", "EXPECTED_VERSION", NO_VERSION, "EVENT_ID", str(one)) for one in ids if one
+        ]
+        probes.append(append_of(NewEvent(stream, "Probe"), key, first, NO_VERSION, is_legacy=True))
+        probes.append(["EMAPPEND", str(key_of(stream)), *itertools.chain(*events)])
+    found = yield from session.request(probes, next(iter(firsts)), deadline=deadline, judge=which_are_stored)
+    return any(found), set(itertools.compress(firsts.values(), found[::2]))
+
+
+def which_are_stored(replies: list[Any]) -> list[bool]:
+    """The append itself is refused later if it is malformed or forbidden. Any other error rules nothing out."""
+    codes = [code_of(reply) if isinstance(reply, Exception) else "EXISTS" for reply in replies]
+    for reply, code in zip(replies, codes, strict=True):
+        if code not in ("EXISTS", "WRONGVER", "INVALIDARG", "ERR", "NOPERM"):
+            raise reply
+    return [code == "EXISTS" for code in codes]
 
 
 def refusal_as_before(error: RefusedError, events: Sequence[NewEvent], expected: Container[str]) -> RefusedError:
@@ -50,49 +104,63 @@ def append(
     conditions: Sequence[tuple[Query, int]] = (),
     *,
     key: str,
+    is_callers_key: bool,
     more: Sequence[Command] = (),
     deadline: float | None = None,
+    on_doubt: Callable[[], None],
 ) -> Operation[Versions]:
-    """Returns the events' versions. The server looks for idempotency keys before it checks any guard."""
-    left, guards = dict(expected), list[int | str | None]()
+    """Returns the events' versions. The server looks for the events' ids before it checks any guard."""
+    left, appends, firsts = dict(expected), list[Command](), dict[str, int]()
+    for number, event in enumerate(events):
+        firsts.setdefault(event.stream, number)
+    is_used, legacy = (yield from trace_key(session, firsts, key, deadline)) if is_callers_key else (False, set())
     # A stream's first event is its guard. The streams that are left are watched.
-    firsts = {event.stream: number for number, event in reversed(list(enumerate(events)))}
     for number, event in enumerate(events):
         can_guard = firsts[event.stream] == number and (event.due is None or left.get(event.stream) is not None)
+        guard: int | str | None = None
         if can_guard and event.stream in left:
             version = left.pop(event.stream)
-            guards.append("empty" if version is None else version)
-        else:
-            guards.append(None)
-    appends = [append_of(event, key, number, guards[number]) for number, event in enumerate(events)]
+            guard = "empty" if version is None else version
+        appends.append(append_of(event, key, number, guard, is_legacy=number in legacy))
     unless: list[Command] = [
         ["EUNLESS", str(key_of(one.key)), "AFTER", after, *one.words()] for one, after in conditions
     ]
-    rest = [*unless, *more]
-    first = events[0]
+    rest, probe = [*unless, *more], [probe_of(appends[0]), *appends[1:]]
+    request = functools.partial(
+        session.request, stream=events[0].stream, writes=True, deadline=deadline, on_doubt=on_doubt
+    )
 
     def commit(replies: list[Any]) -> Sequence[Command]:
         """If a stream has changed, only an earlier attempt can have succeeded. This one then just asks for that."""
         if check(replies)[1:] == list(left.values()):
             return [["MULTI"], *appends, *rest, ["EXEC"]]
-        probe = list(appends[0])
-        if probe[0] == "XADD":
-            probe[5] = f"{NO_VERSION}-1"
-        else:
-            probe[4] = NO_VERSION
-        return [["UNWATCH"], ["MULTI"], probe, *appends[1:], *rest, ["EXEC"]]
+        return [["UNWATCH"], ["MULTI"], *probe, *rest, ["EXEC"]]
 
-    if left:
+    if is_used:
+        done = yield from first_reply(request, probe, session.nodes.current.address)
+    elif left:
         looks: list[Command] = [["WATCH", *left], *(["ESVER", stream] for stream in left)]
-        done = (yield from session.request(looks, first.stream, writes=True, deadline=deadline, then=commit))[-1]
-    elif len(appends) == 1 and not rest:
-        done = yield from session.request(appends, first.stream, writes=True, deadline=deadline)
+        done = (yield from request(looks, then=commit))[-1]
     else:
-        commands: list[Command] = [["MULTI"], *appends, *rest, ["EXEC"]]
-        done = (yield from session.request(commands, first.stream, writes=True, deadline=deadline))[-1]
+        done = yield from transact(request, [*appends, *rest])
     if done is None:
         raise ConflictError("a stream or a query has changed since it was read")
     return Versions(map(version_in, done[: len(events)]))
+
+
+def transact(request: Request, commands: Sequence[Command]) -> Operation[Any]:
+    """Returns the commands' replies, or None after a conflict."""
+    if len(commands) == 1:
+        return (yield from request(commands))
+    return (yield from request([["MULTI"], *commands, ["EXEC"]]))[-1]
+
+
+def first_reply(request: Request, probe: Sequence[Command], address: str) -> Operation[Any]:
+    """The key is used, so the append is either a repeat or a mistake."""
+    with contextlib.suppress(ConflictError):
+        if (done := (yield from transact(request, probe))) is not None:
+            return done
+    raise RefusedError("EXISTS", "this key was used for other events, or for these in another order", address)
 
 
 def erase(session: Session, stream: str, versions: Sequence[int] | None) -> Operation[int]:

@@ -46,9 +46,10 @@ CODES = (
 )
 NOT_DONE = {"LOADING", "READONLY", "TRYAGAIN", "CLUSTERDOWN", "UPGRADE"}
 PERHAPS_DONE = {"TIMEOUT", "WRITEERR", "CONNECTION"}
+NOTHING_STORED = "nothing was stored"
 # An earlier attempt with the same bytes must have got these, too.
 FINAL = {"WRONGVER", "INVALIDARG", "MAXSIZE", "EXISTS"}
-OTHER = {"NOTFOUND", "READERR", "DENIED", "NOGROUP", "BUSYGROUP", "CROSSSLOT"}
+OTHER = {"NOTFOUND", "READERR", "DENIED", "NOGROUP", "BUSYGROUP", "CROSSSLOT", "RESTORED"}
 # How a server before 0.5.0 refuses what is newer, and any server a user without the newer commands.
 UNSUPPORTED = re.compile(
     r"unknown command|unexpected string '(STATE|AFTER)'|syntax error$|.* no permissions to run the 'e(commit|erase)'"
@@ -58,17 +59,27 @@ OLDER_S = 60.0
 TLS_MISTAKES = ssl.SSLCertVerificationError, FileNotFoundError, IsADirectoryError
 
 
-def refusal_of(error: BaseException | None, node: Node) -> RefusedError:
-    """With the server's code and text."""
-    text = str(error)
-    code, _, rest = text.partition(" ")
+def code_of(error: BaseException | None) -> str:
+    """Returns the server's code, or CONNECTION."""
     for kind, known in CODES:
         if isinstance(error, kind):
-            return RefusedError(known, text, node.address)
-    if code == "RESTORED":
-        return RestoredError(code, rest, node.address)
-    has_code = code in FINAL or code in PERHAPS_DONE or code in NOT_DONE or code in OTHER
-    return RefusedError(code, rest, node.address) if has_code else RefusedError("ERR", text, node.address)
+            return known
+    code = str(error).partition(" ")[0]
+    return code if code in FINAL or code in PERHAPS_DONE or code in NOT_DONE or code in OTHER else "ERR"
+
+
+def refusal_of(error: BaseException | None, node: Node) -> RefusedError:
+    """With the server's code and text."""
+    code = code_of(error)
+    return (RestoredError if code == "RESTORED" else RefusedError)(
+        code, str(error).removeprefix(code + " "), node.address
+    )
+
+
+def may_be_done(refusal: RefusedError, *, is_raw: bool) -> bool:
+    """A full disk says that nothing was stored. That holds for one command, not for the rest of a raw pipeline."""
+    is_unstored = refusal.code == "WRITEERR" and NOTHING_STORED in refusal.text and not is_raw
+    return refusal.code in PERHAPS_DONE and not is_unstored
 
 
 def refusal_of_unsent(unsent: NotSentError, node: Node) -> RefusedError:
@@ -144,7 +155,9 @@ class Session:
         writes: bool = False,
         deadline: float | None = None,
         then: Callable[[list[Any]], Sequence[Command]] | None = None,
+        judge: Callable[[list[Any]], list[Any]] = check,
         is_pooled: bool = True,
+        is_raw: bool = False,
         on_doubt: Callable[[], None] | None = None,
         feature: str | None = None,
         has_older_path: bool = True,
@@ -154,6 +167,7 @@ class Session:
 
         A `deadline` also ends a try that is under way. Without one, the timeout only ends the retries. A request that
         blocks isn't pooled: it counts for no limit of connections. `on_doubt` hears of each try without an outcome.
+        `judge` turns the replies into the result, or raises one of their errors. Raw commands are the application's.
 
         If the server lacks the `feature` that the commands use, UnsupportedError is raised, but never once they may
         have taken effect. Unless the caller `has_older_path`, it waits for a cluster that is being upgraded.
@@ -168,13 +182,13 @@ class Session:
                 if (seat and seat.waits()) or time.monotonic() >= until:
                     why = "all of max_connections are in use" if seat and seat.waits() else "no time was left"
                     raise self._give_up(RefusedError("CONNECTION", why, node.address), is_in_doubt=is_in_doubt)
-                replies = check((yield Send(node, commands, then, until)))
+                replies = judge((yield Send(node, commands, then, until)))
             except NotSentError as error:
                 refusal = refusal_of_unsent(error, node)
             except exceptions.RedisError as error:
                 refusal = refusal_of(error, node)
-                is_in_doubt |= writes and refusal.code in PERHAPS_DONE
-                if on_doubt and refusal.code in PERHAPS_DONE:
+                is_in_doubt |= writes and may_be_done(refusal, is_raw=is_raw)
+                if on_doubt and may_be_done(refusal, is_raw=is_raw):
                     on_doubt()
             finally:
                 if refusal and refusal.code == "CONNECTION":
@@ -249,7 +263,7 @@ class Session:
         """The application's own commands."""
         words = (word for command in commands for word in command if isinstance(word, str | bytes))
         blocks = any(len(word) == len("BLOCK") and to_bytes(word).upper() == b"BLOCK" for word in words)
-        return self.request(commands, stream, writes=writes, is_pooled=not blocks)
+        return self.request(commands, stream, writes=writes, is_pooled=not blocks, is_raw=True)
 
     def ping(self) -> Operation[None]:
         """The first node that replies gets the next requests."""

@@ -101,7 +101,7 @@ export class Session {
       const [node, result] = await this.#tryOnce(commands, options, deadline, until);
       if (!(result instanceof Failure)) return result;
       if (result.code === "WRONGVER") throw new ConflictError(result.message);
-      if (result.wasSent && PERHAPS_DONE.includes(result.code)) {
+      if (result.wasSent && mayBeDone(result, options)) {
         isInDoubt = Boolean(options.writes);
         options.onDoubt?.();
       }
@@ -204,6 +204,12 @@ export function isOutage(error: unknown): error is UnavailableError | UnknownOut
 
 export function hasCode(error: unknown, code: string): boolean {
   return error instanceof RefusedError && error.code === code;
+}
+
+/** A full disk says that nothing was stored. That holds for one command, not for the rest of a raw pipeline. */
+function mayBeDone({ code, message }: Failure, { isRaw }: RequestOptions): boolean {
+  const isUnstored = code === "WRITEERR" && message.includes("nothing was stored") && !isRaw;
+  return PERHAPS_DONE.includes(code) && !isUnstored;
 }
 
 function refusalOf({ code, message }: Failure, node: Node): RefusedError {

@@ -27,8 +27,14 @@ final class Failure extends Exception {
     return NOT_DONE.contains(code) || PERHAPS_DONE.contains(code);
   }
 
-  boolean mayBeDone() {
-    return wasSent && PERHAPS_DONE.contains(code);
+  /**
+   * A full disk says that nothing was stored. That holds for one command, not for the rest of a raw
+   * pipeline.
+   */
+  boolean mayBeDone(boolean isRaw) {
+    boolean isUnstored =
+        code.equals("WRITEERR") && getMessage().contains("nothing was stored") && !isRaw;
+    return wasSent && PERHAPS_DONE.contains(code) && !isUnstored;
   }
 
   /** An earlier copy of the request must have got this error, too. */

@@ -92,7 +92,7 @@ final class Request {
       try {
         return tryOnce();
       } catch (Failure failure) {
-        hasLostReply |= failure.mayBeDone();
+        hasLostReply |= failure.mayBeDone(isRaw);
         RefusedException refusal = throwUnlessTemporary(failure);
         router.onFailure(node);
         Time.sleep(ThreadLocalRandom.current().nextLong(pauseMs / 2, pauseMs), deadline);
