@@ -17,10 +17,12 @@ PYTHON = {
     "an unbounded erasure": ("erasing", 'end is not None and session.offers("erasures")', "False"),
     "a checkpoint without its history": ("projecting", 'page[b"checkpoint"].decode()',
                                          'page[b"checkpoint"].decode().split("@")[0]'),
-    "a snapshot outlives an erasure": ("folding", '{stream: made["token"]}', "{stream: read.token}"),
+    "a snapshot outlives an erasure": ("folding", "{stream: token.encode()}", "{stream: read.token}"),
     "a missing permission": ("folding", "}}}folded-{bare_name(stream)}", "}}}cached-{key_of(bare_name(stream))}"),
     "another name for a marker": ("deciding", 'safe=":/@"', 'safe="()*"'),
-    "a transaction is resent without its watch": ("older", "    if left:", "    if False:"),
+    "a transaction is resent without its watch": ("older", "elif left:", "elif False:"),
+    "another id on the older path": ("older", "None if is_legacy else ids_of(", "None if True else ids_of("),
+    "a key of an older library is missed": ("older", "if is_callers_key else", "if False else"),
 }
 
 TYPESCRIPT = {
@@ -40,7 +42,8 @@ TYPESCRIPT = {
     "an unbounded erasure": ("erasing", '"THROUGH", end - 1', '"THROUGH", 1e9'),
     "a checkpoint without its history": ("projecting", "String(page.checkpoint)",
                                          'String(page.checkpoint).split("@")[0]'),
-    "a snapshot outlives an erasure": ("folding", "origin.token", "read.token"),
+    "a snapshot outlives an erasure": ("folding", "(this.stream, token)] }, this",
+                                       "(this.stream, read.token)] }, this"),
     "a missing permission": ("keys", "`folded-${bareName(stream)}`", "`cached-${keyOf(stream)}`"),
     "another name for a command": ("committing", "command.id)", "encodeURIComponent(command.id))"),
     "a hidden retry": ("node", "connection.send(commands, until, signal);", "connection.send(commands, until, signal)"
@@ -66,7 +69,7 @@ JAVA = {
     "an unbounded erasure": ("Eraser", '"THROUGH", end - 1', '"THROUGH", 1_000_000_000'),
     "a checkpoint without its history": ("Projection", 'get("checkpoint").text()',
                                          'get("checkpoint").text().split("@")[0]'),
-    "a snapshot outlives an erasure": ("SnapshotCache", '(String) origin.get("token")', "read.token()"),
+    "a snapshot outlives an erasure": ("SnapshotCache", "commitIfIntact(token,", "commitIfIntact(read.token(),"),
     "a missing permission": ("Keys", '"folded-" + bareName(stream)', '"cached-" + keyOf(stream)'),
     "another name for a command": ("Commit", "command.id()", "java.net.URLEncoder.encode(command.id())"),
     "a hidden retry": ("Node", "throw e;",

@@ -105,6 +105,26 @@ def test_a_conflict_behind_a_lost_request_is_final_only_if_it_lasts(db, proxied,
     assert (raised.value.kind, raised.value.source, raised.value.version) == ("version", name, 1)
 
 
+@pytest.mark.parametrize("has_id", [False, True])
+@pytest.mark.parametrize("is_outage", [pytest.param(True, marks=pytest.mark.slow), False])
+def test_a_failure_behind_a_lost_request_and_a_conflict_is_unknown(db, connect, lossy, name, has_id, is_outage):
+    """20. The delayed copy is stored after the call has ended."""
+    (proxy, url), query = lossy, Query("school", tags=[name], match=[shop.SCHOOL], elsewhere=True)
+    client = connect(url, routes=False, timeout=5 if is_outage else DEADLINE_S)
+    proxy.hold_back, proxy.before_break = "ECOMMIT", lambda: db.append(rule(name))
+
+    def pay(view):
+        if view.read(query):
+            proxy.replies["ECOMMIT"] = [b"-%s by the proxy\r\n" % (b"LOADING" if is_outage else b"READERR")] * 1000
+        return NewEvent(name, "Paid")
+
+    with pytest.raises(UnknownOutcomeError):
+        client.decide(pay, **{"command_id": "once", "scope": name} if has_id else {})
+    db.erase_tag(name)
+    proxy.deliver_late()
+    assert [event.type for event in db.read(name)] == ["Paid"]
+
+
 def test_a_late_erasure_leaves_newer_events(db, proxied, name):
     """21."""
     proxy, client = proxied
@@ -212,6 +232,17 @@ def test_a_snapshot_is_only_a_cache(db, name):
     assert not list(db.read(home)) and folded(db, name, 2) == ("cd", 4)
 
 
+def test_a_user_without_snapshots(db, connect, store, library, name):
+    """24. Python's erasure warns instead, which test_python_older.py checks."""
+    plain, name = connect(*store.urls("plain")), f"order-{name[1:]}"
+    db.append(*[NewEvent(name, "E", "a")] * 3)
+    assert [folded(plain, name), folded(plain, name)] == [("aaa", 3)] * 2
+    if library.args[0].name not in ("blocking", "asyncio"):
+        with pytest.raises(RefusedError, match="^NOPERM"):
+            plain.erase(name)
+        assert len(list(db.read(name))) == 3
+
+
 def test_an_erasure_by_tag_that_breaks_off_can_be_repeated(db, connect, lossy, name):
     """24. Erased events have no tags, so they don't lead to their snapshots again."""
     proxy, url = lossy
@@ -224,7 +255,39 @@ def test_an_erasure_by_tag_that_breaks_off_can_be_repeated(db, connect, lossy, n
     assert not any(event.payload for stream in (name, snapshots_of(name)) for event in db.read(stream))
 
 
-@pytest.mark.parametrize("code", ["MAXSIZE", "WRITEERR"])
+MISFITS = [{"token": "0@65000"}, {"token": "no token"}, {"token": ""}, {"token": 7}, {"token": None}, {"version": -1},
+           {"version": "2"}, {"version": 1.5}, {"version": 10**15}, {"version": 1e19}, {"version": None},
+           {"event_id": None}, {"first": None}, {"position": "1"}, {"position": 1}]
+
+
+def test_a_snapshot_that_does_not_fit_is_replaced(db, name):
+    """24. None stands for a missing field. A snapshot of 0.5.0 has no position, and fits."""
+    def after_snapshot(payload, **changes):
+        metadata = {field: value for field, value in (right | changes).items() if value is not None}
+        db.append(NewEvent(home, "Snapshot", payload, metadata=metadata))
+        return [folded(db, name), folded(db, name)]
+
+    db.append(*(NewEvent(name, "E", letter) for letter in "abc"))
+    folded(db, name)
+    right = next(db.read(home := snapshots_of(name))).meta
+    assert after_snapshot(["used"], position=None) == [("used", 0)] * 2
+    for changes in MISFITS:
+        assert after_snapshot(["wrong"], **changes) == [("abc", 3), ("abc", 0)], changes
+    for payload in b"", b"[no json", b"\xff":
+        assert after_snapshot(payload) == [("abc", 3), ("abc", 0)], payload
+
+
+@pytest.mark.parametrize("command, code", [("ESCAN", "READERR"), ("ESCAN", "NOPERM"), ("ECOMMIT", "INVALIDARG")])
+def test_a_snapshot_that_is_refused_holds_up_no_command(db, proxied, name, command, code):
+    """24."""
+    proxy, client = proxied
+    db.append(*[NewEvent(name, "E", "a")] * 3)
+    folded(db, name)
+    proxy.replies[command] = [f"-{code} by the proxy\r\n".encode()]
+    assert folded(client, name) == ("aaa", 3)
+
+
+@pytest.mark.parametrize("code", ["MAXSIZE", "WRITEERR", "NOPERM", "READERR"])
 def test_a_snapshot_that_is_not_stored_holds_up_no_command(db, proxied, name, code):
     """24."""
     proxy, client = proxied
@@ -253,6 +316,23 @@ def test_each_code_is_the_right_error(db, connect, lossy, proxied, name, code, k
     of_any_copy = code in ("INVALIDARG", "MAXSIZE", "EXISTS", "WRONGVER")
     with pytest.raises(final if of_any_copy else UnknownOutcomeError) if kind == "NONE" else contextlib.nullcontext():
         patient.append(NewEvent(name, "E"))
+    assert len(list(db.read(name))) == 1
+
+
+@pytest.mark.parametrize("text", VECTORS["unstored_errors"])
+def test_a_full_disk_is_no_unknown_outcome(db, connect, lossy, name, text):
+    """25. The error speaks only of its own request, so an earlier copy or a raw pipeline may have stored something."""
+    (proxy, url), reply = lossy, f"-{text}\r\n".encode()
+    hasty = connect(url, timeout=0, routes=False, socket_timeout=DEADLINE_S)
+    proxy.replies.update(ECOMMIT=[reply], XADD=[reply])
+    with pytest.raises(UnavailableError):
+        hasty.append(NewEvent(name, "E"))
+    with pytest.raises(UnknownOutcomeError):
+        hasty.execute(["XADD", name, "*", "n", 1], ["XLEN", name])
+    proxy.lose_reply_to = "ECOMMIT"
+    proxy.before_break = lambda: proxy.replies.update(ECOMMIT=[reply, b"-NOPERM by the proxy\r\n"])
+    with pytest.raises(UnknownOutcomeError):
+        connect(url, routes=False).append(NewEvent(name, "E"))
     assert len(list(db.read(name))) == 1
 
 

@@ -53,19 +53,41 @@ def fold(
 
 
 def resume(decision: Decision, stream: str, home: str, snapshots: Snapshots) -> Operation[tuple[Any, Read] | None]:
-    """The newest snapshot's state, and the events behind it. A restore reuses versions, so ids are compared."""
-    newest = yield from Cursor(home, backwards=True, limit=1, deadline=decision.deadline).rest(decision.session)
-    made = newest[0].meta if newest else {}
-    if made.get("schema_version") != snapshots.schema:
-        return None
-    read = yield from decision.read_guarded(stream, made["version"] - 1 if made["version"] else None)
-    if not read.events or (read.events[0].id, read.state.get(b"first")) != (made["event_id"], made["first"]):
-        return None
+    """The newest snapshot's state, and the events behind it. A snapshot that can't be checked or loaded is ignored."""
     try:
-        yield from Commit(tokens={stream: made["token"]}).send(decision.session, decision.deadline)
+        newest = yield from Cursor(home, backwards=True, limit=1, deadline=decision.deadline).rest(decision.session)
+        made = newest[0].meta if newest else {}
+        if made.get("schema_version") != snapshots.schema:
+            return None
+        read = yield from read_behind(decision, stream, made)
     except (ConflictError, UnsupportedError):
         return None
-    return snapshots.load(snapshots.state_type, newest[0].data), read._replace(events=read.events[1:])
+    except RefusedError as error:
+        logger.warning("the snapshot of %s is ignored, because it can't be checked: %s", stream, error)
+        return None
+    try:
+        return (snapshots.load(snapshots.state_type, json.loads(newest[0].payload)), read) if read else None
+    except Exception as error:
+        logger.warning("the snapshot of %s is ignored, because it can't be loaded: %r", stream, error)
+        return None
+
+
+def read_behind(decision: Decision, stream: str, made: dict[str, Any]) -> Operation[Read | None]:
+    """Returns None, or raises a conflict, unless the events that a snapshot was made of are still the same.
+
+    A restore reuses versions, so ids are compared. A copy of a store keeps the ids, but the token says nothing about
+    its erasures, so positions are compared too. The snapshots of 0.5.0 have none.
+    """
+    version, token = made.get("version"), made.get("token")
+    if not isinstance(version, int) or version < 0 or not isinstance(token, str) or not token.isascii() or not token:
+        return None
+    read = yield from decision.read_guarded(stream, version - 1 if version else None)
+    if not read.events or (read.events[0].id, read.state.get(b"first")) != (made.get("event_id"), made.get("first")):
+        return None
+    if "position" in made and made["position"] != str(read.events[0].position):
+        return None
+    yield from Commit(tokens={stream: token.encode()}).send(decision.session, decision.deadline)
+    return read._replace(events=read.events[1:])
 
 
 def store(decision: Decision, home: str, snapshots: Snapshots, state: object, read: Read) -> Operation[None]:
@@ -80,6 +102,7 @@ def store(decision: Decision, home: str, snapshots: Snapshots, state: object, re
         "first": read.state[b"first"],
         "version": last.version,
         "event_id": last.id,
+        "position": str(last.position),
         "token": read.token.decode(),
     }
     snapshot = NewEvent(home, "Snapshot", payload, metadata=made)
@@ -88,6 +111,4 @@ def store(decision: Decision, home: str, snapshots: Snapshots, state: object, re
         with contextlib.suppress(ConflictError, UnavailableError, UnknownOutcomeError, UnsupportedError):
             yield from commit.send(decision.session, decision.deadline)
     except RefusedError as error:
-        if error.code != "MAXSIZE":
-            raise
-        logger.warning("the state of %s is too large for a snapshot: %s", last.stream, error)
+        logger.warning("the snapshot of %s isn't stored: %s", last.stream, error)

@@ -1,11 +1,11 @@
 import { isDeepStrictEqual } from "node:util";
 import { commit, guards } from "./committing.js";
-import { ConflictError } from "./errors.js";
+import { ConflictError, RefusedError } from "./errors.js";
 import { type EventType, type Json, type RecordedEvent, serialize } from "./events.js";
 import { snapshotStreamOf } from "./keys.js";
 import type { Loader } from "./loading.js";
 import { lastEvent } from "./reading.js";
-import { hasCode, isOutage } from "./session.js";
+import { isOutage } from "./session.js";
 import type { Read } from "./view.js";
 
 /** How a state follows from events. */
@@ -25,8 +25,17 @@ export interface Snapshots<S> {
   load?: (json: Json) => S;
 }
 
-/** A snapshot's metadata: what it was made of. */
-type Origin = { schema_version: number | string; first?: number; version: number; event_id: string; token: string };
+/** A snapshot's metadata: what it was made of. The snapshots of 0.5.0 have no position. */
+type Origin = {
+  schema_version: number | string;
+  first?: number;
+  version: number;
+  event_id: string;
+  position?: string;
+  token: string;
+};
+
+type ReadFrom = (version: number) => Promise<Read>;
 
 /** A snapshot is used only if nothing that it was made of has changed. */
 export class SnapshotCache<S> {
@@ -41,21 +50,19 @@ export class SnapshotCache<S> {
     this.#home = snapshotStreamOf(stream);
   }
 
-  /** Returns the newest snapshot's state, and the events behind it. A restore reuses versions, so ids are compared. */
-  async resume(readFrom: (version: number) => Promise<Read>): Promise<[S, Read] | undefined> {
+  /** Returns the newest snapshot's state, and the events behind it. One that can't be checked or loaded is ignored. */
+  async resume(readFrom: ReadFrom): Promise<[S, Read] | undefined> {
     const { session, limits } = this.loader;
-    const newest = this.#home ? await lastEvent(session, this.#home, limits) : undefined;
-    if (newest?.metadata.schema_version !== this.options.schema) return undefined;
-    const origin = newest.metadata as Origin;
-    const read = await readFrom(origin.version);
-    if (read.events[0]?.id !== origin.event_id || read.state.first !== origin.first) return undefined;
     try {
-      await commit(session, { guards: [guards.intact(this.stream, origin.token)] }, limits);
+      const newest = this.#home ? await lastEvent(session, this.#home, limits) : undefined;
+      if (newest?.metadata.schema_version !== this.options.schema) return undefined;
+      const read = await this.#readBehind(newest.metadata as Origin, readFrom);
+      return read && this.#start(newest.payload, read);
     } catch (error) {
-      if (error instanceof ConflictError) return undefined;
-      throw error;
+      if (error instanceof RefusedError) this.#warn(`is ignored, because it can't be checked: ${error.message}`);
+      else if (!(error instanceof ConflictError)) throw error;
+      return undefined;
     }
-    return [this.#load(newest.payload), { ...read, events: read.events.slice(1) }];
   }
 
   /** Stores a snapshot if one is due, unless something that it was made of is erased by now. */
@@ -72,6 +79,7 @@ export class SnapshotCache<S> {
       first: state.first,
       version: last.version,
       event_id: last.id,
+      position: `${last.position}`,
       token,
     };
     const snapshot = { stream: this.#home, type: "Snapshot", data, metadata };
@@ -80,9 +88,38 @@ export class SnapshotCache<S> {
     try {
       await commit(session, { events: [snapshot], guards: [guards.intact(this.stream, token)] }, oneTry);
     } catch (error) {
-      if (hasCode(error, "MAXSIZE")) session.logger.warn(`the state of ${this.stream} is too large for a snapshot`);
+      if (error instanceof RefusedError) this.#warn(`isn't stored: ${error.message}`);
       else if (!(error instanceof ConflictError || isOutage(error))) throw error;
     }
+  }
+
+  /**
+   * Returns nothing, or throws a conflict, unless the events that a snapshot was made of are still the same. A restore
+   * reuses versions, so ids are compared. A copy of a store keeps the ids, but the token says nothing about its
+   * erasures, so positions are compared too.
+   */
+  async #readBehind(origin: Origin, readFrom: ReadFrom): Promise<Read | undefined> {
+    const { version, token } = origin;
+    if (!Number.isSafeInteger(version) || version < 0 || typeof token !== "string") return undefined;
+    const read = await readFrom(version);
+    const [last] = read.events;
+    if (!last || last.id !== origin.event_id || read.state.first !== origin.first) return undefined;
+    if ("position" in origin && origin.position !== `${last.position}`) return undefined;
+    await commit(this.loader.session, { guards: [guards.intact(this.stream, token)] }, this.loader.limits);
+    return { ...read, events: read.events.slice(1) };
+  }
+
+  #start(payload: Buffer, read: Read): [S, Read] | undefined {
+    try {
+      return [this.#load(payload), read];
+    } catch (error) {
+      this.#warn(`is ignored, because it can't be loaded: ${error}`);
+      return undefined;
+    }
+  }
+
+  #warn(text: string): void {
+    this.loader.session.logger.warn(`the snapshot of ${this.stream} ${text}`);
   }
 
   #load(payload: Buffer): S {

@@ -13,25 +13,18 @@ record SnapshotCache<S, E>(
   /** A state, and the events behind it. */
   record Start<S, E>(S state, Read<E> rest) {}
 
-  /** A restore reuses versions, so ids are compared. */
+  /** A snapshot that can't be checked or loaded is ignored. */
   Optional<Start<S, E>> resume(LongFunction<Read<E>> readFrom) {
-    Optional<Event<Payload>> newest = Cursor.lastEvent(session, home, deadline);
-    Map<String, Object> origin = newest.map(event -> event.metadata().asMap()).orElse(Map.of());
-    if (!options.schema().equals(origin.get("schema_version"))) {
+    try {
+      return Cursor.lastEvent(session, home, deadline)
+          .flatMap(
+              newest ->
+                  readBehind(newest.metadata().asMap(), readFrom)
+                      .flatMap(rest -> start(newest.payload(), rest)));
+    } catch (RefusedException e) {
+      warn("is ignored, because it can't be checked", e);
       return Optional.empty();
     }
-    Read<E> read = readFrom.apply((Long) origin.get("version"));
-    boolean holds =
-        !read.events().isEmpty()
-            && read.events().get(0).id().toString().equals(origin.get("event_id"))
-            && Objects.equals(read.firstVersion(), origin.get("first"))
-            && commitIfIntact((String) origin.get("token"), List.of());
-    return newest
-        .filter(event -> holds)
-        .map(
-            event ->
-                new Start<>(
-                    options.load().apply(event.payload().bytes()), read.withoutFirstEvent()));
   }
 
   /** Stores a snapshot if one is due, unless something that it was made of is erased by now. */
@@ -51,6 +44,8 @@ record SnapshotCache<S, E>(
             last.version(),
             "event_id",
             last.id(),
+            "position",
+            Long.toString(last.position()),
             "token",
             read.token());
     var snapshot = NewEvent.of(home, new Payload("Snapshot", json));
@@ -59,9 +54,46 @@ record SnapshotCache<S, E>(
     } catch (UnavailableException | UnknownOutcomeException e) {
       Session.LOG.debug("a snapshot of {} may not be stored", stream, e);
     } catch (RefusedException e) {
-      e.throwUnless("MAXSIZE");
-      Session.LOG.warn("the state of {} is too large for a snapshot", stream);
+      warn("isn't stored", e);
     }
+  }
+
+  /**
+   * Returns nothing unless the events that a snapshot was made of are still the same. A restore
+   * reuses versions, so ids are compared. A copy of a store keeps the ids, but the token says
+   * nothing about its erasures, so positions are compared too. The snapshots of 0.5.0 have none.
+   */
+  private Optional<Read<E>> readBehind(Map<String, Object> origin, LongFunction<Read<E>> readFrom) {
+    if (!options.schema().equals(origin.get("schema_version"))
+        || !(origin.get("version") instanceof Long version && version >= 0)
+        || !(origin.get("token") instanceof String token)) {
+      return Optional.empty();
+    }
+    Read<E> read = readFrom.apply(version);
+    if (read.events().isEmpty()) {
+      return Optional.empty();
+    }
+    Event<E> last = read.events().get(0);
+    String position = Long.toString(last.position());
+    boolean holds =
+        last.id().toString().equals(origin.get("event_id"))
+            && Objects.equals(read.firstVersion(), origin.get("first"))
+            && position.equals(origin.getOrDefault("position", position))
+            && commitIfIntact(token, List.of());
+    return holds ? Optional.of(read.withoutFirstEvent()) : Optional.empty();
+  }
+
+  private Optional<Start<S, E>> start(Payload snapshot, Read<E> rest) {
+    try {
+      return Optional.of(new Start<>(options.load().apply(snapshot.bytes()), rest));
+    } catch (RuntimeException e) {
+      warn("is ignored, because it can't be loaded", e);
+      return Optional.empty();
+    }
+  }
+
+  private void warn(String what, RuntimeException why) {
+    Session.LOG.warn("the snapshot of {} {}: {}", stream, what, why.getMessage());
   }
 
   private boolean commitIfIntact(String token, List<NewEvent<Payload>> events) {

@@ -318,7 +318,7 @@ public final class Driver {
             JSON.treeToValue(args.get(2), Object.class),
             args.get(1).asInt(),
             JSON::writeValueAsBytes,
-            json -> list(JSON.readTree(json), JsonNode::asString));
+            json -> List.of(JSON.readValue(json, String[].class)));
     return List.of(view.fold(args.get(0).asString(), fold, snapshots), count.get());
   }
 }

@@ -1,0 +1,61 @@
+"""The scenarios of clients/SCENARIOS.md that need a node of their own."""
+
+import os
+import subprocess
+
+import pytest
+from sierradb import NewEvent, UnavailableError
+from support.node import Node, build_dir, first_port
+from support.timing import DEADLINE_S
+from support.wrapper import wrapped_build
+from vectors import VECTORS
+
+pytestmark = pytest.mark.slow
+DELETES = {"bucket.count": 2, "deletion.streams": "*"}
+
+
+@pytest.fixture
+def start(tmp_path_factory):
+    """Only one of its nodes runs at a time."""
+    port = first_port(9140) + 50
+    return lambda config, **options: Node(tmp_path_factory.mktemp("node") / "data", port, config, **options)
+
+
+def fold(db, stream):
+    """Returns the state, and how many events it took."""
+    found = []
+    db.decide(lambda view: found.append(view.fold(stream, 3)))
+    return "".join(found[-1][0]), found[-1][1]
+
+
+@pytest.mark.parametrize("partitions", [32, 256])
+def test_snapshots_in_a_copy_of_the_store(connect, start, partitions):
+    """24. The copy doesn't know that an erasure has outdated the second snapshot."""
+    with start(DELETES | {"partition.count": 32}) as node:
+        db = connect(f"redis://127.0.0.1:{node.port}")
+        for stream in "meter-1", "meter-2":
+            db.append(*(NewEvent(stream, "E", letter) for letter in "abc"))
+            fold(db, stream)
+        db.execute(["XDEL", "meter-2", "0-1"])
+        events = node.cli("tail", "--all", "--from", "start", "--no-follow", "--json", "-d", node.dir).stdout
+        db.close()
+    with start(DELETES | {"partition.count": partitions}) as node:
+        subprocess.run([node.binary, "append", "-d", node.dir], input=events, text=True, env=node.environment(),
+                       check=True, timeout=DEADLINE_S)
+        db = connect(f"redis://127.0.0.1:{node.port}")
+        assert [fold(db, "meter-1"), fold(db, "meter-1")] == [("abc", 3), ("abc", 0)]
+        assert fold(db, "meter-2") == ("bc", 3)
+
+
+@pytest.mark.parametrize("streams", ["a", "abcd"])
+def test_a_full_disk(connect, start, tmp_path, streams):
+    """25. Several streams make a transaction over both buckets."""
+    build = wrapped_build(build_dir(), str(tmp_path / "build"), 'trap "" XFSZ\nulimit -S -f 1024\nexec "$REAL" "$@"\n')
+    with start({"bucket.count": 2, "segment.size_bytes": 2 << 20}, build=build) as node:
+        url = f"redis://127.0.0.1:{node.port}"
+        db, stored = connect(url, timeout=0, socket_timeout=DEADLINE_S), 0
+        with pytest.raises(UnavailableError, match=VECTORS["unstored_errors"][0].removeprefix("WRITEERR ")):
+            while stored < 1000:
+                db.append(*(NewEvent(stream, "E", os.urandom(20_000)) for stream in streams))
+                stored += 1
+        assert connect(url).execute(*(["XLEN", stream] for stream in streams)) == [stored] * len(streams)
