@@ -409,6 +409,10 @@ static uint64_t work(struct bucket *bucket)
     /* Both read in the background; only one of them has a deadline. */
     if (sealed > 0 && !bucket->stopping && bucket->reclaim.phase <= RECLAIM_LEAVE)
         next = min_u64(next, scrub_turn(&bucket->scrub, env->ops->now_ns(env), sealed));
+    /* Retries wait while the log has no room, so that their pauses don't grow meanwhile. */
+    if (env_has_failed_jobs(env) && !bucket->stopping && bucket->copy == COPY_KEPT &&
+        !wal_disk_full(bucket->wal))
+        next = min_u64(next, env_resume_jobs(env, env->ops->now_ns(env)));
     if (!bucket->stopping)
         building_turn(&bucket->segments);
     if (is_checked && (bucket->segments.count > 1 || bucket->reclaim.phase == RECLAIM_RUNS ||

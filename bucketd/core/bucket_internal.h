@@ -65,7 +65,7 @@ struct bucket {
     uint64_t flushed_ns;                      /* when the last flush ended */
     bool idle;                                /* and the witness of it is written */
     uint64_t space_retry_ns;
-    uint64_t reload_ns, reload_pause_ns;      /* of deletions that couldn't be read */
+    struct retry reload;                      /* of deletions that couldn't be read */
     bool stopping;
     bool restarts; /* it has asked for a start that reads what was repaired */
     enum { COPY_KEPT, COPY_RELEASED /* jobs come to their end */, COPY_REMOVED } copy;

@@ -5,8 +5,6 @@
 #define WITHIN_NS_DEFAULT   (RETENTION_DAY_MS * NS_PER_MS)
 #define BYTES_PER_S_DEFAULT (8ULL << 20)
 #define ERASURES_DEFAULT    1000000U
-#define RELOAD_NS_MIN       (100 * NS_PER_MS)
-#define RELOAD_NS_MAX       (600000ULL * NS_PER_MS)
 
 static void on_erased(void *ctx, uint64_t idx);
 static bool is_whole(void *ctx);
@@ -100,20 +98,19 @@ static bool is_whole(void *ctx)
     return (raft_is_alone(bucket->raft) || state.voter) && !bucket->segments.holed;
 }
 
-/* Reads and rounds wait for deletions that couldn't be read. The error may pass at once, or stay:
- * so each pause is twice as long. Returns the next wanted time. */
+/* Reads and rounds wait for deletions that couldn't be read. Returns the next wanted time. */
 static uint64_t reload(struct bucket *bucket, uint64_t now)
 {
-    if (bucket->deletions.incomplete && bucket->reload_ns != 0) {
-        if (now < bucket->reload_ns)
-            return bucket->reload_ns;
+    struct retry *retry = &bucket->reload;
+    if (bucket->deletions.incomplete && retry->err != ERR_OK) {
+        if (now < retry->due_ns)
+            return retry->due_ns;
         deletes_load(&bucket->events);
     }
     if (!bucket->deletions.incomplete) {
-        bucket->reload_ns = bucket->reload_pause_ns = 0;
+        retry_on_success(retry);
         return UINT64_MAX;
     }
-    bucket->reload_pause_ns = min_u64(2 * bucket->reload_pause_ns + RELOAD_NS_MIN, RELOAD_NS_MAX);
-    bucket->reload_ns = now + bucket->reload_pause_ns;
-    return bucket->reload_ns;
+    (void)retry_on_failure(retry, now, ERR_READ); /* deletes_load has logged it. */
+    return retry->due_ns;
 }

@@ -1,5 +1,5 @@
-/* What the core adds to its environment: the list of running jobs, `reached` in replies, and the
- * cluster's time. */
+/* What the core adds to its environment: the lists of running and of failed jobs, `reached` in
+ * replies, and the cluster's time. */
 #include "bucketd/core/env.h"
 
 #include "bucketd/core/timed_disk.h"
@@ -9,6 +9,13 @@
 
 static void on_done(struct job *job);
 static void tell(struct env *env, uint32_t link, struct buf *out);
+
+static bool is_any(const struct job *job, const struct job *newer)
+{
+    (void)job;
+    (void)newer;
+    return true;
+}
 
 void env_attach(struct env *env, const uint64_t *reached)
 {
@@ -23,6 +30,7 @@ void env_detach(struct env *env)
         if (job->discard != NULL)
             job->discard(job);
     }
+    env_discard_failed_jobs(env, NULL, is_any);
     env->core = (struct env_core){0};
 }
 
@@ -46,6 +54,44 @@ static void on_done(struct job *job)
     LIST_REMOVE(job, listed);
     job->done = job->owners_done;
     job->done(job);
+}
+
+/* Without a bucket, nothing takes turns, so the job is given up. */
+bool env_retry_job(struct env *env, struct job *job, enum err err)
+{
+    if (env->core.reached == NULL) {
+        job->discard(job);
+        return true;
+    }
+    LIST_INSERT_HEAD(&env->core.failed, job, listed);
+    return retry_on_failure(&job->retry, env->ops->now_ns(env), err);
+}
+
+uint64_t env_resume_jobs(struct env *env, uint64_t now_ns)
+{
+    uint64_t next_ns = UINT64_MAX;
+    for (struct job *job = LIST_FIRST(&env->core.failed), *next; job != NULL; job = next) {
+        next = LIST_NEXT(job, listed);
+        if (now_ns < job->retry.due_ns) {
+            next_ns = min_u64(next_ns, job->retry.due_ns);
+        } else {
+            LIST_REMOVE(job, listed);
+            job->resume(job);
+        }
+    }
+    return next_ns;
+}
+
+void env_discard_failed_jobs(struct env *env, const struct job *newer,
+                             bool (*is_needless)(const struct job *job, const struct job *newer))
+{
+    for (struct job *job = LIST_FIRST(&env->core.failed), *next; job != NULL; job = next) {
+        next = LIST_NEXT(job, listed);
+        if (is_needless(job, newer)) {
+            LIST_REMOVE(job, listed);
+            job->discard(job);
+        }
+    }
 }
 
 uint64_t env_jobs_awaited_ns(const struct env *env)

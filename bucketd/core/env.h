@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <sys/queue.h>
 
+#include "bucketd/core/retry.h"
 #include "common/err.h"
 #include "common/limits.h"
 #include "common/log.h"
@@ -116,6 +117,9 @@ struct job {
     /* It needs the index files of so many segments from this one on: they aren't replaced. */
     uint64_t segment;
     uint32_t indexes;
+    /* After env_retry_job, this gets the job back when its retry is due. It starts or frees it. */
+    void (*resume)(struct job *);
+    struct retry retry;
 
     /* From submit to done: */
     uint64_t awaited_ns;    /* since when the log can't go on without it; 0: it can */
@@ -137,6 +141,7 @@ static inline void job_discard(struct job *job)
 /* Of the bucket that runs in an environment. Zeroed, there is none. */
 struct env_core {
     LIST_HEAD(, job) running;
+    LIST_HEAD(, job) failed; /* These jobs wait for their retries. */
     const uint64_t *reached;
     /* What was told last. Answers to one link mostly follow one another. */
     uint64_t told;
@@ -191,6 +196,18 @@ void env_detach(struct env *env);
 /* ops->submit. The job is listed until it is done, so no part of a bucket needs a list of its own.
  */
 void env_start_job(struct env *env, struct job *job);
+/* Keeps a job that has failed until its retry is due (retry.h). Meanwhile it doesn't count as
+ * running. The job needs `resume` and `discard`. Returns true if the failure deserves a warning. */
+bool env_retry_job(struct env *env, struct job *job, enum err err);
+/* Resumes the failed jobs that are due. Returns the next wanted time. */
+uint64_t env_resume_jobs(struct env *env, uint64_t now_ns);
+/* Discards the failed jobs that a newer one has made needless. */
+void env_discard_failed_jobs(struct env *env, const struct job *newer,
+                             bool (*is_needless)(const struct job *job, const struct job *newer));
+static inline bool env_has_failed_jobs(const struct env *env)
+{
+    return !LIST_EMPTY(&env->core.failed);
+}
 /* The disk that its `work` gets. */
 struct disk *env_job_disk(struct env *env, const struct job *job);
 /* A job writes this segment's index files, or a file that is made from them. */
