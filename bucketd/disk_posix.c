@@ -363,6 +363,15 @@ static uint64_t posix_room(struct disk *disk)
     return info.f_bavail * (uint64_t)info.f_frsize;
 }
 
+/* File systems that make their inodes on demand report a total of 0. */
+static uint64_t posix_inodes(struct disk *disk)
+{
+    struct statfs info;
+    if (fstatfs(posix_of(disk)->dir, &info) != 0 || info.f_files == 0)
+        return UINT64_MAX;
+    return info.f_ffree;
+}
+
 static uint8_t *posix_reserve(struct disk *disk, size_t len)
 {
     (void)disk;
@@ -476,6 +485,7 @@ static const struct disk_ops posix_ops = {
     .size = posix_size,
     .truncate = posix_truncate,
     .room = posix_room,
+    .inodes = posix_inodes,
     .reserve = posix_reserve,
     .unreserve = posix_unreserve,
     .rename = posix_rename,

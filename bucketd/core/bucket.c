@@ -415,8 +415,8 @@ static uint64_t work(struct bucket *bucket)
         next = min_u64(next, env_resume_jobs(env, env->ops->now_ns(env)));
     if (!bucket->stopping)
         building_turn(&bucket->segments);
-    if (is_checked && (bucket->segments.count > 1 || bucket->reclaim.phase == RECLAIM_RUNS ||
-                       bucket->upkeep.owes_room))
+    if ((is_checked && (bucket->segments.count > 1 || bucket->reclaim.phase == RECLAIM_RUNS)) ||
+        merging_owes_room(bucket))
         next = min_u64(next, merging_turn(bucket, env->ops->now_ns(env)));
     if (bucket->searches.count > 0 && !bucket->stopping)
         next = min_u64(next, search_turn(&bucket->searches));

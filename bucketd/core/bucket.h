@@ -47,7 +47,7 @@ struct bucket_config {
     uint64_t erasures_max;        /* that may wait; 0: ERASURES_DEFAULT */
     struct retention_rules rules; /* their text must outlive the bucket */
     bool may_have_deletions;      /* as for groups; later: bucket_allow_deletions */
-    /* Sorted runs (runs/upkeep.h); later: bucket_set_run_content. The numbers: 0 for the usual. */
+    /* Sorted runs (runs/jobs.h); later: bucket_set_run_content. The numbers: 0 for the usual. */
     enum run_content run_content;
     uint64_t run_file_bytes, merge_bytes_per_s;
 
@@ -155,7 +155,7 @@ void bucket_allow_deletions(struct bucket *bucket);
 
 /* The data's format allows other runs from now on. */
 void bucket_set_run_content(struct bucket *bucket, enum run_content content);
-/* While a bucket merges, the supervisor grants it a share of the node's budget (runs/pace.h). */
+/* While a bucket merges, the supervisor grants it a share of the node's budget (merges/pace.h). */
 bool bucket_is_merging(const struct bucket *bucket);
 void bucket_set_merge_share(struct bucket *bucket, const struct msg_merge_share *share);
 enum merge_lag bucket_merge_lag(const struct bucket *bucket);

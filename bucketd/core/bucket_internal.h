@@ -9,7 +9,7 @@
 #include "bucketd/core/repair/scrub.h"
 #include "bucketd/core/search/search.h"
 #include "bucketd/core/stalls.h"
-#include "bucketd/core/tables/scheduler.h"
+#include "bucketd/core/tables/jobs.h"
 
 /* Transactions that this replica has taken as leader and that aren't committed yet: those of a turn
  * together, with its time. */
@@ -36,9 +36,10 @@ struct bucket {
     struct segments segments;
     struct runs runs;
     struct merge_pace merge_pace;
-    struct upkeep upkeep;
+    struct run_jobs run_jobs;
     struct tables ids, terms;
-    struct table_scheduler id_scheduler, term_scheduler;
+    struct table_jobs id_jobs, term_jobs;
+    uint64_t removals_quiet_until_ns; /* see struct scheduler_config */
     bool has_tags;            /* in a sealed segment; until then no table of terms is made */
     uint64_t looked_for_tags; /* segments.sealed + 1 when that was last checked */
     uint64_t checked_round; /* of the scrubber, behind which the runs were checked */
@@ -132,6 +133,12 @@ void merging_release(struct bucket *bucket);
 uint64_t merging_turn(struct bucket *bucket, uint64_t now);
 /* For the log's callback make_room. */
 bool merging_make_room(void *ctx);
+/* The log waits for a scheduler, which therefore needs its turn whatever else is the case. */
+static inline bool merging_owes_room(const struct bucket *bucket)
+{
+    return bucket->run_jobs.scheduler.owes_room || bucket->id_jobs.scheduler.owes_room ||
+           bucket->term_jobs.scheduler.owes_room;
+}
 
 /* --- deleting.c --- */
 /* Before wal_open, and after it. */

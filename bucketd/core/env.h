@@ -62,6 +62,8 @@ struct disk_ops {
     enum err (*truncate)(struct disk *, struct file *, uint64_t size);
     /* Bytes that are free on the file system; UINT64_MAX: nobody knows. */
     uint64_t (*room)(struct disk *);
+    /* The same for inodes, of which each file and directory takes one. */
+    uint64_t (*inodes)(struct disk *);
     /* Zeroed memory that takes room only where it was written to: for files of which parts are
      * read. */
     uint8_t *(*reserve)(struct disk *, size_t len);

@@ -18,5 +18,5 @@ enum merge_lag bucket_merge_lag(const struct bucket *bucket)
                                                            [MERGE_TERMS] = MERGE_LAG_TERMS,
                                                            [MERGE_RUNS] = MERGE_LAG_RUNS};
     const enum merge_lag lag = lags[merge_pace_first_behind(&bucket->merge_pace)];
-    return lag != MERGE_LAG_NONE && bucket->upkeep.lacks_room ? MERGE_LAG_ROOM : lag;
+    return lag != MERGE_LAG_NONE && bucket->run_jobs.scheduler.lacks_room ? MERGE_LAG_ROOM : lag;
 }

@@ -98,9 +98,9 @@ static void on_repaired(void *ctx, uint64_t segment, struct index *index)
     log_info(bucket->env->log, "segment.repaired", "segment=%lu", segment);
     bucket->stats.repairs++;
     repair_on_replaced(bucket, segment, index);
-    upkeep_on_repaired(&bucket->upkeep, segment);
-    (void)table_scheduler_drop_erased(&bucket->term_scheduler, (uint32_t)segment,
-                                      index != NULL ? index_term_count(index) : UINT32_MAX);
+    run_jobs_on_repaired(&bucket->run_jobs, segment);
+    (void)table_jobs_drop_erased(&bucket->term_jobs, (uint32_t)segment,
+                                 index != NULL ? index_term_count(index) : UINT32_MAX);
     if (!bucket->deletions.possible)
         return;
     erased_clear(&bucket->deletions.done);

@@ -20,23 +20,23 @@ static void get_own_wait(const struct bucket *bucket, struct bucket_stats *stats
 static void get_run_stats(const struct bucket *bucket, struct bucket_stats *stats)
 {
     const struct runs *runs = &bucket->runs;
-    const struct upkeep *upkeep = &bucket->upkeep;
+    const struct run_jobs *jobs = &bucket->run_jobs;
     stats->runs = runs->count;
     stats->run_bytes = runs->bytes;
-    stats->uncovered_segments = upkeep_uncovered(upkeep);
-    stats->merges = upkeep->merges;
-    stats->merged_bytes = upkeep->merged_bytes;
+    stats->uncovered_segments = runs_uncovered(runs);
+    stats->merges = jobs->merges;
+    stats->merged_bytes = jobs->merged_bytes;
     stats->runs_damaged = runs->damaged;
     stats->tables = bucket->ids.count + bucket->terms.count;
     stats->table_bytes = bucket->ids.bytes + bucket->terms.bytes;
     stats->tables_damaged = bucket->ids.damaged + bucket->terms.damaged;
     stats->segments_without_ids = tables_uncovered(&bucket->ids);
     stats->tables_merging =
-        (table_scheduler_is_merging(&bucket->id_scheduler) ||
-         (bucket->has_tags && table_scheduler_is_merging(&bucket->term_scheduler))) &&
+        (table_jobs_are_merging(&bucket->id_jobs) ||
+         (bucket->has_tags && table_jobs_are_merging(&bucket->term_jobs))) &&
         !wal_disk_full(bucket->wal);
-    stats->merging_lacks_room = upkeep->lacks_room;
-    const struct upkeep_progress progress = upkeep_progress(upkeep);
+    stats->merging_lacks_room = jobs->scheduler.lacks_room;
+    const struct merge_progress progress = run_jobs_progress(jobs);
     stats->merging_segments = progress.segments;
     stats->merging_percent = progress.percent;
 }

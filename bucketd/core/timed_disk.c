@@ -128,6 +128,11 @@ static uint64_t pass_room(struct disk *disk)
     return real(disk)->ops->room(real(disk));
 }
 
+static uint64_t pass_inodes(struct disk *disk)
+{
+    return real(disk)->ops->inodes(real(disk));
+}
+
 static uint8_t *pass_reserve(struct disk *disk, size_t len)
 {
     return real(disk)->ops->reserve(real(disk), len);
@@ -178,6 +183,7 @@ static const struct disk_ops timed_ops = {
     .size = pass_size,
     .truncate = pass_truncate,
     .room = pass_room,
+    .inodes = pass_inodes,
     .reserve = pass_reserve,
     .unreserve = pass_unreserve,
     .rename = pass_rename,
@@ -186,4 +192,4 @@ static const struct disk_ops timed_ops = {
     .sync_dir = pass_sync_dir,
     .list = pass_list,
 };
-_Static_assert(sizeof timed_ops == 20 * sizeof timed_ops.open, "each operation is passed on");
+_Static_assert(sizeof timed_ops == 21 * sizeof timed_ops.open, "each operation is passed on");

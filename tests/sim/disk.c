@@ -431,6 +431,12 @@ static uint64_t disk_room(struct disk *base)
            DISK_BLOCK_BYTES;
 }
 
+static uint64_t disk_inodes(struct disk *base)
+{
+    (void)base;
+    return UINT64_MAX;
+}
+
 const struct disk_ops sim_disk_ops = {
     .open = disk_open,
     .close = disk_close,
@@ -445,6 +451,7 @@ const struct disk_ops sim_disk_ops = {
     .size = disk_size,
     .truncate = disk_truncate,
     .room = disk_room,
+    .inodes = disk_inodes,
     .reserve = disk_reserve,
     .unreserve = disk_unreserve,
     .rename = disk_rename,

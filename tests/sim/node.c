@@ -358,7 +358,7 @@ static void bury(struct node *node)
     node->link_count = 0;
     for (unsigned i = 0; i < NODE_PEERS_MAX; i++)
         buf_release(&node->peers[i]);
-    node->counters.merges += node->bucket->upkeep.merges;
+    node->counters.merges += node->bucket->run_jobs.merges;
     node->counters.merge_deaths += node->bucket->runs.output_count > 0;
     node->counters.damaged_runs += node->bucket->runs.damaged;
     bucket_free(node->bucket);

@@ -190,7 +190,7 @@ static void begin_checkpoint(struct reclaim *reclaim)
 static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
 {
     const struct env *env = reclaim->config.env;
-    upkeep_end_round(reclaim->config.upkeep);
+    run_jobs_end_compaction(reclaim->config.runs);
     if (reclaim->compaction.rewrite.disk != NULL) {
         segment_compaction_release(&reclaim->compaction);
         const enum err removed = rewrite_remove(env->disk);
@@ -223,12 +223,12 @@ static void step(struct reclaim *reclaim, uint64_t now)
             return;
         keep_open_prepares(reclaim);
         if (reclaim->erases)
-            upkeep_erase(reclaim->config.upkeep, &reclaim->config.deletions->waiting,
-                         UPKEEP_ANY_SEGMENT, reclaim->config.bytes_per_s);
+            run_jobs_erase(reclaim->config.runs, &reclaim->config.deletions->waiting,
+                           RUNS_ANY_SEGMENT, reclaim->config.bytes_per_s);
         reclaim->phase = RECLAIM_RUNS;
     }
     if (reclaim->phase == RECLAIM_RUNS && reclaim->compaction.state != COMPACTION_WRITTEN) {
-        const enum err err = reclaim->erases ? upkeep_erased(reclaim->config.upkeep) : ERR_OK;
+        const enum err err = reclaim->erases ? run_jobs_erased(reclaim->config.runs) : ERR_OK;
         if (err == ERR_AGAIN)
             return;
         reclaim->failed = reclaim->failed != ERR_OK ? reclaim->failed : err;
@@ -362,9 +362,9 @@ static bool leave_runs(struct reclaim *reclaim)
 {
     struct segment_compaction *compaction = &reclaim->compaction;
     if (reclaim->phase != RECLAIM_RUNS)
-        upkeep_erase(reclaim->config.upkeep, &compaction->plan, compaction->segment,
-                     reclaim->config.bytes_per_s);
-    const enum err err = upkeep_erased(reclaim->config.upkeep);
+        run_jobs_erase(reclaim->config.runs, &compaction->plan, compaction->segment,
+                       reclaim->config.bytes_per_s);
+    const enum err err = run_jobs_erased(reclaim->config.runs);
     reclaim->phase = err == ERR_AGAIN ? RECLAIM_RUNS : RECLAIM_EMPTY;
     reclaim->has_trimmed = err != ERR_OK;
     if (err != ERR_OK && err != ERR_AGAIN) {
@@ -381,7 +381,7 @@ static enum err check_terms(struct reclaim *reclaim)
     const struct segments *segments = reclaim->config.segments;
     struct index_counts counts = {.terms = UINT32_MAX};
     uint32_t i = 0;
-    if (reclaim->config.terms->config.tables->count == 0 ||
+    if (reclaim->config.terms->tables->count == 0 ||
         !segments_find_part(segments, reclaim->cursor.segment, &i))
         return ERR_OK;
     const struct segment *segment = &segments->list[i];
@@ -397,16 +397,15 @@ static enum err check_terms(struct reclaim *reclaim)
 
 static void drop_terms(struct reclaim *reclaim, uint32_t terms)
 {
-    reclaim->has_dropped_terms |= table_scheduler_drop_erased(
+    reclaim->has_dropped_terms |= table_jobs_drop_erased(
         reclaim->config.terms, (uint32_t)reclaim->cursor.segment, terms);
 }
 
 /* ERR_OK: no file of a dropped table is left. ERR_AGAIN: not yet. ERR_IO: one can't be removed. */
 static enum err terms_dropped(const struct reclaim *reclaim)
 {
-    if (table_scheduler_is_swept(reclaim->config.terms))
-        return ERR_OK;
-    return reclaim->config.terms->sweep_ns != 0 ? ERR_IO : ERR_AGAIN;
+    const enum err err = table_jobs_swept(reclaim->config.terms);
+    return err == ERR_OK || err == ERR_AGAIN ? err : ERR_IO;
 }
 
 static void place(struct reclaim *reclaim, uint64_t now)

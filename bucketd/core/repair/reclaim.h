@@ -29,15 +29,15 @@
 #include "bucketd/core/holds/holds.h"
 #include "bucketd/core/repair/scope.h"
 #include "bucketd/core/repair/segment_compaction.h"
-#include "bucketd/core/runs/upkeep.h"
-#include "bucketd/core/tables/scheduler.h"
+#include "bucketd/core/runs/jobs.h"
+#include "bucketd/core/tables/jobs.h"
 
 struct reclaim_config {
     struct env *env;
     struct wal *wal;
     struct segments *segments;
-    struct upkeep *upkeep; /* of the runs */
-    struct table_scheduler *terms;
+    struct run_jobs *runs;
+    struct table_jobs *terms;
     struct deletions *deletions;
     const struct holds *holds;
     uint64_t within_ns, bytes_per_s;

@@ -58,7 +58,7 @@ static enum err plan_stream(struct reclaim *reclaim)
 {
     const struct deletions *deletions = reclaim->config.deletions;
     const struct stream_cursor *cursor = &reclaim->cursor;
-    struct runs *runs = reclaim->config.upkeep->config.runs;
+    struct runs *runs = reclaim->config.runs->config.runs;
     struct segment_compaction *compaction = &reclaim->compaction;
     const struct span name = stream_cursor_name(cursor);
     const uint64_t from = cursor->stream.first_version, end = from + cursor->stream.count;

@@ -15,8 +15,8 @@
  *
  *   runs.c      has the list of the runs, and the lookups in it
  *   directory.c chooses the files that a start takes, and removes the others
- *   upkeep.c    schedules merges, erasures, checks and removals
- *   policy.c    chooses the next merge, and pace.c limits its rate
+ *   jobs.c      plans merges, erasures and checks, and applies their results
+ *   policy.c    chooses the next merge
  *   merge.c     writes a file from runs and segments, with sorter.c and writer.c
  *   erase.c     takes erased content out of a file
  *   file.c      reads a file, which format.h and bundle.h describe */
@@ -79,7 +79,7 @@ struct run_search {
     struct buf items, offsets, addresses;
 };
 
-/* Only upkeep.c changes the list, and only while its job doesn't run. */
+/* Only jobs.c changes the list, and only while its job doesn't run. */
 struct runs {
     struct segments *segments;
     struct run list[RUNS_MAX]; /* The oldest run comes first. */
@@ -109,6 +109,12 @@ enum err runs_sweep(const struct runs *runs, struct disk *disk) MUST_CHECK;
 static inline uint64_t runs_end(const struct runs *runs)
 {
     return runs->count > 0 ? runs->list[runs->count - 1].to : 0;
+}
+
+/* Counts the sealed segments that no run covers. */
+static inline uint64_t runs_uncovered(const struct runs *runs)
+{
+    return runs->segments->list[runs->segments->count - 1].number - runs_end(runs);
 }
 
 /* Returns the first segment behind all unfinished merges, or 0 if there is none. */

@@ -11,7 +11,7 @@
  *
  *   tables.c     the list, and lookups in it
  *   directory.c  which files a start takes, and the removal of the others
- *   scheduler.c  runs the jobs: merges, checks and removals
+ *   jobs.c       plans merges and checks, and applies their results
  *   plan.c       chooses the next merge
  *   merge.c      writes a table from other tables, or from segments (load.c)
  *   file.c       reads a table; format.h describes it */

@@ -159,8 +159,8 @@ void oracle_after_step(struct oracle *oracle, uint32_t node)
     const struct bucket *bucket = cluster_bucket(oracle->cluster, node);
     self->turns++;
     if (bucket != NULL) {
-        table_scheduler_check_invariants(&bucket->id_scheduler);
-        table_scheduler_check_invariants(&bucket->term_scheduler);
+        table_jobs_check_invariants(&bucket->id_jobs);
+        table_jobs_check_invariants(&bucket->term_jobs);
     }
     if (!oracle_failed(oracle))
         oracle_log_step(oracle, node);

@@ -129,7 +129,7 @@ void oracle_delete_at_rest(struct oracle *oracle)
         const struct cl_node *node = &oracle->cluster->nodes[replicas->list[i]];
         const struct bucket *bucket = node->node.bucket;
         if (node->harm_count == 0 && bucket->runs.void_from == UINT64_MAX &&
-            !bucket->upkeep.has_leftovers)
+            !bucket->run_jobs.scheduler.has_leftovers)
             compare_runs(oracle, node->index);
     }
     if (oracle->erasures.len == 0 || oracle->cluster->crippled)

@@ -274,6 +274,13 @@ static enum err mem_grow(struct mem_disk *mem, struct mem_inode *inode, uint64_t
     return ERR_OK;
 }
 
+static uint64_t mem_free_inodes(struct disk *disk)
+{
+    const struct mem_disk *mem = mem_of(disk);
+    return mem->names_max != 0 ? mem->names_max - min_u64(mem->names_max, mem->live->count)
+                               : UINT64_MAX;
+}
+
 static enum err mem_open(struct disk *disk, const char *path, enum open_mode mode,
                          struct file **ret_file)
 {
@@ -285,6 +292,8 @@ static enum err mem_open(struct disk *disk, const char *path, enum open_mode mod
             return err;
         if (name != NULL)
             return ERR_EXISTS;
+        if (mem_free_inodes(disk) == 0)
+            return ERR_FULL;
         char dir[96];
         snprintf(dir, sizeof dir, "%s", path);
         char *slash = strrchr(dir, '/');
@@ -469,9 +478,12 @@ static enum err mem_mkdir(struct disk *disk, const char *path)
 {
     struct mem_disk *mem = mem_of(disk);
     enum err err = mem_op(mem);
-    if (err == ERR_OK && names_find(mem->live, path) == NULL)
-        names_put(mem->live, path, inode_new(mem, true));
-    return err;
+    if (err != ERR_OK || names_find(mem->live, path) != NULL)
+        return err;
+    if (mem_free_inodes(disk) == 0)
+        return ERR_FULL;
+    names_put(mem->live, path, inode_new(mem, true));
+    return ERR_OK;
 }
 
 static enum err mem_sync_dir(struct disk *disk, const char *path)
@@ -521,6 +533,7 @@ static const struct disk_ops mem_ops = {
     .size = mem_size,
     .truncate = mem_truncate,
     .room = mem_free_bytes,
+    .inodes = mem_free_inodes,
     .reserve = mem_reserve,
     .unreserve = mem_unreserve,
     .rename = mem_rename,

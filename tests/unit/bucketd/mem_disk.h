@@ -36,6 +36,7 @@ struct mem_disk {
     bool crashed;
     bool cold;         /* the page cache has nothing */
     uint64_t capacity; /* bytes in all files; 0: no bound */
+    size_t names_max;  /* files and directories; 0: no bound */
     bool fatal;        /* env->fatal was called */
     enum err fatal_err;
     const char *unopenable; /* opening this file fails with ERR_IO */

@@ -1,6 +1,6 @@
 /* The merge policy and its rate limiter under steady appends, at real sizes and in virtual time.
  * A run is only a width here, and merging a segment means reading its bytes. */
-#include "bucketd/core/runs/pace.h"
+#include "bucketd/core/merges/pace.h"
 #include "bucketd/core/runs/policy.h"
 #include "tests/unit/run.h"
 

@@ -28,7 +28,7 @@ static struct model *before_a_wide_merge(void)
         model_fill(model, segments);
         let_pass(model->run, QUIET_NS);
     }
-    model->run->bucket->upkeep.not_before_ns = UINT64_MAX;
+    model->run->bucket->run_jobs.scheduler.merge_retry.due_ns = UINT64_MAX;
     model_fill(model, 11);
     ck_assert(runs_of(model)->count == 2 && stats_of(model->run).uncovered_segments == 2);
     return model;
@@ -39,7 +39,7 @@ START_TEST(a_merge_replaces_its_inputs_file_by_file)
     struct model *model = before_a_wide_merge();
     struct bucket_run *run = model->run;
     uint64_t most = 0;
-    run->bucket->upkeep.not_before_ns = 0;
+    run->bucket->run_jobs.scheduler.merge_retry.due_ns = 0;
     while (runs_of(model)->count > 1) {
         let_pass(run, 100000);
         most = max_u64(most, run_dir_of(run->mem, (struct span){0}).bytes);
@@ -116,7 +116,7 @@ END_TEST
 
 static void hold_merges(struct model *model, bool are_held)
 {
-    model->run->bucket->upkeep.not_before_ns = are_held ? UINT64_MAX : 0;
+    model->run->bucket->run_jobs.scheduler.merge_retry.due_ns = are_held ? UINT64_MAX : 0;
 }
 
 /* Lets merges go on until there are so many outputs, and the newest one has so many files. */
@@ -244,7 +244,7 @@ START_TEST(a_full_disk_ends_all_merges)
     struct model *model = amid_two_merges();
     struct bucket_run *run = model->run;
     hold_merges(model, false);
-    ck_assert(upkeep_make_room(&run->bucket->upkeep));
+    ck_assert(scheduler_make_room(&run->bucket->run_jobs.scheduler));
     run->mem->capacity = 1;
     let_pass(run, QUIET_NS);
     runs_check_invariants(runs_of(model));
@@ -299,7 +299,7 @@ START_TEST(runs_are_built_anew_where_that_is_cheaper)
 {
     struct model *model = with_trimmed_segment();
     const uint64_t merged = stats_of(model->run).merged_bytes;
-    model->run->bucket->upkeep.trim_bytes = 3 * stats_of(model->run).run_bytes;
+    model->run->bucket->run_jobs.trim_bytes = 3 * stats_of(model->run).run_bytes;
     let_pass(model->run, QUIET_NS);
     check_runs_follow_log(model);
     ck_assert_uint_gt(stats_of(model->run).merged_bytes, merged);

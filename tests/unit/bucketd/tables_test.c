@@ -62,7 +62,7 @@ static void fill(struct bucket_run *run, uint64_t segments, size_t payload_len)
 static void settle(struct bucket_run *run)
 {
     let_pass(run, QUIET_NS);
-    table_scheduler_check_invariants(&run->bucket->id_scheduler);
+    table_jobs_check_invariants(&run->bucket->id_jobs);
     ck_assert_uint_le(tables_uncovered(tables_of(run)), 1);
 }
 
@@ -269,12 +269,12 @@ START_TEST(a_harmed_table_hides_no_id_and_is_rebuilt)
     const enum harm harm = _i % HARMS;
     const bool restarts = _i / HARMS == 0, checks = _i / HARMS == 1;
     struct bucket_run *run = open_settled(false, 1U << 20);
-    run->bucket->id_scheduler.config.check_bytes_per_s = 1U << 20;
+    run->bucket->id_jobs.scheduler.config.check_bytes_per_s = 1U << 20;
     harm_table(run, harm);
     if (restarts)
         restart(run);
     if (checks)
-        table_scheduler_check(&run->bucket->id_scheduler);
+        scheduler_check(&run->bucket->id_jobs.scheduler);
     else
         check_ids(run, run->appended, 11);
     settle(run);
@@ -290,7 +290,7 @@ START_TEST(a_merge_replaces_a_corrupt_input)
 {
     struct bucket_run *run = open_settled(false, 1U << 20);
     harm_table(run, PAGE);
-    run->bucket->id_scheduler.retry_ns = run->now_ns + 1;
+    run->bucket->id_jobs.scheduler.merge_retry.due_ns = run->now_ns + 1;
     fill(run, 14, 2000);
     mem_disk_bytes(run->mem, "segments/0000000011/index.eidx")->ptr[INDEX_PAGE + 70] ^= 1;
     settle(run);
@@ -327,7 +327,7 @@ END_TEST
 START_TEST(a_power_cut_at_each_operation_of_a_merge)
 {
     struct bucket_run *run = open_settled(false, 1U << 20);
-    run->bucket->id_scheduler.retry_ns = UINT64_MAX;
+    run->bucket->id_jobs.scheduler.merge_retry.due_ns = UINT64_MAX;
     fill(run, 13, 2000);
     for (uint64_t at = 1, ops = UINT64_MAX; at <= ops; at++) {
         struct bucket_run *cut = open_on(mem_disk_copy(run->mem), false, 1U << 20);
@@ -354,19 +354,19 @@ END_TEST
 START_TEST(new_segments_get_a_table_during_a_wide_merge)
 {
     struct bucket_run *run = open_on(mem_disk_new(), false, 1U << 20);
-    struct table_scheduler *scheduler = &run->bucket->id_scheduler;
-    scheduler->config.piece_bytes = 1;
-    scheduler->retry_ns = run->now_ns + 1;
+    struct table_jobs *jobs = &run->bucket->id_jobs;
+    jobs->piece_bytes = 1;
+    jobs->scheduler.merge_retry.due_ns = run->now_ns + 1;
     fill(run, 33, 300);
-    while (scheduler->depth == 0 || table_width(&scheduler->stack[0]->id) < 32)
+    while (jobs->depth == 0 || table_width(&jobs->stack[0]->id) < 32)
         let_pass(run, 10000);
-    scheduler->retry_ns = run->now_ns + 1;
+    jobs->scheduler.merge_retry.due_ns = run->now_ns + 1;
     fill(run, 35, 2000);
     while (tables_uncovered(tables_of(run)) > 0) {
         let_pass(run, 10000);
-        table_scheduler_check_invariants(scheduler);
+        table_jobs_check_invariants(jobs);
     }
-    ck_assert(scheduler->depth == 1 && table_width(&scheduler->stack[0]->id) == 32);
+    ck_assert(jobs->depth == 1 && table_width(&jobs->stack[0]->id) == 32);
     check_ids(run, run->appended, 13);
     settle(run);
     ck_assert_uint_le(tables_of(run)->count, 2);
@@ -384,7 +384,7 @@ START_TEST(tables_give_their_room_to_appends)
     const struct rec_new_event event = {.stream = span_str("z"),
                                         .name = span_str("e"),
                                         .payload = span_of(payload, sizeof payload)};
-    run->bucket->term_scheduler.has_made_room = _i == 2;
+    run->bucket->term_jobs.scheduler.has_made_room = _i == 2;
     run->mem->capacity = UINT32_MAX;
     run->mem->capacity -= run->disk_ops.room(&run->mem->disk) - 30000;
     while (store(run, bucket_run_key(0), run->appended, event, NULL).tag == TAG_append_reply) {

@@ -17,7 +17,7 @@ static struct tables *terms(void)
 static void settle(uint64_t ns)
 {
     let_pass(run, ns);
-    table_scheduler_check_invariants(&run->bucket->term_scheduler);
+    table_jobs_check_invariants(&run->bucket->term_jobs);
     ck_assert_uint_le(tables_uncovered(terms()), 1);
 }
 

@@ -24,6 +24,12 @@
 enum merge_class { MERGE_IDS, MERGE_TERMS, MERGE_RUNS };
 #define MERGE_CLASSES 3U
 
+static inline const char *merge_class_name(enum merge_class which)
+{
+    static const char *const names[MERGE_CLASSES] = {"ids", "terms", "runs"};
+    return names[which];
+}
+
 /* Merges that keep up leave at most this many segments uncovered. */
 #define MERGE_BACKLOG_USUAL 3U
 

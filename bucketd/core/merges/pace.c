@@ -1,5 +1,5 @@
 /* Computes the rate of merges, and when the next piece of each class is due (pace.h). */
-#include "bucketd/core/runs/pace.h"
+#include "bucketd/core/merges/pace.h"
 
 #include "bucketd/core/env.h"
 
