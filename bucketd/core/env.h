@@ -79,6 +79,21 @@ struct disk_ops {
                      void *ctx);
 };
 
+/* Derived files leave this many inodes to the log, whose segments take up to nine each. */
+#define INODES_RESERVE 64U
+
+static inline bool disk_lacks_inodes(struct disk *disk)
+{
+    return disk->ops->inodes(disk) < INODES_RESERVE;
+}
+
+/* Names the cause of an ERR_FULL, for the log. */
+static inline const char *disk_shortage(struct disk *disk)
+{
+    return disk_lacks_inodes(disk) ? "the file system has run out of inodes"
+                                   : "the disk is nearly full";
+}
+
 #define TIMED_READS_MAX 16u
 
 /* See timed_disk.h. */

@@ -18,15 +18,21 @@ struct retry {
     enum err err;      /* The last try has failed with this error, unless it is ERR_OK. */
 };
 
+/* Tells whether a failure with this error deserves a warning. */
+static inline bool retry_warns(const struct retry *retry, enum err err)
+{
+    return err != retry->err || retry->pause_ns == RETRY_PAUSE_NS_MAX;
+}
+
 /* Schedules the next try. Returns true if the failure deserves a warning. */
 static inline bool retry_on_failure(struct retry *retry, uint64_t now_ns, enum err err)
 {
-    const bool is_new = err != retry->err;
+    const bool warns = retry_warns(retry, err);
     const uint64_t doubled_ns = (2 * retry->pause_ns) + RETRY_PAUSE_NS_MIN;
     retry->pause_ns = doubled_ns < RETRY_PAUSE_NS_MAX ? doubled_ns : RETRY_PAUSE_NS_MAX;
     retry->due_ns = now_ns + retry->pause_ns;
     retry->err = err;
-    return is_new || retry->pause_ns == RETRY_PAUSE_NS_MAX;
+    return warns;
 }
 
 /* The next failure gets the shortest pause again. */

@@ -334,9 +334,12 @@ void wal_flush_again(struct wal *wal)
 void wal_set_full(struct wal *wal, bool full)
 {
     full |= wal->no_room;
-    if (full != wal->disk_full)
-        log_event(wal->env->log, full ? LOG_WARN : LOG_INFO, full ? "disk.full" : "disk.space",
-                  "segment=%llu", (unsigned long long)wal->head.segment);
+    const unsigned long long segment = wal->head.segment;
+    if (full && !wal->disk_full)
+        log_warn(wal->env->log, "disk.full", "segment=%llu reason=\"%s\"", segment,
+                 disk_shortage(wal->env->disk));
+    else if (!full && wal->disk_full)
+        log_info(wal->env->log, "disk.space", "segment=%llu", segment);
     wal->disk_full = full;
 }
 

@@ -10,8 +10,6 @@
 #define NS_PER_S 1000000000ULL
 /* Other buckets and programs fill the disk, too, and tell nobody. */
 #define LOOK_NS NS_PER_S
-/* Merges leave this many inodes to the log, whose segments have up to nine each. */
-#define INODES_RESERVE 64U
 /* Removals within this time have the same cause, so only the first one is a warning. */
 #define QUIET_NS (60 * NS_PER_S)
 
@@ -35,12 +33,6 @@ static uint64_t room_of(const struct scheduler *scheduler)
 {
     struct disk *disk = scheduler->config.env->disk;
     return disk->ops->room(disk);
-}
-
-static bool lacks_inodes(const struct scheduler *scheduler)
-{
-    struct disk *disk = scheduler->config.env->disk;
-    return disk->ops->inodes(disk) < INODES_RESERVE;
 }
 
 void scheduler_init(struct scheduler *scheduler, const struct scheduler_config *config,
@@ -86,7 +78,7 @@ enum err scheduler_swept(const struct scheduler *scheduler)
 
 bool scheduler_has_room(const struct scheduler *scheduler, uint64_t bytes)
 {
-    return room_of(scheduler) >= bytes && !lacks_inodes(scheduler);
+    return room_of(scheduler) >= bytes && !disk_lacks_inodes(scheduler->config.env->disk);
 }
 
 void scheduler_drop_for_room(struct scheduler *scheduler)
@@ -102,9 +94,7 @@ void scheduler_drop_for_room(struct scheduler *scheduler)
         *config->quiet_until_ns = now_ns + QUIET_NS;
     log_event(config->env->log, warns ? LOG_WARN : LOG_INFO, ops->removal,
               "kind=%s bytes=%" PRIu64 " reason=\"%s\" effect=\"%s\"",
-              merge_class_name(config->class), bytes,
-              lacks_inodes(scheduler) ? "the file system has run out of inodes"
-                                      : "the disk is nearly full",
+              merge_class_name(config->class), bytes, disk_shortage(config->env->disk),
               ops->removal_effect);
 }
 

@@ -24,6 +24,7 @@ static void begin_round(struct reclaim *reclaim);
 static void begin_scope(struct reclaim *reclaim);
 static void begin_checkpoint(struct reclaim *reclaim);
 static void end_round(struct reclaim *reclaim, uint64_t now, enum err err);
+static void plan_retry(struct reclaim *reclaim, uint64_t now, enum err err);
 static void step(struct reclaim *reclaim, uint64_t now);
 static void keep_open_prepares(struct reclaim *reclaim);
 static void begin_segment(struct reclaim *reclaim, uint64_t segment);
@@ -202,17 +203,30 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
     reclaim->has_dropped_terms = false;
     reclaim->lacks_room = err == ERR_FULL;
     if (err != ERR_OK) {
-        reclaim->has_failed = true;
-        reclaim->due_ns = reclaim->not_before_ns = soon(reclaim, now);
-        log_event(env->log, err == ERR_AGAIN ? LOG_INFO : LOG_WARN, "deletion.waits",
-                  "error=%s effect=\"tried again\"", err_name(err));
+        plan_retry(reclaim, now, err);
         return;
     }
+    retry_on_success(&reclaim->retry);
     reclaim->rises = reclaim->goal_rises;
     if (reclaim->erases)
         reclaim->config.on_erased(reclaim->config.ctx, reclaim->goal.idx);
     log_debug(env->log, "deletion.done", "idx=%" PRIu64, reclaim->goal.idx);
     deletions_end_round(reclaim->config.deletions, &reclaim->goal);
+}
+
+/* Corruption takes a repair, so only an error of the disk is worth an early retry. */
+static void plan_retry(struct reclaim *reclaim, uint64_t now, enum err err)
+{
+    bool warns = err != ERR_AGAIN;
+    reclaim->has_failed = true;
+    reclaim->due_ns = soon(reclaim, now);
+    if (retry_may_help(err)) {
+        warns = retry_on_failure(&reclaim->retry, now, err);
+        reclaim->due_ns = min_u64(reclaim->due_ns, reclaim->retry.due_ns);
+    }
+    reclaim->not_before_ns = reclaim->due_ns;
+    log_event(reclaim->config.env->log, warns ? LOG_WARN : LOG_INFO, "deletion.waits",
+              "error=%s effect=\"tried again\"", err_name(err));
 }
 
 static void step(struct reclaim *reclaim, uint64_t now)
@@ -452,8 +466,9 @@ static void place(struct reclaim *reclaim, uint64_t now)
 /* The round goes on with the others. On a full disk, those that keep little may still find room. */
 static void fail_segment(struct reclaim *reclaim, enum err err)
 {
-    log_warn(reclaim->config.env->log, "segment.not_emptied", "segment=%" PRIu64 " error=%s",
-             reclaim->cursor.segment, err_name(err));
+    log_event(reclaim->config.env->log, retry_warns(&reclaim->retry, err) ? LOG_WARN : LOG_DEBUG,
+              "segment.not_emptied", "segment=%" PRIu64 " error=%s", reclaim->cursor.segment,
+              err_name(err));
     if (reclaim->failed != ERR_FULL)
         reclaim->failed = err;
     if (err == ERR_CORRUPT || err == ERR_NOTFOUND)

@@ -8,6 +8,8 @@
 
 #define PIECE_BYTES (4u << 20)
 #define NS_PER_S    1000000000ull
+/* A read that fails is tried again until the pause has reached this length. Then it is damage. */
+#define RETRY_PAUSE_NS NS_PER_S
 
 static void work(struct job *job, struct disk *disk);
 static enum err check_front(struct scrub *scrub, struct wal_reader *reader);
@@ -126,6 +128,12 @@ static void on_done(struct job *job)
         scrub->offset = 0;
         return;
     }
+    if (scrub->err == ERR_IO && scrub->retry.pause_ns < RETRY_PAUSE_NS) {
+        (void)retry_on_failure(&scrub->retry, scrub->next_ns, ERR_IO); /* The disk logs it. */
+        scrub->next_ns = scrub->retry.due_ns;
+        return;
+    }
+    retry_on_success(&scrub->retry);
     if (scrub->err != ERR_OK) {
         scrub->counts.damaged++;
         log_error(scrub->env->log, "scrub.damage",

@@ -30,6 +30,7 @@ struct scrub {
     struct scrub_counts counts;
     bool running;
     uint64_t next_ns;
+    struct retry retry; /* of a piece that couldn't be read */
     uint64_t left;    /* segments of this round */
     uint64_t segment; /* at hand */
     bool replaced;    /* another file has taken its place while the job read it */

@@ -134,11 +134,34 @@ START_TEST(a_segment_written_anew_is_begun_again)
 }
 END_TEST
 
+/* Each read of a round fails once. Only reads that keep failing are damage. */
+START_TEST(a_failed_read_is_tried_again)
+{
+    struct search search;
+    search_begin(&search, 0);
+    struct bucket_run *run = search.run;
+    const uint64_t before = run->reads;
+    search_round(&search);
+    for (uint64_t at = run->reads - before; at > 0; at--) {
+        run->fail_read_at = run->reads + at;
+        search_round(&search);
+        ck_assert_uint_ge(run->reads, run->fail_read_at);
+        ck_assert_uint_eq(search.damaged, 0);
+    }
+    run->unreadable = true;
+    search_round(&search);
+    ck_assert_uint_eq(search.damaged, search.newest);
+    run->unreadable = false;
+    search_end(&search);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("scrub");
     tcase_add_test(tcase, each_changed_bit_is_found);
     tcase_add_test(tcase, it_keeps_to_its_rate);
     tcase_add_test(tcase, a_segment_written_anew_is_begun_again);
+    tcase_add_test(tcase, a_failed_read_is_tried_again);
     return run_case(tcase);
 }
