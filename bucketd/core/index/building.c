@@ -8,6 +8,7 @@
 struct wanted_file {
     uint64_t segment;
     enum segment_file_kind kind;
+    struct retry retry; /* of its earlier tries */
 };
 
 struct building_job {
@@ -21,13 +22,14 @@ struct building_job {
 static bool take_wanted(struct segments *segments, struct wanted_file *ret_wanted);
 static void job_work(struct job *base, struct disk *disk);
 static void job_done(struct job *base);
+static void job_resume(struct job *base);
 
 void building_want(struct segments *segments, struct segment *segment, enum segment_file_kind kind)
 {
     if (segment->wanted[kind])
         return;
     segment->wanted[kind] = true;
-    const struct wanted_file wanted = {segment->number, kind};
+    const struct wanted_file wanted = {.segment = segment->number, .kind = kind};
     buf_append(&segments->wanted, &wanted, sizeof wanted);
 }
 
@@ -51,6 +53,8 @@ void building_turn(struct segments *segments)
     *job = (struct building_job){
         .job = {.work = job_work,
                 .done = job_done,
+                .resume = job_resume,
+                .retry = wanted.retry,
                 .discard = job_discard,
                 .kind = JOB_BUILD,
                 .segment = wanted.segment,
@@ -84,14 +88,17 @@ static void job_work(struct job *base, struct disk *disk)
     job->err = segment_files[job->kind].build(disk, &job->salt);
 }
 
-/* What couldn't be made isn't tried again before the next start: reading the segment each time
- * would cost more than the file spares. */
+/* A corrupt segment isn't read again until it is replaced, which asks for the file anew. */
 static void job_done(struct job *base)
 {
     struct building_job *job = (struct building_job *)base;
     struct segments *segments = job->segments;
     segments->building = false;
     uint32_t i;
+    if (retry_may_help(job->err)) {
+        segment_file_retry(segments->config.env, job->kind, base, job->err);
+        return;
+    }
     if (job->err != ERR_OK) {
         segment_file_warn(segments->config.env, job->kind, base->segment, job->err);
     } else if (segments_find_part(segments, base->segment, &i)) {
@@ -101,5 +108,14 @@ static void job_done(struct job *base)
         if (segment->index != NULL)
             segment_files[job->kind].open(segment->index);
     }
+    free(job);
+}
+
+/* The file joins the queue again, so that only one is made at a time. */
+static void job_resume(struct job *base)
+{
+    struct building_job *job = (struct building_job *)base;
+    const struct wanted_file wanted = {base->segment, job->kind, base->retry};
+    buf_append(&job->segments->wanted, &wanted, sizeof wanted);
     free(job);
 }

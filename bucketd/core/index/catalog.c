@@ -31,10 +31,12 @@ static bool take_dead(struct buf *recovered, uint64_t from_idx, struct recovered
 static enum err build_index(struct segments *segments, uint32_t i, bool despite_io);
 static bool has_files(struct segment *segment, const struct segment_inventory *found);
 static void start_seal(struct segments *segments, struct segment *segment);
+static void run_seal(struct seal_job *job, struct segment *segment);
 static void seal_work(struct job *job, struct disk *disk);
 static void seal_done(struct job *job);
+static void seal_resume(struct job *base);
 static void seal_at_once(struct segments *segments, struct segment *segment);
-static void sealed(struct segments *segments, struct segment *segment, enum err err);
+static enum err sealed(struct segments *segments, struct segment *segment, enum err err);
 static struct index *attach_files(struct segments *segments, uint64_t number);
 static bool pick_to_close(struct segments *segments, const struct segment *keep);
 static struct format_salt segment_salt(const struct segments *segments, uint64_t number);
@@ -216,7 +218,8 @@ void segments_seal(struct segments *segments, uint64_t number)
         struct segment *segment = &segments->list[i];
         if (segment->index == NULL || index_in_files(segment->index))
             break;
-        if (segment->number < number && !segment->sealing && !segment->kept)
+        if (segment->number < number && !segment->sealing && !segment->is_unwritten &&
+            !segment->kept)
             start_seal(segments, segment);
     }
 }
@@ -487,17 +490,24 @@ static void start_seal(struct segments *segments, struct segment *segment)
     *job = (struct seal_job){
         .job = {.work = seal_work,
                 .done = seal_done,
+                .resume = seal_resume,
                 .discard = job_discard,
                 .kind = JOB_BUILD,
                 .segment = segment->number,
                 .indexes = 1},
         .segments = segments,
-        .index = segment->index,
         .salt = segment_salt(segments, segment->number),
     };
-    segments->sealing++;
+    run_seal(job, segment);
+}
+
+static void run_seal(struct seal_job *job, struct segment *segment)
+{
+    job->index = segment->index;
+    job->segments->sealing++;
     segment->sealing = true;
-    env_start_job(segments->config.env, &job->job);
+    segment->is_unwritten = false;
+    env_start_job(job->segments->config.env, &job->job);
 }
 
 static void seal_work(struct job *base, struct disk *disk)
@@ -517,23 +527,41 @@ static void seal_done(struct job *base)
         ASSERT(i-- > 0);
     struct segment *segment = &segments->list[i];
     segment->sealing = false;
-    sealed(segments, segment, job->err);
-    free(job);
+    const enum err err = sealed(segments, segment, job->err);
+    segment->is_unwritten = err != ERR_OK;
+    if (err == ERR_OK)
+        free(job);
+    else if (env_retry_job(segments->config.env, base, err))
+        log_warn(segments->config.env->log, "index.not_written",
+                 "segment=%lu error=%s effect=\"tried again\"", segment->number, err_name(err));
     segments->config.on_sealed(segments->config.ctx);
 }
 
+/* A segment that was replaced meanwhile has got a job of its own. */
+static void seal_resume(struct job *base)
+{
+    struct seal_job *job = (struct seal_job *)base;
+    uint32_t i;
+    if (segments_find_part(job->segments, base->segment, &i) && job->segments->list[i].is_unwritten)
+        run_seal(job, &job->segments->list[i]);
+    else
+        free(job);
+}
+
+/* After a failure, a job takes over. */
 static void seal_at_once(struct segments *segments, struct segment *segment)
 {
     char dir[32];
     struct format_salt salt = segment_salt(segments, segment->number);
-    sealed(segments, segment,
-           index_write(segment->index, segments->config.env->disk,
-                       wal_segment_dir(segment->number, dir), &salt));
+    const enum err err = index_write(segment->index, segments->config.env->disk,
+                                     wal_segment_dir(segment->number, dir), &salt);
+    if (sealed(segments, segment, err) != ERR_OK)
+        start_seal(segments, segment);
 }
 
-/* The index files are written, or not (err): from now on they are used, or what is in memory is
- * kept. */
-static void sealed(struct segments *segments, struct segment *segment, enum err err)
+/* The index files are written, or not (err): from now on they are used, or the index stays in
+ * memory and the error is returned. */
+static enum err sealed(struct segments *segments, struct segment *segment, enum err err)
 {
     const uint64_t number = segment->number;
     struct index *written = attach_files(segments, number);
@@ -550,13 +578,9 @@ static void sealed(struct segments *segments, struct segment *segment, enum err 
         building_want_all(segments, segment);
         log_debug(segments->config.env->log, "segment.sealed", "segment=%lu", number);
     } else {
-        /* Full disk: the index stays in memory; the next start builds the files. Anything else is
-         * no reason to stop either: what is derived can be derived again. */
         index_free(written);
-        segment->kept = true;
-        log_warn(segments->config.env->log, "index.not_written", "segment=%lu error=%s", number,
-                 err_name(err));
     }
+    return err;
 }
 
 static struct index *attach_files(struct segments *segments, uint64_t number)

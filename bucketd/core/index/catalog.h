@@ -23,6 +23,7 @@ struct segment {
     uint64_t number;
     struct index *index; /* NULL: its files aren't open now */
     bool sealing;        /* a job writes its index files */
+    bool is_unwritten;   /* that has failed, and the job waits for its retry */
     bool kept;           /* in memory for good: a part, which has no files */
     bool damaged;        /* a part: the segment's data isn't whole */
     bool hole_before;    /* entries between the part before and this one are damaged */

@@ -28,6 +28,8 @@ static struct job *job_new(struct env *env, enum segment_file_kind kind, uint64_
                            struct buf *bytes);
 static void job_work(struct job *base, struct disk *disk);
 static void job_done(struct job *base);
+static bool is_superseded(const struct job *base, const struct job *newer);
+static void job_resume(struct job *base);
 static void job_free(struct job *base);
 
 void segment_file_submit(struct env *env, enum segment_file_kind kind, uint64_t segment,
@@ -59,6 +61,13 @@ void segment_file_warn(const struct env *env, enum segment_file_kind kind, uint6
              err_name(err));
 }
 
+void segment_file_retry(struct env *env, enum segment_file_kind kind, struct job *job, enum err err)
+{
+    const uint64_t segment = job->segment;
+    if (env_retry_job(env, job, err))
+        segment_file_warn(env, kind, segment, err);
+}
+
 static struct job *job_new(struct env *env, enum segment_file_kind kind, uint64_t segment,
                            struct buf *bytes)
 {
@@ -66,6 +75,7 @@ static struct job *job_new(struct env *env, enum segment_file_kind kind, uint64_
     ASSERT(job != NULL && segment_files[kind].build == NULL);
     *job = (struct snapshot_job){.job = {.work = job_work,
                                          .done = job_done,
+                                         .resume = job_resume,
                                          .discard = job_free,
                                          .kind = JOB_BUILD,
                                          .segment = segment},
@@ -82,6 +92,7 @@ static void job_work(struct job *base, struct disk *disk)
     const char *name = segment_files[job->kind].name;
     char dir[32];
     wal_segment_dir(base->segment, dir);
+    job->err = ERR_OK;
     if (job->bytes.len > 0)
         job->err = wal_file_write(disk, dir, name, buf_span(&job->bytes));
     if (job->err == ERR_OK)
@@ -93,9 +104,28 @@ static void job_work(struct job *base, struct disk *disk)
 static void job_done(struct job *base)
 {
     const struct snapshot_job *job = (struct snapshot_job *)base;
+    if (job->bytes.len > 0)
+        env_discard_failed_jobs(job->env, base, is_superseded);
+    if (retry_may_help(job->err)) {
+        segment_file_retry(job->env, job->kind, base, job->err);
+        return;
+    }
     if (job->err != ERR_OK)
         segment_file_warn(job->env, job->kind, base->segment, job->err);
     job_free(base);
+}
+
+/* A start needs only the newest snapshot, so no older large one waits in memory beside it. */
+static bool is_superseded(const struct job *base, const struct job *newer)
+{
+    const struct snapshot_job *job = (const struct snapshot_job *)base;
+    return base->work == job_work && job->kind == ((const struct snapshot_job *)newer)->kind &&
+           base->segment < newer->segment && snapshot_is_large(job->bytes.len);
+}
+
+static void job_resume(struct job *base)
+{
+    env_start_job(((struct snapshot_job *)base)->env, base);
 }
 
 static void job_free(struct job *base)

@@ -18,8 +18,8 @@ struct segment_file {
 };
 extern const struct segment_file segment_files[SEGMENT_FILES];
 
-/* Both write a snapshot, take *bytes and leave it empty. A failure is only logged: without the
- * file, the next start takes longer. The first one uses a job, the second is for recovery. */
+/* Both write a snapshot, take *bytes and leave it empty. The first one uses a job, the second is
+ * for recovery. After a failure, both go on in a job that is retried. */
 void segment_file_submit(struct env *env, enum segment_file_kind kind, uint64_t segment,
                          struct buf *bytes);
 void segment_file_write(struct env *env, enum segment_file_kind kind, uint64_t segment,
@@ -30,3 +30,6 @@ void segment_file_supersede(struct env *env, enum segment_file_kind kind, uint64
                             struct buf *bytes);
 void segment_file_warn(const struct env *env, enum segment_file_kind kind, uint64_t segment,
                        enum err err);
+/* Passes the job of a segment's file to env_retry_job, and warns if that is due. */
+void segment_file_retry(struct env *env, enum segment_file_kind kind, struct job *job,
+                        enum err err);

@@ -23,6 +23,7 @@ static struct format_salt summary_salt(const struct segments *segments, uint32_t
 static void start_job(struct segments *segments, uint32_t number);
 static void job_work(struct job *job, struct disk *disk);
 static void job_done(struct job *job);
+static void job_resume(struct job *base);
 
 void summaries_open(struct segments *segments)
 {
@@ -178,6 +179,7 @@ static void start_job(struct segments *segments, uint32_t number)
     *job = (struct summary_job){
         .job = {.work = job_work,
                 .done = job_done,
+                .resume = job_resume,
                 .discard = job_discard,
                 .kind = JOB_BUILD,
                 .segment = (uint64_t)number * INDEX_SUMMARY_SEGMENTS,
@@ -197,17 +199,36 @@ static void job_work(struct job *base, struct disk *disk)
     job->err = index_summary_write(disk, &job->salt, job->disk_id);
 }
 
+/* A corrupt index is no reason for a retry: its rebuild asks for the summary again. */
 static void job_done(struct job *base)
 {
-    struct summary_job *job = (struct summary_job *)base;
+    const struct summary_job *job = (struct summary_job *)base;
     struct segments *segments = job->segments;
-    struct summary *summary = &segments->summaries[job->number];
-    summary->building = false;
+    const uint32_t number = job->number;
+    const enum err err = job->err;
+    bool warns = err != ERR_OK;
+    segments->summaries[number].building = false;
     pager_forget(segments->config.pager, INDEX_SUMMARY_DIR);
-    if (job->err == ERR_OK)
-        attach(segments, job->number);
+    if (err == ERR_OK)
+        attach(segments, number);
+    if (retry_may_help(err))
+        warns = env_retry_job(segments->config.env, base, err);
     else
-        log_warn(segments->config.env->log, "summary.not_written", "summary=%u error=%s",
-                 job->number, err_name(job->err));
-    free(job);
+        free(base);
+    if (warns)
+        log_warn(segments->config.env->log, "summary.not_written", "summary=%u error=%s", number,
+                 err_name(err));
+}
+
+/* While one of its segments has no index files, the summary waits for summaries_update. */
+static void job_resume(struct job *base)
+{
+    const struct summary_job *job = (struct summary_job *)base;
+    struct summary *summary = &job->segments->summaries[job->number];
+    if (summary->index != NULL || summary->building || !is_complete(job->segments, job->number)) {
+        free(base);
+        return;
+    }
+    summary->building = true;
+    env_start_job(job->segments->config.env, base);
 }
