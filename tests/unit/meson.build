@@ -230,6 +230,8 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['merges', ['bucketd/merges_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['retries', ['bucketd/retries_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['purge', ['bucketd/purge_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['wakeups', ['bucketd/wakeups_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
