@@ -1,0 +1,28 @@
+"""Background work that a passing fault of the disk has stopped goes on by itself, without a restart."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+from shared.data_files import RUNS_CONFIG, wait_merged
+from support.marks import Marks
+from support.node import wait_for
+
+
+@pytest.mark.slow
+def test_merges_pass_a_segment_whose_index_could_not_be_written(start):
+    """A folder in the place of the index's temporary file makes each try fail."""
+    node = start(RUNS_CONFIG)
+    segment = Path(node.dir, "buckets/00000/segments/0000000000")
+    wait_for("the first segment", segment.exists)
+    (segment / "stream.sidx.new" / "obstacle").mkdir(parents=True)
+    marks = Marks([f"person-{number}" for number in range(200)], 6000)
+    with node.client() as client:
+        marks.store(client)
+    wait_for("the warning", lambda: "event=index.not_written" in node.log_text())
+    assert node.total("uncovered_segments") > 3 and node.total("runs") == 0
+    shutil.rmtree(segment / "stream.sidx.new")
+    wait_merged(node)
+    assert (segment / "stream.sidx").exists()
+    assert node.total("uncovered_segments") < 2 and node.total("segments_without_ids") < 2
+    assert node.log_text().count("event=index.not_written") == 1
