@@ -41,8 +41,10 @@ ROOMS = {
     "bucketd/core/log": "bucketd/core/env.h",
     "bucketd/core/pager": "bucketd/core/env.h",
     "bucketd/core/index": "bucketd/core/env.h bucketd/core/log bucketd/core/pager",
-    "bucketd/core/runs": "bucketd/core/env.h bucketd/core/deletion bucketd/core/index bucketd/core/log",
-    "bucketd/core/tables": "bucketd/core/env.h bucketd/core/index bucketd/core/log bucketd/core/runs/pace.h",
+    "bucketd/core/merges": "bucketd/core/env.h",
+    "bucketd/core/runs": "bucketd/core/env.h bucketd/core/deletion bucketd/core/index bucketd/core/log"
+                         " bucketd/core/merges",
+    "bucketd/core/tables": "bucketd/core/env.h bucketd/core/index bucketd/core/log bucketd/core/merges",
     "bucketd/core/scan": "bucketd/core/deletion bucketd/core/index bucketd/core/log bucketd/core/pager"
                          " bucketd/core/runs bucketd/core/tables",
     "bucketd/core/raft": "bucketd/core/env.h bucketd/core/log",
