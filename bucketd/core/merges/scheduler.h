@@ -27,7 +27,8 @@ struct scheduler;
 /* This describes one kind of job. */
 struct work_ops {
     /* Prepares the next job, and returns ERR_OK if there is one, or else ERR_NOTFOUND. A merge may
-     * also return ERR_FULL if it doesn't fit on the disk, or ERR_CHANGED if it has dropped files. */
+     * also return ERR_FULL if it doesn't fit on the disk, or ERR_CHANGED if it has dropped files.
+     */
     enum err (*plan)(struct scheduler *);
     /* Does the job, in another thread. ERR_AGAIN means that it was cancelled. */
     enum err (*run)(struct scheduler *, struct disk *);

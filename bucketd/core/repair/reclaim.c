@@ -411,8 +411,8 @@ static enum err check_terms(struct reclaim *reclaim)
 
 static void drop_terms(struct reclaim *reclaim, uint32_t terms)
 {
-    reclaim->has_dropped_terms |= table_jobs_drop_erased(
-        reclaim->config.terms, (uint32_t)reclaim->cursor.segment, terms);
+    reclaim->has_dropped_terms |=
+        table_jobs_drop_erased(reclaim->config.terms, (uint32_t)reclaim->cursor.segment, terms);
 }
 
 /* ERR_OK: no file of a dropped table is left. ERR_AGAIN: not yet. ERR_IO: one can't be removed. */

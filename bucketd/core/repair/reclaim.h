@@ -76,7 +76,7 @@ struct reclaim {
     uint64_t segments, freed_bytes; /* counts what was written anew */
     bool lacks_room;
     struct retry retry; /* of a round that the disk has failed */
-    bool has_failed; /* the last round has, so the next one's scope is the whole log */
+    bool has_failed;    /* the last round has, so the next one's scope is the whole log */
 
     /* The round. */
     struct erased goal;

@@ -1,5 +1,5 @@
-/* Plans the jobs on a bucket's runs, does them, and applies their results (jobs.h). A job only reads
- * the list of the runs. Its result changes that list afterwards, in the bucket's thread. */
+/* Plans the jobs on a bucket's runs, does them, and applies their results (jobs.h). A job only
+ * reads the list of the runs. Its result changes that list afterwards, in the bucket's thread. */
 #include "bucketd/core/runs/jobs.h"
 
 #include <inttypes.h>
@@ -187,9 +187,9 @@ static enum err plan_erasure(struct scheduler *scheduler)
     const bool has_content = runs_have_files(runs) && jobs->config.content == RUN_CONTENT_EVENTS &&
                              (segment == RUNS_ANY_SEGMENT || segment < end);
     uint32_t count = 0;
-    while (has_content && count < BATCH_ERASURES &&
-           run_erasures_take(&jobs->batch, &runs->segments->salt, jobs->erasures,
-                             &jobs->erasures_at))
+    while (
+        has_content && count < BATCH_ERASURES &&
+        run_erasures_take(&jobs->batch, &runs->segments->salt, jobs->erasures, &jobs->erasures_at))
         count++;
     jobs->batch.compresses = compresses(runs);
     runs->is_rewritten = count > 0;

@@ -5,7 +5,8 @@
  *   check   reads a piece of a run
  *
  * No merge may run from the start of an erasure until the log has lost its events, too, because it
- * could copy them back. The scheduler sees to that during the erasure, and the caller afterwards. */
+ * could copy them back. The scheduler sees to that during the erasure, and the caller afterwards.
+ */
 #pragma once
 
 #include "bucketd/core/merges/scheduler.h"
