@@ -208,6 +208,7 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
     }
     retry_on_success(&reclaim->retry);
     reclaim->rises = reclaim->goal_rises;
+    reclaim->config.runs->config.runs->stamp = run_stamp_of(reclaim->goal.uncut);
     if (reclaim->erases)
         reclaim->config.on_erased(reclaim->config.ctx, reclaim->goal.idx);
     log_debug(env->log, "deletion.done", "idx=%" PRIu64, reclaim->goal.idx);
@@ -502,6 +503,11 @@ static void work(struct job *job, struct disk *disk)
         reclaim->err = reclaim->erases ? aside_remove_logs(disk, reclaim->is_whole) : ERR_OK;
         if (reclaim->err == ERR_OK)
             reclaim->err = rewrite_remove(disk); /* an earlier try may have failed */
+        if (reclaim->err == ERR_OK && reclaim->erases) {
+            const enum err err = run_erase_stamp(disk, run_stamp_of(reclaim->goal.uncut));
+            (void)
+                err; /* The next start drops a run without it, and no erasure may wait for that. */
+        }
         if (reclaim->err == ERR_OK)
             reclaim->err = erased_write(disk, &reclaim->wal, reclaim->disk_id, &reclaim->goal);
     }

@@ -10,6 +10,8 @@
  *   5. Once all segments are checked, it drops the runs whose segments have another lineage. */
 #include "bucketd/core/runs/runs.h"
 
+#include "bucketd/core/deletion/erased.h"
+
 struct found {
     struct runs *runs;
     bool are_wanted, has_copies;
@@ -26,7 +28,8 @@ struct need {
 
 static void on_name(void *ctx, const char *name);
 static bool fits(const struct found *found, const struct run_file *file);
-static uint32_t sum_lineages(struct segments *segments, const struct run *run);
+static bool has_chain(const struct segments *segments, const struct run_header *header);
+static bool sum_lineages(struct segments *segments, const struct run *run, uint32_t *ret_sum);
 static void take_chain(struct found *found);
 static struct run *find_widest(const struct found *found, struct need need);
 
@@ -34,6 +37,11 @@ bool runs_open(struct runs *runs, bool are_wanted, bool has_copies)
 {
     struct disk *disk = runs->segments->config.env->disk;
     struct found found = {.runs = runs, .are_wanted = are_wanted, .has_copies = has_copies};
+    const struct wal *wal = runs->segments->config.wal;
+    struct erased erased = {0};
+    (void)erased_read(disk, wal_settings(wal), wal_disk_id(wal), &erased);
+    runs->stamp = run_stamp_of(erased.uncut);
+    erased_clear(&erased);
     const enum err err = disk->ops->list(disk, RUNS_DIR, on_name, &found);
     take_chain(&found);
     if (runs->segments->unchecked == 0) {
@@ -66,7 +74,10 @@ static void on_name(void *ctx, const char *name)
         found->runs->damaged++;
         return;
     }
-    if (!fits(found, file)) {
+    const bool is_outdated = file->header.stamp != 0 && file->header.stamp < found->runs->stamp;
+    if (is_outdated)
+        run_log_outdated(found->runs, file->header.id.from, file->header.id.to);
+    if (is_outdated || !fits(found, file)) {
         run_file_free(file);
         return;
     }
@@ -87,15 +98,27 @@ static bool fits(const struct found *found, const struct run_file *file)
     const struct segments *segments = found->runs->segments;
     const struct run_header *header = &file->header;
     char path[RUN_PATH_LEN];
-    uint64_t chain = 0;
     run_file_path(header, path);
     return strcmp(path, file->path) == 0 && (header->has_copies != 0) == found->has_copies &&
            uuid_equal(&header->id.cluster_id, &segments->salt.cluster_id) &&
            header->id.bucket == segments->salt.bucket &&
            header->id.disk_id == wal_disk_id(segments->config.wal) &&
            header->id.to <= segments->list[segments->count - 1].number &&
-           wal_peek_chain(segments->config.env->disk, header->id.to, &chain) == ERR_OK &&
-           chain == header->chain;
+           has_chain(segments, header);
+}
+
+/* A single node's run may be the only copy of a lost segment's events, which `restore
+ * --accept-loss` takes from there. So a segment that can't be read is no reason to drop a run. */
+static bool keeps_unproven(const struct segments *segments)
+{
+    return !wal_config_replicated(wal_settings(segments->config.wal));
+}
+
+static bool has_chain(const struct segments *segments, const struct run_header *header)
+{
+    uint64_t chain = 0;
+    const enum err err = wal_peek_chain(segments->config.env->disk, header->id.to, &chain);
+    return err == ERR_OK ? chain == header->chain : err != ERR_IO && keeps_unproven(segments);
 }
 
 /* Each file has the sum of its segments' lineages at the time when it was written. */
@@ -105,7 +128,9 @@ void runs_check_lineages(struct runs *runs)
         const struct run *run = runs_any(runs, i);
         if (run_file_count(run) == 0 || run_file_at(run, 0)->header.has_copies == 0)
             continue;
-        const uint32_t sum = sum_lineages(runs->segments, run);
+        uint32_t sum = 0;
+        if (!sum_lineages(runs->segments, run, &sum) && keeps_unproven(runs->segments))
+            continue;
         for (size_t k = 0; k < run_file_count(run); k++) {
             if (run_file_at(run, k)->header.lineages != sum)
                 runs_on_outdated(runs, run->from);
@@ -113,18 +138,20 @@ void runs_check_lineages(struct runs *runs)
     }
 }
 
-/* Returns what run_lineages does, from the editions that the catalog knows. */
-static uint32_t sum_lineages(struct segments *segments, const struct run *run)
+/* Finds what run_lineages does, from the editions that the catalog knows. Returns false if one of
+ * them can't be read. */
+static bool sum_lineages(struct segments *segments, const struct run *run, uint32_t *ret_sum)
 {
-    uint32_t sum = 0;
+    bool is_complete = true;
+    *ret_sum = 0;
     for (uint64_t number = run->from; number < run->to; number++) {
-        uint64_t edition;
+        uint64_t edition = 0;
         uint32_t i;
-        if (segments_find_part(segments, number, &i) &&
-            segments_edition(segments, i, &edition) == ERR_OK)
-            sum += run_lineage(edition);
+        is_complete &= segments_find_part(segments, number, &i) &&
+                       segments_edition(segments, i, &edition) == ERR_OK;
+        *ret_sum += run_lineage(edition);
     }
-    return sum;
+    return is_complete;
 }
 
 static struct run take(struct run *piece)

@@ -19,6 +19,13 @@ struct erasing {
     uint64_t paid_page; /* The last page that was counted ends here. */
 };
 
+struct stamping {
+    struct disk *disk;
+    uint32_t stamp;
+    enum err err;
+};
+
+static void stamp_name(void *ctx, const char *name);
 static enum err erase_hash(struct erasing *erasing, uint32_t hash);
 static void count_cost(struct erasing *erasing, struct run_slot slot);
 static enum err rewrite_slot(struct erasing *erasing, struct span bundles, bool keeps_items);
@@ -46,6 +53,13 @@ void run_erasures_clear(struct run_erasures *batch)
     batch->cost_bytes = 0;
 }
 
+enum err run_erase_stamp(struct disk *disk, uint32_t stamp)
+{
+    struct stamping stamping = {.disk = disk, .stamp = stamp};
+    const enum err err = disk->ops->list(disk, RUNS_DIR, stamp_name, &stamping);
+    return err == ERR_OK || err == ERR_NOTFOUND ? stamping.err : err;
+}
+
 enum err run_erase(struct disk *disk, const struct run_file *file, struct run_erasures *batch)
 {
     struct erasing erasing = {.disk = disk, .file = file, .batch = batch};
@@ -68,6 +82,33 @@ enum err run_erase(struct disk *disk, const struct run_file *file, struct run_er
     buf_release(&erasing.kept);
     buf_release(&erasing.new);
     return err;
+}
+
+/* A sweep may remove the file meanwhile. A start drops one that is corrupt. */
+static void stamp_name(void *ctx, const char *name)
+{
+    struct stamping *stamping = ctx;
+    struct disk *disk = stamping->disk;
+    struct run_file *file = NULL;
+    struct file *handle;
+    char path[RUN_PATH_LEN];
+    if (!run_file_path_of_name(name, path) || run_file_open(disk, path, &file) != ERR_OK)
+        return;
+    struct run_header header = file->header;
+    header.stamp = stamping->stamp & RUN_STAMP_MAX;
+    header.crc =
+        run_header_crc(&header, span_of(file->first_hashes, file->page_count * sizeof(uint32_t)));
+    run_file_free(file);
+    enum err err =
+        header.has_copies ? disk->ops->open(disk, path, OPEN_WRITE, &handle) : ERR_NOTFOUND;
+    if (err == ERR_OK) {
+        err = disk->ops->pwrite(disk, handle, 0, &header, sizeof header);
+        if (err == ERR_OK)
+            err = disk->ops->sync(disk, handle);
+        disk->ops->close(disk, handle);
+    }
+    if (err != ERR_OK && err != ERR_NOTFOUND)
+        stamping->err = err;
 }
 
 /* The slot is written even if its events are empty, because an earlier try may have reached only

@@ -18,6 +18,8 @@ bool run_erasures_take(struct run_erasures *batch, const struct format_salt *sal
                        const struct erasures *waiting, size_t *at);
 void run_erasures_clear(struct run_erasures *batch);
 
+/* Stamps all files with copies, durably. Call it when they have lost all erased content. */
+enum err run_erase_stamp(struct disk *disk, uint32_t stamp) MUST_CHECK;
 /* The result is durable. After an error the file must be removed, because its content is
  * unknown. */
 enum err run_erase(struct disk *disk, const struct run_file *file,

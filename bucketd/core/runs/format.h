@@ -15,7 +15,7 @@
  *   | u32[]            |  the first hash of each page
  *   +------------------+
  *
- * Compaction rewrites slots in place. Nothing else in a file ever changes.
+ * Compaction rewrites slots and the stamp in place. Nothing else in a file ever changes.
  *
  * Every CRC is salted with cluster, bucket, disk id, the file's ranges, and its own offset. */
 #pragma once
@@ -45,9 +45,10 @@ struct run_header {
     uint64_t hash_from, hash_end;
     uint64_t chain; /* of the log at the end of its segments, whichever editions they are of */
     uint32_t directory, slots;
-    uint32_t has_copies;   /* 0: it has only addresses, and so no content of events */
-    uint32_t lineages;     /* the sum of those of its segments: see run_lineage */
-    uint64_t items;        /* in all bundles */
+    uint32_t has_copies : 1; /* 0: it has only addresses, and so no content of events */
+    uint32_t stamp : 31; /* see run_stamp_of; 0 without copies, or from version 0.5.0 and before */
+    uint32_t lineages;   /* the sum of those of its segments: see run_lineage */
+    uint64_t items;      /* in all bundles */
     uint64_t copied_bytes; /* of the records that were copied, as the log stores them */
 };
 _Static_assert(sizeof(struct run_header) == 120, "fixed layout");
@@ -65,6 +66,15 @@ static inline uint32_t run_lineage(uint64_t edition)
 static inline uint64_t run_next_edition(uint64_t edition, uint32_t random)
 {
     return (uint64_t)(run_lineage(edition) ^ LINEAGE_MASK) << 32 | random;
+}
+
+/* A file from before an erasure has the same chain and lineages as one from after it. So a file
+ * with copies names `uncut` of struct erased, which rises with each compaction that erases. A start
+ * drops a file with a lower stamp, such as one that was put back from a copy of the directory. */
+#define RUN_STAMP_MAX 0x7fffffffU
+static inline uint32_t run_stamp_of(uint64_t uncut)
+{
+    return uncut < RUN_STAMP_MAX ? (uint32_t)uncut + 1 : RUN_STAMP_MAX;
 }
 
 struct run_entry {

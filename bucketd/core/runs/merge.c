@@ -47,13 +47,15 @@ struct run_merge *run_merge_new(const struct runs *runs, const struct run_settin
     struct run_merge *merge = calloc(1, sizeof *merge + count * sizeof *merge->inputs);
     ASSERT(merge != NULL);
     merge->settings = *settings;
-    merge->writer.header = (struct run_header){.id = {.cluster_id = segments->salt.cluster_id,
-                                                      .bucket = segments->salt.bucket,
-                                                      .disk_id = wal_disk_id(segments->config.wal),
-                                                      .from = output->from,
-                                                      .to = output->to},
-                                               .hash_from = hash,
-                                               .has_copies = settings->has_copies};
+    merge->writer.header =
+        (struct run_header){.id = {.cluster_id = segments->salt.cluster_id,
+                                   .bucket = segments->salt.bucket,
+                                   .disk_id = wal_disk_id(segments->config.wal),
+                                   .from = output->from,
+                                   .to = output->to},
+                            .hash_from = hash,
+                            .has_copies = settings->has_copies,
+                            .stamp = (settings->has_copies ? runs->stamp : 0) & RUN_STAMP_MAX};
     for (const struct run *run = runs->list + first; run < runs->list + end; run++) {
         struct merge_input *input = &merge->inputs[merge->input_count++];
         input->run = run;

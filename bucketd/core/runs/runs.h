@@ -90,6 +90,7 @@ struct runs {
     uint64_t void_from;           /* Runs that reach beyond this segment are to be dropped. */
     uint64_t bytes, copied_bytes; /* These are sums over all files. */
     uint64_t damaged;             /* This counts the runs that were found corrupt. */
+    uint32_t stamp;               /* New files with copies get this (format.h). */
     bool is_rewritten;            /* An erasure is writing, so a read may meet half a slot. */
     struct run_search search;     /* runs_find_stream uses this one. */
 };
