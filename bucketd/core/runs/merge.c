@@ -111,10 +111,13 @@ enum err run_merge_piece(struct run_merge *merge, struct disk *disk, uint64_t by
     return run_writer_flush(&merge->writer);
 }
 
+/* If the next segment has lost its checkpoint, the chain stays 0. A start that can read the real
+ * one drops the file. */
 static enum err begin(struct run_merge *merge, struct disk *disk)
 {
     struct run_header *header = &merge->writer.header;
     enum err err = wal_peek_chain(disk, header->id.to, &header->chain);
+    err = retry_may_help(err) ? err : ERR_OK;
     for (uint32_t i = 0; err == ERR_OK && i < merge->input_count; i++) {
         const struct merge_input *input = &merge->inputs[i];
         const uint64_t segment = input->sorter.salt.segment;

@@ -91,12 +91,13 @@ void sorter_release(struct sorter *sorter)
     buf_release(&sorter->items);
 }
 
-/* Without the segment's header, readers find the addresses void, and ask its index. */
+/* A segment that has lost its data gets only addresses, so that later ones still get into runs.
+ * Without the segment's header, readers find the addresses void, and ask its index. */
 static enum err fill(struct sorter *sorter, struct disk *disk)
 {
     struct segment_header header;
     struct index *index = NULL;
-    struct file *data;
+    struct file *data = NULL;
     uint64_t size = 0;
     char dir[32], path[48];
     sorter->streams.len = sorter->names.len = sorter->events.len = sorter->records.len = 0;
@@ -105,9 +106,10 @@ static enum err fill(struct sorter *sorter, struct disk *disk)
         wal_header_peek(disk, &sorter->salt, &header) == ERR_OK ? (uint32_t)header.edition : 0;
     wal_data_path(sorter->salt.segment, false, path);
     enum err err = disk->ops->open(disk, path, OPEN_READ, &data);
-    if (err != ERR_OK)
-        return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
-    err = disk->ops->size(disk, data, &size);
+    if (err != ERR_OK && err != ERR_NOTFOUND)
+        return err;
+    sorter->met_damage |= data == NULL;
+    err = data != NULL ? disk->ops->size(disk, data, &size) : ERR_OK;
     if (err == ERR_OK)
         err = index_open(disk, wal_segment_dir(sorter->salt.segment, dir), &sorter->salt, &index);
     if (err == ERR_OK) {
@@ -116,9 +118,10 @@ static enum err fill(struct sorter *sorter, struct disk *disk)
                            sorter->copies ? min_u64(event_bytes, BUNDLE_COPY_BYTES_MAX) : 0);
         index_free(index);
     }
-    if (err == ERR_OK && sorter->copies)
+    if (err == ERR_OK && sorter->copies && data != NULL)
         err = copy_events(sorter, disk, data);
-    disk->ops->close(disk, data);
+    if (data != NULL)
+        disk->ops->close(disk, data);
     return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
 }
 

@@ -179,7 +179,8 @@ static enum err next_page(struct table_merge *merge, struct disk *disk, struct t
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* Completes the header, and adds what follows the pages to them. */
+/* Completes the header, and adds what follows the pages to them. If the next segment has lost its
+ * checkpoint, the chain stays 0, and the table serves until the next start. */
 static enum err add_directory(struct table_merge *merge, struct disk *disk)
 {
     struct table_file *output = &merge->output;
@@ -195,7 +196,7 @@ static enum err add_directory(struct table_merge *merge, struct disk *disk)
         header->filter_crc = crc32c(output->base, output->filter, table_filter_bytes(header));
     }
     header->crc = table_header_crc(header);
-    return err;
+    return retry_may_help(err) ? err : ERR_OK;
 }
 
 /* Each piece is synced, so that a flush of the log never waits behind much of a table. No file

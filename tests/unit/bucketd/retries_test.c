@@ -207,6 +207,27 @@ START_TEST(any_one_operation_may_fail)
 }
 END_TEST
 
+/* Two segments lose their data. The first run and the first table each end right before one. */
+START_TEST(merges_go_past_a_lost_segment)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    struct bucket_run *run = model->run;
+    struct disk *disk = &run->mem->disk;
+    run->no_room_in = RUNS_DIR;
+    model_fill(model, _i == 0 ? 8 : 24);
+    for (unsigned segment = 3; segment <= 4; segment++) {
+        char path[48];
+        wal_data_path(segment, false, path);
+        ck_assert_int_eq(disk->ops->unlink(disk, path), ERR_OK);
+    }
+    run->no_room_in = NULL;
+    let_pass(run, FAULT_NS);
+    model_check_merged(model);
+    ck_assert_uint_le(stats_of(run).segments_without_ids, 1);
+    model_free(model);
+}
+END_TEST
+
 /* Bytes abound, so only the inodes tell that the files would be removed again. */
 START_TEST(without_inodes_the_files_are_removed_once_and_the_warning_says_why)
 {
@@ -247,5 +268,6 @@ int main(void)
     tcase_add_test(tcase, a_compaction_is_retried_long_before_its_deadline);
     SLOW(tcase_add_loop_test(tcase, any_one_operation_may_fail, 0, 2));
     tcase_add_test(tcase, without_inodes_the_files_are_removed_once_and_the_warning_says_why);
+    tcase_add_loop_test(tcase, merges_go_past_a_lost_segment, 0, 2);
     return run_case(tcase);
 }
