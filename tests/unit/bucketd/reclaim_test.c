@@ -411,7 +411,10 @@ static bool check_fault(const struct bucket_run *model, enum fault fault, uint64
     if (!has_stopped(run)) {
         if (stats_of(run).erasures_waiting > 0) {
             ck_assert(stats_of(run).erasing_lacks_room == (fault == FAULT_FULL));
-            ck_assert_uint_eq(await_round(run), SOON_NS);
+            /* Some reads that fail count as corruption, which gets no early retry. */
+            const uint64_t pause_ns = await_round(run);
+            ck_assert(pause_ns == RETRY_PAUSE_NS_MIN ||
+                      (fault == FAULT_READ && pause_ns == SOON_NS));
             finish_round(run);
         }
         check_erased(run);
