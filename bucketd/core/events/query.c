@@ -158,6 +158,10 @@ static bool set_request(struct events *events, struct query *query, const struct
         query->bytes = req->bytes;
         *ret_count = req->count;
         set_range(query, req->from, req->to, req->reverse, req->watermark);
+        if (req->with_trimmed != 0) {
+            query->reader.source.first = 0;
+            query->is_on_shelf = true; /* so that nothing trimmed is put there */
+        }
         return set_partition(events, query, req->partition) &&
                set_stream(events, query, req->stream, &req->partition_key) &&
                set_filter(events, query, req->filter);

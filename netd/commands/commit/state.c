@@ -2,13 +2,23 @@
  *
  * A page that ends an untrimmed stream tells its whole state. Otherwise the bucket is asked for the
  * stream's ends, and for its first event: if the stream began lower when that was appended, its
- * start was trimmed. If not, it was empty then, which counts as deleted. */
+ * start was trimmed. If not, or if there is none, the stream has been empty. It counts as deleted
+ * only if the deletion log has an erasure of all its earlier versions. That record lies between the
+ * last event that is gone and the first one that is left, and buckets find it by its type. */
 #include "netd/commands/commit/commit.h"
 
 #include <stdio.h>
 
+#include "common/assert.h"
 #include "common/data_format.h"
+#include "common/json_quote.h"
+#include "common/stream_name.h"
 #include "netd/commands/lookup.h"
+#include "proto/deletion.h"
+#include "proto/filter.h"
+
+/* A chunk of the deletion log. Mostly the first record is the wanted one. */
+#define RECORDS_PER_CHUNK 256U
 
 /* The versions from `first` on and below `next` can be read. */
 struct stream_state {
@@ -16,8 +26,17 @@ struct stream_state {
     bool is_trimmed;
 };
 
+static void ask_ends(struct lookup *lookup);
 static void on_ends(struct call *call, const struct msg *reply);
+static void ask_event(struct lookup *lookup, uint64_t version, bool is_trimmed,
+                      void (*done)(struct call *call, const struct msg *reply));
 static void on_first(struct call *call, const struct msg *reply);
+static void on_last_gone(struct call *call, const struct msg *reply);
+static void set_erasures_filter(struct request *request);
+static void ask_erasures(struct lookup *lookup);
+static void on_erasures(struct call *call, const struct msg *reply);
+static bool has_deletion(const struct lookup *lookup, struct span records);
+static void answer_start(struct lookup *lookup, bool is_trimmed);
 static bool is_answered(struct request *request, const struct msg *reply, enum msg_tag tag);
 static void answer(struct request *request, struct stream_state state);
 
@@ -51,11 +70,7 @@ void commit_answer_state(struct request *request)
         answer(request, (struct stream_state){.next = scan->from});
         return;
     }
-    lookup_last(lookup, &(struct key){.kind = KEY_STREAM,
-                                      .partition = scan->partition,
-                                      .partition_key = scan->partition_key,
-                                      .name = scan->stream});
-    lookup_send(lookup, on_ends);
+    ask_ends(lookup);
 }
 
 void commit_write_token(struct buf *out, int proto, const struct lookup *lookup)
@@ -66,42 +81,167 @@ void commit_write_token(struct buf *out, int proto, const struct lookup *lookup)
     resp_bulk_str(out, token);
 }
 
-/* A scan with a watermark goes to the bucket, which alone knows `first_before`. */
+static void ask_ends(struct lookup *lookup)
+{
+    const struct scan_cursor *scan = &lookup->scan;
+    lookup_last(lookup, &(struct key){.kind = KEY_STREAM,
+                                      .partition = scan->partition,
+                                      .partition_key = scan->partition_key,
+                                      .name = scan->stream});
+    lookup_send(lookup, on_ends);
+}
+
+/* From here on, lookup->answer has the ends, and the cursor's range is that of the sequences in
+ * which the deletion may be recorded. */
 static void on_ends(struct call *call, const struct msg *reply)
 {
     struct lookup *lookup = lookup_of_call(call);
-    struct scan_cursor *scan = &lookup->scan;
     if (!is_answered(lookup->request, reply, TAG_number_reply))
         return;
     const struct msg_number_reply *ends = &reply->u.number_reply;
     lookup->answer = *reply;
-    if (ends->first == 0 || !ends->present) {
-        answer(lookup->request,
-               (struct stream_state){.first = ends->first, .next = lookup_next(lookup)});
-        return;
-    }
-    scan->from = ends->first;
-    scan->to = ends->value;
-    scan->reverse = false;
-    scan->count = 1;
-    scan->omit = PART_METADATA | PART_PAYLOAD | PART_TAGS;
-    scan->watermark = ends->watermark;
-    scan_cursor_request(scan, &call->msg);
-    lookup_send(lookup, on_first);
+    lookup->scan.from = UINT64_MAX;
+    lookup->scan.to = 0;
+    lookup_saw(lookup, ends->watermark);
+    if (ends->first == 0)
+        answer_start(lookup, false);
+    else if (ends->present)
+        ask_event(lookup, ends->first, false, on_first);
+    else
+        ask_event(lookup, ends->first - 1, true, on_last_gone);
 }
 
-/* The stream's start may have risen meanwhile. */
+/* Asks for the first event from this version on. A scan with a watermark goes to the bucket, which
+ * alone knows `first_before` and trimmed events. */
+static void ask_event(struct lookup *lookup, uint64_t version, bool is_trimmed,
+                      void (*done)(struct call *call, const struct msg *reply))
+{
+    const struct scan_cursor *scan = &lookup->scan;
+    lookup->call.msg =
+        (struct msg){.tag = TAG_scan_stream_req,
+                     .u.scan_stream_req = {.partition = scan->partition,
+                                           .partition_key = scan->partition_key,
+                                           .stream = scan->stream,
+                                           .from = version,
+                                           .to = lookup_next(lookup) - 1,
+                                           .count = 1,
+                                           .bytes = SCAN_CHUNK_BYTES,
+                                           .watermark = lookup->answer.u.number_reply.watermark,
+                                           .omit = PART_METADATA | PART_PAYLOAD | PART_TAGS,
+                                           .with_trimmed = is_trimmed}};
+    lookup_send(lookup, done);
+}
+
+/* The stream's start may have risen meanwhile, even beyond the end that is known. */
 static void on_first(struct call *call, const struct msg *reply)
 {
     struct lookup *lookup = lookup_of_call(call);
     if (!is_answered(lookup->request, reply, TAG_events_reply))
         return;
     const struct msg_events_reply *chunk = &reply->u.events_reply;
-    answer(lookup->request,
-           (struct stream_state){.first = chunk->first,
-                                 .next = max_u64(lookup_next(lookup), chunk->first),
-                                 .is_trimmed =
-                                     chunk->count > 0 && chunk->first_before < chunk->first});
+    struct span list = chunk->events;
+    struct rec_stored_event first;
+    if (rec_next_stored_event(&list, &first) != ERR_OK) {
+        lookup_saw(lookup, chunk->watermark);
+        if (chunk->first > lookup->answer.u.number_reply.first)
+            ask_ends(lookup);
+        else
+            answer_start(lookup, true);
+        return;
+    }
+    lookup->answer.u.number_reply.first = first.version;
+    lookup->scan.from = first.sequence;
+    if (chunk->first_before < first.version)
+        answer_start(lookup, true);
+    else
+        ask_event(lookup, first.version - 1, true, on_last_gone);
+}
+
+/* The event only bounds the search, so that goes on without it: an older replica skips it, and its
+ * segment may be corrupt. */
+static void on_last_gone(struct call *call, const struct msg *reply)
+{
+    struct lookup *lookup = lookup_of_call(call);
+    struct span list =
+        reply->tag == TAG_events_reply ? reply->u.events_reply.events : (struct span){0};
+    struct rec_stored_event last;
+    if (rec_next_stored_event(&list, &last) == ERR_OK &&
+        last.version < lookup->answer.u.number_reply.first)
+        lookup->scan.to = last.sequence;
+    set_erasures_filter(lookup->request);
+    ask_erasures(lookup);
+}
+
+/* The request keeps the filter until its lookups end. A stream's own read has none. */
+static void set_erasures_filter(struct request *request)
+{
+    static const char types[][8] = {DELETION_NAME_DELETED, DELETION_NAME_ERASED};
+    struct buf words = {0};
+    rec_pack_filter_word(&words, &(struct rec_filter_word){.text = span_str(DELETIONS_STREAM)});
+    for (size_t i = 0; i < sizeof types / sizeof *types; i++)
+        rec_pack_filter_word(
+            &words, &(struct rec_filter_word){.is_name = true, .text = span_str(types[i])});
+    ASSERT(request->filter == NULL);
+    const enum err err = filter_new(buf_span(&words), &request->filter);
+    ASSERT(err == ERR_OK);
+    buf_release(&words);
+}
+
+static void ask_erasures(struct lookup *lookup)
+{
+    scan_cursor_request(&(struct scan_cursor){.kind = SCAN_OF_PARTITION,
+                                              .partition = lookup->scan.partition,
+                                              .reverse = true,
+                                              .from = lookup->scan.from,
+                                              .to = lookup->scan.to,
+                                              .count = RECORDS_PER_CHUNK,
+                                              .bytes = SCAN_CHUNK_BYTES,
+                                              .omit = PART_PAYLOAD,
+                                              .filter = lookup->request->filter->packed,
+                                              .watermark = UINT64_MAX},
+                        &lookup->call.msg);
+    lookup_send(lookup, on_erasures);
+}
+
+static void on_erasures(struct call *call, const struct msg *reply)
+{
+    struct lookup *lookup = lookup_of_call(call);
+    if (!is_answered(lookup->request, reply, TAG_events_reply))
+        return;
+    const struct msg_events_reply *chunk = &reply->u.events_reply;
+    const bool is_deleted = has_deletion(lookup, chunk->events);
+    lookup->scan.from = chunk->next;
+    if (is_deleted || !chunk->more)
+        answer_start(lookup, !is_deleted);
+    else
+        ask_erasures(lookup);
+}
+
+/* Looks for the stream's element in the records' metadata, as proto/deletion.h shows it. */
+static bool has_deletion(const struct lookup *lookup, struct span records)
+{
+    const uint64_t first = lookup->answer.u.number_reply.first;
+    struct buf name = {0};
+    struct buf wanted = {0};
+    stream_name_print(&name, &lookup->scan.partition_key, lookup->scan.stream);
+    buf_printf(&wanted, "{\"stream\":");
+    json_text_quote_any(buf_span(&name), &wanted);
+    buf_printf(&wanted, ",\"first\":%lu,\"erased_below\":%lu}", first, first);
+    bool is_found = false;
+    struct rec_stored_event record;
+    while (!is_found && rec_next_stored_event(&records, &record) == ERR_OK)
+        is_found = is_deletions(&record.partition_key, record.stream) &&
+                   memmem(record.metadata.ptr, record.metadata.len, wanted.ptr, wanted.len) != NULL;
+    buf_release(&name);
+    buf_release(&wanted);
+    return is_found;
+}
+
+static void answer_start(struct lookup *lookup, bool is_trimmed)
+{
+    answer(lookup->request, (struct stream_state){.first = lookup->answer.u.number_reply.first,
+                                                  .next = lookup_next(lookup),
+                                                  .is_trimmed = is_trimmed});
 }
 
 /* False: the request has ended with the error. */
