@@ -23,7 +23,8 @@ bool replies_must_wait(const struct replies *replies, enum command_class class)
     case CLASS_LOCAL:
         return false;
     case CLASS_APPEND:
-        return replies->in_flight[CLASS_READ] > 0 || replies->in_flight[CLASS_BARRIER] > 0;
+        return replies->in_flight[CLASS_READ] > 0 || replies->in_flight[CLASS_BARRIER] > 0 ||
+               replies->with_steps > 0;
     case CLASS_READ:
         return replies->in_flight[CLASS_APPEND] > 0 || replies->in_flight[CLASS_BARRIER] > 0;
     case CLASS_BARRIER:
@@ -51,6 +52,7 @@ void replies_abandon(struct replies *replies)
         request_free(request);
     }
     replies->first = replies->last = NULL;
+    hash_index_release(&replies->commit_keys);
 }
 
 static void drop_read(struct request *request)
@@ -94,7 +96,7 @@ struct request *request_new(struct replies *replies, enum command_class class, i
     request->class = request->timed_as = class;
     request->proto = proto;
     request->read_ns = replies->read_ns;
-    request->done = request->decides = request->has_level = false;
+    request->done = request->decides = request->has_steps = request->has_level = false;
     request->resume = request->sent = request->cancel = NULL;
     request->command = NULL;
     memset(&request->append, 0, sizeof request->append); /* the largest of the union */
@@ -186,6 +188,7 @@ void request_done(struct request *request)
         ASSERT(replies->in_flight[request->class] > 0);
         replies->in_flight[request->class]--;
         replies->deciding[request->class] -= request->decides;
+        replies->with_steps -= request->has_steps;
     }
     bool first = replies->first == request;
     bool in_parts = first && replies->open; /* the beginning has left already */

@@ -5,6 +5,7 @@
 
 #include <sys/queue.h>
 
+#include "common/hash_index.h"
 #include "common/histogram.h"
 #include "common/limits.h"
 #include "netd/resp/events.h"
@@ -24,9 +25,11 @@ struct subscription;
 struct wait;
 
 /* Appends and reads of one connection never overlap, so that its commands take effect in the order
- * sent within each bucket. A barrier waits until nothing is in flight. Only the requests of
- * decisions (`decides`) overlap each other, so that callers can share a connection: ECOMMIT checks
- * whatever a read with STATE has missed. */
+ * sent within each bucket. A barrier waits until nothing is in flight. Appends overlap each other,
+ * because the router and the bucket keep their order, unless one takes several steps (`has_steps`).
+ * The requests of decisions (`decides`) overlap each other even so, so that callers can share a
+ * connection: ECOMMIT checks whatever a read with STATE has missed, and waits only for earlier
+ * commits on its own keys (netd/commands/commit/commit.h). */
 enum command_class { CLASS_LOCAL, CLASS_APPEND, CLASS_READ, CLASS_BARRIER };
 
 /* One question to a bucket. Begins with what is set or looked at in each request. */
@@ -91,6 +94,7 @@ struct request {
     uint64_t read_ns; /* when its last byte was read; 0: its time isn't measured */
     bool done;
     bool decides;       /* see request_mark_deciding */
+    bool has_steps;     /* see request_mark_steps */
     bool has_level;     /* its lookups have `level`, whatever its connection has chosen */
     enum consistency level;
     struct buf out;     /* the reply, where it has to wait */
@@ -184,6 +188,9 @@ struct replies {
     uint32_t pending;       /* requests in the queue */
     uint32_t in_flight[4];  /* by command_class */
     uint32_t deciding[4];   /* of these */
+    uint32_t with_steps;    /* of the deciding appends */
+    /* The partition keys of those that may take two phases. Their entries are the requests'. */
+    struct hash_index commit_keys;
     uint64_t waiting_bytes; /* replies that wait for their turn, and what reads keep meanwhile */
     uint64_t read_ns;       /* when the input was read that holds the next request; 0: unknown */
     uint64_t read_bytes;    /* expected of each read in flight: what recent ones had at most */
@@ -213,6 +220,12 @@ static inline void request_mark_deciding(struct request *request)
 {
     request->decides = true;
     request->replies->deciding[request->class]++;
+}
+/* The request is an ECOMMIT that a later append could overtake on the way to its bucket. */
+static inline void request_mark_steps(struct request *request)
+{
+    request->has_steps = true;
+    request->replies->with_steps++;
 }
 /* A read keeps so much more memory until it ends. That slows its connection down as unsent replies
  * do. */

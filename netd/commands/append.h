@@ -4,9 +4,10 @@
 #include "common/data_format.h"
 #include "netd/commands/command.h"
 
-/* What a transaction demands beside its events' versions: packed records, as in append_req. */
+/* What a transaction demands beside its events' versions, as in append_req. */
 struct append_demands {
     struct span guards, conditions, acks;
+    struct span request_id;
 };
 
 /* For append_check. Each format includes those before it. */

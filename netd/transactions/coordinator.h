@@ -59,9 +59,10 @@ struct transaction_request {
     /* In any order, none twice, at most TRANSACTION_KEYS_MAX. At least one has events. */
     const struct rec_prepared_key *keys;
     uint32_t key_count;
-    struct span acks;     /* group_acks records, with places in any partitions */
-    uint64_t connection;  /* as in append_req */
-    uint64_t deadline_ms; /* loop time */
+    struct span acks;       /* group_acks records, with places in any partitions */
+    struct span request_id; /* as in append_req */
+    uint64_t connection;    /* the same */
+    uint64_t deadline_ms;   /* loop time */
     void *ctx;
     void (*done)(void *ctx, const struct transaction_outcome *outcome);
     /* Its client has given up: it fails if it still waits for its turn. May be NULL. */

@@ -25,6 +25,7 @@
 struct tx {
     struct coordinator_job job;
     struct transaction_request request; /* without its views */
+    struct buf request_id;
     struct plan plan;
     struct start start;
     /* Of this try. */
@@ -84,7 +85,8 @@ struct coordinator_job *coordinator_submit(struct coordinator *coordinator,
     plan_init(&tx->plan, config, request);
     tx->request = *request;
     tx->request.keys = NULL;
-    tx->request.acks = span_of(NULL, 0);
+    tx->request.acks = tx->request.request_id = span_of(NULL, 0);
+    buf_append_span(&tx->request_id, request->request_id);
     tx->parts = calloc(request->key_count, sizeof *tx->parts);
     tx->answers_at = calloc(request->key_count, sizeof *tx->answers_at);
     ASSERT(tx->parts != NULL && tx->answers_at != NULL);
@@ -162,7 +164,8 @@ static void send_prepare(struct tx *tx)
                                             .keys = buf_span(&prepare->keys),
                                             .commit_event = tx->plan.commit_event,
                                             .allowance_ms = tx->allowance_ms,
-                                            .drawn_after = prepare->drawn_after}});
+                                            .drawn_after = prepare->drawn_after,
+                                            .request_id = buf_span(&tx->request_id)}});
 }
 
 static void on_prepared(struct coordinator_job *job, uint32_t index, const struct msg *reply)
@@ -489,7 +492,8 @@ static void send_part(struct tx *tx, const struct plan_key *key, bool looks_up)
                                  .count = record->count,
                                  .events = record->events,
                                  .deletes = record->deletes,
-                                 .events_in_all = tx->plan.events_in_all};
+                                 .events_in_all = tx->plan.events_in_all,
+                                 .request_id = buf_span(&tx->request_id)};
     if (looks_up) {
         req.flags |= APPEND_LOOKS_UP | APPEND_GIVEN_ID;
     } else {
@@ -562,6 +566,7 @@ static void release(struct coordinator_job *job)
     start_give_way(&tx->start);
     far_reader_release(&tx->reader);
     plan_release(&tx->plan);
+    buf_release(&tx->request_id);
     buf_release(&tx->failure_text);
     buf_release(&tx->answers);
     free(tx->answers_at);

@@ -21,7 +21,8 @@ static struct msg_append_req part_of(const struct msg_append_req *req)
                                    .origin = req->origin,
                                    .epoch = req->epoch,
                                    .events_in_all = req->events_in_all,
-                                   .drawn_after = req->drawn_after};
+                                   .drawn_after = req->drawn_after,
+                                   .request_id = req->request_id};
 }
 
 bool prepare_check(struct transactions *transactions, uint32_t link,

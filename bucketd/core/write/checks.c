@@ -144,6 +144,8 @@ static const char *request_problem(const struct events *events, const struct msg
 {
     if (req->proposal > STAMPS_ASKED_MAX)
         return "the proposed position is too high";
+    if (req->request_id.len > TOKEN_LEN_MAX)
+        return "the request's id is too long";
     if (req->count == 0 || req->count > req->events.len)
         return "a transaction has at least one event, and as many as it says";
     if (uuid_hash(&req->partition_key) % events->config->partition_count != req->partition ||

@@ -6,12 +6,21 @@
  * the segments with later events are searched. Any other id is looked up in the whole log. */
 #include "bucketd/core/write/write.h"
 
+#include <stdlib.h>
+
 #include "bucketd/core/log/event.h"
 #include "common/stream_name.h"
+#include "proto/request_ids.h"
 
 static enum err find_event(struct events *events, const struct msg_append_req *req, uint32_t i,
                            struct event_view *ret_stored);
+static enum err find_earlier_request(struct events *events, const struct msg_append_req *req,
+                                     struct duplicate *found);
+static enum err find_in_stream(struct events *events, const struct msg_append_req *req,
+                               struct rec_new_event *event);
+static int compare_streams(const void *a, const void *b);
 static enum err judge_command(const struct command_record *asked, const struct event_view *stored);
+static bool same_size(const struct msg_append_req *req, const struct event_view *stored);
 static bool same_content(const struct rec_new_event *asked, const struct event_view *stored);
 static bool same_schedule(struct span asked, struct span stored);
 
@@ -43,9 +52,8 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
             found->first_seq = stored.sequence;
         }
         struct uuid key = stream_name_key(&stored.partition_key, stored.stream);
-        same = same && same_content(&scratch->records[i], &stored) && stored.count == req->count &&
+        same = same && same_content(&scratch->records[i], &stored) && same_size(req, &stored) &&
                stored.sequence == found->first_seq + i &&
-               (req->events_in_all == 0 || stored.events_in_all == req->events_in_all) &&
                uuid_equal(&found->transaction_id, &stored.transaction_id) &&
                uuid_equal(&key, &req->partition_key);
         scratch->events[i].version = stored.version;
@@ -61,7 +69,9 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
         if (!same)
             break;
     }
-    return same ? ERR_OK : found->event_id != NULL ? ERR_EXISTS : ERR_NOTFOUND;
+    if (found->event_id != NULL)
+        return same ? ERR_OK : ERR_EXISTS;
+    return req->request_id.len > 0 ? find_earlier_request(events, req, found) : ERR_NOTFOUND;
 }
 
 enum err duplicates_find_command(struct events *events, const struct rec_guard *guard,
@@ -126,6 +136,67 @@ static enum err find_event(struct events *events, const struct msg_append_req *r
     return reader_find(&events->scans, reader, &other, 0, req->count - i, ret_stored);
 }
 
+/* None of the request's ids is stored. ERR_EXISTS: its request id has given another one to an event
+ * in one of its streams. An event that records a command doesn't take its id from the request's. */
+static enum err find_earlier_request(struct events *events, const struct msg_append_req *req,
+                                     struct duplicate *found)
+{
+    struct append_scratch *scratch = &events->append;
+    struct buf list = {0};
+    struct command_record command;
+    for (uint32_t i = 0; i < req->count; i++) {
+        if (!extensions_command(scratch->records[i].extensions, &command))
+            BUF_PUSH(struct rec_new_event *, &list, &scratch->records[i]);
+    }
+    struct rec_new_event **sorted = BUF_ITEMS(struct rec_new_event *, &list);
+    const size_t count = BUF_COUNT(struct rec_new_event *, &list);
+    enum err err = ERR_NOTFOUND;
+    if (count > 1)
+        qsort((void *)sorted, count, sizeof *sorted, compare_streams);
+    for (size_t i = 0; i < count && err == ERR_NOTFOUND; i++) {
+        if (i == 0 || !span_equal(sorted[i - 1]->stream, sorted[i]->stream))
+            err = find_in_stream(events, req, sorted[i]);
+        if (err == ERR_OK)
+            found->event_id = &sorted[i]->event_id;
+    }
+    buf_release(&list);
+    if (err == ERR_OK || err == ERR_NOTFOUND)
+        return err == ERR_OK ? ERR_EXISTS : err;
+    return append_must_wait(events, err) ? ERR_AGAIN : ERR_READ;
+}
+
+/* With ERR_OK, `event` gets the id that was found, so that the refusal names it. */
+static enum err find_in_stream(struct events *events, const struct msg_append_req *req,
+                               struct rec_new_event *event)
+{
+    const struct request_stream of = {req->request_id, &req->partition_key, event->stream};
+    struct index_stream stream;
+    struct request_ids earlier;
+    struct event_view stored;
+    uint32_t part;
+    enum err err = runs_find_stream(events->scans.runs, (uint32_t)req->partition, event->stream,
+                                    &part, &stream, NULL);
+    if (err == ERR_NOTFOUND || err == ERR_AGAIN)
+        return err;
+    request_ids_of_earlier(&of, event->other_id.len > 0, &earlier);
+    err = ERR_NOTFOUND;
+    for (uint32_t i = 0; i < earlier.count && err == ERR_NOTFOUND; i++) {
+        if (!uuid_equal(&earlier.ids[i], &event->event_id))
+            err =
+                reader_find(&events->scans, &events->append.reader, &earlier.ids[i], 0, 1, &stored);
+    }
+    if (err == ERR_OK)
+        event->event_id = stored.event_id;
+    return err;
+}
+
+static int compare_streams(const void *a, const void *b)
+{
+    const struct rec_new_event *const *one = (const struct rec_new_event *const *)a;
+    const struct rec_new_event *const *other = (const struct rec_new_event *const *)b;
+    return span_compare((*one)->stream, (*other)->stream);
+}
+
 /* The stored event has a command's id. ERR_OK: this very request has stored it. */
 static enum err judge_command(const struct command_record *asked, const struct event_view *stored)
 {
@@ -134,6 +205,15 @@ static enum err judge_command(const struct command_record *asked, const struct e
         return ERR_EXISTS;
     const bool is_own = record.request_hash == asked->request_hash && !record.is_copy;
     return is_own ? ERR_OK : ERR_REPEAT;
+}
+
+/* Only the events count: guards and acknowledgements on other keys decide whether the same events
+ * are stored as one entry or in two phases. An append of one key also repeats its own part of a
+ * larger transaction. */
+static bool same_size(const struct msg_append_req *req, const struct event_view *stored)
+{
+    const uint32_t in_all = stored->events_in_all != 0 ? stored->events_in_all : stored->count;
+    return stored->count == req->count && (req->events_in_all == 0 || req->events_in_all == in_all);
 }
 
 /* A late retry must not bring erased content back. Of a deletion, the leader wrote a part. */

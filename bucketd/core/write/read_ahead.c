@@ -2,6 +2,8 @@
  * validated yet, so nothing here may rely on more than their packing. */
 #include "bucketd/core/write/read_ahead.h"
 
+#include "proto/request_ids.h"
+
 /* These bound the work of one attempt: it looks at so many appends, and at so many events and
  * guards of each. */
 #define APPENDS_MAX 128U
@@ -17,8 +19,11 @@ struct lookups {
 
 static bool look_up(struct events *events, const struct msg_append_req *req);
 static void look_up_key(struct lookups *lookups, const struct msg_append_req *req);
+static void look_up_id(struct lookups *lookups, const struct uuid *id, uint64_t after);
+static void look_up_earlier_request(struct lookups *lookups, const struct msg_append_req *req,
+                                    const struct rec_new_event *event);
 static bool may_go_on(struct lookups *lookups);
-static void look_up_stream(struct lookups *lookups, uint64_t partition, struct span stream);
+static bool look_up_stream(struct lookups *lookups, uint64_t partition, struct span stream);
 
 void read_ahead(struct events *events, const struct msg_append_req *req,
                 struct request_queue *waiting)
@@ -56,17 +61,38 @@ static void look_up_key(struct lookups *lookups, const struct msg_append_req *re
     struct span list = req->events;
     struct rec_new_event event;
     struct rec_guard guard;
-    struct event_view stored;
     while (rec_next_new_event(&list, &event) == ERR_OK && may_go_on(lookups)) {
         if (duplicates_are_possible(events, req))
-            lookups->has_missed |=
-                reader_find(&events->scans, &events->append.reader, &event.event_id,
-                            append_ids_after(req), 1, &stored) == ERR_AGAIN;
-        look_up_stream(lookups, req->partition, event.stream);
+            look_up_id(lookups, &event.event_id, append_ids_after(req));
+        if (look_up_stream(lookups, req->partition, event.stream) && req->request_id.len > 0)
+            look_up_earlier_request(lookups, req, &event);
     }
     for (list = req->guards; rec_next_guard(&list, &guard) == ERR_OK && may_go_on(lookups);)
         if (guard.kind <= GUARD_EMPTY)
-            look_up_stream(lookups, req->partition, guard.stream);
+            (void)look_up_stream(lookups, req->partition, guard.stream);
+}
+
+static void look_up_id(struct lookups *lookups, const struct uuid *id, uint64_t after)
+{
+    struct events *events = lookups->events;
+    struct event_view stored;
+    lookups->has_missed |=
+        reader_find(&events->scans, &events->append.reader, id, after, 1, &stored) == ERR_AGAIN;
+}
+
+static void look_up_earlier_request(struct lookups *lookups, const struct msg_append_req *req,
+                                    const struct rec_new_event *event)
+{
+    const struct request_stream of = {req->request_id, &req->partition_key, event->stream};
+    struct command_record command;
+    struct request_ids earlier;
+    if (of.request_id.len > TOKEN_LEN_MAX || of.stream.len > STREAM_ID_LEN_MAX ||
+        (extensions_are_valid(event->extensions) &&
+         extensions_command(event->extensions, &command)))
+        return;
+    request_ids_of_earlier(&of, event->other_id.len > 0, &earlier);
+    for (uint32_t i = 0; i < earlier.count; i++)
+        look_up_id(lookups, &earlier.ids[i], 0);
 }
 
 /* Counts an item. One that the pager has no room for is looked up in a later attempt. */
@@ -77,13 +103,16 @@ static bool may_go_on(struct lookups *lookups)
     return lookups->items++ < ITEMS_MAX && !is_full;
 }
 
-static void look_up_stream(struct lookups *lookups, uint64_t partition, struct span stream)
+/* False: the stream has no events, or was looked up just before. */
+static bool look_up_stream(struct lookups *lookups, uint64_t partition, struct span stream)
 {
     struct index_stream found;
     uint32_t part;
     if (span_equal(stream, lookups->last_stream))
-        return;
+        return false;
     lookups->last_stream = stream;
-    lookups->has_missed |= runs_find_stream(lookups->events->scans.runs, (uint32_t)partition,
-                                            stream, &part, &found, NULL) == ERR_AGAIN;
+    const enum err err = runs_find_stream(lookups->events->scans.runs, (uint32_t)partition, stream,
+                                          &part, &found, NULL);
+    lookups->has_missed |= err == ERR_AGAIN;
+    return err != ERR_NOTFOUND;
 }

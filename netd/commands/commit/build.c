@@ -1,11 +1,12 @@
-/* Fills a commit's EXEC from its clauses, and gives its events their ids (commit.h). */
-#include <stdio.h>
+/* Fills a commit's EXEC from its clauses, gives its events their ids, and decides whether it may
+ * begin (commit.h). */
 #include <stdlib.h>
 #include <xxhash.h>
 
 #include "common/assert.h"
 #include "netd/commands/append.h"
 #include "netd/commands/commit/commit.h"
+#include "proto/request_ids.h"
 
 /* No IDEMPOTENCY_KEY gets this index, so none has the id of a command. */
 #define COMMAND_INDEX UINT32_MAX
@@ -18,17 +19,22 @@ struct build {
     struct args *args;
     bool lacks_record; /* there is a command, and no event has recorded it yet */
     bool has_conditions;
+    /* The partition key of all acknowledged events. Nil: there are several, or a group spans
+     * streams, so that only the bucket can tell. */
+    struct uuid acked_key;
 };
 
 static void take_command(struct build *build);
 static enum handled add_clause(struct build *build);
 static enum handled add_event(struct build *build, struct append_args *event);
-static bool find_older_id(const struct append_args *event, struct span request_id,
-                          const char *digits, struct uuid *ret_id);
+static void note_acked_key(struct build *build, const struct key *group_key);
 static bool is_complete(const struct build *build);
 static bool add_conditions(struct build *build, struct args clauses);
 static const char *denied_command(const struct build *build);
 static enum handled admit(struct commit *commit);
+static enum handled take_turn(const struct build *build);
+static size_t key_count(const struct exec *exec);
+static uint64_t key_hash(const struct exec *exec, size_t index);
 
 enum handled commit_build(struct commit *commit, struct args *args)
 {
@@ -41,6 +47,8 @@ enum handled commit_build(struct commit *commit, struct args *args)
         return HANDLED_FAILED;
     exec->appends = malloc((1 + (args->left / EVENT_ARGUMENTS_MIN)) * sizeof *exec->appends);
     ASSERT(exec->appends != NULL);
+    memcpy(commit->request_id, build.parser.request_id.ptr, build.parser.request_id.len);
+    exec->request_id = span_of(commit->request_id, build.parser.request_id.len);
     if (build.parser.command_id.len > 0)
         take_command(&build);
     const struct args clauses = *args;
@@ -54,7 +62,16 @@ enum handled commit_build(struct commit *commit, struct args *args)
     if (handled != HANDLED_LATER)
         return handled;
     const char *denied = denied_command(&build);
-    return denied != NULL ? rights_refuse_command(exec->request, denied) : admit(commit);
+    handled = denied != NULL ? rights_refuse_command(exec->request, denied) : admit(commit);
+    return handled == HANDLED_LATER ? take_turn(&build) : handled;
+}
+
+void commit_release_keys(struct commit *commit)
+{
+    struct replies *replies = commit->exec.request->replies;
+    for (size_t i = 0; replies != NULL && i < BUF_COUNT(struct hash_entry, &commit->keys); i++)
+        hash_index_remove(&replies->commit_keys, BUF_ITEMS(struct hash_entry, &commit->keys) + i);
+    buf_release(&commit->keys);
 }
 
 static void take_command(struct build *build)
@@ -90,6 +107,7 @@ static enum handled add_clause(struct build *build)
         build->has_conditions = true;
     } else if (clause.kind == CLAUSE_ACK) {
         clause.ack.ticket.label = label;
+        note_acked_key(build, &clause.key);
         group_acks_add_ticket(&commit->exec.acks, &clause.key, clause.ack.group,
                               &clause.ack.ticket);
     } else {
@@ -113,11 +131,9 @@ static enum handled add_event(struct build *build, struct append_args *event)
         event->event_id = commit->command.event_id;
         event->command.request_hash = commit->command.length;
     } else {
-        char digits[16];
-        (void)snprintf(digits, sizeof digits, "%u", number);
-        event->event_id =
-            uuid_of_token(&event->partition_key, event->stream, request_id, span_str(digits), 0);
-        if (build->parser.is_compat && find_older_id(event, request_id, digits, &other_id))
+        const struct request_stream of = {request_id, &event->partition_key, event->stream};
+        event->event_id = request_ids_event(&of, number);
+        if (build->parser.is_compat && request_ids_older_event(&of, number, &other_id))
             event->other_id = span_of(other_id.bytes, sizeof other_id);
     }
     exec_append_begin(exec, exec->request->command);
@@ -129,19 +145,12 @@ static enum handled add_event(struct build *build, struct append_args *event)
     return handled;
 }
 
-/* That of IDEMPOTENCY_KEY id-N. False: no key can be so long. */
-static bool find_older_id(const struct append_args *event, struct span request_id,
-                          const char *digits, struct uuid *ret_id)
+static void note_acked_key(struct build *build, const struct key *group_key)
 {
-    struct buf key = {0};
-    buf_append_span(&key, request_id);
-    buf_printf(&key, "-%s", digits);
-    const bool fits = key.len <= TOKEN_LEN_MAX;
-    if (fits)
-        *ret_id =
-            uuid_of_token(&event->partition_key, event->stream, span_str(""), buf_span(&key), 0);
-    buf_release(&key);
-    return fits;
+    const bool is_only_key =
+        group_key->kind == KEY_STREAM &&
+        (build->commit->ack_count == 1 || uuid_equal(&build->acked_key, &group_key->partition_key));
+    build->acked_key = is_only_key ? group_key->partition_key : (struct uuid){{0}};
 }
 
 static bool is_complete(const struct build *build)
@@ -212,4 +221,56 @@ static enum handled admit(struct commit *commit)
     if (!group_acks_pack(&exec->acks, request))
         return HANDLED_DONE;
     return exec_member_count(exec) > 0 ? exec_appends_plan(exec) : HANDLED_LATER;
+}
+
+/* HANDLED_STALL: an earlier write of its connection must end first, which wakes the connection. */
+static enum handled take_turn(const struct build *build)
+{
+    struct commit *commit = build->commit;
+    const struct exec *exec = &commit->exec;
+    struct request *request = exec->request;
+    struct replies *replies = request->replies;
+    const bool may_take_two_phases =
+        exec->append_count > 0 &&
+        (exec->keys.list.len > 0 ||
+         (commit->ack_count > 0 && !uuid_equal(&build->acked_key, &request->append.partition_key)));
+    const bool has_steps = may_take_two_phases || exec->append_count == 0 || build->has_conditions;
+    /* This request is in flight already, but isn't marked as deciding yet. */
+    if (has_steps && replies->in_flight[CLASS_APPEND] - 1 > replies->deciding[CLASS_APPEND])
+        return HANDLED_STALL;
+    for (size_t i = 0; replies->commit_keys.count > 0 && i < key_count(exec); i++) {
+        if (hash_index_first(&replies->commit_keys, key_hash(exec, i)) != NULL)
+            return HANDLED_STALL;
+    }
+    if (!has_steps)
+        return HANDLED_LATER;
+    request_mark_steps(request);
+    /* In a bucket's line, a writer's requests keep their order. Among transactions that are under
+     * way together, that could make one wait for another that waits for its keys. */
+    request->append.writer = load_u64(services_random(request->services, sizeof(uint64_t))) | 1;
+    if (!may_take_two_phases)
+        return HANDLED_LATER;
+    if (replies->commit_keys.count == 0)
+        replies->commit_keys.seed = request->append.writer;
+    (void)buf_extend(&commit->keys, key_count(exec) * sizeof(struct hash_entry));
+    for (size_t i = 0; i < key_count(exec); i++)
+        hash_index_add(&replies->commit_keys, BUF_ITEMS(struct hash_entry, &commit->keys) + i,
+                       key_hash(exec, i));
+    return HANDLED_LATER;
+}
+
+/* Counts the partition keys that it writes or guards. Only a commit in one entry has no list. */
+static size_t key_count(const struct exec *exec)
+{
+    const size_t listed = BUF_COUNT(struct rec_prepared_key, &exec->keys.list);
+    return listed > 0 ? listed : exec->append_count > 0;
+}
+
+static uint64_t key_hash(const struct exec *exec, size_t index)
+{
+    const struct uuid *key =
+        exec->keys.list.len > 0
+            ? &BUF_ITEMS(struct rec_prepared_key, &exec->keys.list)[index].partition_key
+            : &exec->request->append.partition_key;
+    return XXH3_64bits(key->bytes, sizeof key->bytes);
 }

@@ -43,9 +43,6 @@ enum handled cmd_ecommit(struct request *request, struct args *args)
     exec->request = request;
     exec->go_on = on_appended;
     exec->on_failure = on_refused;
-    /* In a bucket's line, a writer's requests keep their order. Among transactions that are under
-     * way together, that could make one wait for another that waits for its keys. */
-    request->append.writer = load_u64(services_random(request->services, sizeof(uint64_t))) | 1;
     const enum handled handled = commit_build(commit, args);
     if (handled != HANDLED_LATER) {
         release(request);
@@ -300,6 +297,7 @@ static void release(struct request *request)
 {
     struct commit *commit = (struct commit *)request->exec;
     lookups_end(request);
+    commit_release_keys(commit);
     exec_appends_release(&commit->exec);
     buf_release(&commit->guards);
     buf_release(&commit->packed_command);

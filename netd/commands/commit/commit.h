@@ -6,7 +6,13 @@
  *
  * A command is recorded by one of the request's own events. That has an id derived from the
  * command, so the search for duplicates finds it, and a hash of the request's id, which tells this
- * request's copies from other requests. */
+ * request's copies from other requests.
+ *
+ * Most commits are one append, which keeps its place among its connection's writes as an XADD does.
+ * Others take several steps: two phases, a read for a condition, or checks and then an ACK. Such a
+ * commit overlaps with no write of its connection but other commits. If it may take two phases,
+ * later commits that share a key with it wait, too. Earlier ones are ahead of it in the key's wait
+ * queue in the bucket. */
 #pragma once
 
 #include "netd/commands/args/commit.h"
@@ -22,6 +28,8 @@ struct commit {
     struct exec exec;  /* first */
     struct buf guards; /* struct commit_guard, by number */
     uint32_t ack_count;
+    struct buf keys; /* struct hash_entry: what it has in its connection's commit_keys */
+    uint8_t request_id[TOKEN_LEN_MAX];
 
     /* With COMMAND: */
     struct uuid scope_key;
@@ -34,8 +42,11 @@ struct commit {
 };
 
 /* --- build.c --- */
-/* HANDLED_LATER: it can be sent. */
+/* HANDLED_LATER: it must be sent now. */
 enum handled commit_build(struct commit *commit, struct args *args);
+
+/* Lets the commits go on that wait for its keys. */
+void commit_release_keys(struct commit *commit);
 
 /* --- state.c --- */
 /* The command will be marked as deciding (netd/clients/replies.h). */

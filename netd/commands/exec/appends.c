@@ -155,7 +155,8 @@ void exec_appends_send(struct exec *exec)
         append_send(exec->request,
                     &(struct append_demands){.guards = guards,
                                              .conditions = buf_span(&exec->condition_records),
-                                             .acks = buf_span(&exec->acks.packed)},
+                                             .acks = buf_span(&exec->acks.packed),
+                                             .request_id = exec->request_id},
                     on_appended);
 }
 
@@ -210,6 +211,7 @@ static void submit(struct exec *exec)
             .keys = BUF_ITEMS(struct rec_prepared_key, &exec->keys.list),
             .key_count = key_count(exec),
             .acks = buf_span(&exec->acks.packed),
+            .request_id = exec->request_id,
             .connection = append_writer(request),
             .deadline_ms = services_now_ms(services) + services->config->network.request_timeout_ms,
             .ctx = exec,

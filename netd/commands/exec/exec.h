@@ -68,6 +68,7 @@ struct exec {
     struct buf guards, guard_records;         /* the same of struct exec_guard */
     struct exec_keys keys;                    /* where it takes two phases */
     struct group_acks acks;
+    struct span request_id; /* as in append_req */
     bool stored;
     struct buf appended;       /* appended_event records of all events */
     struct span appended_left; /* of those whose commands aren't answered yet */
