@@ -8,6 +8,7 @@
 #include "supervisor/client/deletion_log.h"
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/encoding.h"
+#include "supervisor/operator/repeat.h"
 
 /* Rows that are printed together, and the bytes of the events that they are made of. Later ones may
  * widen the columns. */
@@ -29,9 +30,18 @@ struct table {
 static bool ask_replicas(struct table *table);
 static bool list(struct table *table, const char *pattern);
 static void print_held(struct table *table);
+static void bound_repeats(struct table *table);
+static bool is_del(const json_t *row);
+static void bound_repeat(json_t *row);
 static void print_json(const json_t *row, struct buf *out);
 static void print_text(const json_t *row, const int widths[CELLS], struct buf *out);
 static void print_cell(const json_t *row, unsigned cell, struct buf *out);
+
+static struct span text_of(const json_t *row, const char *name)
+{
+    const char *text = json_string_value(json_object_get(row, name));
+    return span_str(text != NULL ? text : "");
+}
 
 int deletions_run(const struct options *options)
 {
@@ -121,6 +131,7 @@ static void print_held(struct table *table)
     struct search *search = table->search;
     int *widths = table->widths;
     struct buf text = {0};
+    bound_repeats(table);
     for (size_t i = 0; i < count; i++) {
         json_t *row = json_array_get(table->rows, i);
         deletion_row_judge(row, &cluster, table->bucket_count);
@@ -150,6 +161,54 @@ static void print_held(struct table *table)
     buf_release(&text);
 }
 
+/* Where a deleted stream has events again, a copy or a restored node may have them, too, and
+ * another DEL would erase them. So a DEL stays one only if its stream is known to be empty. */
+static void bound_repeats(struct table *table)
+{
+    struct resp_client *client = &table->search->connection.client;
+    struct buf commands = {0};
+    size_t i;
+    json_t *row;
+    json_array_foreach(table->rows, i, row)
+    {
+        if (is_del(row))
+            resp_command(&commands, (struct span[]){span_str("ESVER"), text_of(row, "stream")}, 2);
+    }
+    bool is_up = commands.len > 0 && resp_client_send(client, buf_span(&commands));
+    buf_release(&commands);
+    json_array_foreach(table->rows, i, row)
+    {
+        struct span reply;
+        if (!is_del(row))
+            continue;
+        is_up = is_up && resp_client_read(client, &reply) == ERR_OK;
+        if (!is_up || reply.ptr[0] != '_')
+            bound_repeat(row);
+    }
+}
+
+static bool is_del(const json_t *row)
+{
+    const struct span command = text_of(row, "command");
+    return (span_equal(command, span_str("DEL")) || span_equal(command, span_str("UNLINK"))) &&
+           json_object_get(row, "erased_below") != NULL;
+}
+
+/* The row has `max_len` if the DEL has ended a retention. */
+static void bound_repeat(json_t *row)
+{
+    const struct span stream = text_of(row, "stream");
+    const json_int_t below = json_integer_value(json_object_get(row, "erased_below"));
+    struct buf text = {0};
+    if (json_object_get(row, "max_len") != NULL) {
+        repeat_print_begin(&text, "XCFGSET", stream);
+        buf_printf(&text, " PERSIST; ");
+    }
+    repeat_print_erasure(&text, stream, (uint64_t)below, (struct span){0});
+    json_object_set_new(row, "repeat", json_stringn((const char *)text.ptr, text.len));
+    buf_release(&text);
+}
+
 /* In ASCII, so that no terminal takes a name for an order. */
 static void print_json(const json_t *row, struct buf *out)
 {
@@ -169,7 +228,7 @@ static void print_text(const json_t *row, const int widths[CELLS], struct buf *o
         print_cell(row, cell, out);
         buf_printf(out, "%*s", widths[cell] + 2 - (int)(out->len - start), "");
     }
-    deletion_row_print_command(row, out);
+    buf_append_span(out, text_of(row, "repeat"));
     buf_printf(out, "\n");
 }
 

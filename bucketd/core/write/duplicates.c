@@ -14,6 +14,8 @@
 
 static enum err find_event(struct events *events, const struct msg_append_req *req, uint32_t i,
                            struct event_view *ret_stored);
+static enum err find_erasure(struct events *events, const struct msg_append_req *req,
+                             struct event_view *ret_stored);
 static enum err find_earlier_request(struct events *events, const struct msg_append_req *req,
                                      struct duplicate *found);
 static enum err find_in_stream(struct events *events, const struct msg_append_req *req,
@@ -128,12 +130,31 @@ static enum err find_event(struct events *events, const struct msg_append_req *r
     struct reader *reader = &events->append.reader;
     const struct rec_new_event *event = &events->append.records[i];
     struct uuid other;
+    if ((req->flags & APPEND_DELETES) != 0 && (req->flags & APPEND_GIVEN_ID) != 0)
+        return find_erasure(events, req, ret_stored);
     const enum err err = reader_find(&events->scans, reader, &event->event_id,
                                      append_ids_after(req), req->count - i, ret_stored);
     if (err != ERR_NOTFOUND || event->other_id.len != sizeof other)
         return err;
     memcpy(other.bytes, event->other_id.ptr, sizeof other);
     return reader_find(&events->scans, reader, &other, 0, req->count - i, ret_stored);
+}
+
+/* An EERASE derives the id of its record from what it erases. In a copy, that id may belong to the
+ * placeholder of the source's record, which has erased nothing here. The record then gets the next
+ * id of a fixed series, where a retry finds it. Each copy of a copy uses up one more. */
+static enum err find_erasure(struct events *events, const struct msg_append_req *req,
+                             struct event_view *ret_stored)
+{
+    struct append_scratch *scratch = &events->append;
+    struct uuid *id = &scratch->events[0].event_id;
+    for (;;) {
+        const enum err err = reader_find(&events->scans, &scratch->reader, id, 0, 1, ret_stored);
+        if (err != ERR_OK || (ret_stored->more & MORE_DELETES) != 0)
+            return err;
+        *id = uuid_of_token(&req->partition_key, span_str(DELETIONS_STREAM), span_str(""),
+                            span_of(id->bytes, sizeof id->bytes), UINT32_MAX);
+    }
 }
 
 /* None of the request's ids is stored. ERR_EXISTS: its request id has given another one to an event
@@ -216,10 +237,17 @@ static bool same_size(const struct msg_append_req *req, const struct event_view 
     return stored->count == req->count && (req->events_in_all == 0 || req->events_in_all == in_all);
 }
 
-/* A late retry must not bring erased content back. Of a deletion, the leader wrote a part. */
+/* An export shows an event that has lost its content in this way, and a copy stores it so. */
+#define IS_PLACEHOLDER(event)                                                                      \
+    ((event)->metadata.len + (event)->payload.len + (event)->tags.len == 0 &&                      \
+     span_equal((event)->name, span_str(ERASED_NAME)))
+
+/* A late retry must not bring erased content back, and a later export may lack content that an
+ * earlier one had. Of a deletion, the leader wrote a part. */
 static bool same_content(const struct rec_new_event *asked, const struct event_view *stored)
 {
-    if ((stored->more & (MORE_EMPTIED | MORE_DELETES)) != 0 ||
+    if ((stored->more & (MORE_EMPTIED | MORE_DELETES)) != 0 || IS_PLACEHOLDER(stored) ||
+        IS_PLACEHOLDER(asked) ||
         (stored->extensions.len > 0 && !extensions_are_content(stored->extensions)))
         return span_equal(asked->stream, stored->stream);
     return span_equal(asked->stream, stored->stream) && span_equal(asked->name, stored->name) &&
