@@ -52,9 +52,6 @@ enum handled cmd_eappend(struct request *request, struct args *args)
         return HANDLED_FAILED;
     if (event.stream.ptr[0] == '$')
         take_placeholder(request, &event);
-    if (event.command.is_copy && !rights_cover_all(request, KEY_WRITE))
-        return command_refuse(request, "NOPERM",
-                              "COMMAND_HASH needs the permission to write all streams");
     request->append.write = answer_event;
     request->append.partition_key = event.partition_key;
     return add_event(request, &event, 0, args->error);

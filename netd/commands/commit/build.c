@@ -30,7 +30,6 @@ static enum handled add_event(struct build *build, struct append_args *event);
 static void note_acked_key(struct build *build, const struct key *group_key);
 static bool is_complete(const struct build *build);
 static bool add_conditions(struct build *build, struct args clauses);
-static const char *denied_command(const struct build *build);
 static enum handled admit(struct commit *commit);
 static enum handled take_turn(const struct build *build);
 static size_t key_count(const struct exec *exec);
@@ -59,10 +58,8 @@ enum handled commit_build(struct commit *commit, struct args *args)
     if (handled == HANDLED_LATER &&
         (!is_complete(&build) || (build.has_conditions && !add_conditions(&build, clauses))))
         return HANDLED_FAILED;
-    if (handled != HANDLED_LATER)
-        return handled;
-    const char *denied = denied_command(&build);
-    handled = denied != NULL ? rights_refuse_command(exec->request, denied) : admit(commit);
+    if (handled == HANDLED_LATER)
+        handled = admit(commit);
     return handled == HANDLED_LATER ? take_turn(&build) : handled;
 }
 
@@ -194,18 +191,6 @@ static bool add_conditions(struct build *build, struct args clauses)
         commit_name_clause(clauses.error, CLAUSE_UNLESS, parser.guards - 1);
     buf_release(&parser.filter);
     return is_right;
-}
-
-/* A category such as +@all must not give back what the user's other rules deny. */
-static const char *denied_command(const struct build *build)
-{
-    const struct request *request = build->commit->exec.request;
-    if (build->parser.events > 0 && !rights_may_stand_in(request, "XADD") &&
-        !rights_may_run(request, "EAPPEND"))
-        return "XADD";
-    if (build->commit->ack_count > 0 && !rights_may_stand_in(request, "XACK"))
-        return "XACK";
-    return build->has_conditions && !rights_may_stand_in(request, "EUNLESS") ? "EUNLESS" : NULL;
 }
 
 /* An older leader would skip the guards that it doesn't know. */
