@@ -454,13 +454,16 @@ static enum err judge(struct s3 *s3, struct exchange *exchange, struct span toke
     exchange->is_denied =
         status == 501 || (!passes && (status == 400 || status == 403 || status == 405) &&
                           strcmp(reply.code, "RequestTimeTooSkewed") != 0);
+    const char *gap = reply.code[0] != '\0'      ? " "
+                      : reply.message[0] != '\0' ? ""
+                                                 : " without a reason";
     const bool is_elsewhere = region[0] != '\0' && strcmp(region, config->archive.region) != 0;
-    return storage_fail(
-        &s3->storage, passes ? ERR_AGAIN : ERR_IO, "%s %.100s: %ld%s%.60s%s%.140s%s%s%.30s",
-        exchange->key != NULL ? exchange->method : "LIST", config->archive.url, status,
-        reply.code[0] != '\0' ? " " : "", reply.code, reply.message[0] != '\0' ? ": " : "",
-        reply.message, advice_for(status, reply.code), is_elsewhere ? "; the bucket is in " : "",
-        is_elsewhere ? region : "");
+    return storage_fail(&s3->storage, passes ? ERR_AGAIN : ERR_IO,
+                        "%s %.100s: %ld%s%.60s%s%.140s%s%s%.30s",
+                        exchange->key != NULL ? exchange->method : "LIST", config->archive.url,
+                        status, gap, reply.code, reply.message[0] != '\0' ? ": " : "",
+                        reply.message, advice_for(status, reply.code),
+                        is_elsewhere ? "; the bucket is in " : "", is_elsewhere ? region : "");
 }
 
 /* A host that is named after the bucket takes the bucket in a listing's path for a key. With

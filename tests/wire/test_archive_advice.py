@@ -38,7 +38,8 @@ def list_with(start, server):
     (refusal(404, "NoSuchBucket"), "404 NoSuchBucket; create the bucket first\n"),
     (Answer(403, b"this network is blocked\n"), "403: this network is blocked; check the credentials"),
     (Answer(403, b"<html><title>Blocked by policy</title>"), "403: Blocked by policy; check the credentials"),
-], ids=["NoSuchKey", "NoSuchBucket", "text", "page"])
+    (Answer(400, b"<html>\xff"), "400 without a reason\n"),
+], ids=["NoSuchKey", "NoSuchBucket", "text", "page", "nothing"])
 def test_a_refused_listing_names_its_cause(server, list_with, answer, said):
     server.behaviour = lambda _: answer
     assert said in list_with()
