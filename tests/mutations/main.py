@@ -27,7 +27,7 @@ SUBJECTS = {
                                  " repair/segment_compaction runs/erase"},
     "guards": {"bucketd/core": "write/checks write/conditions write/duplicates write/guards events/versions"
                                " transactions/* holds/holds", "netd/commands": "commit/* exec/*"},
-    "permissions": {"netd": "users/* commands/rights clients/login clients/accounts"},
+    "permissions": {"netd": "users/* commands/rights commands/needs clients/login clients/accounts"},
     "archive": {"archived": "core/* object/*"},
 }
 

@@ -234,6 +234,17 @@ START_TEST(a_word_behind_the_arguments_is_no_subcommand)
 }
 END_TEST
 
+START_TEST(a_word_behind_the_arguments_is_no_option)
+{
+    const struct resp_arg words[] = {
+        {.value = span_str("EERASE")}, {.value = span_str("a")}, {.value = span_str("THROUGH")}};
+    const struct user *user = users_find(run.clients.accounts.users, span_str("limited"));
+    ck_assert_int_eq(rights_ask(user, command_find(words[0].value), words, 2, 32, &run.text),
+                     NO_OTHER_COMMAND);
+    ck_assert(span_equal(buf_span(&run.text), span_str("XDEL")));
+}
+END_TEST
+
 START_TEST(a_refusal_aborts_the_transaction)
 {
     log_in("shop");
@@ -265,6 +276,7 @@ static const struct {
     {"appender", "ECOMMIT REQUEST r ACK own g 0-1@1", LACKS("xack", "ECOMMIT"), "XACK"},
     {"adder", "ECOMMIT REQUEST r ACK own g 0-1@1 EVENT own E p", NULL, NULL},
     {"adder", "ECOMMIT REQUEST r UNLESS 3 {a} MATCH own*", LACKS("eunless", "ECOMMIT"), "EUNLESS"},
+    {"shop", "ESCAN own - + MATCH DELETIONS", NULL, NULL},
     {"shop", "ESCAN $ce-own - + DELETIONS", NULL, NULL},
     {"shop", "ESCAN $et-E - + MATCH DELETIONS", NULL, NULL},
     {"auditor", "ESCAN $et-E - + DELETIONS", NULL, NULL},
@@ -287,6 +299,8 @@ static const struct {
      "a node's status names the streams of all groups: this user needs the permission to read $all",
      "ESTATUS"},
     {"shop", "XDEL own 0-1", NULL, NULL},
+    {"shop", "XADD write * a b", NULL, NULL},
+    {"default", "DEL write PERSIST", UNDELETABLE, NULL},
     {"shop", "XADD own MAXLEN 1 * a b", NULL, NULL},
     {"shop", "XADD write MAXLEN ~ 1 * a b", NULL, NULL},
     {"shop", "XCFGSET write PERSIST", NULL, NULL},
@@ -375,6 +389,7 @@ int main(void)
                         COUNT(wrong_arguments));
     tcase_add_test(tcase, a_command_needs_its_rule_unless_it_logs_in);
     tcase_add_test(tcase, a_word_behind_the_arguments_is_no_subcommand);
+    tcase_add_test(tcase, a_word_behind_the_arguments_is_no_option);
     tcase_add_test(tcase, a_refusal_aborts_the_transaction);
     tcase_add_loop_test(tcase, a_dry_run_knows_what_else_a_command_needs, 0, COUNT(need_cases));
     tcase_add_test(tcase, each_check_of_the_table_runs);
