@@ -124,6 +124,10 @@ bool route_has_no_quorum(const struct route *route, uint64_t now_ms)
     bool any = false;
     if (now_ms - route->router->started_ms < APPEAR_MS)
         return false;
+    /* The replica that is starting here may be the only voter. The others can't know that it is
+     * coming back: as learners, they have no quorum without it. */
+    if (route->local != NULL && !route->local->up && !route->down)
+        return false;
     /* The replicas aren't asked then. If one of them led, the time would be known. */
     if (route->router->lacks_time && route_is_up(route))
         return now_ms - route->joined_ms >= APPEAR_MS;

@@ -163,11 +163,88 @@ START_TEST(only_many_appends_wait_for_a_processor)
 }
 END_TEST
 
+#define LEARNER 1U
+static uint64_t learners_req_id;
+static enum err failure;
+
+static bool on_send(void *ctx, uint32_t node, uint32_t bucket, struct span bytes)
+{
+    struct msg msg;
+    ck_assert(ctx == NULL && node == LEARNER && bucket == 0);
+    ck_assert_int_eq(msg_unpack(&bytes, &msg), ERR_OK);
+    learners_req_id = msg.u.append_req.req_id;
+    return true;
+}
+
+static void on_outcome(struct call *call, const struct msg *reply)
+{
+    failure = reply->tag == TAG_fail_reply ? (enum err)reply->u.fail_reply.error : ERR_OK;
+    call->deadline_ms = 0;
+}
+
+static void pass(uint64_t ms)
+{
+    now_ms += ms;
+    router_tick(router, now_ms);
+    router_flush(router, now_ms, 0);
+}
+
+static void refuse_as_learner(void)
+{
+    struct buf reply = {0};
+    msg_pack_fail_reply(
+        &reply, &(struct msg_fail_reply){.req_id = learners_req_id, .error = ERR_NO_QUORUM});
+    router_on_remote(router, LEARNER, 0, buf_span(&reply));
+    buf_release(&reply);
+    router_flush(router, now_ms, 0);
+}
+
+/* `cluster add` restarts the buckets of a single node, while other nodes join. Bit 0: the
+ * supervisor gives the process up in the end. Bit 1: the other node can't be reached yet. */
+START_TEST(an_append_waits_for_the_only_voter_while_it_restarts)
+{
+    const bool gives_up = (_i & 1) != 0, is_reached = (_i & 2) == 0;
+    router_free(router);
+    router = router_new(&config, &logger, 7, 2,
+                        &(struct router_callbacks){.outbox = on_outbox,
+                                                   .flush = on_flush,
+                                                   .send = on_send,
+                                                   .on_bucket_up = on_bucket_up,
+                                                   .on_bucket_lost = on_bucket_lost});
+    set_up(true);
+    pass(5000);
+    const struct router_nodes nodes = {
+        .count = 2, .list = {{.node = 0, .alive = true}, {.node = LEARNER, .alive = is_reached}}};
+    router_set_nodes(router, 0, &nodes);
+    router_local_state(router, 0, false);
+    struct call call = {.done = on_outcome,
+                        .deadline_ms = now_ms + 30000,
+                        .msg = {.tag = TAG_append_req, .u.append_req.count = 1}};
+    router_submit(router, 0, &call);
+    for (unsigned i = 0; i < 10; i++) {
+        pass(500);
+        if (is_reached)
+            refuse_as_learner();
+        ck_assert_uint_ne(call.deadline_ms, 0);
+    }
+    if (gives_up) {
+        router_bucket_state(router, 0, BUCKET_DOWN);
+        router_flush(router, now_ms, 0);
+        ck_assert_int_eq(failure, is_reached ? ERR_NO_QUORUM : ERR_DOWN);
+    } else {
+        set_up(true);
+        answer(next_sent()->req_id);
+        ck_assert(call.deadline_ms == 0 && failure == ERR_OK);
+    }
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("router_local");
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, calls_outlive_the_process);
     tcase_add_loop_test(tcase, only_many_appends_wait_for_a_processor, 0, 4);
+    tcase_add_loop_test(tcase, an_append_waits_for_the_only_voter_while_it_restarts, 0, 4);
     return run_case(tcase);
 }
