@@ -2,6 +2,7 @@
 #include "netd/netd.h"
 
 #include "common/data_format.h"
+#include "common/generation.h"
 #include "common/partition_map.h"
 #include "common/retention.h"
 #include "netd/clients/client.h"
@@ -207,6 +208,7 @@ static enum err open_cluster(struct netd *netd, struct config *config,
                                      .supervisor_outbox = supervisor_outbox};
     struct span attached = buf_span(&args->attached);
     struct msg msg;
+    services->was_never_restored = args->generation == GENERATION_INITIAL;
     if (args->listed && msg_unpack(&attached, &msg) == ERR_OK && msg.tag == TAG_nodes)
         cluster.nodes = msg.u.nodes.nodes;
     return cluster_new(&cluster, &services->cluster);

@@ -55,6 +55,7 @@ struct services {
     struct buf entry;                /* the payload that its XADD builds from fields */
     struct buf extensions;           /* of the event that it adds */
     struct buf lineage;              /* proto/lineage.h; empty until a read has needed it */
+    bool was_never_restored;         /* the store is known to be in its first generation */
     struct activity activity;
     struct command_stats stats;
     struct doubts_told told_of_doubts;

@@ -35,8 +35,9 @@ enum group_flags {
     GROUP_WAKE = 64,       /* READ: consumers wait at the asker, which wants a group_news */
     GROUP_TAKE_IDLE = 128, /* READ: also events that have been idle for `idle_ms` */
     GROUP_DELAY = 256,     /* NACK: they wait for `idle_ms`, in place of the group's backoff */
-    GROUP_AFTER_POSITION = 512, /* CREATE, MOVE: it begins behind the position `number` */
-    GROUP_COUNTS = 1024,        /* READ: the answer tells the deliveries of each event */
+    GROUP_AFTER_POSITION = 512,  /* CREATE, MOVE: it begins behind the position `number` */
+    GROUP_COUNTS = 1024,         /* READ: the answer tells the deliveries of each event */
+    GROUP_NEVER_RESTORED = 2048, /* LINEAGE: the first history's id may have a fingerprint */
 };
 
 /* What GROUP_CONFIGURE changes. */

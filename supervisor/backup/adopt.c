@@ -7,6 +7,7 @@
 #include <sys/random.h>
 #include <time.h>
 
+#include "bucketd/core/log/entries.h"
 #include "bucketd/core/repair/rewrite.h"
 #include "bucketd/disk_posix.h"
 #include "common/assert.h"
@@ -44,6 +45,22 @@ bool adopt_read_end(const char *dir, const struct wal_config *config, uint64_t s
         return false;
     *ret_end = end;
     return true;
+}
+
+uint64_t adopt_read_birth(const char *dir, const struct wal_config *config)
+{
+    struct disk *disk = disk_read_open(dir);
+    struct entries entries;
+    struct entry_head head = {0};
+    struct span bytes;
+    enum err err = entries_open(&entries, disk, config, 0);
+    if (err == ERR_OK) {
+        while (err == ERR_OK && entries.idx < LOG_BEGUN_IDX)
+            err = entries_next(&entries, LOG_BEGUN_IDX, &head, &bytes);
+        entries_close(&entries);
+    }
+    disk_read_close(disk);
+    return err == ERR_OK ? head.chain : 0;
 }
 
 bool adopt_log(const struct adoption *adoption, const struct log *log, struct buf *sequences,

@@ -6,6 +6,7 @@
 #include "common/clock.h"
 #include "common/data_format.h"
 #include "common/generation.h"
+#include "proto/lineage.h"
 #include "supervisor/backup/adopt.h"
 #include "supervisor/backup/restoring.h"
 
@@ -31,11 +32,13 @@ bool restore_limit_history(struct restore *restore, uint32_t bucket, const char 
 {
     struct rec_history *history = &restore->history;
     const struct choice *choice = &restore->buckets[bucket];
-    if (history->id == 0 || (dir == NULL && !restore->truncates[bucket]))
+    if (dir == NULL && !restore->truncates[bucket])
         return true;
     struct log_end end = {0};
     if (dir != NULL && !adopt_read_end(dir, wal, choice->segments, &end))
         return false;
+    if (dir != NULL && bucket == LINEAGE_BUCKET && history->parent == GENERATION_INITIAL)
+        history->parent = lineage_first_id(&wal->cluster_id, adopt_read_birth(dir, wal), 0);
     const uint64_t reached = end.reached;
     history->restored = max_u64(history->restored, reached);
     if (dir == NULL || choice->source->position == 0 || choice->warnings != NULL)

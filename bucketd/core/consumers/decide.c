@@ -5,13 +5,14 @@
 #include "bucketd/core/events/skips.h"
 #include "bucketd/core/groups/reasons.h"
 #include "common/partition_map.h"
+#include "proto/lineage.h"
 
 static void meet_group(struct group_task *task, const struct group *group);
 static enum err check_leader(struct group_task *task);
 static enum err ask_rules(struct group_task *task, struct groups *groups, struct group *group);
 static enum err find_no_group(struct group_task *task, const struct groups *groups);
 static enum err create(struct group_task *task, const struct groups *groups);
-static enum err tell_lineage(struct decision *decision);
+static enum err tell_lineage(const struct events *events, struct decision *decision);
 static enum err describe(struct group_task *task, const struct groups *groups);
 static enum err find_ends(struct group_task *task, const struct groups *groups);
 static enum err carry_out(struct group_task *task, struct groups *groups, struct group *group);
@@ -115,7 +116,7 @@ static enum err ask_rules(struct group_task *task, struct groups *groups, struct
     if (req->op == GROUP_CREATE)
         return create(task, groups);
     if (req->op == GROUP_LINEAGE)
-        return tell_lineage(decision);
+        return tell_lineage(task->consumers->events, decision);
     if (req->op == GROUP_SCHEDULES) {
         timer_table_list_schedules(&task->consumers->ledger->timers, req->count, &decision->found);
         return ERR_OK;
@@ -170,12 +171,18 @@ static enum err create(struct group_task *task, const struct groups *groups)
     return err;
 }
 
-static enum err tell_lineage(struct decision *decision)
+static enum err tell_lineage(const struct events *events, struct decision *decision)
 {
+    const struct msg_group_req *req = decision->req;
     buf_append_span(&decision->found, buf_span(&decision->groups->lineage));
     if (decision->found.len > 0)
         return ERR_OK;
-    rec_pack_history(&decision->found, &(struct rec_history){.id = decision->req->number});
+    /* A sole replica begins its log only with its first write, which a backup may precede. */
+    const uint64_t birth = raft_is_alone(events->raft) ? 0 : raft_birth(events->raft);
+    uint64_t id = lineage_first_id(&events->config->cluster_id, birth, (uint32_t)req->number);
+    if (id == 0 || (req->flags & GROUP_NEVER_RESTORED) == 0)
+        id = req->number;
+    rec_pack_history(&decision->found, &(struct rec_history){.id = id});
     changes_add(&decision->changes,
                 &(struct change){.kind = CHANGE_LINEAGE, .histories = buf_span(&decision->found)});
     decision->needs_entry = true;

@@ -266,8 +266,6 @@ bool raft_wants(const struct raft *raft, uint32_t node);
 struct buf *raft_outbox(struct raft *raft, uint32_t node);
 /* This copy, or a voter of its log, isn't on one of the bucket's first holders. */
 bool raft_has_grown(const struct raft *raft);
-/* What messages say of the log's birth; 0: nothing. */
-uint64_t raft_birth(const struct raft *raft);
 /* All entries up to this idx are committed. */
 void raft_commit(struct raft *raft, uint64_t idx);
 /* Packs entries for a peer behind the entry of prev_idx. raw_bytes: they are one lz4 block. */

@@ -137,6 +137,9 @@ bool raft_is_damaged(const struct raft *raft);
 enum freshness raft_freshness(const struct raft *raft, uint64_t now);
 /* Until when this replica is level if it hears nothing more; 0: it isn't. */
 uint64_t raft_level_until(const struct raft *raft);
+/* The log's bootstrap id (birth.c). 0: it is unknown. UINT64_MAX: this leader is about to write it.
+ */
+uint64_t raft_birth(const struct raft *raft);
 /* Enough voters are heard to elect a leader, or this process is too young to tell. */
 bool raft_may_get_leader(const struct raft *raft, uint64_t now);
 /* No leader with a quorum was heard for longer than an election takes. */

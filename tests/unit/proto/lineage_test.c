@@ -1,6 +1,7 @@
 /* Any tree of restores, against a model that knows which store has written each event. */
 #include "proto/lineage.h"
 
+#include "common/generation.h"
 #include "tests/sim/prng.h"
 #include "tests/unit/run.h"
 
@@ -53,9 +54,59 @@ START_TEST(a_checkpoint_is_valid_exactly_where_its_events_are)
 }
 END_TEST
 
+#define BACKUP_S 1800000000U
+#define SHARED   (BACKUP_S * UINT64_C(1000000000))
+
+static uint64_t shared_after(const struct rec_history *first, uint64_t position, uint64_t history)
+{
+    struct buf lineage = {0};
+    rec_pack_history(&lineage, first);
+    const uint64_t shared =
+        lineage_shared(buf_span(&lineage), (struct reader_checkpoint){position, history});
+    buf_release(&lineage);
+    return shared;
+}
+
+START_TEST(a_restore_knows_the_first_history_that_its_backup_lacks)
+{
+    const struct uuid cluster = uuid_of_cluster(span_str("shop"));
+    const uint64_t own = lineage_first_id(&cluster, 17, 5);
+    const struct rec_history restored = {.id = generation_new(BACKUP_S + 100, 1),
+                                         .parent = lineage_first_id(&cluster, 17, 0),
+                                         .shared = SHARED,
+                                         .bound = SHARED + 100};
+    ck_assert_uint_eq(shared_after(&restored, SHARED - 1, own), SHARED - 1);
+    ck_assert_uint_eq(shared_after(&restored, SHARED + 1, own), SHARED);
+    ck_assert_uint_eq(shared_after(&restored, SHARED, lineage_first_id(&cluster, 18, 5)), 0);
+    ck_assert_uint_eq(shared_after(&restored, SHARED, 1), 0);
+    ck_assert_uint_eq(lineage_first_id(&cluster, 0, 5), 0);
+    /* A directory that is rolled back to before its first checkpoint begins another history. */
+    const struct rec_history anew = {.id = lineage_first_id(&cluster, 17, 6)};
+    ck_assert_uint_eq(shared_after(&anew, SHARED, own), 0);
+}
+END_TEST
+
+START_TEST(an_id_without_a_fingerprint_must_not_be_older_than_the_backup)
+{
+    struct rec_history restored = {
+        .id = generation_new(BACKUP_S + 100, 1), .shared = SHARED, .bound = SHARED + 100};
+    const uint64_t later = generation_new(BACKUP_S + 10, 7);
+    ck_assert_uint_eq(shared_after(&restored, SHARED, later), SHARED);
+    ck_assert_uint_eq(shared_after(&restored, SHARED + 1, later), SHARED);
+    ck_assert_uint_eq(shared_after(&restored, SHARED, generation_new(BACKUP_S - 2, 7)), SHARED);
+    ck_assert_uint_eq(shared_after(&restored, SHARED, generation_new(BACKUP_S - 3, 7)), 0);
+    ck_assert_uint_eq(shared_after(&(struct rec_history){.id = restored.id}, SHARED, later), 0);
+    /* The truncated backup has lost the record of a restore that came after that history. */
+    restored.parent = generation_new(BACKUP_S + 50, 1);
+    ck_assert_uint_eq(shared_after(&restored, SHARED, later), 0);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("lineage");
     tcase_add_test(tcase, a_checkpoint_is_valid_exactly_where_its_events_are);
+    tcase_add_test(tcase, a_restore_knows_the_first_history_that_its_backup_lacks);
+    tcase_add_test(tcase, an_id_without_a_fingerprint_must_not_be_older_than_the_backup);
     return run_case(tcase);
 }
