@@ -19,13 +19,20 @@ struct bucket_end {
     struct order_waiters waiters; /* for `close` */
 };
 
+/* No bucket has a position between these two. */
+struct start_gap {
+    uint64_t last, next; /* next is UINT64_MAX while no event has followed */
+};
+
 struct promises {
     struct order_base *base;
     uint64_t highest;
+    struct start_gap gap; /* by the last round of heads that succeeded */
     struct {
         uint64_t begun;           /* the number of the last round */
         uint32_t open;            /* its questions without an answer */
         bool is_empty;            /* by its answers so far */
+        struct start_gap gap;     /* the same */
         struct order_waiters now; /* for it */
         struct order_waiters next;
         uint64_t answered; /* the last round that succeeded */
@@ -79,6 +86,23 @@ uint64_t promises_highest(const struct promises *promises)
 void promises_learn(struct promises *promises, uint32_t bucket, uint64_t reached)
 {
     keep(promises, bucket, (struct promise){.closed = reached, .last = reached});
+}
+
+/* A page may end just below the event with which the next one begins. */
+uint64_t promises_last_reached(const struct promises *promises, uint64_t position)
+{
+    const struct start_gap *gap = &promises->gap;
+    if (router_is_alone(promises->base->router) && position > gap->last && position + 1 < gap->next)
+        return gap->last;
+    return min_u64(position, promises->highest);
+}
+
+bool promises_need_heads(const struct promises *promises)
+{
+    const struct start_gap *gap = &promises->gap;
+    return router_is_alone(promises->base->router) &&
+           (promises->heads.answered == 0 ||
+            (gap->next == UINT64_MAX && promises->highest > gap->last));
 }
 
 bool promises_ask(struct promises *promises, uint32_t bucket, uint64_t position)
@@ -193,6 +217,7 @@ static void begin_round(struct promises *promises)
     promises->heads.begun++;
     promises->heads.open = promises->base->bucket_count;
     promises->heads.is_empty = true;
+    promises->heads.gap = (struct start_gap){.last = POSITION_OLD_END, .next = UINT64_MAX};
     order_waiters_move(&promises->heads.next, &promises->heads.now, NULL);
     for (uint32_t bucket = 0; bucket < promises->base->bucket_count; bucket++)
         ask(&promises->buckets[bucket].head, bucket, 0, on_head);
@@ -211,6 +236,9 @@ static void on_head(struct call *call, const struct msg *reply)
     }
     promises_learn(promises, call->bucket, reply->u.close_reply.last);
     promises->heads.is_empty &= reply->u.close_reply.empty;
+    struct start_gap *gap = &promises->heads.gap;
+    gap->last = max_u64(gap->last, reply->u.close_reply.last_before_term);
+    gap->next = min_u64(gap->next, reply->u.close_reply.first_in_term);
     if (promises->heads.open == 0)
         end_round(promises, NULL);
 }
@@ -228,6 +256,7 @@ static void end_round(struct promises *promises, const struct order_failure *fai
     if (failure == NULL) {
         promises->heads.answered = promises->heads.begun;
         promises->heads.was_empty = promises->heads.is_empty;
+        promises->gap = promises->heads.gap;
     }
     order_waiters_move(&promises->heads.now, &promises->base->ready, failure);
     order_waiters_move(&promises->heads.next, &promises->base->ready, failure);

@@ -25,6 +25,17 @@ uint64_t promises_highest(const struct promises *promises);
 /* A replica has told its `reached`. */
 void promises_learn(struct promises *promises, uint32_t bucket, uint64_t reached);
 
+/* Returns this position if the store may have reached it, or else the store's last one before it.
+ * A lower result is final only after a new round of heads.
+ *
+ * The store hasn't reached what is beyond its end. A single node also knows the gap between its
+ * last event before its start and its first one since. The positions that a rollback of its
+ * directory has dropped lie in that gap. Replicas begin their terms at any time, so a cluster has
+ * no such gap. */
+uint64_t promises_last_reached(const struct promises *promises, uint64_t position);
+/* The gap is unknown, or has ended since the last round of heads. */
+bool promises_need_heads(const struct promises *promises);
+
 /* Asks the bucket to close a position of at most promises_highest. True: it has done so already. */
 bool promises_ask(struct promises *promises, uint32_t bucket, uint64_t position);
 /* The same, and waits for that. */

@@ -370,6 +370,11 @@ bool router_take_room_made(struct router *router)
     return made;
 }
 
+bool router_is_alone(const struct router *router)
+{
+    return router->origin == 0;
+}
+
 bool router_has_replicas(const struct router *router, uint32_t bucket)
 {
     const struct route *route = &router->routes[bucket];

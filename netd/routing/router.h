@@ -161,6 +161,7 @@ bool router_clock_is_set(const struct router *router);
 bool router_has_room(const struct router *router, uint32_t bucket);
 /* Room came back in some bucket's queue since the last time this was asked. */
 bool router_take_room_made(struct router *router);
+bool router_is_alone(const struct router *router);                      /* there is no other node */
 bool router_has_replicas(const struct router *router, uint32_t bucket); /* more than one */
 /* This netd has heard of a leader of the bucket, now or earlier. */
 bool router_bucket_was_led(const struct router *router, uint32_t bucket);

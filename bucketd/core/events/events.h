@@ -33,6 +33,9 @@ struct stamps {
     struct lane lane;
     uint64_t term;
     uint64_t high; /* in that term: the next event comes above it; 0: it needs no position */
+    /* The log's last position when that term began, and the first one that was given in it;
+     * UINT64_MAX: none yet. */
+    uint64_t last_before_term, first_in_term;
     uint64_t resume_ns; /* until then, a bound of an earlier term lies ahead of the time */
     uint64_t asked; /* the highest position that a reader has had closed; 0: none of late */
     struct last_bound {

@@ -30,6 +30,7 @@ void stamps_init(struct events *events)
 {
     const struct wal_config *config = events->config;
     events->stamps.lane = position_lane(config->bucket, config->bucket_count);
+    events->stamps.first_in_term = UINT64_MAX;
 }
 
 void stamps_give(struct events *events, uint64_t proposal, struct wal_event *list, uint32_t count)
@@ -41,6 +42,7 @@ void stamps_give(struct events *events, uint64_t proposal, struct wal_event *lis
     uint64_t least = max_u64(proposal != 0 ? proposal : own_proposal(events), *high + 1);
     uint64_t position = position_place(lane, least, count);
     list[0].position = position;
+    events->stamps.first_in_term = min_u64(events->stamps.first_in_term, position);
     for (uint32_t i = 1; i < count; i++)
         list[i].position = position = position_place(lane, position + 1, 1);
     *high = position;
@@ -153,6 +155,8 @@ static uint64_t *high_of(struct events *events)
     const struct wal *wal = events->wal;
     if (stamps->term != wal_term(wal)) {
         stamps->term = wal_term(wal);
+        stamps->last_before_term = wal_reached(wal);
+        stamps->first_in_term = UINT64_MAX;
         stamps->high = wal_high(wal);
         const uint64_t rest_ns = rest_of_far_bound(events);
         stamps->resume_ns = rest_ns != 0 ? events->env->ops->now_ns(events->env) + rest_ns : 0;
@@ -208,8 +212,11 @@ static void answer(struct events *events, uint32_t link, const struct msg_close_
     struct buf *out = answers_begin(&events->answers, link, req->req_id, req->strong);
     if (out == NULL)
         return;
-    msg_pack_close_reply(out, &(struct msg_close_reply){.req_id = req->req_id,
-                                                        .last = wal_reached(events->wal),
-                                                        .empty = events->counts.stored == 0});
+    msg_pack_close_reply(
+        out, &(struct msg_close_reply){.req_id = req->req_id,
+                                       .last = wal_reached(events->wal),
+                                       .empty = events->counts.stored == 0,
+                                       .last_before_term = events->stamps.last_before_term,
+                                       .first_in_term = events->stamps.first_in_term});
     answers_end(&events->answers);
 }

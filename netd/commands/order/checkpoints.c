@@ -6,6 +6,9 @@
 #include "common/generation.h"
 #include "proto/groups.h"
 
+static uint64_t last_reached(const struct services *services, uint64_t position);
+static void refuse(struct request *request, uint64_t shared, const char *reason);
+
 void checkpoints_ask_lineage(struct request *request,
                              void (*done)(struct call *, const struct msg *))
 {
@@ -17,6 +20,7 @@ void checkpoints_ask_lineage(struct request *request,
     request->call.msg = (struct msg){
         .tag = TAG_group_req,
         .u.group_req = {.op = GROUP_LINEAGE,
+                        .flags = services->was_never_restored ? GROUP_NEVER_RESTORED : 0,
                         .key = span_str("$all"),
                         .token = max_u64(random, 1),
                         .number = generation_new(services_time_ms(services) / 1000, random)}};
@@ -33,28 +37,63 @@ bool checkpoints_take_lineage(struct request *request, const struct msg *reply)
     return false;
 }
 
-/* Programs read the number behind the code. */
+bool checkpoints_need_heads(const struct request *request, struct reader_checkpoint checkpoint)
+{
+    return promises_need_heads(request->services->order.promises) ||
+           (checkpoint.history != 0 &&
+            last_reached(request->services, checkpoint.position) < checkpoint.position);
+}
+
 bool checkpoints_accept(struct request *request, struct reader_checkpoint checkpoint)
 {
-    struct buf *text = &request->services->error;
     const uint64_t shared = lineage_shared(buf_span(&request->services->lineage), checkpoint);
-    if (shared == checkpoint.position)
+    if (shared < checkpoint.position)
+        refuse(request, shared, "it was restored or replaced");
+    return shared == checkpoint.position;
+}
+
+/* A bare position may be any time, so it needn't be one that the store has reached. */
+bool checkpoints_accept_position(struct request *request, struct reader_checkpoint checkpoint)
+{
+    const uint64_t shared = last_reached(request->services, checkpoint.position);
+    if (checkpoint.history == 0 || shared == checkpoint.position)
         return true;
-    text->len = 0;
-    buf_printf(text,
-               "%lu is the last position that this store shares with the checkpoint: it was "
-               "restored or replaced. Rebuild the read model from %s",
-               shared, shared > 0 ? "a state at or before that position" : "the start");
-    request_error(request, err_code(ERR_RESTORED), buf_span(text));
+    refuse(request, shared, "it has lost later events, as by a rollback of its data directory");
     return false;
 }
 
-void checkpoints_write(const struct request *request, struct buf *out, uint64_t position)
+/* A position that the next read would refuse stays bare, with the history 0. While the gap is out
+ * of date, any position that the client hasn't given is one of the events that have ended it. */
+void checkpoints_write(const struct request *request, struct buf *out, uint64_t position,
+                       bool is_given)
 {
-    const struct reader_checkpoint checkpoint =
-        lineage_checkpoint(buf_span(&request->services->lineage), position);
+    const struct services *services = request->services;
+    const bool is_bare = last_reached(services, position) < position &&
+                         (is_given || !promises_need_heads(services->order.promises));
+    const uint64_t history =
+        is_bare ? 0 : lineage_checkpoint(buf_span(&services->lineage), position).history;
     char text[40];
-    (void)snprintf(text, sizeof text, "%lu@%lx", checkpoint.position, checkpoint.history);
+    (void)snprintf(text, sizeof text, "%lu@%lx", position, history);
     resp_text(out, request->proto, span_str("checkpoint"));
     resp_bulk_str(out, text);
+}
+
+/* A restore to a point in time also keeps the checkpoints between its last event and that point. */
+static uint64_t last_reached(const struct services *services, uint64_t position)
+{
+    if (position <= lineage_restored(buf_span(&services->lineage)))
+        return position;
+    return promises_last_reached(services->order.promises, position);
+}
+
+/* Programs read the number behind the code. */
+static void refuse(struct request *request, uint64_t shared, const char *reason)
+{
+    struct buf *text = &request->services->error;
+    text->len = 0;
+    buf_printf(text,
+               "%lu is the last position that this store shares with the checkpoint: %s. Rebuild "
+               "the read model from %s",
+               shared, reason, shared > 0 ? "a state at or before that position" : "the start");
+    request_error(request, err_code(ERR_RESTORED), buf_span(text));
 }

@@ -8,8 +8,14 @@
  * checkpoints_take_lineage. */
 void checkpoints_ask_lineage(struct request *request,
                              void (*done)(struct call *, const struct msg *));
-/* False, for both: the error is written. */
+/* Whether only a new round of heads can tell that the store has reached the checkpoint. */
+bool checkpoints_need_heads(const struct request *request, struct reader_checkpoint checkpoint);
+/* False, for all three: the error is written. */
 bool checkpoints_take_lineage(struct request *request, const struct msg *reply);
 bool checkpoints_accept(struct request *request, struct reader_checkpoint checkpoint);
-/* The pair `checkpoint` of a page that ends at this position. */
-void checkpoints_write(const struct request *request, struct buf *out, uint64_t position);
+/* After that round: refuses a checkpoint of events that a rollback of the directory has dropped. */
+bool checkpoints_accept_position(struct request *request, struct reader_checkpoint checkpoint);
+/* The pair `checkpoint` of a page that ends at this position. is_given: the client has named that
+ * position, as a bare start or as the end of its range. */
+void checkpoints_write(const struct request *request, struct buf *out, uint64_t position,
+                       bool is_given);

@@ -55,6 +55,7 @@ static void on_wake(void *ctx);
 static void find_end(struct ordered_read *read);
 static void check_checkpoint(struct ordered_read *read);
 static void on_lineage(struct call *call, const struct msg *reply);
+static void check_position(struct ordered_read *read);
 static void take(struct ordered_read *read, const struct rec_stored_event *event);
 static void follow(struct ordered_read *read);
 static bool awaits_boundary(struct ordered_read *read);
@@ -174,11 +175,12 @@ static void find_end(struct ordered_read *read)
 
 static void check_checkpoint(struct ordered_read *read)
 {
+    const struct reader_checkpoint checkpoint = read->asked.projecting.checkpoint;
     if (read->request->services->lineage.len == 0) {
         checkpoints_ask_lineage(read->request, on_lineage);
-    } else if (checkpoints_accept(read->request, read->asked.projecting.checkpoint)) {
-        read->step = gather;
-        gather(read);
+    } else if (checkpoints_accept(read->request, checkpoint)) {
+        read->step = checkpoints_need_heads(read->request, checkpoint) ? check_position : gather;
+        read->step(read);
     } else {
         finish(read);
     }
@@ -191,6 +193,26 @@ static void on_lineage(struct call *call, const struct msg *reply)
         order_wake(&request->services->order, &request->ordered->reader.alarm);
     else
         finish(request->ordered);
+}
+
+/* A bucket with a corrupt end never tells its head, but the events before that stay readable. */
+static void check_position(struct ordered_read *read)
+{
+    struct order_reader *reader = &read->reader;
+    const enum order_step step =
+        promises_heads(reader->order->promises, &read->end, &reader->waiter);
+    if (step == ORDER_PENDING)
+        return;
+    if (step == ORDER_FAILED && reader->waiter.failure.err != ERR_READONLY) {
+        fail(read);
+    } else if (step == ORDER_FAILED ||
+               checkpoints_accept_position(read->request, read->asked.projecting.checkpoint)) {
+        reader->waiter.failure.err = ERR_OK;
+        read->step = gather;
+        gather(read);
+    } else {
+        finish(read);
+    }
 }
 
 /* --- gathering --- */
@@ -401,8 +423,12 @@ static void write_scan_head(const struct ordered_read *read, struct buf *out, bo
         resp_null(out, proto);
     else
         reply_position(out, next_position(read));
+    const struct reader_checkpoint *start = &read->asked.projecting.checkpoint;
+    const uint64_t end = next_position(read) - 1;
     if (has_checkpoint)
-        checkpoints_write(read->request, out, next_position(read) - 1);
+        checkpoints_write(read->request, out, end,
+                          end == read->asked.range.to ||
+                              (start->history == 0 && end == start->position));
     reply_scan_events(out, proto, read->found);
 }
 
