@@ -170,6 +170,7 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
         .leaving = r.leaving,
         .erased_idx = r.erased_idx,
         .erasing_ms = r.erasing_ms,
+        .divided_idx = r.divided_idx,
         .rivalry = r.rivalry,
         .bytes = r.bytes,
         .stall = r.stall,
@@ -183,7 +184,8 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
                 now.full == last->full && now.feeds == last->feeds &&
                 now.leaving == last->leaving && now.rivalry == last->rivalry;
     same &= now.erased_idx == last->erased_idx && now.erasing_ms == last->erasing_ms &&
-            now.stall == last->stall && now.merge_lag == last->merge_lag;
+            now.divided_idx == last->divided_idx && now.stall == last->stall &&
+            now.merge_lag == last->merge_lag;
     bool moved = now.commit_idx != last->commit_idx || now.last_idx != last->last_idx;
     if (same && (!moved || now_ns - report->sent_ns < ENDS_NS))
         return;

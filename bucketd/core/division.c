@@ -7,10 +7,12 @@
 
 #include "bucketd/core/division_prepare.h"
 #include "bucketd/core/groups/state.h"
+#include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/entries.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/repair/rewrite.h"
 #include "common/partition_map.h"
+#include "proto/deletion.h"
 #include "proto/lineage.h"
 
 /* adopt_log gives each disk an id of its own. */
@@ -43,6 +45,8 @@ static enum err divide_entries(struct division *division, struct entries *entrie
 static enum err divide_entry(struct division *division, const struct wal_entry *entry);
 static enum err divide_transaction(struct division *division, const struct wal_entry *entry);
 static bool acknowledges_own(const struct wal_entry *entry, uint32_t bucket_count);
+static bool may_erase(const struct event_view *event);
+static enum err mark_erasure(struct division *division, struct child *child, uint64_t term);
 static enum err add_transaction(struct division *division, struct child *child,
                                 const struct wal_entry *entry);
 static bool renumber_deletion(struct division *division, struct event_read *event, uint64_t idx);
@@ -232,6 +236,8 @@ static enum err divide_transaction(struct division *division, const struct wal_e
         err = add_short(child, ENTRY_NOOP, head->term, (struct span){0});
     if (err == ERR_OK && event.view.position != 0 && child->marked_term != head->term)
         err = add_bound(child, head->term, POSITION_OLD_END);
+    if (err == ERR_OK && division->task->marks_erasures && may_erase(&event.view))
+        err = mark_erasure(division, child, head->term);
     child->rewrite.emptied += emptied;
     return err == ERR_OK ? add_transaction(division, child, entry) : err;
 }
@@ -247,6 +253,27 @@ static bool acknowledges_own(const struct wal_entry *entry, uint32_t bucket_coun
             return false;
     }
     return true;
+}
+
+/* A record that has been trimmed no longer says what it did. */
+static bool may_erase(const struct event_view *event)
+{
+    bool erases =
+        (event->more & MORE_EMPTIED) != 0 && is_deletions(&event->partition_key, event->stream);
+    struct span deletes = event->deletes;
+    for (struct deletion deletion; !erases && deletion_next(&deletes, &deletion);)
+        erases = deletion_erases(&deletion);
+    return erases;
+}
+
+static enum err mark_erasure(struct division *division, struct child *child, uint64_t term)
+{
+    const uint64_t mark_idx = state_of(child)->last_idx + 1;
+    changes_clear(&division->changes);
+    changes_add(&division->changes,
+                &(struct change){.kind = CHANGE_DIVIDED, .divided_idx = mark_idx + 1});
+    child->own->has_marks = true;
+    return add_short(child, ENTRY_GROUP, term, buf_span(&division->changes.bytes));
 }
 
 /* An event of `$deletions` is a transaction of its own. */
@@ -431,6 +458,8 @@ static bool takes_change(struct child *child, const struct change *change)
     }
     case CHANGE_LINEAGE:
         return config->bucket == LINEAGE_BUCKET;
+    case CHANGE_DIVIDED: /* The children get marks of their own. */
+        return false;
     case CHANGE_DESTROY:
     case CHANGE_NAME:
     case CHANGE_FORGET:

@@ -2,7 +2,9 @@
  * partitions when there are more buckets (`sierradb restore --buckets`).
  *
  *   a transaction   goes to the child with its partition, byte for byte. Only "entry" in the
- *                   metadata of `$deletions` changes: it is the event's idx in the child
+ *                   metadata of `$deletions` changes: it is the event's idx in the child.
+ *                   With `marks_erasures`, a CHANGE_DIVIDED precedes each erasure, so every prefix
+ *                   of the log has the marks of its erasures (proto/receipts.h)
  *   NOOP, BOUND     go to all children
  *   CONFIG          goes to all, with their own bucket numbers
  *   GROUP           a child gets the groups whose keys show one of its partitions, and their
@@ -23,6 +25,7 @@ struct division_child {
     struct disk *disk;        /* its directory, without a log */
     struct wal_config config; /* bucket_count is a multiple of the parent's */
     uint64_t segments;        /* that were written; begins as 0 */
+    bool has_marks;           /* of erasures; begins as false */
 };
 
 struct division_task {
@@ -32,6 +35,7 @@ struct division_task {
     uint64_t last_idx; /* where the log ends; UINT64_MAX: with its last segment, which is sealed */
     struct division_child *children; /* all of the parent's, or some */
     uint32_t child_count;
+    bool marks_erasures;
     /* So many more bytes of the parent's files were read. May be NULL. */
     void (*on_read)(void *ctx, uint64_t bytes);
     void *ctx;

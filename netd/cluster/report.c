@@ -65,6 +65,7 @@ static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t
     if (local->linked && local->known) {
         out.erased_idx = local->last.erased_idx;
         out.erasing_ms = local->last.erasing_ms;
+        out.divided_idx = local->last.divided_idx;
         out.merge_lag = local->last.merge_lag;
     }
     /* The only replica leads, unless the end of its log is lost. */

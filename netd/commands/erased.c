@@ -3,6 +3,9 @@
 #include "common/partition_map.h"
 #include "netd/commands/command.h"
 #include "proto/archive.h"
+#include "proto/receipts.h"
+
+static uint64_t find_divided_idx(struct span replicas, uint32_t bucket);
 
 enum handled cmd_eerased(struct request *request, struct args *args)
 {
@@ -20,11 +23,25 @@ enum handled cmd_eerased(struct request *request, struct args *args)
     const uint32_t bucket = bucket_of(key.partition, config->bucket.count);
     struct rec_shipped_bucket shipped = {.erased_idx = archive_is_on(&cluster) ? 0 : UINT64_MAX};
     (void)archive_find_bucket(&cluster, bucket, &shipped);
+    const uint64_t idx = min_u64(erased_idx_everywhere(&cluster, bucket), shipped.erased_idx);
+    const uint64_t divided_idx = find_divided_idx(report.replicas, bucket);
     struct buf *out = request_out(request);
     resp_map(out, request->proto, 2);
     resp_bulk_str(out, "partition");
     resp_number(out, key.partition);
     resp_bulk_str(out, "entry");
-    resp_number(out, (int64_t)min_u64(erased_idx_everywhere(&cluster, bucket), shipped.erased_idx));
+    resp_number(out, (int64_t)receipt_of(idx, divided_idx, config->bucket.count));
     return HANDLED_DONE;
+}
+
+/* A replica that is being filled knows only the marks that it has received. */
+static uint64_t find_divided_idx(struct span replicas, uint32_t bucket)
+{
+    uint64_t divided_idx = 0;
+    for (struct rec_report_replica replica;
+         rec_next_report_replica(&replicas, &replica) == ERR_OK;) {
+        if (replica.bucket == bucket)
+            divided_idx = max_u64(divided_idx, replica.divided_idx);
+    }
+    return divided_idx;
 }

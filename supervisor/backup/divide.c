@@ -8,6 +8,7 @@
 #include "bucketd/core/division.h"
 #include "bucketd/disk_posix.h"
 #include "common/config_keys.h"
+#include "common/data_format.h"
 #include "common/layout.h"
 #include "common/partition_map.h"
 #include "common/resources.h"
@@ -87,6 +88,8 @@ static bool write_children(const struct divide *divide, uint32_t first, uint32_t
     const bool written = opened == count && run(divide, children, count);
     for (uint32_t i = 0; i < opened; i++) {
         segments[children[i].config.bucket] = children[i].segments;
+        if (children[i].has_marks)
+            meta_raise_format(divide->meta, DATA_FORMAT_RECEIPTS);
         disk_posix_close(children[i].disk);
     }
     return written;
@@ -100,6 +103,7 @@ static bool run(const struct divide *divide, struct division_child *children, ui
                                        .last_idx = UINT64_MAX,
                                        .children = children,
                                        .child_count = count,
+                                       .marks_erasures = divide->has_receipts,
                                        .on_read = progress_told,
                                        .ctx = divide->progress};
     uint64_t segment = 0;

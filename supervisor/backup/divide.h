@@ -18,6 +18,8 @@ struct divide {
     uint64_t segments;            /* ... all of them sealed */
     const char *to;               /* gets buckets/N for each child */
     uint32_t count;               /* of all buckets afterwards */
+    bool has_receipts;            /* the backup's format allows them (proto/receipts.h) */
+    struct meta *meta;            /* of the restored store; marks of erasures raise its format */
     const struct log *log;
     struct progress *progress;
 };

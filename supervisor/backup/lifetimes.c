@@ -226,6 +226,8 @@ static void read_changes(struct reading *reading, const struct wal_entry *entry)
             (void)lineage_extend(&reading->lifetimes->lineage, reader.change.histories);
             continue;
         }
+        if (reader.change.kind == CHANGE_DIVIDED)
+            continue;
         end_shape(reading, &reader.change);
         if (reader.change.kind == CHANGE_CREATE)
             begin_group(reading, &reader.change);
@@ -275,6 +277,7 @@ static void read_change(struct reading *reading, const struct change *change)
         break;
     case CHANGE_HOLD:
     case CHANGE_LINEAGE:
+    case CHANGE_DIVIDED:
     case CHANGE_CREATE:
         break;
     }

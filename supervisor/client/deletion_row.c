@@ -6,6 +6,7 @@
 #include "common/partition_map.h"
 #include "common/stream_name.h"
 #include "proto/archive.h"
+#include "proto/receipts.h"
 #include "supervisor/operator/repeat.h"
 
 static void add_retention(json_t *row, const json_t *done);
@@ -91,7 +92,7 @@ void deletion_row_judge(json_t *row, const struct msg_cluster_reply *cluster, ui
     }
     const uint64_t bucket =
         bucket_of((uint32_t)number_of(row, "partition"), (uint32_t)bucket_count);
-    const uint64_t entry = (uint64_t)number_of(row, "entry");
+    const uint64_t entry = receipt_idx((uint64_t)number_of(row, "entry"));
     const char *archive = find_archive_wait(cluster, bucket, entry);
     json_t *waits_for = json_array();
     struct span nodes = cluster->nodes;

@@ -60,6 +60,10 @@ static void print_change(const struct change *change, struct buf *out)
     case CHANGE_LINEAGE:
         print_histories(change->histories, out);
         break;
+    case CHANGE_DIVIDED:
+        buf_printf(out, "no group, but a division has renumbered the erasure at idx %lu",
+                   change->divided_idx);
+        break;
     case CHANGE_DESTROY:
         buf_printf(out, "destroyed");
         break;

@@ -175,6 +175,8 @@ static const char *change_name(const struct change *change)
         return "configured";
     case CHANGE_LINEAGE:
         return "lineage";
+    case CHANGE_DIVIDED:
+        return "divided";
     case CHANGE_NEXT:
         return "next";
     case CHANGE_CLEAR:
@@ -231,6 +233,8 @@ static bool print_changes(struct span changes)
                 change->holding.due_ms);
         if (kind == CHANGE_CONFIG)
             put_config(line, change->config);
+        if (kind == CHANGE_DIVIDED)
+            put(line, "divided_idx", change->divided_idx);
         print(line);
     }
     if (reader.at.bad)

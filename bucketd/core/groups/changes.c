@@ -46,6 +46,8 @@ void changes_add(struct changes *changes, const struct change *change)
         put_text(out, change->config);
     if (change->kind == CHANGE_LINEAGE)
         put_text(out, change->histories);
+    if (change->kind == CHANGE_DIVIDED)
+        varint_append(out, change->divided_idx);
     if (change->kind == CHANGE_NEXT)
         varint_append(out, change->place.number);
 }
@@ -178,7 +180,7 @@ static void take_fields(struct change_reader *reader, unsigned kind)
     struct varint_reader *at = &reader->at;
     struct change *change = &reader->change;
     bool tagged = kind == (CHANGE_ADD | TAGGED) || kind == (CHANGE_WAIT | TAGGED);
-    at->bad |= !tagged && (kind < CHANGE_CREATE || kind > CHANGE_LINEAGE);
+    at->bad |= !tagged && (kind < CHANGE_CREATE || kind > CHANGE_DIVIDED);
     change->kind = at->bad ? CHANGE_DESTROY : (enum change_kind)(kind & ~(unsigned)TAGGED);
     if (change->kind == CHANGE_CREATE) {
         change->holding.token = take_word(at);
@@ -192,6 +194,8 @@ static void take_fields(struct change_reader *reader, unsigned kind)
         change->config = varint_take_text(at);
     if (change->kind == CHANGE_LINEAGE)
         change->histories = varint_take_text(at);
+    if (change->kind == CHANGE_DIVIDED)
+        change->divided_idx = varint_take(at);
     if (change->kind == CHANGE_NEXT)
         change->place.number = varint_take(at);
     if (change_is_of_event(change->kind)) {

@@ -30,6 +30,7 @@ enum change_kind {
     CHANGE_CONFIG, /* config */
     /* Of no group: */
     CHANGE_LINEAGE, /* histories */
+    CHANGE_DIVIDED, /* divided_idx */
 };
 
 static inline bool change_is_of_event(enum change_kind kind)
@@ -70,6 +71,7 @@ struct change {
         struct span name;
         struct span config;    /* one group_config */
         struct span histories; /* they extend the lineage (proto/lineage.h) */
+        uint64_t divided_idx;  /* a division has renumbered this erasure (proto/receipts.h) */
     };
 };
 

@@ -11,6 +11,9 @@ void groups_save(const struct groups *groups, struct changes *out)
     if (groups->lineage.len > 0)
         changes_add(
             out, &(struct change){.kind = CHANGE_LINEAGE, .histories = buf_span(&groups->lineage)});
+    if (groups->divided_idx != 0)
+        changes_add(out,
+                    &(struct change){.kind = CHANGE_DIVIDED, .divided_idx = groups->divided_idx});
 }
 
 static void save_group(const struct group *group, struct changes *out)

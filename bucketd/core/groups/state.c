@@ -49,6 +49,7 @@ void groups_clear(struct groups *groups)
     buf_release(&groups->by_number);
     buf_release(&groups->lineage);
     buf_release(&groups->reasons);
+    groups->divided_idx = 0;
 }
 
 bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns)
@@ -209,6 +210,10 @@ static bool apply(struct groups *groups, const struct change *change, uint64_t n
 {
     if (change->kind == CHANGE_LINEAGE)
         return lineage_extend(&groups->lineage, change->histories);
+    if (change->kind == CHANGE_DIVIDED) {
+        groups->divided_idx = change->divided_idx;
+        return true;
+    }
     struct group *group = slot_get(&groups->by_number, change->group);
     if (group == NULL || change->kind == CHANGE_CREATE)
         return group == NULL && change->kind == CHANGE_CREATE && create(groups, change);

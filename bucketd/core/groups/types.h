@@ -96,6 +96,7 @@ struct groups {
     struct buf by_number;               /* the same; NULL: a free number */
     uint64_t parts, consumers, pending; /* of all groups */
     struct buf lineage;                 /* proto/lineage.h */
+    uint64_t divided_idx;               /* proto/receipts.h */
 
     /* The leader's (chains.h): */
     bool is_indexed;

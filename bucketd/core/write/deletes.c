@@ -9,6 +9,7 @@
 #include "common/json_quote.h"
 #include "common/partition_map.h"
 #include "common/stream_name.h"
+#include "proto/receipts.h"
 
 /* What one deletion reads for the pending events of ordered groups: events that it doesn't take,
  * and bytes in all. The leader finds further ones afterwards (consumers/deleted.c). */
@@ -287,8 +288,12 @@ void deletes_describe(struct events *events, struct span deletes, struct wal_eve
         (void)raft_begin_alone(events->raft);
     struct retention_change change = {0};
     const bool configures = extensions_retention(event->extensions, &change);
+    const struct ledger *ledger = events->derived->ledger;
+    const uint64_t divided_idx = max_u64(ledger->committed.divided_idx, ledger->newest.divided_idx);
     text->len = 0;
-    buf_printf(text, "{\"entry\":%" PRIu64 ",\"streams\":[", wal_last_idx(events->wal) + 1);
+    buf_printf(
+        text, "{\"entry\":%" PRIu64 ",\"streams\":[",
+        receipt_of(wal_last_idx(events->wal) + 1, divided_idx, events->config->bucket_count));
     event->deletes = deletes;
     if (deletes.len == 0) /* the stream has had no event yet */
         describe_one(text, &(struct deletion){.stream = change.stream,
