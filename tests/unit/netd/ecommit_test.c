@@ -4,6 +4,7 @@
 
 #include "common/data_format.h"
 #include "netd/commands/lookup.h"
+#include "proto/deletion.h"
 #include "proto/groups.h"
 #include "tests/unit/netd/command_run.h"
 #include "tests/unit/run.h"
@@ -218,6 +219,28 @@ static void read_trimmed_stream(void)
     take_question(TAG_version_req);
 }
 
+static void answer_event(const struct rec_stored_event *event, uint64_t first_before)
+{
+    struct buf list = {0};
+    rec_pack_stored_event(&list, event);
+    ANSWER(events_reply, .count = 1, .events = buf_span(&list), .first_before = first_before);
+    buf_release(&list);
+}
+
+/* Answers with a record of the deletion log that has this element. next: 0 ends the range. */
+static void answer_record(const char *element, uint64_t next)
+{
+    struct buf metadata = {0};
+    struct buf list = {0};
+    buf_printf(&metadata, "{\"entry\":1,\"streams\":[%s]}", element);
+    rec_pack_stored_event(&list, &(struct rec_stored_event){.partition_key = deletions_key(2),
+                                                            .stream = span_str(DELETIONS_STREAM),
+                                                            .metadata = buf_span(&metadata)});
+    ANSWER(events_reply, .count = 1, .events = buf_span(&list), .more = next != 0, .next = next);
+    buf_release(&metadata);
+    buf_release(&list);
+}
+
 START_TEST(a_stream_may_be_deleted_while_its_state_is_read)
 {
     read_trimmed_stream();
@@ -226,7 +249,49 @@ START_TEST(a_stream_may_be_deleted_while_its_state_is_read)
     ck_assert(first.from == 3 && first.to == 5 && first.count == 1 && first.watermark == 21);
     ck_assert(!first.reverse && (first.omit & PART_PAYLOAD) != 0);
     ANSWER(events_reply, .first = 8);
+    take_question(TAG_version_req);
+    ANSWER(number_reply, .first = 8, .watermark = 30);
+    const struct msg_scan_stream_req gone = QUESTION(scan_stream_req);
+    ck_assert(gone.from == 7 && gone.to == 7 && gone.with_trimmed == 1);
+    answer_event(&(struct rec_stored_event){.version = 7, .sequence = 25}, 0);
+    const struct msg_scan_partition_req log = QUESTION(scan_partition_req);
+    ck_assert(log.reverse && log.from == UINT64_MAX && log.to == 25 && log.filter.len > 0);
+    answer_record("{\"stream\":\"d\",\"first\":8,\"erased_below\":8}", 0);
     CHECK_REPLY_HAS("+first :8 +last _ +start +deleted +token 20@2");
+}
+END_TEST
+
+/* An older replica skips the trimmed event, and a corrupt one can't read it. */
+START_TEST(without_its_lower_bound_the_deletion_log_is_searched_to_its_start)
+{
+    read_trimmed_stream();
+    ANSWER(number_reply, .present = true, .first = 3, .value = 5, .watermark = 21);
+    take_question(TAG_scan_stream_req);
+    answer_event(&(struct rec_stored_event){.version = 3, .sequence = 15}, 3);
+    take_question(TAG_scan_stream_req);
+    if (_i == 0)
+        answer_event(&(struct rec_stored_event){.version = 3, .sequence = 15}, 3);
+    else
+        ANSWER(fail_reply, .error = ERR_READ, .text = span_str("corrupt"));
+    struct msg_scan_partition_req log = QUESTION(scan_partition_req);
+    ck_assert(log.from == 15 && log.to == 0);
+    answer_record("{\"stream\":\"d\",\"first\":3,\"erased_below\":2}", 9);
+    log = QUESTION(scan_partition_req);
+    ck_assert(log.from == 9 && log.to == 0);
+    answer_record("{\"stream\":\"dd\",\"first\":3,\"erased_below\":3}", 0);
+    CHECK_REPLY_HAS("+first :3 +last :5 +start +trimmed +token 20@2");
+}
+END_TEST
+
+START_TEST(a_deletion_log_that_cannot_be_read_is_an_error)
+{
+    read_trimmed_stream();
+    ANSWER(number_reply, .first = 3, .watermark = 21);
+    take_question(TAG_scan_stream_req);
+    ANSWER(events_reply, .first = 3);
+    take_question(TAG_scan_partition_req);
+    ANSWER(fail_reply, .error = ERR_READ, .text = span_str("corrupt"));
+    CHECK_REPLY("-READERR corrupt");
 }
 END_TEST
 
@@ -264,6 +329,9 @@ int main(void)
     tcase_add_test(tcase, a_read_has_the_consistency_that_it_names);
     tcase_add_loop_test(tcase, the_state_of_a_whole_stream_costs_one_request, 0, 2);
     tcase_add_test(tcase, a_stream_may_be_deleted_while_its_state_is_read);
+    tcase_add_loop_test(tcase, without_its_lower_bound_the_deletion_log_is_searched_to_its_start, 0,
+                        2);
+    tcase_add_test(tcase, a_deletion_log_that_cannot_be_read_is_an_error);
     tcase_add_test(tcase, a_state_that_cannot_be_read_is_an_error);
     return run_case(tcase);
 }
