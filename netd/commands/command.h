@@ -82,11 +82,6 @@ bool rights_may_delete(const struct request *request, struct span stream);
 bool rights_may_trim(const struct request *request, struct span stream);
 /* Writes why one of these two is false; HANDLED_DONE. */
 enum handled rights_refuse_deletion(struct request *request, struct span stream);
-/* For a command that does what this other one does: whether the user may run that, and -NOPERM. */
-bool rights_may_run(const struct request *request, const char *command);
-/* The same, or a rule names the request's own command. */
-bool rights_may_stand_in(const struct request *request, const char *command);
-enum handled rights_refuse_command(struct request *request, const char *command);
 
 /* --- unknown.c --- */
 /* Why there is no such command. */

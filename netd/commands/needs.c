@@ -35,7 +35,6 @@ static enum permission ask_deletable(const struct asking *asking, struct span de
 static enum permission demand_command(const struct asking *asking, const char *other);
 static enum permission demand_all(const struct asking *asking, const char *why);
 static enum permission refuse(const struct asking *asking, const char *why);
-static bool may_run(const struct user *user, const char *command);
 static bool has_word(const struct args *args, const char *word);
 
 enum permission needs_ask(const struct user *user, const struct command *command, struct args *args,
@@ -63,6 +62,11 @@ enum permission needs_ask_deletion(const struct user *user, const struct command
     if (strcmp(command->group, "deletion") != 0 || persists)
         return PERMITTED;
     return ask_deleted_keys(&asking, deletable);
+}
+
+bool needs_may_run(const struct user *user, const char *command)
+{
+    return user_may(user, (unsigned)(command_find(span_str(command)) - commands));
 }
 
 void needs_print_undeletable(struct span stream, struct buf *out)
@@ -97,7 +101,7 @@ static enum permission ask_trim(const struct asking *asking, struct span deletab
         return PERMITTED;
     const enum permission permission = ask_deletable(
         asking, deletable, &(struct key){.kind = KEY_STREAM, .name = xadd.event.stream});
-    if (permission != PERMITTED || may_run(asking->user, "XTRIM"))
+    if (permission != PERMITTED || needs_may_run(asking->user, "XTRIM"))
         return permission;
     needs_print_untrimmable(asking->denied);
     return NO_OTHER_ACCESS;
@@ -145,9 +149,9 @@ static enum permission needs_eappend(const struct asking *asking)
 static enum permission needs_ecommit(const struct asking *asking)
 {
     const struct user *user = asking->user;
-    const bool may_append = may_run(user, "XADD") || may_run(user, "EAPPEND");
+    const bool may_append = needs_may_run(user, "XADD") || needs_may_run(user, "EAPPEND");
     if (user_names(user, (unsigned)(asking->command - commands)) ||
-        (may_append && may_run(user, "XACK") && may_run(user, "EUNLESS")))
+        (may_append && needs_may_run(user, "XACK") && needs_may_run(user, "EUNLESS")))
         return PERMITTED;
     struct commit_parser parser = {.partition_count = asking->partition_count};
     struct commit_clause clause;
@@ -163,7 +167,7 @@ static enum permission needs_ecommit(const struct asking *asking)
         return NOT_PARSED;
     if (has[CLAUSE_EVENT] && !may_append)
         return demand_command(asking, "XADD");
-    if (has[CLAUSE_ACK] && !may_run(user, "XACK"))
+    if (has[CLAUSE_ACK] && !needs_may_run(user, "XACK"))
         return demand_command(asking, "XACK");
     return has[CLAUSE_UNLESS] ? demand_command(asking, "EUNLESS") : PERMITTED;
 }
@@ -224,7 +228,7 @@ static enum permission needs_estatus(const struct asking *asking)
 
 static enum permission demand_command(const struct asking *asking, const char *other)
 {
-    if (may_run(asking->user, other))
+    if (needs_may_run(asking->user, other))
         return PERMITTED;
     buf_printf(asking->denied, "%s", other);
     return NO_OTHER_COMMAND;
@@ -239,11 +243,6 @@ static enum permission refuse(const struct asking *asking, const char *why)
 {
     buf_printf(asking->denied, "%s", why);
     return NO_OTHER_ACCESS;
-}
-
-static bool may_run(const struct user *user, const char *command)
-{
-    return user_may(user, (unsigned)(command_find(span_str(command)) - commands));
 }
 
 static bool has_word(const struct args *args, const char *word)

@@ -16,6 +16,9 @@ enum permission needs_ask_deletion(const struct user *user, const struct command
                                    struct args *args, const struct config *config,
                                    struct buf *denied);
 
+/* The user's rules allow the command of this name. */
+bool needs_may_run(const struct user *user, const char *command);
+
 /* These say why a deletion is refused, for the handlers and for ACL DRYRUN alike. */
 void needs_print_undeletable(struct span stream, struct buf *out);
 void needs_print_untrimmable(struct buf *out);

@@ -31,6 +31,7 @@ static keys_finder *const finders[] = {
 #include "netd/commands/commands.def"
 };
 
+static void rights_refuse_command(struct request *request, const char *command);
 static enum permission ask_keys(const struct user *user, const struct command *command,
                                 struct args args, uint32_t partition_count, struct buf *denied);
 static bool keys_at_place(struct args *args, struct keys *keys, int place);
@@ -85,10 +86,7 @@ bool rights_refuse(struct request *request, const struct resp_arg *arguments, ui
         return true;
     }
     if (permission == NO_OTHER_COMMAND) {
-        const struct command *other = command_find(buf_span(denied));
-        denied->len = 0;
-        rights_refuse_command(request, other->name);
-        request_done(request);
+        rights_refuse_command(request, command_find(buf_span(denied))->name);
         return true;
     }
     if (permission == NO_OTHER_ACCESS)
@@ -128,32 +126,11 @@ bool rights_may_delete(const struct request *request, struct span stream)
            strcmp(request->replies->client->user, OPERATOR_USER) == 0;
 }
 
-bool rights_may_run(const struct request *request, const char *command)
-{
-    const struct user *user = request->replies->client->account;
-    return user == NULL || user->may_all ||
-           user_may(user, (unsigned)(command_find(span_str(command)) - commands));
-}
-
 bool rights_may_trim(const struct request *request, struct span stream)
 {
-    return rights_may_delete(request, stream) && rights_may_run(request, "XTRIM");
-}
-
-bool rights_may_stand_in(const struct request *request, const char *command)
-{
-    return rights_may_run(request, command) ||
-           user_names(request->replies->client->account, (unsigned)(request->command - commands));
-}
-
-enum handled rights_refuse_command(struct request *request, const char *command)
-{
-    struct client *client = request->replies->client;
-    struct buf *text = &request->services->error;
-    needs_print_other_command(request->command, command, text);
-    accounts_refused(client, span_str(client->user), command);
-    request_error(request, "NOPERM", buf_span(text));
-    return HANDLED_DONE;
+    const struct user *user = request->replies->client->account;
+    return rights_may_delete(request, stream) &&
+           (user == NULL || user->may_all || needs_may_run(user, "XTRIM"));
 }
 
 enum handled rights_refuse_deletion(struct request *request, struct span stream)
@@ -168,6 +145,17 @@ enum handled rights_refuse_deletion(struct request *request, struct span stream)
     }
     request_error(request, "NOPERM", buf_span(text));
     return HANDLED_DONE;
+}
+
+/* The request does the work of this other command, which the log names. */
+static void rights_refuse_command(struct request *request, const char *command)
+{
+    struct client *client = request->replies->client;
+    struct buf text = {0};
+    needs_print_other_command(request->command, command, &text);
+    accounts_refused(client, span_str(client->user), command);
+    request_fail(request, "NOPERM", buf_span(&text));
+    buf_release(&text);
 }
 
 /* --- keys --- */

@@ -276,7 +276,7 @@ static const struct {
     {"appender", "ECOMMIT REQUEST r ACK own g 0-1@1", LACKS("xack", "ECOMMIT"), "XACK"},
     {"adder", "ECOMMIT REQUEST r ACK own g 0-1@1 EVENT own E p", NULL, NULL},
     {"adder", "ECOMMIT REQUEST r UNLESS 3 {a} MATCH own*", LACKS("eunless", "ECOMMIT"), "EUNLESS"},
-    {"shop", "ESCAN own - + MATCH DELETIONS", NULL, NULL},
+    {"shop", "ESCAN own - + STATE MATCH DELETIONS", NULL, NULL},
     {"shop", "ESCAN $ce-own - + DELETIONS", NULL, NULL},
     {"shop", "ESCAN $et-E - + MATCH DELETIONS", NULL, NULL},
     {"auditor", "ESCAN $et-E - + DELETIONS", NULL, NULL},
