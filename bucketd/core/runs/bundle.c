@@ -3,6 +3,7 @@
 
 #include <lz4.h>
 
+#include "common/assert.h"
 #include "common/limits.h"
 #include "common/varint.h"
 
@@ -16,7 +17,7 @@ static bool are_whole(struct span items, uint32_t count);
 
 enum err bundle_read(struct span *slot, struct bundle *ret_bundle)
 {
-    if (slot->len == 0 || slot->ptr[0] == 0)
+    if (bundle_is_end(*slot))
         return ERR_NOTFOUND;
     struct varint_reader at = {.at = slot->ptr + 1, .end = slot->ptr + slot->len};
     struct bundle bundle = {.name = span_of(varint_take_bytes(&at, slot->ptr[0]), slot->ptr[0])};
@@ -48,7 +49,7 @@ enum err bundle_unpack(struct bundle *bundle, struct buf *out)
     const struct span stored = bundle->stored;
     const int len = (int)bundle->items_len;
     uint8_t *to = buf_reserve(out, bundle->items_len + 1); /* Even no items need a valid pointer. */
-    if (stored.len < bundle->items_len) {
+    if (bundle_is_compressed(bundle)) {
         if (LZ4_decompress_safe((const char *)stored.ptr, (char *)to, (int)stored.len, len) != len)
             return ERR_CORRUPT;
     } else if (len > 0) {
@@ -76,6 +77,7 @@ void bundle_write(struct buf *out, const struct bundle *bundle, bool compresses)
     const bool has_key = !uuid_is_nil(&bundle->partition_key);
     struct span stored = bundle->stored;
     char packed[BUNDLE_BYTES_MAX];
+    ASSERT(!compresses || !bundle_is_compressed(bundle));
     if (compresses && bundle->count >= COMPRESSED_ITEMS_MIN && stored.len >= COMPRESSED_BYTES_MIN) {
         const int len = LZ4_compress_default((const char *)stored.ptr, packed, (int)stored.len,
                                              (int)(stored.len - stored.len / COMPRESSED_GAIN_PART));

@@ -28,6 +28,17 @@ static inline size_t bundle_item_len(const uint8_t *item)
     return load_u32(item) != 0 ? load_u32(item) : sizeof(struct run_address);
 }
 
+static inline bool bundle_is_compressed(const struct bundle *bundle)
+{
+    return bundle->stored.len < bundle->items_len;
+}
+
+/* Tells whether these bytes of a slot have no further bundle. Zeros pad a slot after an erasure. */
+static inline bool bundle_is_end(struct span slot)
+{
+    return slot.len == 0 || slot.ptr[0] == 0;
+}
+
 /* Takes the next bundle off the bytes of a slot, as a view of them. Returns ERR_NOTFOUND at the
  * slot's end, or ERR_CORRUPT. */
 enum err bundle_read(struct span *slot, struct bundle *ret_bundle) MUST_CHECK;
@@ -36,5 +47,5 @@ enum err bundle_read(struct span *slot, struct bundle *ret_bundle) MUST_CHECK;
 enum err bundle_unpack(struct bundle *bundle, struct buf *out) MUST_CHECK;
 /* Keeps the newest items of an unpacked bundle that fit both limits. */
 void bundle_keep(struct bundle *bundle, uint64_t count, size_t bytes);
-/* Appends an unpacked bundle to `out`. */
+/* Appends the bundle to `out`. Only an unpacked one can be compressed. */
 void bundle_write(struct buf *out, const struct bundle *bundle, bool compresses);

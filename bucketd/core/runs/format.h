@@ -49,7 +49,7 @@ struct run_header {
     uint32_t stamp : 31; /* see run_stamp_of; 0 without copies, or from version 0.5.0 and before */
     uint32_t lineages;   /* the sum of those of its segments: see run_lineage */
     uint64_t items;      /* in all bundles */
-    uint64_t copied_bytes; /* of the records that were copied, as the log stores them */
+    uint64_t copied_bytes; /* of all items, uncompressed; 0 without copies */
 };
 _Static_assert(sizeof(struct run_header) == 120, "fixed layout");
 

@@ -4,6 +4,9 @@
  *   2. joins those of one stream. A bundle's items are its newest versions without a gap, so older
  *      items are dropped if the newer bundle doesn't have all of its own;
  *   3. hands each joined bundle to the writer.
+ * If the hash has only one bundle, and that comes from a run, the merge copies it as it is stored.
+ * The reader has verified its checksum, and an erasure has rewritten it in place, so it needs
+ * neither unpacking nor compressing.
  * A piece or a file ends only between two hashes, so a stream is never split. */
 #include "bucketd/core/runs/merge.h"
 
@@ -18,6 +21,8 @@ struct joined {
 
 static enum err begin(struct run_merge *merge, struct disk *disk);
 static enum err merge_hash(struct run_merge *merge, struct disk *disk, uint64_t hash);
+static struct merge_input *find_lone_bundle(struct run_merge *merge, uint64_t hash);
+static enum err join_hash(struct run_merge *merge, struct disk *disk, uint64_t hash);
 static enum err join(struct run_merge *merge, struct bundle bundle, size_t *count);
 static enum err advance(struct merge_input *input, struct disk *disk);
 
@@ -95,19 +100,20 @@ enum err run_merge_piece(struct run_merge *merge, struct disk *disk, uint64_t by
 {
     const uint64_t before = bytes_read(merge);
     enum err err = merge->writer.handle == NULL ? begin(merge, disk) : ERR_OK;
+    uint64_t hash = lowest_hash(merge);
     bool is_full = false;
     merge->read_bytes = 0;
-    while (err == ERR_OK && lowest_hash(merge) < RUN_HASH_END && !is_full &&
-           merge->read_bytes < bytes) {
-        merge->hash = lowest_hash(merge);
-        err = merge->is_cancelled ? ERR_AGAIN : merge_hash(merge, disk, merge->hash);
+    while (err == ERR_OK && hash < RUN_HASH_END && !is_full && merge->read_bytes < bytes) {
+        merge->hash = hash;
+        err = merge->is_cancelled ? ERR_AGAIN : merge_hash(merge, disk, hash);
+        hash = lowest_hash(merge);
         merge->read_bytes = bytes_read(merge) - before;
         is_full = run_writer_is_full(&merge->writer, merge->settings.file_bytes);
     }
     if (err != ERR_OK)
         return err;
-    if (is_full || lowest_hash(merge) == RUN_HASH_END)
-        return run_writer_finish(&merge->writer, lowest_hash(merge), &merge->file);
+    if (is_full || hash == RUN_HASH_END)
+        return run_writer_finish(&merge->writer, hash, &merge->file);
     return run_writer_flush(&merge->writer);
 }
 
@@ -131,6 +137,34 @@ static enum err begin(struct run_merge *merge, struct disk *disk)
 }
 
 static enum err merge_hash(struct run_merge *merge, struct disk *disk, uint64_t hash)
+{
+    struct merge_input *input = find_lone_bundle(merge, hash);
+    if (input == NULL)
+        return join_hash(merge, disk, hash);
+    run_writer_copy(&merge->writer, (uint32_t)hash, &input->bundle);
+    const enum err err = advance(input, disk);
+    merge->failed = err != ERR_OK ? input : NULL;
+    return err;
+}
+
+/* Returns the input whose next bundle can be copied, or NULL. A compressed bundle is unpacked if
+ * compression was switched off. */
+static struct merge_input *find_lone_bundle(struct run_merge *merge, uint64_t hash)
+{
+    struct merge_input *lone = NULL;
+    for (uint32_t i = 0; i < merge->input_count; i++) {
+        if (merge->inputs[i].hash != hash)
+            continue;
+        if (lone != NULL)
+            return NULL;
+        lone = &merge->inputs[i];
+    }
+    ASSERT(lone != NULL);
+    const bool fits = merge->settings.compresses || !bundle_is_compressed(&lone->bundle);
+    return lone->run != NULL && bundle_is_end(lone->reader.bundles) && fits ? lone : NULL;
+}
+
+static enum err join_hash(struct run_merge *merge, struct disk *disk, uint64_t hash)
 {
     size_t count = 0;
     enum err err = ERR_OK;

@@ -9,6 +9,8 @@
 /* A file's directory is in memory until the file ends, so its slots are limited. */
 #define SLOTS_MAX (1U << 19)
 
+static void begin_slot(struct run_writer *writer, uint32_t hash);
+static void count_items(struct run_writer *writer, const struct bundle *bundle);
 static void end_slot(struct run_writer *writer);
 static void add_directory(struct run_writer *writer, struct buf *first_hashes);
 
@@ -39,21 +41,22 @@ enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct bundle 
                         bool compresses)
 {
     const size_t slots = slot_count_of(writer);
-    if (slots == 0 || BUF_ITEMS(struct run_entry, &writer->entries)[slots - 1].hash != hash) {
-        end_slot(writer);
-        const struct run_entry entry = {hash, (uint32_t)(writer->written + writer->out.len)};
-        BUF_PUSH(struct run_entry, &writer->entries, entry);
-        buf_append_zeros(&writer->out, sizeof(uint32_t));
-    }
+    if (slots == 0 || BUF_ITEMS(struct run_entry, &writer->entries)[slots - 1].hash != hash)
+        begin_slot(writer, hash);
     /* A crowded slot has only the heads of further streams. */
     const bool is_crowded = writer->out.len - writer->slot_at > BUNDLE_BYTES_MAX;
     bundle_keep(&bundle, min_u64(BUNDLE_ITEMS_MAX, bundle.next - bundle.first),
                 is_crowded ? 0 : BUNDLE_BYTES_MAX);
     bundle_write(&writer->out, &bundle, compresses);
-    writer->header.items += bundle.count;
-    for (size_t at = 0; at < bundle.stored.len; at += bundle_item_len(bundle.stored.ptr + at))
-        writer->header.copied_bytes += load_u32(bundle.stored.ptr + at);
+    count_items(writer, &bundle);
     return writer->out.len - writer->slot_at <= RUN_SLOT_BYTES_MAX ? ERR_OK : ERR_FULL;
+}
+
+void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct bundle *bundle)
+{
+    begin_slot(writer, hash);
+    bundle_write(&writer->out, bundle, false);
+    count_items(writer, bundle);
 }
 
 /* The directory and a further slot must still fit. */
@@ -101,6 +104,20 @@ enum err run_writer_finish(struct run_writer *writer, uint64_t hash_end, struct 
     if (err == ERR_OK)
         err = disk->ops->sync_dir(disk, RUNS_DIR);
     return err == ERR_OK ? run_file_open(disk, path, ret_file) : err;
+}
+
+static void begin_slot(struct run_writer *writer, uint32_t hash)
+{
+    end_slot(writer);
+    const struct run_entry entry = {hash, (uint32_t)(writer->written + writer->out.len)};
+    BUF_PUSH(struct run_entry, &writer->entries, entry);
+    buf_append_zeros(&writer->out, sizeof(uint32_t));
+}
+
+static void count_items(struct run_writer *writer, const struct bundle *bundle)
+{
+    writer->header.items += bundle->count;
+    writer->header.copied_bytes += writer->header.has_copies ? bundle->items_len : 0;
 }
 
 static void end_slot(struct run_writer *writer)

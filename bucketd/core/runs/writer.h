@@ -25,6 +25,8 @@ void run_writer_release(struct run_writer *writer);
  * hash. */
 enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct bundle bundle,
                         bool compresses) MUST_CHECK;
+/* Adds the only bundle of a hash as another file stores it, which has applied the limits. */
+void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct bundle *bundle);
 /* Tells whether the file should end here, to stay within about file_bytes. Call it between two
  * hashes. */
 bool run_writer_is_full(const struct run_writer *writer, uint64_t file_bytes);
