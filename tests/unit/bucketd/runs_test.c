@@ -205,6 +205,82 @@ START_TEST(an_erasure_rewrites_only_its_bundles)
 }
 END_TEST
 
+/* Fills segments with all streams but the first, and lets the merges end. */
+static void fill_others(struct model *model, uint64_t segments)
+{
+    for (uint32_t i = 0; bucket_run_segments(model->run) < segments; i++)
+        model_append(model, 1 + (i % (MODEL_STREAMS - 1)), 600);
+    let_pass(model->run, QUIET_NS);
+}
+
+/* Returns stream 0's bundle in the oldest run. Its spans aren't valid. */
+static struct bundle first_bundle(struct model *model, const struct run_file **ret_file)
+{
+    struct run_reader reader = {0};
+    struct bundle bundle;
+    const struct run *run = runs_of(model)->list;
+    const uint32_t hash = run_hash(&runs_of(model)->segments->salt, 0, span_str("s0"));
+    *ret_file = run_file_at(run, run_find_file(run, hash));
+    run_reader_begin(&reader, *ret_file, hash);
+    ck_assert_int_eq(run_reader_next(&reader, &model->run->mem->disk, &bundle), ERR_OK);
+    ck_assert(span_equal(bundle.name, span_str("s0")));
+    run_reader_release(&reader);
+    return bundle;
+}
+
+/* Stream 0 lies only in the first run. A merge that compressed it again would notice that
+ * compression is now on. It is unpacked only if compression is now off. */
+START_TEST(a_stream_that_one_input_has_is_copied_as_it_is)
+{
+    const bool compressed = _i & 1, compresses = _i & 2;
+    const struct run_file *file;
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    model->run->config.compression = compressed;
+    restart(model->run);
+    for (unsigned i = 0; i < 8; i++)
+        model_append(model, 0, 600);
+    fill_others(model, 3);
+    const struct bundle before = first_bundle(model, &file);
+    ck_assert(before.count == 8 && bundle_is_compressed(&before) == compressed);
+    model->run->config.compression = compresses;
+    restart(model->run);
+    fill_others(model, 5);
+    const struct bundle after = first_bundle(model, &file);
+    ck_assert(file->header.id.to == 4 && after.count == 8);
+    ck_assert_uint_eq(after.stored.len, compresses ? before.stored.len : before.items_len);
+    model_check(model);
+    ck_assert_uint_eq(stats_of(model->run).runs_damaged, 0);
+    model_free(model);
+}
+END_TEST
+
+/* Either the stream has a flipped bit in the run, or one of its events is erased. */
+START_TEST(a_copy_takes_along_neither_corruption_nor_erased_content)
+{
+    const struct run_file *file;
+    char text[MARK_LEN];
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    for (unsigned i = 0; i < 8; i++)
+        model_append(model, 0, 600);
+    fill_others(model, 3);
+    (void)first_bundle(model, &file);
+    const struct span mark = mark_of(model->streams[0].ids[3], text);
+    const struct buf *bytes = mem_disk_bytes(model->run->mem, file->path);
+    if (_i == 0)
+        *(uint8_t *)memmem(bytes->ptr, bytes->len, mark.ptr, mark.len) ^= 1;
+    else
+        model_erase(model, 0, 3);
+    let_pass(model->run, QUIET_NS);
+    fill_others(model, 7);
+    ck_assert_uint_eq(first_bundle(model, &file).count, 8);
+    ck_assert_uint_ge(file->header.id.to, 4);
+    ck_assert_uint_eq(stats_of(model->run).runs_damaged, _i == 0);
+    ck_assert(is_in_runs(model, 0, 3) == (_i == 0));
+    model_check(model);
+    model_free(model);
+}
+END_TEST
+
 START_TEST(runs_shrink_with_the_log)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -280,5 +356,7 @@ int main(void)
     tcase_add_test(tcase, runs_shrink_with_the_log);
     tcase_add_test(tcase, addresses_that_compaction_has_moved_are_renewed_when_that_pays);
     tcase_add_test(tcase, directories_stay_within_the_index_cache);
+    tcase_add_loop_test(tcase, a_stream_that_one_input_has_is_copied_as_it_is, 0, 4);
+    tcase_add_loop_test(tcase, a_copy_takes_along_neither_corruption_nor_erased_content, 0, 2);
     return run_case(tcase);
 }
