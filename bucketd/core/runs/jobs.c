@@ -32,7 +32,7 @@ static bool has_room(const struct run_jobs *jobs);
 static enum err merge_piece(struct scheduler *scheduler, struct disk *disk);
 static uint64_t on_merged(struct scheduler *scheduler, enum err err);
 static void on_unreadable(struct runs *runs, const struct merge_input *input, enum err err);
-static void end_merge(struct run_jobs *jobs);
+static void end_merge(struct run_jobs *jobs, bool leaves_files);
 static enum err plan_check(struct scheduler *scheduler);
 static enum err check_piece(struct scheduler *scheduler, struct disk *disk);
 static uint64_t on_checked(struct scheduler *scheduler, enum err err);
@@ -164,7 +164,7 @@ static void give_way(struct scheduler *scheduler, bool may_merge)
     if (scheduler->work != NULL)
         return;
     if (jobs->merge != NULL && jobs->merge->is_cancelled)
-        end_merge(jobs);
+        end_merge(jobs, true);
     if (is_void) {
         scheduler->has_leftovers |= runs_have_files(runs);
         runs_drop_void(runs);
@@ -250,7 +250,7 @@ static enum err plan_merge(struct scheduler *scheduler)
     if (err != ERR_OK)
         return err;
     if (!has_room(jobs)) {
-        end_merge(jobs);
+        end_merge(jobs, jobs->merge != NULL);
         return ERR_FULL;
     }
     const uint64_t memory = runs->segments->config.index_bytes_max / MEMORY_PART;
@@ -344,9 +344,9 @@ static uint64_t on_merged(struct scheduler *scheduler, enum err err)
         retry_on_success(&scheduler->merge_retry);
         runs_add_merged(runs, merge->file);
         merge->file = NULL;
-        end_merge(jobs);
+        end_merge(jobs, merge->inputs[0].run != NULL);
     } else if (err != ERR_OK) {
-        end_merge(jobs);
+        end_merge(jobs, true);
     }
     return bytes;
 }
@@ -365,9 +365,10 @@ static void on_unreadable(struct runs *runs, const struct merge_input *input, en
     }
 }
 
-static void end_merge(struct run_jobs *jobs)
+/* A merge leaves its unfinished file, or the files of runs that it has replaced. */
+static void end_merge(struct run_jobs *jobs, bool leaves_files)
 {
-    jobs->scheduler.has_leftovers |= jobs->merge != NULL;
+    jobs->scheduler.has_leftovers |= leaves_files;
     run_merge_free(jobs->merge);
     jobs->merge = NULL;
     jobs->merged_hash = 0;

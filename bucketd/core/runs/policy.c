@@ -5,6 +5,11 @@
  * Then a stream is in about two runs at any size, and an event is written a few times. */
 #define MERGE_SEGMENTS 2U
 #define RUN_RATIO      3U
+/* A run is narrow below this part of all runs' segments, and below this width. A merge takes at
+ * least TIER_RUNS narrow runs. */
+#define NARROW_PART      16U
+#define NARROW_WIDTH_MAX 32U
+#define TIER_RUNS        4U
 /* A small merge can't be interrupted, so it stays within this width, and takes in no run that has
  * more files than this. */
 #define SMALL_WIDTH_MAX 16U
@@ -18,8 +23,10 @@
 
 static uint32_t first_free_run(const struct runs *runs);
 static bool may_cover(const struct runs *runs, uint64_t to);
-static struct merge_choice widen(const struct runs *runs, uint32_t first, uint64_t to);
-static struct merge_choice restore_ratio(const struct runs *runs);
+static struct merge_choice widen(const struct runs *runs, uint32_t first, uint64_t to,
+                                 uint64_t narrow);
+static uint32_t count_due(const struct runs *runs, uint32_t first, uint64_t width, uint64_t narrow);
+static struct merge_choice restore_ratio(const struct runs *runs, uint64_t narrow);
 
 static uint64_t width_of(const struct run *run)
 {
@@ -40,17 +47,20 @@ struct merge_choice merge_policy_choose(const struct runs *runs, struct merge_ca
     if (is_bloated && log.segments == 0)
         return (struct merge_choice){.action = MERGE_REBUILD};
 
+    const uint64_t narrow = min_u64(end / NARROW_PART, NARROW_WIDTH_MAX);
     const bool is_behind = log.segments >= MERGE_POLICY_MANY_SEGMENTS;
     const uint64_t to = end + min_u64(log.segments, RUNS_MERGED_SEGMENTS_MAX);
     const bool is_crowded = runs->count - first_free_run(runs) >= BEHIND_RUNS_MAX;
     const bool is_due = is_bloated || log.segments >= MERGE_SEGMENTS;
     if (is_due && !is_crowded && may_cover(runs, to))
         return is_behind ? (struct merge_choice){MERGE_BEGIN, end, to}
-                         : widen(runs, runs->count, to);
+                         : widen(runs, runs->count, to, narrow);
     if (is_behind && !is_crowded)
         return otherwise;
 
-    const struct merge_choice choice = restore_ratio(runs);
+    struct merge_choice choice = restore_ratio(runs, narrow);
+    if (is_crowded && choice.action != MERGE_BEGIN) /* New segments wait, so no tier would fill. */
+        choice = restore_ratio(runs, 0);
     return choice.action == MERGE_BEGIN ? choice : otherwise;
 }
 
@@ -80,30 +90,43 @@ static bool may_cover(const struct runs *runs, uint64_t to)
     return runs->count < RUNS_MAX - 1;
 }
 
-/* The merge has the runs from `first` on. It takes in each older one that would be too narrow. */
-static struct merge_choice widen(const struct runs *runs, uint32_t first, uint64_t to)
+/* The merge has the runs from `first` on. It takes in older ones as long as they are due. */
+static struct merge_choice widen(const struct runs *runs, uint32_t first, uint64_t to,
+                                 uint64_t narrow)
 {
     const bool is_small = to > runs_end(runs);
-    const uint32_t lowest = first_free_run(runs);
     uint64_t from = first < runs->count ? runs->list[first].from : runs_end(runs);
-    for (; first > lowest; first--) {
-        const struct run *older = &runs->list[first - 1];
-        const bool is_large =
-            to - older->from > SMALL_WIDTH_MAX || run_file_count(older) > SMALL_FILES_MAX;
-        if (width_of(older) >= RUN_RATIO * (to - from) || (is_small && is_large))
+    for (uint32_t due; (due = count_due(runs, first, to - from, narrow)) > 0; first -= due) {
+        const struct run *oldest = &runs->list[first - due];
+        if (is_small &&
+            (to - oldest->from > SMALL_WIDTH_MAX || run_file_count(oldest) > SMALL_FILES_MAX))
             break;
-        from = older->from;
+        from = oldest->from;
     }
     return (struct merge_choice){MERGE_BEGIN, from, to};
 }
 
-/* The merge begins at the newest run that is too narrow, and takes all runs behind it. */
-static struct merge_choice restore_ratio(const struct runs *runs)
+/* Counts the runs before the `first` one that are due to be merged with a neighbour of this width.
+ * Widths below `narrow` are merged in tiers. A tier also ends when it is no longer narrow. */
+static uint32_t count_due(const struct runs *runs, uint32_t first, uint64_t width, uint64_t narrow)
 {
     const uint32_t lowest = first_free_run(runs);
-    for (uint32_t end = runs->count; end > lowest + 1; end--) {
-        if (width_of(&runs->list[end - 2]) < RUN_RATIO * width_of(&runs->list[end - 1]))
-            return widen(runs, end - 2, runs_end(runs));
+    if (width >= narrow)
+        return first > lowest && width_of(&runs->list[first - 1]) < RUN_RATIO * width;
+    uint32_t count = 0;
+    uint64_t sum = width;
+    for (; first > lowest && width_of(&runs->list[first - 1]) < 2 * width; first--, count++)
+        sum += width_of(&runs->list[first - 1]);
+    return count + 1 >= TIER_RUNS || sum >= narrow ? count : 0;
+}
+
+/* The merge begins at the newest runs that are due, and takes all runs behind them. */
+static struct merge_choice restore_ratio(const struct runs *runs, uint64_t narrow)
+{
+    for (uint32_t i = runs->count; i-- > first_free_run(runs);) {
+        const uint32_t due = count_due(runs, i, width_of(&runs->list[i]), narrow);
+        if (due > 0)
+            return widen(runs, i - due, runs_end(runs), narrow);
     }
     return (struct merge_choice){.action = MERGE_NOTHING};
 }

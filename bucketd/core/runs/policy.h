@@ -1,6 +1,11 @@
 /* The merge policy: which merge writes the next file. It is pure, and looks only at how many
  * segments each run covers (its width).
  *
+ * Each run should be three times as wide as the next one (leveling), because a load pays for each
+ * wide run with a read or two. Narrow runs are an exception. They hold few of a large store's
+ * events, and their directories stay cached, so they cost loads little. They wait until four of a
+ * similar width can be merged (tiering), which saves a quarter of the bytes that merges write.
+ *
  * There are two kinds of merges. A small merge covers new segments, and takes in the newest runs
  * while the result stays narrow. A large merge has only runs as its inputs, so other merges can go
  * on behind it. The policy is asked before each file, and takes the first rule that applies:
@@ -9,9 +14,9 @@
  *   2. Runs that are full of trimmed events are all merged, which drops those events.
  *   3. New segments are covered, unless the runs behind an unfinished merge would grow to more than
  *      half of its width. So a large merge ends even if appends outpace merges.
- *   4. Runs behind all unfinished merges are merged until each is three times as wide as the next.
- *      If there are a dozen such runs, this rule comes before rule 3. Until then it waits while
- *      many segments do, which saves several rewrites of each.
+ *   4. Runs behind all unfinished merges are merged until their widths are as above. If there are
+ *      a dozen such runs, this rule comes before rule 3. Until then it waits while many segments
+ *      do, which saves several rewrites of each.
  *   5. The newest unfinished merge goes on.
  *
  * So unfinished merges form a stack, in which the narrowest one has priority. */

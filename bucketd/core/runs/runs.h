@@ -25,7 +25,9 @@
 #include "bucketd/core/index/catalog.h"
 #include "bucketd/core/runs/file.h"
 
-#define RUNS_MAX 24U
+/* An unfinished merge has up to a dozen inputs. This leaves room for three, one behind the other.
+ */
+#define RUNS_MAX 40U
 /* At most this many merges are unfinished at a time. */
 #define RUN_MERGES_MAX 6U
 /* One merge reads at most this many segments from the log. */

@@ -133,6 +133,24 @@ START_TEST(the_backlog_levels_off_also_through_a_merge_of_the_largest_run)
 }
 END_TEST
 
+/* Without tiers, merges would read each byte more than eight times. */
+START_TEST(narrow_runs_are_merged_in_tiers_and_wide_ones_stay_few)
+{
+    struct store store;
+    store_init(&store, 0, BY_DEFAULT);
+    while (store.log_bytes < 2000 * SEGMENT_BYTES) {
+        append(&store, 1, MIB);
+        const struct runs *runs = &store.runs;
+        uint32_t wide = 0;
+        for (uint32_t i = 0; i < runs->count; i++)
+            wide += runs->list[i].to - runs->list[i].from > runs_end(runs) / 16;
+        ck_assert(runs->output_count > 0 || (runs->count <= 12 && wide <= 4));
+    }
+    ck_assert_uint_lt(store.read_bytes, 7 * store.log_bytes);
+    store_release(&store);
+}
+END_TEST
+
 /* Merges read about seven times what is appended, so this limit leaves them no time to waste. */
 START_TEST(one_busy_bucket_keeps_up_with_the_whole_limit)
 {
@@ -235,5 +253,6 @@ int main(void)
     tcase_add_test(tcase, a_bucket_gives_its_share_back_when_it_stops_merging);
     tcase_add_loop_test(tcase, a_large_backlog_is_told_when_it_lasts_and_until_it_has_halved, 0,
                         MERGE_CLASSES);
+    tcase_add_test(tcase, narrow_runs_are_merged_in_tiers_and_wide_ones_stay_few);
     return run_case(tcase);
 }
