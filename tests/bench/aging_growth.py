@@ -8,22 +8,28 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
+from tests.bench import report
 from tests.bench.aging_model import (
     MIB,
     OLD,
     SEGMENT_BYTES,
     UNPACED,
+    Age,
     Model,
     append_events,
     append_template,
     bucket_stats,
     copy_data,
+    describe,
     say,
     start_ms,
     usage,
 )
+from tests.bench.aging_requests import LOAD, RECENT_LOAD, Workload
 from tests.bench.stores import STREAM_EVENTS, SierraDB, bench_load, settle
+from tests.bench.threads import merge_threads
 from tests.support.clocks import Clocks
 from tests.support.node import process_rss, wait_for
 
@@ -34,6 +40,9 @@ LEVEL_TIMES_MAX = 1.2
 # A backlog rises and falls by the segments that start a merge, and an idle node's CPU time has this much noise.
 BACKLOG_NOISE, IDLE_PERCENT_NOISE = 2, 0.1
 STEADY_SECONDS, STEP_SECONDS = 600, 5
+LEVEL_RATE_TIMES_MIN, LOAD_READS_TIMES_MAX = 1.4, 1.1
+# The part `merges` lets a store grow by this share, in so many steps.
+GROWTH, GROWTH_STEPS = 0.5, 10
 
 ROUNDS, LEVEL_ROUND, EXPIRING = 10, 3, 200_000
 GROUPS = 100
@@ -55,15 +64,22 @@ def steady_rate(model: Model) -> int:
     return model.options.rate
 
 
-def watch_backlog(model: Model, what: str, store: SierraDB, streams: int, is_over: Callable[[int], bool]) -> None:
+def append_at_rate(model: Model, store: SierraDB, streams: int, count: int, done: int, rate: int) -> None:
+    """To so many new streams in turn, which already have `done` events."""
+    template = append_template("steady-#")
+    bench_load(model.build, "streams", store.port, "fill", 4, streams, count, done + 1, template, rate)
+
+
+def watch_backlog(
+    model: Model, what: str, store: SierraDB, streams: int, rate: int, is_over: Callable[[int], bool]
+) -> None:
     """Appends to so many new streams in turn, until is_over(events appended)."""
-    rate, template = steady_rate(model), append_template("steady-#")
     step = min(rate * STEP_SECONDS, streams)
 
     def append_steadily() -> float:
         done, began = 0, time.monotonic()
         while not is_over(done):
-            bench_load(model.build, "streams", store.port, "fill", 4, streams, step, done + 1, template, rate)
+            append_at_rate(model, store, streams, step, done, rate)
             done += step
         return done / (time.monotonic() - began)
 
@@ -83,9 +99,10 @@ def watch_backlog(model: Model, what: str, store: SierraDB, streams: int, is_ove
 
 
 def steady(model: Model) -> None:
-    events = round(steady_rate(model) * STEADY_SECONDS * model.options.fraction)
+    rate = steady_rate(model)
+    events = round(rate * STEADY_SECONDS * model.options.fraction)
     with model.open(None, {}) as store:
-        watch_backlog(model, "default sizes", store, events // STREAM_EVENTS, lambda done: done >= events)
+        watch_backlog(model, "default sizes", store, events // STREAM_EVENTS, rate, lambda done: done >= events)
 
 
 def largest_runs(store: SierraDB) -> set[Path]:
@@ -93,19 +110,87 @@ def largest_runs(store: SierraDB) -> set[Path]:
     return set(Path(store.node.dir).glob("buckets/*/segments/runs/0000000000-*.run"))
 
 
-def largest(model: Model) -> None:
+def watch_largest(model: Model, what: str, age: Age, rate: int, programs: str | None = None) -> None:
     """Such a merge is due before a store has grown by half. It has until the store has doubled."""
-    age = model.age(OLD)
-    steady_rate(model)
-    with model.aged(age) as store:
+    with model.aged(age, programs=programs) as store:
         files, events = largest_runs(store), age.streams * STREAM_EVENTS
         assert files, "the store has no runs"
 
         def left() -> int:
             return len({path.parent for path in files if path.exists()})
 
-        watch_backlog(model, "a billion", store, age.streams // 2, lambda done: not left() or done >= events)
-        model.at_most("a billion: buckets whose largest run wasn't merged meanwhile", left(), 0, "buckets")
+        watch_backlog(model, what, store, age.streams // 2, rate, lambda done: not left() or done >= events)
+        model.at_most(f"{what}: buckets whose largest run wasn't merged meanwhile", left(), 0, "buckets")
+
+
+def largest(model: Model) -> None:
+    if model.options.rates:
+        compare_level_rates(model)
+    else:
+        watch_largest(model, "a billion", model.age(OLD), steady_rate(model))
+
+
+def compare_level_rates(model: Model) -> None:
+    """Both builds take each of the rates in turn, on copies of one store. A build stops at the first rate at which it
+    misses a threshold. Such a miss is the result, so it doesn't fail the benchmark."""
+    age = model.age(OLD, filled_by=model.options.before)
+    climbing = {"before": model.programs(model.options.before), "now": model.programs()}
+    highest = dict.fromkeys(climbing, 0)
+    for number, rate in enumerate(sorted(model.options.rates)):
+        for name in sorted(climbing, reverse=number % 2 == 1):
+            first = len(model.rows)
+            watch_largest(model, f"{name}, {rate:,} a second", age, rate, climbing[name])
+            if all(row["met"] for row in model.rows[first:]):
+                highest[name] = rate
+            else:
+                del climbing[name]
+            del model.rows[first:]
+    if "before" in climbing or not highest["before"]:
+        model.tell("the highest level rate before", "not among --rates", "one that is level, and one that isn't", False)
+        return
+    what = f"the highest rate with a level backlog, {highest['now']:,} against {highest['before']:,} a second"
+    model.at_least(what, highest["now"] / highest["before"], LEVEL_RATE_TIMES_MIN, "times")
+
+
+class Growth(NamedTuple):
+    """What merges cost for each appended event, and the mean read calls of each kind of load."""
+
+    merged_bytes: float
+    merge_cpu_us: float
+    load_reads: float
+    recent_load_reads: float
+
+
+def grow(model: Model, age: Age, programs: str) -> Growth:
+    """The number of runs rises and falls, so loads are measured at several sizes."""
+    streams, step = age.streams // 2, round(age.streams * STREAM_EVENTS * GROWTH / GROWTH_STEPS)
+    reads: dict[str, list[float]] = {LOAD: [], RECENT_LOAD: []}
+    with model.aged(age, programs=programs) as store:
+        workloads = Workload(model, store, age), Workload(model, store, age._replace(streams=streams))
+        merged, cpu_s = store.node.total("merged_bytes_total"), merge_cpu_seconds(store)
+        for number in range(GROWTH_STEPS):
+            append_at_rate(model, store, streams, step, number * step, steady_rate(model))
+            settle(store)
+            for name, workload in zip(reads, workloads):
+                reads[name].append(workload.measure(name, model.options.requests).reads)
+            say(f"{describe(store)}; " + ", ".join(f"{name} {each[-1]:.2f} reads" for name, each in reads.items()))
+        merged, cpu_s = store.node.total("merged_bytes_total") - merged, merge_cpu_seconds(store) - cpu_s
+    events = GROWTH_STEPS * step
+    return Growth(merged / events, 1e6 * cpu_s / events, *map(statistics.mean, reads.values()))
+
+
+def merge_cpu_seconds(store: SierraDB) -> float:
+    return sum(int(Path(f"/proc/{tid}/schedstat").read_text().split()[0]) for tid in merge_threads(store.node)) / 1e9
+
+
+def merges(model: Model) -> None:
+    age = model.age(OLD, filled_by=model.options.before)
+    before, now = (grow(model, age, model.programs(build)) for build in (model.options.before, None))
+    head = ["", "bytes merged per event", "CPU µs of merges per event", LOAD + ", reads", RECENT_LOAD + ", reads"]
+    report.print_table([head, ["before", *map(report.number, before)], ["now", *map(report.number, now)]])
+    model.at_most(f"{LOAD}: read calls", now.load_reads / before.load_reads, LOAD_READS_TIMES_MAX, "times")
+    recent = now.recent_load_reads / before.recent_load_reads
+    model.at_most(f"{RECENT_LOAD}: read calls", recent, LOAD_READS_TIMES_MAX, "times")
 
 
 # --- Streams, schedules and consumers that expire ---

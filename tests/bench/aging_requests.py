@@ -41,11 +41,11 @@ ENTRY = "* event_name ItemAdded payload {payload}"
 GUARDED = "EAPPEND {order} ItemAdded EXPECTED_VERSION {version} IDEMPOTENCY_KEY {key}-0 PAYLOAD {payload}"
 FIRST = "Placed EXPECTED_VERSION empty IDEMPOTENCY_KEY {key}-1 PAYLOAD {payload}"
 GET, APPEND, KEYED, GROUP, ERASE = "EGET", "append", "append with IDMP", "XREADGROUP and XACK", "XDEL"
-QUERY = "EQUERY for 10 events"
+QUERY, LOAD, RECENT_LOAD = "EQUERY for 10 events", "load", "load of a recent stream"
 
 READS = {
     GET: Kind("EGET {stored_id}", clients=1, appends=False, events=1),
-    "load": Kind("XRANGE {order} - +", appends=False),
+    LOAD: Kind("XRANGE {order} - +", appends=False),
     "load with ESCAN": Kind("ESCAN {order} - + COUNT 1000 FIELDS 2 event_name payload", appends=False),
     "version of a new stream": Kind("ESVER new-{key}", appends=False, may_be_null=True),
     "10 events of $all": Kind("ESCAN $all {position} + COUNT 10", appends=False),
@@ -73,7 +73,7 @@ WITH_TAGS = {
         "EUNLESS {{{order}}} AFTER 0 TAGS name:{key}\nEXEC"
     ),
 }
-KINDS = READS | APPENDS | OTHERS | WITH_TAGS
+KINDS = READS | APPENDS | OTHERS | WITH_TAGS | {RECENT_LOAD: Kind("XRANGE steady-{number} - +", appends=False)}
 
 
 class Workload:
