@@ -521,6 +521,7 @@ void bucket_get_replica_state(const struct bucket *bucket, struct replica_state 
     /* The file that a repair builds may have erased content of other replicas. */
     ret_state->erased_idx = repair_waits(bucket) ? 0 : bucket->deletions.done.idx;
     ret_state->erasing_ms = bucket->deletions.since_ms;
+    ret_state->divided_idx = bucket->ledger.committed.divided_idx;
 }
 
 bool bucket_chain_at(const struct bucket *bucket, uint64_t idx, uint64_t *ret_term,
