@@ -12,7 +12,7 @@
  * written with one of its first so many events. The first event alone reveals any new order and any
  * added event. Each further one allows for an event that is left out in front, and costs every
  * commit a lookup for each stream. */
-#define REQUEST_IDS_NUMBERS 8U
+#define REQUEST_IDS_NUMBERS 4U
 
 /* A request's events in one stream. Neither text is longer than 255 bytes. */
 struct request_stream {

@@ -90,7 +90,7 @@ def test_a_repeat_with_an_event_on_a_further_key_is_refused(client, name, stream
 
 @pytest.mark.parametrize(("first", "second"), [
     ([0, 1], [1, 0]), ([0, 1, 2], [1, 2, 0]), (range(12), range(11, -1, -1)), ([0, 0, 1], [1, 0, 0]),
-    ([0], [1, 0]), ([0], [*range(1, 12), 0]), ([0, 1], [1]), ([0, 1, 2], [2, 3]), (range(8), [7]), ([0, 0, 1], [1])],
+    ([0], [1, 0]), ([0], [*range(1, 12), 0]), ([0, 1], [1]), ([0, 1, 2], [2, 3]), (range(4), [3]), ([0, 0, 1], [1])],
     ids=lambda numbers: ".".join(map(str, numbers)))
 def test_a_key_stores_nothing_more_under_other_numbers(client, name, targets, first, second):
     words = request(*(event(targets[n]) for n in first), id=name)
