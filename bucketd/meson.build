@@ -17,6 +17,7 @@ bucket_core_sources = [
   'core/consumers/decide.c', 'core/consumers/deleted.c', 'core/consumers/start.c', 'core/consumers/tasks.c',
   'core/write/checks.c', 'core/write/conditions.c', 'core/write/deletes.c', 'core/write/duplicates.c',
   'core/write/expiry.c', 'core/write/firing.c', 'core/write/erase_ids.c', 'core/write/retention.c',
+  'core/write/aging.c', 'core/timers/ages.c',
   'core/write/max_age.c', 'core/write/read_ahead.c', 'core/write/schedules.c', 'core/write/store.c',
   'core/transactions/claims.c', 'core/transactions/outcome.c', 'core/transactions/overdue.c',
   'core/transactions/prepare.c', 'core/transactions/settle.c', 'core/transactions/settlements.c',

@@ -123,6 +123,7 @@ void report_stats(struct bucket *bucket, bool replicated, struct buf *out, struc
     buf_printf(out, "holds %lu\noldest_hold_ms %lu\nhold_waits %lu\nhold_waiters %lu\n", s.holds,
                s.oldest_hold_ms, s.hold_waits, s.hold_waiters);
     buf_printf(out, "timers %lu\ntimers_late_us %lu\n", s.timers, s.timers_late_ms * 1000);
+    buf_printf(out, "age_delay_s %lu\n", r.age_delay_s);
     report_own_wait(&s, out);
     report_runs(&s, out);
     const enum merge_lag lag = bucket_merge_lag(bucket);
@@ -175,6 +176,7 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
         .bytes = r.bytes,
         .stall = r.stall,
         .merge_lag = bucket_merge_lag(bucket),
+        .age_delay_s = r.age_delay_s,
     };
     const struct msg_replica_state *last = &report->last;
     bool same = report->sent && now.role == last->role && now.term == last->term &&
@@ -185,7 +187,7 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
                 now.leaving == last->leaving && now.rivalry == last->rivalry;
     same &= now.erased_idx == last->erased_idx && now.erasing_ms == last->erasing_ms &&
             now.divided_idx == last->divided_idx && now.stall == last->stall &&
-            now.merge_lag == last->merge_lag;
+            now.merge_lag == last->merge_lag && now.age_delay_s == last->age_delay_s;
     bool moved = now.commit_idx != last->commit_idx || now.last_idx != last->last_idx;
     if (same && (!moved || now_ns - report->sent_ns < ENDS_NS))
         return;

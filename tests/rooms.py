@@ -66,6 +66,7 @@ ROOMS = {
     "bucketd/core/consumers": "bucketd/core/events/events.h bucketd/core/events/evicted.h bucketd/core/events/skips.h"
                               " bucketd/core/groups",
     "bucketd/core/write": "bucketd/core/consumers/consumers.h bucketd/core/events/ack_floor.h bucketd/core/log"
+                          " bucketd/core/timers/ages.h"
                           " bucketd/core/events/evicted.h",
     "bucketd/core/transactions": "bucketd/core/write/write.h bucketd/core/log",
     # It keeps its place among the events, but drives the folders that build on them.

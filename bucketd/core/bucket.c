@@ -273,6 +273,7 @@ void bucket_free(struct bucket *bucket)
     pager_wait_release(&bucket->writer.schedules.wait);
     pager_wait_release(&bucket->writer.ages.wait);
     buf_release(&bucket->writer.copy);
+    age_table_release(&bucket->writer.aging.table);
     append_release(&bucket->appends);
     groups_release(&bucket->consumers);
     ledger_release(&bucket->ledger);
@@ -391,6 +392,8 @@ static uint64_t work(struct bucket *bucket)
         replica_remove(bucket);
     if (bucket->copy == COPY_REMOVED)
         return next;
+    if (!bucket->stopping)
+        next = min_u64(next, aging_turn(&bucket->writer, env->ops->now_ns(env)));
     if (timer_table_count(&bucket->ledger.timers) > 0 && !bucket->stopping)
         next =
             min_u64(next, min_u64(schedules_turn(&bucket->writer), max_age_turn(&bucket->writer)));
@@ -488,6 +491,8 @@ static void start_flush(struct bucket *bucket)
 
 void bucket_stop(struct bucket *bucket)
 {
+    if (!bucket->stopping && bucket->copy == COPY_KEPT)
+        aging_stop(&bucket->writer);
     bucket->stopping = true;
     if (!raft_is_alone(bucket->raft)) {
         raft_stop(bucket->raft);
@@ -522,6 +527,7 @@ void bucket_get_replica_state(const struct bucket *bucket, struct replica_state 
     ret_state->erased_idx = repair_waits(bucket) ? 0 : bucket->deletions.done.idx;
     ret_state->erasing_ms = bucket->deletions.since_ms;
     ret_state->divided_idx = bucket->ledger.committed.divided_idx;
+    ret_state->age_delay_s = aging_delay_ms(&bucket->writer) / 1000;
 }
 
 bool bucket_chain_at(const struct bucket *bucket, uint64_t idx, uint64_t *ret_term,

@@ -61,6 +61,7 @@ static enum err add_changes(struct division *division, struct child *child,
                             const struct wal_entry *entry);
 static bool share_changes(struct division *division, struct child *child,
                           const struct wal_entry *entry);
+static struct span ages_of_positions(struct span ages);
 static bool takes_change(struct child *child, const struct change *change);
 static enum err add_bound(struct child *child, uint64_t term, uint64_t bound);
 static enum err add_short(struct child *child, enum entry_kind kind, uint64_t term,
@@ -436,11 +437,22 @@ static bool share_changes(struct division *division, struct child *child,
     changes_clear(changes);
     while (changes_next(&reader)) {
         struct change change = reader.change;
+        if (change.kind == CHANGE_AGES)
+            change.ages = ages_of_positions(change.ages);
         if (!takes_change(child, &change))
             continue;
         changes_add(changes, &change);
     }
     return !reader.at.bad;
+}
+
+/* A child numbers its entries anew, so the ages that name entries would reach later events. */
+static struct span ages_of_positions(struct span ages)
+{
+    struct recorded_age age;
+    for (struct span rest = ages; recorded_age_next(&rest, &age) && age.point < POSITION_OLD_END;)
+        ages = rest;
+    return ages;
 }
 
 static bool takes_change(struct child *child, const struct change *change)
@@ -456,6 +468,8 @@ static bool takes_change(struct child *child, const struct change *change)
         child->has_group[change->group] = groups_partitions(&of_child, &key, &first) > 0;
         break;
     }
+    case CHANGE_AGES:
+        return change->ages.len > 0;
     case CHANGE_LINEAGE:
         return config->bucket == LINEAGE_BUCKET;
     case CHANGE_DIVIDED: /* The children get marks of their own. */

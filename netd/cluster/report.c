@@ -67,6 +67,7 @@ static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t
         out.erasing_ms = local->last.erasing_ms;
         out.divided_idx = local->last.divided_idx;
         out.merge_lag = local->last.merge_lag;
+        out.age_delay_s = local->last.age_delay_s;
     }
     /* The only replica leads, unless the end of its log is lost. */
     bool lost_end = cluster->config.config->replication.factor == 1 &&

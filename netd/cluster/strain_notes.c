@@ -1,7 +1,8 @@
-/* Writes the notes on slow disks, on overload, and on merges that are behind. */
+/* Writes the notes on slow disks, on overload, and on merges and trims that are behind. */
 #include "netd/cluster/strain_notes.h"
 
 #include "netd/cluster/overloads.h"
+#include "proto/age_delay.h"
 
 /* Of so many nodes; a cluster is usually overloaded as a whole. */
 #define NOTED_NODES_MAX 10U
@@ -34,8 +35,28 @@ static void note_node(const struct cluster_view *view, const struct rec_report_n
     buf_release(&text);
 }
 
+static void note_age_delays(const struct cluster_view *view, struct buf *out)
+{
+    uint64_t delay_s = 0;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < view->bucket_count; i++) {
+        const uint32_t leader = view->buckets[i].leader;
+        const uint64_t own_s = leader != VIEW_NONE ? view->replicas[leader].age_delay_s : 0;
+        delay_s = max_u64(delay_s, own_s);
+        count += own_s > 0;
+    }
+    if (count == 0)
+        return;
+    struct buf text = {0};
+    buf_printf(&text, "in %u of %u buckets, ", count, view->bucket_count);
+    age_delay_print(delay_s, &text);
+    view_pack_line(&text, out);
+    buf_release(&text);
+}
+
 void strain_notes_pack(const struct cluster_view *view, struct buf *out)
 {
+    note_age_delays(view, out);
     for (uint32_t i = 0, noted = 0; i < view->node_count && noted < NOTED_NODES_MAX; i++) {
         const size_t before = out->len;
         if (view->nodes[i].alive)

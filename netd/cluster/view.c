@@ -142,6 +142,7 @@ void view_hear(struct cluster_view *view, uint64_t node, const struct rec_gossip
     r->rivalry = heard->rivalry;
     r->stall = heard->stall < STALL_KINDS ? heard->stall : STALL_NONE;
     r->merge_lag = heard->merge_lag < MERGE_LAG_KINDS ? heard->merge_lag : MERGE_LAG_NONE;
+    r->age_delay_s = heard->age_delay_s;
     r->voteless = view->roster != NULL && heard->voteless != 0;
 }
 

@@ -226,7 +226,7 @@ static void read_changes(struct reading *reading, const struct wal_entry *entry)
             (void)lineage_extend(&reading->lifetimes->lineage, reader.change.histories);
             continue;
         }
-        if (reader.change.kind == CHANGE_DIVIDED)
+        if (reader.change.kind == CHANGE_DIVIDED || reader.change.kind == CHANGE_AGES)
             continue;
         end_shape(reading, &reader.change);
         if (reader.change.kind == CHANGE_CREATE)
@@ -278,6 +278,7 @@ static void read_change(struct reading *reading, const struct change *change)
     case CHANGE_HOLD:
     case CHANGE_LINEAGE:
     case CHANGE_DIVIDED:
+    case CHANGE_AGES:
     case CHANGE_CREATE:
         break;
     }

@@ -78,27 +78,24 @@ static void print_text(const struct restore *restore, uint64_t events)
 
 static void print_aging(const struct schedule_count *count)
 {
-    const uint64_t now_ms = clock_wall_ms();
     struct buf out = {0};
     struct buf name = {0};
     buf_printf(&out,
-               "Streams with MAXAGE: %" PRIu64 ". Their events have aged since the backup, and the "
-               "node trims them within a day of its start, or within their age if that is shorter. "
+               "Streams with MAXAGE: %" PRIu64
+               ". Once the node runs, their events go on aging from "
+               "where the backup left off. "
                "To keep them, run `XCFGSET key PERSIST` at once.\n",
                count->aging);
     for (size_t i = 0; i < min_u64(count->aging, AGING_NAMED_MAX); i++) {
         const struct aging_stream *stream = &count->shortest[i];
         const struct stored_retention *retention = &stream->retention;
-        char time[TIME_TEXT_LEN];
         name.len = 0;
         stream_name_print(&name, &retention->partition_key,
                           span_of(stream->name, retention->stream_len));
         buf_printf(&out, "  ");
         json_text_quote_any(buf_span(&name), &out);
-        buf_printf(
-            &out, ": MAXAGE %" PRIu64 "%s trims events stored before %s\n", retention->max_age_s,
-            retention->acked ? " ACKED" : "",
-            time_text_print_zoned(now_ms - min_u64(now_ms, retention->max_age_s * 1000), time));
+        buf_printf(&out, ": MAXAGE %" PRIu64 "%s\n", retention->max_age_s,
+                   retention->acked ? " ACKED" : "");
     }
     if (count->aging > AGING_NAMED_MAX)
         buf_printf(&out, "  and %" PRIu64 " more, which `sierradb deletions` shows\n",

@@ -12,6 +12,7 @@ static void print_change(const struct change *change, struct buf *out);
 static void print_holding(const struct holding *holding, struct buf *out);
 static void print_config(struct span packed, struct buf *out);
 static void print_histories(struct span list, struct buf *out);
+static void print_ages(struct span list, struct buf *out);
 static bool dump_timers(struct span bytes);
 
 bool dump_changes(struct span changes)
@@ -63,6 +64,9 @@ static void print_change(const struct change *change, struct buf *out)
     case CHANGE_DIVIDED:
         buf_printf(out, "no group, but a division has renumbered the erasure at idx %lu",
                    change->divided_idx);
+        break;
+    case CHANGE_AGES:
+        print_ages(change->ages, out);
         break;
     case CHANGE_DESTROY:
         buf_printf(out, "destroyed");
@@ -138,4 +142,12 @@ static void print_histories(struct span list, struct buf *out)
     buf_printf(out, "no group, but the store's lineage");
     for (struct rec_history history; rec_next_history(&list, &history) == ERR_OK;)
         buf_printf(out, "; history %lx shares up to position %lu", history.id, history.shared);
+}
+
+static void print_ages(struct span list, struct buf *out)
+{
+    buf_printf(out, "no group, but the ages of events");
+    for (struct recorded_age age; recorded_age_next(&list, &age);)
+        buf_printf(out, "; %u s up to %s %lu", age.age_s,
+                   age.point < POSITION_OLD_END ? "idx" : "position", age.point);
 }

@@ -177,6 +177,8 @@ static const char *change_name(const struct change *change)
         return "lineage";
     case CHANGE_DIVIDED:
         return "divided";
+    case CHANGE_AGES:
+        return "ages";
     case CHANGE_NEXT:
         return "next";
     case CHANGE_CLEAR:

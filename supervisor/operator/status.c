@@ -5,6 +5,7 @@
 
 #include "common/cli/text.h"
 #include "common/cli/time_text.h"
+#include "proto/age_delay.h"
 #include "proto/merge_lag.h"
 #include "supervisor/operator/archive_lines.h"
 #include "supervisor/operator/parked_notes.h"
@@ -47,6 +48,7 @@ static void fill_row(const json_t *process, char row[COLUMNS][TABLE_CELL_LEN]);
 static void print_readers(const json_t *status, unsigned columns, struct buf *out);
 static void print_set_aside(const json_t *process, unsigned columns, struct buf *out);
 static void print_erasures(const json_t *process, unsigned columns, struct buf *out);
+static void print_age_delay(const json_t *process, unsigned columns, struct buf *out);
 static void print_merges(const json_t *process, unsigned columns, struct buf *out);
 
 static const char *text_of(const json_t *object, const char *name)
@@ -88,6 +90,8 @@ void status_print(const json_t *status, unsigned columns, struct buf *out)
         print_set_aside(json_array_get(processes, i), columns, out);
     for (size_t i = 0; i < json_array_size(processes); i++)
         print_erasures(json_array_get(processes, i), columns, out);
+    for (size_t i = 0; i < json_array_size(processes); i++)
+        print_age_delay(json_array_get(processes, i), columns, out);
     for (size_t i = 0; i < json_array_size(processes); i++)
         print_merges(json_array_get(processes, i), columns, out);
     for (size_t i = 0; i < json_array_size(processes); i++)
@@ -141,6 +145,19 @@ static void print_erasures(const json_t *process, unsigned columns, struct buf *
         text_print(out, columns,
                    "! %s can't remove what was deleted: free enough disk space for one segment",
                    text_of(process, "name"));
+}
+
+static void print_age_delay(const json_t *process, unsigned columns, struct buf *out)
+{
+    const json_t *stats = json_object_get(process, "stats");
+    const json_int_t delay_s = json_integer_value(json_object_get(stats, "age_delay_s"));
+    if (delay_s <= 0)
+        return;
+    struct buf text = {0};
+    age_delay_print((uint64_t)delay_s, &text);
+    text_print(out, columns, "note: %s: %.*s", text_of(process, "name"), (int)text.len,
+               (const char *)text.ptr);
+    buf_release(&text);
 }
 
 static void print_merges(const json_t *process, unsigned columns, struct buf *out)

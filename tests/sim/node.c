@@ -595,7 +595,6 @@ static void env_fatal(struct env *env, enum err err, const char *what)
 static void log_line(void *ctx, enum log_level level, const char *line)
 {
     struct node *node = ctx;
-    if (level == LOG_WARN && strstr(line, "event=deletion.clock_jumped ") != NULL)
-        node->rules_paused_in = node->incarnation;
+    (void)level;
     trace_line(node->trace, "%s: log %s", node->name, line);
 }

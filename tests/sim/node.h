@@ -80,7 +80,6 @@ struct node {
     uint64_t paused_until_ns; /* stands still until then */
     uint64_t recovery_ns;     /* virtual time that recovery took so far */
     bool read_errors_seen;    /* in this incarnation: an I/O error was injected into a read */
-    uint64_t rules_paused_in; /* the incarnation that saw its clocks part, and so trims nothing */
     struct fiber_job *jobs[NODE_JOBS_MAX]; /* waiting and running, in order of submission */
     unsigned job_count, running;
     struct fiber_job *current;

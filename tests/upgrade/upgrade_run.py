@@ -7,6 +7,7 @@ import random
 from collections.abc import Callable, Iterator
 
 import access
+import ages
 import archiving
 import commits
 import compiled
@@ -31,7 +32,7 @@ from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PARTS = ["interface", "directories", "programs", "access", "rolling", "formats", "positions", "growth", "zones",
-         "transactions", "tags", "runs", "workers", "commits", "archive", "mixed"]
+         "transactions", "tags", "runs", "workers", "commits", "ages", "archive", "mixed"]
 QUICK_PARTS = PARTS[:3]
 # This part needs Node.js and Java, so it runs only when it is named.
 ALL_PARTS = [*PARTS, "libraries"]
@@ -109,6 +110,9 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             yield case(f"{BEFORE_WORKERS.version}/workers", BEFORE_WORKERS, workers.run, BEFORE_WORKERS)
         case "commits":
             yield case(f"{BEFORE_COMMITS.version}/commits", BEFORE_COMMITS, commits.run, BEFORE_COMMITS)
+        case "ages":
+            for release in BY_VERSION["0.2.0"], BY_VERSION["0.5.0"]:
+                yield case(f"{release.version}/ages", release, ages.run, release)
         case "archive":
             yield from (case(f"{each.version}/archive", each, archiving.run, each, options.seed) for each in RELEASES)
         case "mixed":

@@ -239,11 +239,12 @@ def test_a_restore_names_what_maxage_will_trim_and_leaves_time_to_keep_it(start,
     restored = start(config | ({"bucket.count": 8} if options else {}), build=clocks.build, wait=None)
     said = sierradb(restored, "restore", path, *options).stdout
     assert "Streams with MAXAGE: 12." in said and "and 2 more" in said
-    assert re.findall(r'"aging-(\d+)": MAXAGE \d+ trims events stored before', said) == list(map(str, range(1, 11)))
+    assert re.findall(r'"aging-(\d+)": MAXAGE \d+\n', said) == list(map(str, range(1, 11)))
     with restored.start().client() as client:
-        wait_for("a trim is held back", lambda: "deletion.clock_unproven" in restored.log_text())
+        wait_for("a trim is held back", lambda: "deletion.age_delayed" in restored.log_text())
+        assert all(client.ok("XLEN", f"aging-{n}") for n in range(1, 13))
         client.ok("XCFGSET", "aging-1", "PERSIST")
-        clocks.advance(86400 + 1)
+        clocks.advance(12 * 86400 + 1)
         wait_for("the others are trimmed", lambda: not any(client.ok("XLEN", f"aging-{n}") for n in range(2, 13)))
         assert client.ok("XLEN", "aging-1") == 1
 

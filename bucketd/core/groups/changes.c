@@ -2,6 +2,7 @@
 #include "bucketd/core/groups/changes.h"
 
 #include "common/limits.h"
+#include "common/position.h"
 
 /* Stored kinds beside enum change_kind. */
 enum {
@@ -14,13 +15,22 @@ enum {
     IN_LOW_PARTITION = 128, /* and above: the partition is added to it */
 };
 
+/* Ages are stored as holdings that no change uses, which every version reads and ignores. So they
+ * need no newer data format. The first is a HELD_BY with these deliveries, for which a real holding
+ * has FIRST_HELD_BY, and with the list's length as its token. Each age follows as a HELD_BY with
+ * its seconds as the token, and its point as the deliveries. */
+#define AGES_DELIVERIES 1u
+
 #define KEEP_BYTES (64u << 10)
 
 static void put_shared(struct changes *changes, const struct change *change);
 static void put_event(struct changes *changes, const struct change *change);
+static void put_ages(struct changes *changes, struct span ages);
+static void put_unused_holding(struct buf *out, uint32_t token, uint64_t deliveries);
 static void put_kind(struct changes *changes, unsigned kind);
 static void put_text(struct buf *out, struct span text);
 static bool take_shared(struct change_reader *reader, unsigned kind);
+static bool take_ages(struct change_reader *reader);
 static void take_fields(struct change_reader *reader, unsigned kind);
 static uint32_t take_small(struct varint_reader *at, uint64_t most);
 static uint32_t take_word(struct varint_reader *at);
@@ -28,6 +38,10 @@ static uint32_t take_word(struct varint_reader *at);
 void changes_add(struct changes *changes, const struct change *change)
 {
     struct buf *out = &changes->bytes;
+    if (change->kind == CHANGE_AGES) {
+        put_ages(changes, change->ages);
+        return;
+    }
     put_shared(changes, change);
     if (change_is_of_event(change->kind)) {
         put_event(changes, change);
@@ -56,6 +70,11 @@ void changes_clear(struct changes *changes)
 {
     buf_clear(&changes->bytes, KEEP_BYTES);
     *changes = (struct changes){.bytes = changes->bytes};
+}
+
+void recorded_age_add(struct buf *list, struct recorded_age age)
+{
+    put_unused_holding(list, age.age_s, age.point);
 }
 
 /* shared.place.number is the end of the last run. */
@@ -115,6 +134,23 @@ static void put_event(struct changes *changes, const struct change *change)
     changes->shared.place.number = change->place.number + 1;
 }
 
+/* The next real holding must be stated in full, whatever it was before. */
+static void put_ages(struct changes *changes, struct span ages)
+{
+    put_unused_holding(&changes->bytes, (uint32_t)ages.len, AGES_DELIVERIES);
+    buf_append_span(&changes->bytes, ages);
+    changes->shared.holding.holder = UINT32_MAX;
+    changes->run_kind = 0;
+}
+
+static void put_unused_holding(struct buf *out, uint32_t token, uint64_t deliveries)
+{
+    *buf_extend(out, 1) = HELD_BY;
+    varint_append(out, HOLDER_NOBODY);
+    buf_append(out, &token, sizeof token);
+    varint_append(out, deliveries);
+}
+
 static void put_kind(struct changes *changes, unsigned kind)
 {
     *buf_extend(&changes->bytes, 1) = (uint8_t)kind;
@@ -143,8 +179,11 @@ bool changes_next(struct change_reader *reader)
         if (at->bad || at->at == at->end)
             return false;
         unsigned kind = *at->at++;
-        if (take_shared(reader, kind))
+        if (take_shared(reader, kind)) {
+            if (kind == HELD_BY && reader->holding.deliveries == AGES_DELIVERIES)
+                return take_ages(reader);
             continue;
+        }
         take_fields(reader, kind);
         if (!change_is_of_event(change->kind))
             return !at->bad;
@@ -154,6 +193,17 @@ bool changes_next(struct change_reader *reader)
     change->holding = change->kind == CHANGE_WAIT ? (struct holding){0} : reader->holding;
     change->tag = (reader->run_kind & TAGGED) != 0 ? take_word(at) : 0;
     return !at->bad;
+}
+
+bool recorded_age_next(struct span *list, struct recorded_age *ret_age)
+{
+    struct change_reader reader = changes_read(*list);
+    if (list->len == 0 || *reader.at.at++ != HELD_BY || !take_shared(&reader, HELD_BY) ||
+        reader.at.bad || reader.holding.deliveries > POSITION_MAX)
+        return false;
+    *ret_age = (struct recorded_age){reader.holding.deliveries, reader.holding.token};
+    *list = span_of(reader.at.at, (size_t)(reader.at.end - reader.at.at));
+    return true;
 }
 
 static bool take_shared(struct change_reader *reader, unsigned kind)
@@ -173,6 +223,15 @@ static bool take_shared(struct change_reader *reader, unsigned kind)
         reader->holding.due_ms = varint_take(at);
     }
     return (kind >= IN_GROUP && kind <= DUE_AT) || kind >= IN_LOW_PARTITION;
+}
+
+static bool take_ages(struct change_reader *reader)
+{
+    const size_t len = reader->holding.token;
+    const uint8_t *bytes = varint_take_bytes(&reader->at, len);
+    reader->change.kind = CHANGE_AGES;
+    reader->change.ages = span_of(bytes, bytes != NULL ? len : 0);
+    return !reader->at.bad;
 }
 
 static void take_fields(struct change_reader *reader, unsigned kind)

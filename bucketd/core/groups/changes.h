@@ -31,6 +31,7 @@ enum change_kind {
     /* Of no group: */
     CHANGE_LINEAGE, /* histories */
     CHANGE_DIVIDED, /* divided_idx */
+    CHANGE_AGES,    /* ages; changes.c stores it without a kind of its own */
 };
 
 static inline bool change_is_of_event(enum change_kind kind)
@@ -72,6 +73,7 @@ struct change {
         struct span config;    /* one group_config */
         struct span histories; /* they extend the lineage (proto/lineage.h) */
         uint64_t divided_idx;  /* a division has renumbered this erasure (proto/receipts.h) */
+        struct span ages;      /* a list of recorded_age, which replaces the last one */
     };
 };
 
@@ -86,6 +88,17 @@ struct changes {
 void changes_add(struct changes *changes, const struct change *change);
 /* Empties it; some memory is kept. */
 void changes_clear(struct changes *changes);
+
+/* When the record was written, the log had been committed up to this point for so long
+ * (timers/ages.h). A list is in the order of the points. */
+struct recorded_age {
+    uint64_t point;
+    uint32_t age_s;
+};
+
+void recorded_age_add(struct buf *list, struct recorded_age age);
+/* Takes the first age off the list. Returns false if there is none, or it is malformed. */
+bool recorded_age_next(struct span *list, struct recorded_age *ret_age);
 
 struct change_reader {
     struct varint_reader at; /* at.bad: these aren't changes */

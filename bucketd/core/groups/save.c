@@ -14,6 +14,8 @@ void groups_save(const struct groups *groups, struct changes *out)
     if (groups->divided_idx != 0)
         changes_add(out,
                     &(struct change){.kind = CHANGE_DIVIDED, .divided_idx = groups->divided_idx});
+    if (groups->ages.len > 0)
+        changes_add(out, &(struct change){.kind = CHANGE_AGES, .ages = buf_span(&groups->ages)});
 }
 
 static void save_group(const struct group *group, struct changes *out)

@@ -48,6 +48,7 @@ void groups_clear(struct groups *groups)
     buf_release(&groups->sorted);
     buf_release(&groups->by_number);
     buf_release(&groups->lineage);
+    buf_release(&groups->ages);
     buf_release(&groups->reasons);
     groups->divided_idx = 0;
 }
@@ -212,6 +213,12 @@ static bool apply(struct groups *groups, const struct change *change, uint64_t n
         return lineage_extend(&groups->lineage, change->histories);
     if (change->kind == CHANGE_DIVIDED) {
         groups->divided_idx = change->divided_idx;
+        return true;
+    }
+    if (change->kind == CHANGE_AGES) {
+        groups->ages.len = 0;
+        buf_append_span(&groups->ages, change->ages);
+        groups->ages_are_new = true;
         return true;
     }
     struct group *group = slot_get(&groups->by_number, change->group);

@@ -97,6 +97,8 @@ struct groups {
     uint64_t parts, consumers, pending; /* of all groups */
     struct buf lineage;                 /* proto/lineage.h */
     uint64_t divided_idx;               /* proto/receipts.h */
+    struct buf ages;                    /* the last CHANGE_AGES */
+    bool ages_are_new;                  /* write/aging.c hasn't merged them yet */
 
     /* The leader's (chains.h): */
     bool is_indexed;

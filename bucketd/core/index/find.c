@@ -187,14 +187,14 @@ enum err segments_count_up_to(struct segments *segments, uint64_t position, uint
 static enum err read_end(struct segments *segments, struct segment *part)
 {
     const struct wal *wal = segments->config.wal;
-    uint64_t reached = wal_checkpoint_reached(wal);
+    struct wal_start next = {.reached = wal_checkpoint_reached(wal)};
     enum err err = ERR_OK;
     if (part->number + 1 != wal_segment(wal))
-        err = wal_read_reached(&segments->config.pager->disk, wal_settings(wal), part->number + 1,
-                               &reached);
+        err = wal_read_start(&segments->config.pager->disk, wal_settings(wal), part->number + 1,
+                             &next);
     if (err == ERR_AGAIN)
         return err;
-    part->ends_at = err == ERR_OK ? max_u64(reached, POSITION_OLD_END) : UINT64_MAX;
+    part->ends_at = err == ERR_OK ? max_u64(next.reached, POSITION_OLD_END) : UINT64_MAX;
     pager_progress(segments->config.pager);
     return ERR_OK;
 }

@@ -249,8 +249,8 @@ static enum err peek_checkpoint(struct disk *disk, uint64_t segment, uint64_t of
 }
 
 /* A search for a position calls this for ten segments, so it reads no more than one copy. */
-enum err wal_read_reached(struct disk *disk, const struct wal_config *config, uint64_t segment,
-                          uint64_t *ret_reached)
+enum err wal_read_start(struct disk *disk, const struct wal_config *config, uint64_t segment,
+                        struct wal_start *ret_start)
 {
     const struct format_salt salt = wal_salt(config, segment);
     const uint32_t slots =
@@ -267,7 +267,8 @@ enum err wal_read_reached(struct disk *disk, const struct wal_config *config, ui
     }
     free(bytes);
     if (err == ERR_OK)
-        *ret_reached = wal_checkpoint_stamps(&checkpoint).reached;
+        *ret_start =
+            (struct wal_start){checkpoint.last_idx, wal_checkpoint_stamps(&checkpoint).reached};
     return err;
 }
 

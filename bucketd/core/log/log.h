@@ -357,8 +357,6 @@ void wal_append_vote(struct wal *wal, uint64_t term, uint64_t voted_for);
  * or prepared ones.
  * Returns the first segment that won't have any of today's. */
 uint64_t wal_leave(struct wal *wal);
-/* The same also without events, for the time in the next one's header. */
-void wal_leave_for_header(struct wal *wal);
 /* In each turn: leaves it as soon as it may, also where no further record comes. */
 void wal_go_on_leaving(struct wal *wal);
 /* A sealed segment was written anew, and has another size. */
@@ -462,10 +460,13 @@ enum err wal_peek_next_seq(struct disk *disk, uint64_t segment, uint32_t partiti
                            uint32_t bucket_count, uint64_t *ret_next_seq) MUST_CHECK;
 /* The same for the chain. */
 enum err wal_peek_chain(struct disk *disk, uint64_t segment, uint64_t *ret_chain) MUST_CHECK;
-/* What wal_reached was when a segment began, from an intact copy of its checkpoint. ERR_NOTFOUND,
- * ERR_CORRUPT, ERR_IO. */
-enum err wal_read_reached(struct disk *disk, const struct wal_config *config, uint64_t segment,
-                          uint64_t *ret_reached) MUST_CHECK;
+/* What wal_last_idx and wal_reached were when a segment began. */
+struct wal_start {
+    uint64_t last_idx, reached;
+};
+/* Reads that from an intact copy of the segment's checkpoint. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO. */
+enum err wal_read_start(struct disk *disk, const struct wal_config *config, uint64_t segment,
+                        struct wal_start *ret_start) MUST_CHECK;
 /* The header of the salt's segment. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO. */
 enum err wal_header_peek(struct disk *disk, const struct format_salt *salt,
                          struct segment_header *ret_header) MUST_CHECK;

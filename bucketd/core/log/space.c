@@ -50,11 +50,6 @@ uint64_t wal_leave(struct wal *wal)
     return wal->head.segment + wal->leaving;
 }
 
-void wal_leave_for_header(struct wal *wal)
-{
-    wal->leaving |= wal->segment_entries > 0;
-}
-
 /* The new segment begins with an empty batch. */
 void wal_go_on_leaving(struct wal *wal)
 {

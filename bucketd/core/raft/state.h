@@ -31,7 +31,7 @@ struct replica_state {
     uint32_t rivalry; /* enum rivalry in proto/messages.h */
     uint32_t stall;   /* enum stall, too */
     uint64_t disk_id;
-    uint64_t erased_idx, erasing_ms, divided_idx; /* as in the message replica_state */
+    uint64_t erased_idx, erasing_ms, divided_idx, age_delay_s; /* as in the message replica_state */
     uint64_t bytes; /* written to its log, without the space that is prepared ahead */
     uint64_t lag; /* committed entries that it hasn't committed yet */
 };

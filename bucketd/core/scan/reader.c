@@ -438,11 +438,10 @@ enum err reader_find(struct scans *scans, struct reader *reader, const struct uu
     return err == ERR_OK ? by_id_find(scans, &reader->fetcher, query, ret_event) : err;
 }
 
-enum err reader_read_edge(struct scans *scans, struct reader *reader, uint64_t segment,
-                          enum segment_edge edge, struct event_view *ret_event)
+enum err reader_read_first(struct scans *scans, struct reader *reader, uint64_t segment,
+                           struct event_view *ret_event)
 {
     const struct wal_config *config = wal_settings(scans->wal);
-    const bool last = edge == EDGE_LAST;
     struct event_address place = {.segment = segment};
     struct index *index;
     uint32_t i;
@@ -455,8 +454,8 @@ enum err reader_read_edge(struct scans *scans, struct reader *reader, uint64_t s
         uint32_t offset = 0;
         err = index_find_partition(index, partition, &found);
         if (err == ERR_OK)
-            err = index_partition_position(index, &found, last ? found.count - 1 : 0, &offset);
-        if (err == ERR_OK && (place.position == 0 || (offset > place.position) == last))
+            err = index_partition_position(index, &found, 0, &offset);
+        if (err == ERR_OK && (place.position == 0 || offset < place.position))
             place.position = offset;
         err = err == ERR_NOTFOUND ? ERR_OK : err;
     }

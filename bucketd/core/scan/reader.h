@@ -93,7 +93,6 @@ enum err reader_read(struct scans *scans, struct reader *reader,
  * count: so many may be wanted from it on, as they stand in the log. */
 enum err reader_find(struct scans *scans, struct reader *reader, const struct uuid *event_id,
                      uint64_t after, uint64_t count, struct event_view *ret_event) MUST_CHECK;
-/* The first or the last one of a segment; ERR_NOTFOUND: it has none. */
-enum segment_edge { EDGE_FIRST, EDGE_LAST };
-enum err reader_read_edge(struct scans *scans, struct reader *reader, uint64_t segment,
-                          enum segment_edge edge, struct event_view *ret_event) MUST_CHECK;
+/* The first event of a segment; ERR_NOTFOUND: it has none. */
+enum err reader_read_first(struct scans *scans, struct reader *reader, uint64_t segment,
+                           struct event_view *ret_event) MUST_CHECK;

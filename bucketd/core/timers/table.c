@@ -171,9 +171,8 @@ void timer_table_on_commit(struct timer_table *table, uint64_t idx)
         continue;
 }
 
-void timer_table_on_clock_jump(struct timer_table *table)
+void timer_table_reset_schedules(struct timer_table *table)
 {
-    timer_table_rearm(table);
     for (struct hash_entry *entry = NULL;
          (entry = hash_index_each(&table->schedules.by_stream, entry)) != NULL;) {
         struct schedule_timer *schedule = (struct schedule_timer *)stream_timer_of(entry);

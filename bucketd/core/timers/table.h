@@ -70,8 +70,8 @@ void timer_table_on_commit(struct timer_table *table, uint64_t idx);
 /* Discards what the leader has found out about the settings, and makes them due. A deposed leader
  * must do so, because its findings may rest on entries that will be cut. */
 void timer_table_rearm(struct timer_table *table);
-/* Resets the timers that the leader has postponed by a clock that was wrong. */
-void timer_table_on_clock_jump(struct timer_table *table);
+/* Sets the schedules that the leader has postponed back to their own times. */
+void timer_table_reset_schedules(struct timer_table *table);
 
 /* Applies at most `count` changes of the backlog. Until that is empty, `schedules` is out of date.
  */

@@ -1,39 +1,38 @@
-/* Rules by age. Events have times that clients choose, so their age is that of their segment: what
- * stands in it was stored before the next one began. Once an hour the leader walks the streams of
- * the segments that have become old enough, and trims those of a rule to behind them. Each replica
- * leaves a segment after a quarter of the shortest age, so events live 1 to 1.25 times their age.
+/* Applies the ages of deletion.rules, a segment at a time. aging.c measures the ages.
  *
- * A header tells when this replica began a segment. A replica that was filled later has old events
- * in new files, so there the events' positions tell, which are the same on all replicas.
+ * Once an hour the leader walks the streams of the segments whose last event has become old enough,
+ * and trims those of a rule up to the segment's end. Each replica leaves a segment after a sixth of
+ * the shortest age.
  *
- * A trim can't be undone, so a time that is in doubt isn't used, and the events stay longer.
- */
+ * A replica that was filled later, or a rule that was added later, meets segments that span more
+ * time. Once an event in such a segment has outlived its age by a fifth, a walk trims the part that
+ * is old enough. So events live for 1 to 1.25 times their age. */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>
 
-#include "bucketd/core/log/event.h"
-#include "bucketd/core/log/segment.h"
 #include "common/json_quote.h"
 #include "common/partition_map.h"
 
-/* 2023: no file is older. Machines that have lost their time begin in 1970, or in 2000. */
-#define CLOCK_MS_MIN 1672531200000ULL
 /* Streams that are looked at in one step, and so the most that one deletion trims. */
 #define STEP_STREAMS 256U
 #define REST_NS      (2 * NS_PER_MS)
+/* A segment is left after the first of these fractions of an age, and is overdue after the second.
+ */
+#define SEGMENT_PARTS 6U
+#define OVERDUE_PARTS 5U
 
-static uint64_t apply_rules(struct writer *writer, uint64_t now);
+static bool has_news(const struct writer *writer);
 static uint64_t rest_ns(const struct writer *writer);
 static bool look(struct writer *writer, uint64_t now);
-static bool is_older(struct writer *writer, uint64_t segment, uint64_t age_ms);
-static uint64_t dating_segment(struct writer *writer, uint64_t segment, uint64_t *ret_ended_ms);
-static uint64_t logged_ms(struct writer *writer, uint64_t segment);
-static uint64_t received_ms(struct writer *writer, uint64_t segment, enum segment_edge edge);
-static uint64_t stamped_ms(struct writer *writer, uint64_t segment);
-static bool was_sealed_for(struct writer *writer, uint64_t segment, uint64_t age_ms);
+static uint64_t point_before(const struct events *events, uint64_t segment);
 static enum err step(struct writer *writer);
+static bool choose_walk(struct writer *writer, uint64_t segment, uint64_t age_ms);
+static void note_delay(struct writer *writer, uint64_t segment, uint64_t age_ms);
+static void end_walk(struct expiry *expiry);
 static enum err gather(struct writer *writer, struct stream_cursor *cursor, struct buf *lists);
+static enum err find_first(struct writer *writer, const struct stream_cursor *cursor,
+                           struct stream_ends *ret_ends, uint64_t *ret_first);
 static enum err await_turn(struct writer *writer, const struct stream_cursor *cursor,
                            uint64_t first);
 static enum err store(struct writer *writer, const struct retention_rule *rule, uint32_t partition,
@@ -46,7 +45,6 @@ void expiry_init(struct writer *writer, uint64_t now)
     const struct retention_rules *rules = events->rules;
     *expiry = (struct expiry){
         .shortest_ms = UINT64_MAX, .rule = rules->count, .wait.link = PAGER_NO_LINK};
-    trust_init(writer, now);
     for (uint32_t i = 0; i < rules->count; i++) {
         if (rules->list[i].age_ms > 0)
             expiry->shortest_ms = min_u64(expiry->shortest_ms, rules->list[i].age_ms);
@@ -57,53 +55,62 @@ void expiry_init(struct writer *writer, uint64_t now)
     }
     /* Shorter ages than a day are for tests. */
     expiry->every_ns = min_u64(expiry->shortest_ms, RETENTION_DAY_MS) * NS_PER_MS / 24;
-    expiry->looked_ns = now;
-    expiry->looked_ms = events->env->ops->clock_ms(events->env);
-    expiry->next_ns = now + min_u64(expiry->every_ns, SETTLE_MS * NS_PER_MS);
+    expiry->looked_ns = expiry->next_ns = now;
 }
 
 uint64_t expiry_turn(struct writer *writer, uint64_t now)
-{
-    const uint64_t next_ns = apply_rules(writer, now);
-    return min_u64(next_ns, trust_turn(writer, now));
-}
-
-static uint64_t apply_rules(struct writer *writer, uint64_t now)
 {
     struct events *events = writer->events;
     struct expiry *expiry = &writer->expiry;
     const struct retention_rules *rules = events->rules;
     if (expiry->wait.pending)
         return UINT64_MAX;
-    if (now < expiry->next_ns)
+    if (now < expiry->next_ns && !has_news(writer))
         return expiry->next_ns;
     /* What it has decided under another term may have been cut. */
     if (expiry->term != wal_term(events->wal) || !raft_leads(events->raft)) {
         memset(expiry->done_below, 0, sizeof expiry->done_below);
+        memset(expiry->done_until, 0, sizeof expiry->done_until);
         memset(expiry->held_in, 0, sizeof expiry->held_in);
-        expiry->term = wal_term(events->wal);
+        expiry->term = raft_leads(events->raft) ? wal_term(events->wal) : 0;
         expiry->rule = rules->count;
     }
     if (expiry->rule == rules->count && look(writer, now) && raft_leads(events->raft)) {
         for (uint32_t i = 0; i < rules->count; i++) {
-            if (expiry->held_in[i] != 0)
-                expiry->done_below[i] = expiry->held_in[i] - 1;
-            expiry->held_in[i] = 0;
+            if (expiry->held_in[i] == 0)
+                continue;
+            expiry->done_below[i] = expiry->held_in[i] - 1;
+            expiry->done_until[i] = expiry->held_in[i] = 0;
         }
         expiry->rule = 0;
-        expiry->old_below = 0;
         expiry->walks = false;
     }
     const enum err err = expiry->rule < rules->count ? step(writer) : ERR_OK;
     if (err != ERR_OK && err != ERR_AGAIN) {
         log_warn(events->env->log, "deletion.rule_waits", "segment=%" PRIu64 " error=%s",
                  expiry->cursor.segment, err_name(err));
-        expiry->rule = rules->count;
+        /* Nothing repairs a single node's segment, and later ones must not wait for good. */
+        if (err == ERR_CORRUPT && raft_is_alone(events->raft))
+            end_walk(expiry);
+        else
+            expiry->rule = rules->count;
     }
     expiry->next_ns = expiry->rule < rules->count
                           ? now + REST_NS
                           : max_u64(now, expiry->looked_ns + rest_ns(writer));
     return expiry->next_ns;
+}
+
+/* A leader doesn't wait for the hour if it is new, if events have turned out to be older, or if
+ * the newest segment has been left and can now be walked. */
+static bool has_news(const struct writer *writer)
+{
+    const struct expiry *expiry = &writer->expiry;
+    const struct events *events = writer->events;
+    return expiry->shortest_ms != UINT64_MAX && expiry->rule == events->rules->count &&
+           raft_leads(events->raft) &&
+           (expiry->term != wal_term(events->wal) || expiry->is_outdated ||
+            (expiry->left_below != 0 && wal_durable(events->wal).segment >= expiry->left_below));
 }
 
 /* Between two looks. */
@@ -117,142 +124,36 @@ static uint64_t rest_ns(const struct writer *writer)
     return expiry->every_ns;
 }
 
-/* At the clock, and at the age of the newest segment. False: no rule may be applied now. */
+/* Leaves the newest segment if it has old events. Returns false if no rule may be applied now. */
 static bool look(struct writer *writer, uint64_t now)
 {
     struct events *events = writer->events;
     struct expiry *expiry = &writer->expiry;
-    const uint64_t clock_ms = events->env->ops->clock_ms(events->env);
     expiry->looked_ns = now;
-    /* Headers have this node's time, so the cluster's counts only where it is the earlier one. */
-    expiry->looked_ms = min_u64(clock_ms, env_time_ms(events->env));
-    if (trust_is_paused(writer) || !events->rules_apply || raft_is_damaged(events->raft))
+    expiry->is_outdated = false;
+    expiry->left_below = 0;
+    if (!events->rules_apply || raft_is_damaged(events->raft))
         return false;
-    const struct lsn end = wal_durable(events->wal);
-    const uint64_t begun = trust_begun_ms(events, end.segment);
-    if (end.segment == wal_segment(events->wal) &&
-        (begun + expiry->shortest_ms / 4 <= clock_ms || begun > clock_ms + JUMP_MS_MAX))
-        (void)wal_leave(events->wal);
+    const uint64_t newest = wal_durable(events->wal).segment;
+    const uint64_t start = point_before(events, newest);
+    const uint64_t old =
+        aging_old_until(writer, expiry->shortest_ms / SEGMENT_PARTS, aging_clock_ms(writer));
+    if (newest == wal_segment(events->wal) && (old > start || start == UINT64_MAX) &&
+        wal_leave(events->wal) > newest)
+        expiry->left_below = newest + 1;
     return true;
 }
 
-static bool is_older(struct writer *writer, uint64_t segment, uint64_t age_ms)
+/* Returns a point that covers all events before this segment, or UINT64_MAX. If the segment's
+ * checkpoint can't be read, that of a later one serves. */
+static uint64_t point_before(const struct events *events, uint64_t segment)
 {
-    struct events *events = writer->events;
-    struct expiry *expiry = &writer->expiry;
-    uint64_t ended = 0;
-    if (segment < expiry->old_below)
-        return true;
-    if (segment >= wal_durable(events->wal).segment)
-        return false;
-    uint64_t later = dating_segment(writer, segment, &ended);
-    const uint64_t logged = logged_ms(writer, segment);
-    if (logged != 0 && (later == 0 || logged < ended)) {
-        later = segment + 1;
-        ended = logged;
+    for (; segment <= wal_durable(events->wal).segment; segment++) {
+        struct wal_start start;
+        if (wal_read_start(events->env->disk, events->config, segment, &start) == ERR_OK)
+            return start.reached != 0 ? start.reached : start.last_idx;
     }
-    if (later != segment + 1 && segment >= expiry->doubted_below) {
-        expiry->doubted_below = later != 0 ? later : wal_durable(events->wal).segment;
-        log_warn(events->env->log, "deletion.age_unknown",
-                 "segment=%" PRIu64 " reason=\"a wrong clock, or a corrupt header\" "
-                 "effect=\"its events are kept longer than their rule says\"",
-                 segment);
-    }
-    if (later == 0)
-        return was_sealed_for(writer, segment, age_ms);
-    /* A clock that has gone back a little leaves the headers in order, but not the events. */
-    if (ended + age_ms <= expiry->looked_ms)
-        ended = max_u64(
-            ended, max_u64(stamped_ms(writer, segment), received_ms(writer, segment, EDGE_LAST)));
-    if (ended + age_ms > expiry->looked_ms)
-        return false;
-    if (ended + age_ms > trust_proven_ms(writer, expiry->looked_ms, age_ms, ended + age_ms))
-        return false;
-    expiry->old_below = later;
-    return true;
-}
-
-/* The first later segment whose beginning tells by when this one had ended; 0: none does. A time
- * before this one's own, or in the future, is that of a wrong clock. Headers of version 0.1.0 have
- * none: there the event before them tells. */
-static uint64_t dating_segment(struct writer *writer, uint64_t segment, uint64_t *ret_ended_ms)
-{
-    struct events *events = writer->events;
-    const uint64_t now_ms = writer->expiry.looked_ms, own = trust_begun_ms(events, segment);
-    const uint64_t earliest = max_u64(CLOCK_MS_MIN, own <= now_ms ? own : 0);
-    for (uint64_t later = segment + 1; later <= wal_durable(events->wal).segment; later++) {
-        struct segment_header header;
-        const struct format_salt salt = wal_salt(events->config, later);
-        if (wal_header_peek(events->env->disk, &salt, &header) != ERR_OK)
-            continue;
-        const uint64_t time =
-            header.begun_ms != 0 ? header.begun_ms : stamped_ms(writer, later - 1);
-        if (time >= earliest && time <= now_ms) {
-            *ret_ended_ms = time;
-            return later;
-        }
-    }
-    return 0;
-}
-
-/* By when the positions say that a segment's events were stored; 0: they don't. Events that are
- * older than their file came from another replica, and the last of them tells. Without other
- * replicas they are those of a clock that had gone back. */
-static uint64_t logged_ms(struct writer *writer, uint64_t segment)
-{
-    struct events *events = writer->events;
-    const uint64_t own = trust_begun_ms(events, segment);
-    const uint64_t next = received_ms(writer, segment + 1, EDGE_FIRST);
-    if (raft_is_alone(events->raft))
-        return next >= own || own > writer->expiry.looked_ms ? next : 0;
-    const uint64_t last = received_ms(writer, segment, EDGE_LAST);
-    return last != 0 && last + JUMP_MS_MAX < own ? last : next;
-}
-
-/* When a node received a segment's first or last event, at the latest; 0: that is in doubt.
- *
- * While the clock is behind, positions creep on from where they were, and look like times. So the
- * event's timestamp or id, which netd takes from its clock, must not be behind its position. Either
- * may be ahead of it: the position of a bucket's own event is just the next one that is free. */
-static uint64_t received_ms(struct writer *writer, uint64_t segment, enum segment_edge edge)
-{
-    struct events *events = writer->events;
-    const uint64_t now_ms = writer->expiry.looked_ms;
-    struct event_view event;
-    if (reader_read_edge(&events->scans, &events->append.reader, segment, edge, &event) != ERR_OK)
-        return 0;
-    const uint64_t position_ms = event.position / POSITIONS_PER_MS;
-    const uint64_t id_ms = event_id_time(&event.event_id);
-    const uint64_t clock_ms =
-        max_u64(event.timestamp_ms <= now_ms ? event.timestamp_ms : 0, id_ms <= now_ms ? id_ms : 0);
-    if (position_ms < CLOCK_MS_MIN || position_ms > now_ms || clock_ms + JUMP_MS_MAX < position_ms)
-        return 0;
-    return max_u64(position_ms, clock_ms);
-}
-
-/* When a sealed segment's last event was appended. 0: it can't be read, or has a time that isn't
- * the one in its id, so that a client has chosen one of them. */
-static uint64_t stamped_ms(struct writer *writer, uint64_t segment)
-{
-    struct events *events = writer->events;
-    struct event_view event;
-    const enum err err =
-        reader_read_edge(&events->scans, &events->append.reader, segment, EDGE_LAST, &event);
-    if (err != ERR_OK || event.timestamp_ms != event_id_time(&event.event_id))
-        return 0;
-    return event.timestamp_ms <= writer->expiry.looked_ms ? event.timestamp_ms : 0;
-}
-
-/* Needs no clock: this process has seen it sealed for so long. */
-static bool was_sealed_for(struct writer *writer, uint64_t segment, uint64_t age_ms)
-{
-    struct events *events = writer->events;
-    struct expiry *expiry = &writer->expiry;
-    if (segment >= expiry->sealed_below) {
-        expiry->sealed_below = wal_durable(events->wal).segment;
-        expiry->sealed_ns = events->env->ops->now_ns(events->env);
-    }
-    return (events->env->ops->now_ns(events->env) - expiry->sealed_ns) / NS_PER_MS >= age_ms;
+    return UINT64_MAX;
 }
 
 /* ERR_AGAIN: the log takes nothing now, or pages must come from the disk. */
@@ -261,13 +162,13 @@ static enum err step(struct writer *writer)
     struct events *events = writer->events;
     struct expiry *expiry = &writer->expiry;
     const uint64_t age_ms = events->rules->list[expiry->rule].age_ms;
-    uint64_t *segment = &expiry->done_below[expiry->rule];
+    const uint64_t segment = expiry->done_below[expiry->rule];
     if (!expiry->walks) {
-        expiry->walks = age_ms > 0 && is_older(writer, *segment, age_ms);
-        expiry->cursor = (struct stream_cursor){.segment = *segment};
+        expiry->walks = age_ms > 0 && choose_walk(writer, segment, age_ms);
+        expiry->cursor = (struct stream_cursor){.segment = segment};
+        if (age_ms > 0 && !expiry->walks)
+            note_delay(writer, segment, age_ms);
         expiry->rule += !expiry->walks;
-        if (!expiry->walks)
-            expiry->old_below = 0;
         return ERR_OK;
     }
     if (!events_may_write(events))
@@ -291,9 +192,54 @@ static enum err step(struct writer *writer)
     if (err != ERR_OK)
         return err;
     expiry->cursor = cursor;
-    expiry->walks = gathered == ERR_OK;
-    *segment += !expiry->walks;
+    if (gathered == ERR_NOTFOUND)
+        end_walk(expiry);
     return ERR_OK;
+}
+
+/* Returns whether the rule at hand is to walk this segment now, and sets how far. Only positions
+ * tell which part of a segment is old enough. */
+static bool choose_walk(struct writer *writer, uint64_t segment, uint64_t age_ms)
+{
+    struct events *events = writer->events;
+    struct expiry *expiry = &writer->expiry;
+    if (segment >= wal_durable(events->wal).segment)
+        return false;
+    const uint64_t now_ms = aging_clock_ms(writer);
+    const uint64_t old = aging_old_until(writer, age_ms, now_ms);
+    const uint64_t overdue = aging_old_until(writer, age_ms + (age_ms / OVERDUE_PARTS), now_ms);
+    expiry->walks_until = point_before(events, segment + 1) <= old ? 0 : old;
+    if (old == 0 || expiry->walks_until == 0)
+        return old != 0;
+    return overdue >= POSITION_OLD_END && overdue > expiry->done_until[expiry->rule] &&
+           overdue > point_before(events, segment);
+}
+
+/* The rule waits for the segment's first event, or for the next mark if it has passed that. */
+static void note_delay(struct writer *writer, uint64_t segment, uint64_t age_ms)
+{
+    struct events *events = writer->events;
+    struct event_view first;
+    if (reader_read_first(&events->scans, &events->append.reader, segment, &first) != ERR_OK)
+        return;
+    const uint64_t now_ms = aging_clock_ms(writer);
+    const uint64_t old = aging_old_until(writer, age_ms, now_ms);
+    const uint64_t point = first.position != 0 ? first.position : point_before(events, segment) + 1;
+    const struct age_mark *mark = age_table_find(&writer->aging.table, max_u64(point, old + 1));
+    if (mark == NULL || (point <= old && mark->point < POSITION_FLOOR))
+        return;
+    const uint64_t position = point <= old ? mark->point : first.position;
+    aging_note_delay(writer, position != 0 ? position / POSITIONS_PER_MS : first.timestamp_ms,
+                     age_ms, aging_expiry_ms(writer, mark->point, age_ms, now_ms));
+}
+
+static void end_walk(struct expiry *expiry)
+{
+    expiry->walks = false;
+    if (expiry->walks_until != 0)
+        expiry->done_until[expiry->rule] = expiry->walks_until;
+    else
+        expiry->done_below[expiry->rule]++;
 }
 
 /* Adds the deletions of the next streams to the lists of their partitions. ERR_NOTFOUND: these were
@@ -317,13 +263,13 @@ static enum err gather(struct writer *writer, struct stream_cursor *cursor, stru
         if (retention_find(events->rules, name) != rule || is_deletions(key, name))
             continue;
         struct stream_ends ends;
-        err = versions_ends(events, cursor->partition, key, name, &ends);
+        uint64_t first = 0;
+        err = find_first(writer, cursor, &ends, &first);
         missed += err == ERR_AGAIN;
         if (missed > 0)
             continue;
         if (err != ERR_OK)
             return err;
-        const uint64_t first = cursor->stream.first_version + cursor->stream.count;
         if (first <= ends.first || first > ends.next)
             continue;
         err = await_turn(writer, cursor, first);
@@ -339,6 +285,26 @@ static enum err gather(struct writer *writer, struct stream_cursor *cursor, stru
         bytes += list->len;
     }
     return missed > 0 ? ERR_AGAIN : ERR_OK;
+}
+
+/* Finds where the cursor's stream is to begin after this walk. */
+static enum err find_first(struct writer *writer, const struct stream_cursor *cursor,
+                           struct stream_ends *ret_ends, uint64_t *ret_first)
+{
+    const uint64_t until = writer->expiry.walks_until;
+    struct bisection range = {cursor->partition, &cursor->stream.partition_key,
+                              stream_cursor_name(cursor), cursor->stream.first_version,
+                              cursor->stream.first_version + cursor->stream.count};
+    enum err err =
+        versions_ends(writer->events, range.partition, range.key, range.stream, ret_ends);
+    if (err == ERR_OK && until != 0) {
+        range.low = max_u64(range.low, ret_ends->first);
+        range.high = max_u64(range.low, min_u64(range.high, ret_ends->next));
+        err = bisect_by_position(writer->events, &range, until + 1);
+    }
+    if (err == ERR_OK)
+        *ret_first = range.high;
+    return err;
 }
 
 /* A transaction relies on what it holds. The line may drop the trim, so the next look comes back to

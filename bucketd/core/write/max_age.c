@@ -1,4 +1,4 @@
-/* Applies XCFGSET's MAXAGE. An event's age goes by its position, which clients can't choose.
+/* Applies XCFGSET's MAXAGE. aging.c measures the ages, and its clock is that of the timers.
  *
  * The leader looks at a stream when its first event expires. A record in `$deletions` is permanent
  * and can be larger than the event, so the leader writes as few as the *slack* allows, which is a
@@ -13,14 +13,13 @@
  * 4. When a stream is empty, its setting may be evicted (evictions.c).
  *
  * No event is trimmed before its age, and none stays for longer than the slack after it, unless a
- * group needs it or the clock is in doubt. */
+ * group needs it. */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>
 
 #include "bucketd/core/events/ack_floor.h"
 
-#define PAUSED_NS    (60000 * NS_PER_MS)
 #define AGE_PARTS    10U
 #define SLACK_MS_MIN 1000U
 /* One record trims at most this many streams. */
@@ -57,14 +56,10 @@ static uint64_t slack_ms_of(const struct retention_timer *retention)
     return max_u64(retention->stored.max_age_s * 1000 / AGE_PARTS, SLACK_MS_MIN);
 }
 
-/* Events without a position are older than the setting, and count from then. */
-static uint64_t expiry_ms_of(const struct retention_timer *retention,
-                             const struct event_view *event)
+/* Events without a position lie before all that have one. */
+static uint64_t point_of(const struct event_view *event)
 {
-    const uint64_t stored_ms =
-        event->position != 0 ? event->position / POSITIONS_PER_MS : retention->stored.since_ms;
-    return min_u64(stored_ms, POSITION_MAX / POSITIONS_PER_MS) + 1 +
-           (retention->stored.max_age_s * 1000);
+    return max_u64(event->position, POSITION_OLD_END);
 }
 
 static enum err find_stream(struct events *events, const struct retention_timer *retention,
@@ -119,12 +114,8 @@ uint64_t max_age_turn(struct writer *writer)
         return UINT64_MAX;
     const uint64_t now_ns = events->env->ops->now_ns(events->env);
     const uint64_t next_ns = min_u64(evictions_turn(writer, now_ns), sweep(writer, now_ns));
-    if (!timers_are_set(&table->retentions.by_time))
-        return next_ns;
-    return min_u64(next_ns,
-                   trust_is_paused(writer)
-                       ? now_ns + PAUSED_NS
-                       : firing_turn(writer, &writer->ages, &table->retentions.by_time, serve));
+    return min_u64(next_ns, firing_turn(writer, &writer->ages, &table->retentions.by_time,
+                                        aging_clock_ms, serve));
 }
 
 enum err max_age_resume(struct writer *writer, const struct own_write *write)
@@ -132,12 +123,11 @@ enum err max_age_resume(struct writer *writer, const struct own_write *write)
     struct events *events = writer->events;
     struct retention_timer *retention =
         timer_table_retention(events_timers(events), write->partition, &write->key, write->stream);
-    const uint64_t time_ms = firing_time_ms(writer);
     uint64_t bytes = 0;
-    if (retention == NULL || retention->stored.max_age_s == 0 || time_ms == 0 ||
-        trust_is_paused(writer))
+    if (retention == NULL || retention->stored.max_age_s == 0 || firing_time_ms(writer) == 0)
         return ERR_OK;
-    return serve(writer, &events->append.reader.wait, &retention->base.timer, time_ms, &bytes);
+    return serve(writer, &events->append.reader.wait, &retention->base.timer,
+                 aging_clock_ms(writer), &bytes);
 }
 
 /* Makes the blocked streams due whose group doesn't need their first event any more. Returns the
@@ -221,9 +211,14 @@ static enum err look(struct writer *writer, struct retention_timer *retention, u
     err = query_read(events, stream.partition, stream.key, stream.name, stream.ends.first, &oldest);
     if (err != ERR_OK)
         return err;
-    if (expiry_ms_of(retention, &oldest) <= time_ms)
+    const uint64_t age_ms = retention->stored.max_age_s * 1000;
+    const uint64_t expiry_ms = aging_expiry_ms(writer, point_of(&oldest), age_ms, time_ms);
+    if (expiry_ms <= time_ms)
         return look_at_expired(writer, retention, &stream, &oldest, time_ms, record);
-    retention_wait_until(table, retention, expiry_ms_of(retention, &oldest));
+    const uint64_t stored_ms =
+        oldest.position != 0 ? oldest.position / POSITIONS_PER_MS : retention->stored.since_ms;
+    aging_note_delay(writer, stored_ms, age_ms, expiry_ms);
+    retention_wait_until(table, retention, expiry_ms);
     return ERR_OK;
 }
 
@@ -236,17 +231,13 @@ static enum err look_at_expired(struct writer *writer, struct retention_timer *r
     struct events *events = writer->events;
     struct timer_table *table = events_timers(events);
     const uint64_t age_ms = retention->stored.max_age_s * 1000;
-    const uint64_t expiry_ms = expiry_ms_of(retention, oldest);
-    const uint64_t proven_ms = trust_proven_ms(writer, time_ms, age_ms, expiry_ms);
-    if (expiry_ms > proven_ms) {
-        retention_wait_until(table, retention,
-                             time_ms + max_u64(trust_probation_ms(writer, age_ms), 1));
-        return ERR_OK;
-    }
+    /* The slack counts from the earliest time at which the event may have expired. */
+    const uint64_t expiry_ms = aging_expiry_ms(writer, point_of(oldest), age_ms, time_ms) -
+                               aging_error_ms(writer, point_of(oldest));
     struct bisection range = {stream->partition, stream->key, stream->name, stream->ends.first + 1,
                               stream->ends.next};
     uint64_t first = 0;
-    enum err err = bisect_by_position(events, &range, (proven_ms - age_ms) * POSITIONS_PER_MS);
+    enum err err = bisect_by_position(events, &range, aging_old_until(writer, age_ms, time_ms) + 1);
     if (err == ERR_OK)
         err = find_first(events, retention, stream, range.low, &first);
     if (err != ERR_OK)

@@ -6,7 +6,8 @@
 #include "common/stream_name.h"
 
 /* After a start, requests and the recovery of other buckets need the processors more. */
-#define BACKLOG_REST_NS (2 * NS_PER_MS)
+#define CLOCK_BACK_MS_MAX 5000U
+#define BACKLOG_REST_NS   (2 * NS_PER_MS)
 /* After a miss, the events of so many further schedules come in the same round trip. */
 #define READ_AHEAD_MAX 64U
 #define KEEP_BYTES     (64U << 10)
@@ -23,12 +24,22 @@ static enum err read_event(struct events *events, const struct schedule_timer *s
                       schedule->sequence, ret_event);
 }
 
+/* A schedule that was put off by a clock which has since gone back would wait for that long. */
+static uint64_t read_clock(struct writer *writer)
+{
+    const uint64_t time_ms = firing_time_ms(writer);
+    if (time_ms + CLOCK_BACK_MS_MAX < writer->schedules.time_ms)
+        timer_table_reset_schedules(events_timers(writer->events));
+    writer->schedules.time_ms = time_ms;
+    return time_ms;
+}
+
 uint64_t schedules_turn(struct writer *writer)
 {
     struct timer_table *table = events_timers(writer->events);
     struct firing *firing = &writer->schedules;
     if (timer_table_backlog(table) == 0)
-        return firing_turn(writer, firing, &table->schedules.by_time, fire);
+        return firing_turn(writer, firing, &table->schedules.by_time, read_clock, fire);
     struct env *env = writer->events->env;
     if (env->ops->now_ns(env) >= firing->rest_until_ns) {
         timer_table_catch_up(table, writer->timers_per_turn);

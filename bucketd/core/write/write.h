@@ -6,8 +6,9 @@
  *   store.c       room for them, and their encoding; the turn of the bucket's own
  *   deletes.c     XDEL, DEL and XTRIM
  *   erase_ids.c   which of the events that a deletion names are erased
+ *   aging.c       how old events are
  *   expiry.c      what goes by the ages in deletion.rules
- *   firing.c      when timers are served; whether the clock can be believed
+ *   firing.c      when timers are served
  *   retention.c   XCFGSET
  *   max_age.c     what goes by the age that it sets
  *   evictions.c   which settings of empty streams leave memory
@@ -16,11 +17,14 @@
 
 #include "bucketd/core/consumers/consumers.h"
 #include "bucketd/core/events/evicted.h"
+#include "bucketd/core/timers/ages.h"
 
 struct expiry {
     uint64_t shortest_ms; /* of the ages */
     uint64_t every_ns, next_ns;
-    uint64_t looked_ns, looked_ms; /* when the clock was last looked at, and what it said */
+    uint64_t looked_ns;  /* when the last look at the segments began */
+    bool is_outdated;    /* Events have turned out to be older than that look knew. */
+    uint64_t left_below; /* The last look has asked the log to leave the segments below this one. */
     /* The leader's: */
     uint64_t term;
     uint64_t done_below[RETENTION_RULES_MAX]; /* for each rule: segments that it has trimmed */
@@ -28,25 +32,20 @@ struct expiry {
     uint32_t rule;                            /* at hand; as many as there are: none */
     bool walks;                               /* the cursor is in a segment */
     struct stream_cursor cursor;
-    struct pager_wait wait;           /* for the pages of its next step */
-    uint64_t old_below;               /* these segments are old enough for the rule at hand */
-    uint64_t sealed_below, sealed_ns; /* these were sealed by then */
-    uint64_t doubted_below;           /* the log has said that the age of these is unknown */
+    struct pager_wait wait; /* for the pages of its next step */
+    /* A segment may be only partly old enough. A walk then trims up to this position; otherwise it
+     * is 0. */
+    uint64_t walks_until;
+    uint64_t done_until[RETENTION_RULES_MAX]; /* each rule has trimmed up to this position */
 };
 
-/* Enough for 2^30 segments, with steps that grow by a quarter. */
-#define TRUST_HEADERS_MAX 96U
-
-/* Whether the clock can be believed, for all that is trimmed by its age. */
-struct trust {
-    uint64_t started_ns, paused_until_ns;
-    uint64_t watched_ns, clock_ms,
-        time_ms;            /* the last look for jumps: this node's, the cluster's */
-    uint64_t newest, count; /* from this segment backwards, so many are known: */
-    uint64_t begun_ms[TRUST_HEADERS_MAX];
-    uint64_t wanted_ms; /* a trim waits for a header with this time */
-    uint64_t stamp_ns;  /* when one may be written; UINT64_MAX: none is wanted */
-    bool has_stamped, told_unproven;
+/* All times are of aging_clock_ms. */
+struct aging {
+    struct age_table table;
+    uint64_t retains_since_ms; /* 0: the bucket has no retention */
+    uint64_t record_at_ms;     /* when the leader next writes the table into the log */
+    uint64_t delay_ms;         /* Some trims are up to this much later than the wall clock says, */
+    uint64_t delayed_until_ms; /* and the last of them is due then. */
 };
 
 enum own_kind { OWN_SCHEDULE, OWN_MAX_AGE, OWN_RULE };
@@ -74,6 +73,7 @@ struct firing {
     struct pager_wait wait;
     uint64_t last_idx; /* that it has written */
     uint64_t rest_until_ns, warn_at_ns;
+    uint64_t time_ms; /* Only schedules note what their clock has said last. */
 };
 
 /* The leader's checks of the streams that groups block (max_age.c). */
@@ -94,7 +94,7 @@ struct writer {
     uint64_t event_bytes_max; /* tags + metadata + payload of one event */
     uint64_t transaction_bytes_max;
     struct expiry expiry;
-    struct trust trust;
+    struct aging aging;
     /* The line of those that wait for keys (../transactions), as store_await_turn. */
     enum err (*admit)(struct transactions *transactions, const struct own_write *write);
     struct transactions *transactions;
@@ -205,6 +205,27 @@ void deletes_load(struct events *events);
 enum err erase_ids_select(struct writer *writer, uint32_t partition,
                           const struct rec_deletion_ask *ask, struct deletion *deletion) MUST_CHECK;
 
+/* --- aging.c --- */
+/* Returns the time of the clock that measures ages (timers/ages.h). */
+uint64_t aging_clock_ms(struct writer *writer);
+/* Must run in each turn, before anything is trimmed by age. Returns the next wanted time. */
+uint64_t aging_turn(struct writer *writer, uint64_t now_ns);
+/* Writes a last record, so that a graceful stop loses no time. */
+void aging_stop(struct writer *writer);
+/* Returns the point up to which events have this age, or 0. */
+uint64_t aging_old_until(const struct writer *writer, uint64_t age_ms, uint64_t now_ms);
+/* Returns when the event at this point has this age. For an uncommitted one, that is the earliest
+ * possible time. */
+uint64_t aging_expiry_ms(const struct writer *writer, uint64_t point, uint64_t age_ms,
+                         uint64_t now_ms);
+/* Returns how much later than the exact time that may be. */
+uint64_t aging_error_ms(const struct writer *writer, uint64_t point);
+/* Compares an event's expiry with the one that the wall clock's `stored_ms` suggests. */
+void aging_note_delay(struct writer *writer, uint64_t stored_ms, uint64_t age_ms,
+                      uint64_t expiry_ms);
+/* Returns the longest such delay among the trims that this leader waits for, or 0. */
+uint64_t aging_delay_ms(const struct writer *writer);
+
 /* --- expiry.c --- */
 void expiry_init(struct writer *writer, uint64_t now);
 /* Returns the next wanted time. */
@@ -237,31 +258,16 @@ bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint
  * ERR_AGAIN: the disk must deliver, or the log must have room; ERR_FULL. */
 typedef enum err timer_server(struct writer *writer, struct pager_wait *wait, struct timer *timer,
                               uint64_t time_ms, uint64_t *bytes);
-/* By which timers are due; 0: not known yet. */
+/* The cluster's time, which schedules and the bucket's own events need; 0: not known yet. */
 uint64_t firing_time_ms(const struct writer *writer);
+/* Returns the time by which one kind of timer is due. */
+typedef uint64_t timer_clock(struct writer *writer);
 /* Leading: serves some of the timers that are due. Returns the next wanted time. */
 uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers *timers,
-                     timer_server *serve);
+                     timer_clock *clock, timer_server *serve);
 /* The timer's events can't be read: it is tried again much later. */
 void firing_put_off(struct writer *writer, struct firing *firing, struct timers *timers,
                     struct timer *timer, uint64_t time_ms);
-
-/* A clock that moves so much more or less than time passes may be wrong. */
-#define JUMP_MS_MAX (600ULL * 1000)
-/* A clock that is wrong at a boot is mostly set by then, so its time gets into no header. */
-#define SETTLE_MS 60000U
-void trust_init(struct writer *writer, uint64_t now_ns);
-/* Returns the next wanted time. */
-uint64_t trust_turn(struct writer *writer, uint64_t now_ns);
-/* The clock has jumped within the last day, so nothing may be trimmed by its age. */
-bool trust_is_paused(struct writer *writer);
-/* For how much longer after the start the clock isn't believed, for trims by this age. */
-uint64_t trust_probation_ms(const struct writer *writer, uint64_t age_ms);
-/* A time that has surely come, while the clock says time_ms and isn't paused. due_ms, which isn't
- * later, is the one that a trim needs. */
-uint64_t trust_proven_ms(struct writer *writer, uint64_t time_ms, uint64_t age_ms, uint64_t due_ms);
-/* When this replica began a segment; 0: its header doesn't tell. */
-uint64_t trust_begun_ms(struct events *events, uint64_t segment);
 
 /* --- schedules.c --- */
 /* Returns the next wanted time. */

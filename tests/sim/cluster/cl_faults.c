@@ -386,5 +386,6 @@ static void strike_jump(struct cluster *cluster, struct prng *prng)
     uint64_t by = prng_range(prng, MS, cluster->swarm.jump_ns_max);
     trace_line(&cluster->trace, "n%u: clock jumps by %.1f ms", victim->index, (double)by / 1e6);
     cluster->totals.jumps++;
+    cluster->jumped_ns += by;
     node_set_clock(&victim->node, node_now(&victim->node) + by, victim->node.clock.drift_ppm);
 }

@@ -145,12 +145,11 @@ static void judge_report(struct oracle *oracle, const struct tx *tx)
 
 /* --- rules by age --- */
 
-/* No event goes that is younger than its rule says. Positions may tell its age, so clocks that are
- * seconds behind make it seem older by that. */
+/* No event goes that is younger than its rule says, whatever the wall clocks say. Monotonic clocks
+ * that jump or run fast make it seem older by that. */
 static void judge_age(struct oracle *oracle, const struct tx *tx)
 {
     const struct model *model = &oracle->model;
-    const uint64_t behind_ms = oracle->cluster->swarm.wrong_clocks ? CL_CLOCK_BEHIND_NS / MS : 0;
     for (size_t i = 0; i < BUF_COUNT(struct tx_ask, &tx->asks); i++) {
         const struct tx_ask *ask = &BUF_ITEMS(struct tx_ask, &tx->asks)[i];
         uint64_t came_ns = UINT64_MAX;
@@ -159,7 +158,10 @@ static void judge_age(struct oracle *oracle, const struct tx *tx)
             came_ns = oracle_tx_of(oracle, model_find_tx(model, &last->id)->index)->came_ns;
         }
         uint64_t age_ms = model_rule_of(model, ask->stream)->age_ms;
-        if (NODE_EPOCH_MS + came_ns / MS + age_ms > tx->events[0].timestamp_ms + behind_ms)
+        const struct cluster *cluster = oracle->cluster;
+        const uint64_t drift_ppm = cl_has(cluster, CL_CLOCK) ? cluster->swarm.drift_ppm_max : 0;
+        const uint64_t early_ms = (cluster->jumped_ns + (age_ms * drift_ppm) + MS - 1) / MS;
+        if (NODE_EPOCH_MS + came_ns / MS + age_ms > tx->events[0].timestamp_ms + early_ms)
             oracle_fail(oracle, "age", "p%u seq %lu trims %s to %lu; that came at %lu ms",
                         tx->partition, tx->first_seq, model->streams[ask->stream].name, ask->number,
                         came_ns / MS);

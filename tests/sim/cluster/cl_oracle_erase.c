@@ -139,29 +139,20 @@ void oracle_delete_at_rest(struct oracle *oracle)
 }
 
 /* Nobody appends any more, so soon nothing is left of the streams with such a rule. The leader
- * looks at each segment once, in a few steps. After a large jump of its clock it rests for a day.
- */
+ * looks at each segment once, in a few steps. */
 static bool aged_are_gone(struct oracle *oracle)
 {
     const struct model *model = &oracle->model;
     const struct cl_nodes *replicas = &oracle->cluster->wanted;
     uint64_t files = 0;
-    for (uint32_t i = 0; i < replicas->count; i++) {
-        const struct node *node = &oracle->cluster->nodes[replicas->list[i]].node;
-        if (node->rules_paused_in != 0 && node->rules_paused_in == node->incarnation)
-            return true;
+    for (uint32_t i = 0; i < replicas->count; i++)
         files = max_u64(files, oracle->nodes[replicas->list[i]].durable.segment);
-    }
-    /* A netd's clock that was a little ahead makes its events younger, once that time has come. */
-    const uint64_t stamped_ns = oracle->cluster->positions.acked - NODE_EPOCH_MS * MS;
-    const uint64_t since_ns =
-        max_u64(oracle->resting_ns, stamped_ns <= oracle_now(oracle) ? stamped_ns : 0);
     for (uint32_t s = 0; s < model->written_count; s++) {
         const struct retention_rule *rule = model_rule_of(model, s);
         if (rule == NULL || rule->age_ms == 0 ||
             model_stream_first(model, s, NEVER - 1) == model_stream_known(model, s))
             continue;
-        uint64_t waited_ms = (oracle_now(oracle) - since_ns) / MS;
+        uint64_t waited_ms = (oracle_now(oracle) - oracle->resting_ns) / MS;
         if (waited_ms > rule->age_ms * 3 / 2 + 1000 + 10 * files + time_for_repairs(oracle) / MS)
             oracle_fail(oracle, "age", "p%u %s has events after %lu ms of rest; its rule has %lu",
                         model->streams[s].partition, model->streams[s].name, waited_ms,

@@ -295,6 +295,7 @@ struct cluster {
     struct cl_grow grow;
     struct cl_zones *zones; /* NULL without CL_ZONES */
     bool over;
+    uint64_t jumped_ns; /* by the monotonic clocks of all nodes, in sum */
     struct cl_totals totals;
 };
 

@@ -340,7 +340,7 @@ START_TEST(a_rule_keeps_the_newest_events)
 }
 END_TEST
 
-/* An event every hour, with a time of 1970: the age is that of its segment. */
+/* An event every hour, with a time of 1970, which doesn't count. */
 START_TEST(events_live_as_long_as_their_rule_says)
 {
     struct bucket_run *run = open_run("session-*=2d");
@@ -358,20 +358,6 @@ START_TEST(events_live_as_long_as_their_rule_says)
     check_stream(run, "session-idle", 1, "");
     check_stream(run, "other", 0, "e");
     ck_assert(!is_on_disk(run, oldest) && is_on_disk(run, other));
-    bucket_run_free(run);
-}
-END_TEST
-
-START_TEST(rules_pause_when_the_clock_jumps)
-{
-    struct bucket_run *run = open_run("*=10d");
-    append(run, "a");
-    let_pass(run, 72 * HOUR_NS);
-    run->clock_ms += 365 * RETENTION_DAY_MS;
-    let_pass(run, 23 * HOUR_NS);
-    check_stream(run, "a", 0, "e");
-    let_pass(run, 3 * HOUR_NS);
-    check_stream(run, "a", 1, "");
     bucket_run_free(run);
 }
 END_TEST
@@ -422,7 +408,6 @@ int main(void)
     SLOW(tcase_add_test(tcase, a_power_cut_at_each_operation_of_a_round));
     tcase_add_test(tcase, a_rule_keeps_the_newest_events);
     tcase_add_loop_test(tcase, events_live_as_long_as_their_rule_says, 0, 2);
-    tcase_add_test(tcase, rules_pause_when_the_clock_jumps);
     tcase_add_test(tcase, a_refusal_names_a_long_stream_whole);
     tcase_add_test(tcase, an_erasure_in_the_log_turns_compaction_on);
     return run_case(tcase);

@@ -117,144 +117,29 @@ START_TEST(a_clock_that_is_set_back_delays_it)
 }
 END_TEST
 
-START_TEST(max_age_pauses_after_the_clock_has_jumped)
+static enum err admit_none(struct transactions *transactions, const struct own_write *write)
+{
+    (void)transactions;
+    (void)write;
+    return ERR_HELD;
+}
+
+/* Its key is locked while the clock is a year ahead. */
+START_TEST(a_schedule_that_a_wrong_clock_has_put_off_fires_at_its_time)
 {
     struct bucket_run *run = open_run("");
-    run->event_ms = time_ms(run);
-    append(run, "s");
-    ck_assert_int_eq(set_max_age(run, "s", 7200).tag, TAG_append_reply);
-    let_pass(run, HOUR_NS);
+    struct writer *writer = &run->bucket->writer;
+    const __typeof__(writer->admit) admit = writer->admit;
+    ck_assert_int_eq(schedule(run, "s", 3600000).tag, TAG_append_reply);
+    writer->admit = admit_none;
     run->clock_ms += 365 * RETENTION_DAY_MS;
-    let_pass(run, DAY_NS - HOUR_NS);
-    check_stream(run, "s", 0, "e");
-    let_pass(run, 3 * HOUR_NS);
-    ck_assert_int_eq(read_stream(run, "s").events[0], 0);
-    bucket_run_free(run);
-}
-END_TEST
-
-/* --- whether the clock is believed --- */
-
-#define YEAR_MS   (365 * RETENTION_DAY_MS)
-#define MINUTE_NS (HOUR_NS / 60)
-
-/* "s" has one event, which is to live four days: by its MAXAGE, or by a rule. */
-static struct bucket_run *open_aging(bool by_rule)
-{
-    struct bucket_run *run = open_run(by_rule ? "s=4d" : "");
-    run->event_ms = time_ms(run);
-    append(run, "s");
-    if (!by_rule)
-        ck_assert_int_eq(set_max_age(run, "s", 4 * 86400ULL).tag, TAG_append_reply);
-    let_pass(run, 2 * DAY_NS);
-    return run;
-}
-
-static void restart_at(struct bucket_run *run, uint64_t clock_ms)
-{
-    bucket_run_close(run);
-    run->clock_ms = clock_ms;
-    bucket_run_open(run);
-}
-
-static void tell_time(struct bucket_run *run, uint64_t cluster_ms)
-{
-    bucket_on_message(run->bucket, 1,
-                      &(struct msg){.tag = TAG_cluster_time, .u.cluster_time.time_ms = cluster_ms});
-}
-
-/* The clock is set right at a further start, or while the process runs. */
-START_TEST(a_clock_that_is_ahead_at_a_start_trims_nothing)
-{
-    struct bucket_run *run = open_aging(_i % 2 == 1);
-    const uint64_t right_ms = run->clock_ms;
-    for (unsigned start = 0; start < 3; start++) {
-        restart_at(run, right_ms + YEAR_MS);
-        let_pass(run, 7 * HOUR_NS);
-    }
-    if (_i < 2)
-        restart_at(run, right_ms);
-    run->clock_ms = right_ms;
-    let_pass(run, DAY_NS);
-    check_stream(run, "s", 0, "e");
-    let_pass(run, 2 * DAY_NS);
-    check_stream(run, "s", 1, "");
-    bucket_run_free(run);
-}
-END_TEST
-
-START_TEST(one_wrong_clock_is_no_proof_for_the_next)
-{
-    struct bucket_run *run = open_aging(_i == 1);
-    const uint64_t right_ms = run->clock_ms;
-    for (uint64_t years = 1; years <= 3; years++) {
-        restart_at(run, right_ms + (years * YEAR_MS));
-        let_pass(run, HOUR_NS);
-        restart_at(run, right_ms);
-        let_pass(run, HOUR_NS);
-    }
-    check_stream(run, "s", 0, "e");
-    bucket_run_free(run);
-}
-END_TEST
-
-/* It has no appends that would begin segments. */
-START_TEST(a_quiet_node_that_restarts_often_trims_in_the_end)
-{
-    struct bucket_run *run = open_aging(_i % 2 == 1);
-    const uint64_t running_ns = _i < 2 ? 6 * HOUR_NS : 5 * MINUTE_NS;
-    while (read_stream(run, "s").from == 0) {
-        ck_assert_uint_le(run->now_ns, 7 * DAY_NS);
-        bucket_run_close(run);
-        run->now_ns += (6 * HOUR_NS) - running_ns;
-        bucket_run_open(run);
-        let_pass(run, running_ns);
-    }
-    ck_assert_uint_ge(run->now_ns, 4 * DAY_NS);
-    ck_assert_uint_le(bucket_run_segments(run), 8);
-    bucket_run_free(run);
-}
-END_TEST
-
-START_TEST(a_short_age_is_believed_after_that_age)
-{
-    struct bucket_run *run = open_run("");
-    run->event_ms = time_ms(run);
-    append(run, "s");
-    ck_assert_int_eq(set_max_age(run, "s", 600).tag, TAG_append_reply);
-    restart_at(run, run->clock_ms + YEAR_MS);
-    let_pass(run, 9 * MINUTE_NS);
-    check_stream(run, "s", 0, "e");
-    let_pass(run, 2 * MINUTE_NS);
-    check_stream(run, "s", 1, "");
-    bucket_run_free(run);
-}
-END_TEST
-
-/* As on a new leader, whose own clock has been ahead for more than a day. */
-START_TEST(the_clusters_time_corrects_a_clock_that_stays_ahead)
-{
-    struct bucket_run *run = open_aging(_i == 1);
-    restart_at(run, run->clock_ms + YEAR_MS);
-    tell_time(run, time_ms(run) - YEAR_MS);
-    let_pass(run, 40 * HOUR_NS);
-    check_stream(run, "s", 0, "e");
-    let_pass(run, 3 * DAY_NS);
-    check_stream(run, "s", 1, "");
-    bucket_run_free(run);
-}
-END_TEST
-
-/* The other nodes have started with clocks that are ahead. */
-START_TEST(a_jump_of_the_clusters_time_pauses_trims)
-{
-    struct bucket_run *run = open_aging(_i == 1);
-    tell_time(run, time_ms(run) + YEAR_MS);
-    let_pass(run, 20 * HOUR_NS);
-    check_stream(run, "s", 0, "e");
-    tell_time(run, time_ms(run));
-    let_pass(run, 4 * DAY_NS);
-    check_stream(run, "s", 1, "");
+    let_pass(run, NS_PER_MS);
+    run->clock_ms -= 365 * RETENTION_DAY_MS;
+    writer->admit = admit;
+    let_pass(run, HOUR_NS - (2 * NS_PER_MS));
+    ck_assert_uint_eq(stats_of(run).timers, 1);
+    let_pass(run, 2 * NS_PER_MS);
+    ck_assert_uint_eq(stats_of(run).timers, 0);
     bucket_run_free(run);
 }
 END_TEST
@@ -410,13 +295,7 @@ int main(void)
     tcase_add_test(tcase, the_limit_refuses_only_further_timers);
     tcase_add_test(tcase, it_waits_for_disk_space);
     tcase_add_test(tcase, a_clock_that_is_set_back_delays_it);
-    tcase_add_test(tcase, max_age_pauses_after_the_clock_has_jumped);
-    tcase_add_loop_test(tcase, a_clock_that_is_ahead_at_a_start_trims_nothing, 0, 4);
-    tcase_add_loop_test(tcase, one_wrong_clock_is_no_proof_for_the_next, 0, 2);
-    tcase_add_loop_test(tcase, a_quiet_node_that_restarts_often_trims_in_the_end, 0, 4);
-    tcase_add_test(tcase, a_short_age_is_believed_after_that_age);
-    tcase_add_loop_test(tcase, the_clusters_time_corrects_a_clock_that_stays_ahead, 0, 2);
-    tcase_add_loop_test(tcase, a_jump_of_the_clusters_time_pauses_trims, 0, 2);
+    tcase_add_test(tcase, a_schedule_that_a_wrong_clock_has_put_off_fires_at_its_time);
     SLOW(tcase_add_test(tcase, trims_are_checkpointed_long_before_a_compaction));
     tcase_add_loop_test(tcase, old_snapshots_go_and_corrupt_ones_are_replaced, 0, 3);
     tcase_add_test(tcase, a_large_snapshot_waits_until_the_log_has_outgrown_it);

@@ -1,4 +1,5 @@
 /* What a follower stores, refuses and acknowledges, and what its answers to reads are worth. */
+#include "bucketd/core/log/internal.h"
 #include "bucketd/core/log/recent.h"
 #include "tests/unit/bucketd/scripted_raft.h"
 
@@ -96,7 +97,7 @@ START_TEST(entries_wait_in_memory_until_there_is_space)
     raft_on_room(script.raft);
     script_sync();
     ck_assert(one->ack.match_idx == 5 && one->ack.probe == 4);
-    wal_leave_for_header(script.wal); /* now the segment is full until its entries are committed */
+    script.wal->leaving = true; /* now the segment is full until its entries are committed */
     REPLICATE("22222", .prev_idx = 5, .count = 1);
     ck_assert_uint_eq(script_state().last_idx, 5);
     one->says.commit_idx = 5;

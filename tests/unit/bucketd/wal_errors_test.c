@@ -227,14 +227,15 @@ static enum err peek_at_the_front(struct run *run)
     const struct format_salt salt = wal_salt(&run->config, 2);
     struct disk *disk = &run->mem->disk;
     struct segment_header header = {0};
-    uint64_t reached = 0, sequence = 0, bytes = 0;
+    struct wal_start start = {0};
+    uint64_t sequence = 0, bytes = 0;
     struct run_tx tx;
     run_tx_make(run, 9, &tx);
     buf_release(&tx.bytes);
     run->mem->reads.bytes = 0;
     enum err err = wal_header_peek(disk, &salt, &header);
     if (err == ERR_OK)
-        err = wal_read_reached(disk, &run->config, 2, &reached);
+        err = wal_read_start(disk, &run->config, 2, &start);
     if (err == ERR_OK)
         err = wal_peek_next_seq(disk, 2, tx.partition, run->config.bucket_count, &sequence);
     if (err == ERR_OK)
@@ -242,8 +243,8 @@ static enum err peek_at_the_front(struct run *run)
     if (err != ERR_OK)
         return err;
     ck_assert(header.segment == 2 && bytes == small_log_file(run, 2)->len);
-    ck_assert(reached == tx.events[tx.count - 1].position &&
-              reached == wal_checkpoint_reached(run->wal));
+    ck_assert(start.reached == tx.events[tx.count - 1].position &&
+              start.reached == wal_checkpoint_reached(run->wal));
     ck_assert_uint_eq(sequence, run->first_seq[9] + tx.count);
     ck_assert_uint_eq(sequence, wal_checkpoint_seq(run->wal, tx.partition));
     ck_assert_uint_lt(run->mem->reads.bytes, 2 * FORMAT_BLOCK);

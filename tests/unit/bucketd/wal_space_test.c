@@ -326,15 +326,14 @@ START_TEST(a_segment_is_left_on_request_if_it_has_content_even_dead_or_prepared)
             small_log_reopen(run);
         ck_assert_uint_eq(wal_leave(run->wal), has != NOTHING);
         for (int turn = 0; turn < 4; turn++) {
-            wal_leave_for_header(run->wal);
             wal_go_on_leaving(run->wal);
             run_flush(run);
         }
-        ck_assert_uint_eq(wal_leave(run->wal), 1);
-        ck_assert_int_eq(scan(run, 0).footer.cuts, has == NOTHING ? CUTS_NONE : CUTS_SOME);
+        ck_assert_uint_eq(wal_leave(run->wal), has != NOTHING);
+        ck_assert(has == NOTHING || scan(run, 0).footer.cuts == CUTS_SOME);
         small_log_reopen(run);
         ck_assert_uint_eq(wal_checkpoint_prepares(run->wal), has == PREPARE);
-        ck_assert(!wal_flush_witness(run->wal));
+        ck_assert(has == NOTHING || !wal_flush_witness(run->wal));
         run_free(run);
     }
 }

@@ -1,0 +1,55 @@
+/* The ages of a bucket's committed events. The module is pure.
+ *
+ * An event's age is the time that replicas have measured since its commit, on their monotonic
+ * clocks. The table holds *marks*, and each states a fact: the log up to this *point* was committed
+ * by this time. A point is a position, or the index of an entry while the log has no positions. All
+ * indexes are below all positions, so points rise along the log.
+ *
+ * No fact can make an event older than it is. So facts of any replica and of any earlier process
+ * can be merged, and the earliest time counts. Dropping a mark only makes events younger.
+ *
+ * Invariants, which age_table_check_invariants asserts:
+ * - The points of the marks rise, and their times don't fall.
+ * - A mark takes over the events of earlier ones only where none of them loses more than a 32nd of
+ *   its age, or 50 ms. The number of marks therefore grows with the logarithm of the oldest age. */
+#pragma once
+
+#include "common/buf.h"
+
+/* Times are milliseconds of the monotonic clock, plus this offset of 70 years. The offset leaves
+ * room for events that are older than the machine's boot. */
+#define AGE_CLOCK_OFFSET_MS (UINT64_C(1) << 41)
+
+struct age_mark {
+    uint64_t point, time_ms;
+    uint64_t first_ms; /* This was the time of the earliest mark whose events it has taken over. */
+};
+
+/* A zeroed table is empty. */
+struct age_table {
+    struct buf marks; /* The items are struct age_mark. */
+    size_t thinned;   /* This many marks were left by the last thinning. */
+};
+
+void age_table_release(struct age_table *table);
+void age_table_check_invariants(const struct age_table *table);
+
+/* Notes that the log is committed up to this point, which is above age_table_end. */
+void age_table_extend(struct age_table *table, uint64_t point, uint64_t now_ms);
+/* Merges a fact of any point and time. Returns whether it has made some events older. */
+bool age_table_merge(struct age_table *table, uint64_t point, uint64_t time_ms);
+/* Copies the marks to `out`, thinned so that an event may also become younger by `grain_ms`. */
+void age_table_copy(const struct age_table *table, uint64_t now_ms, uint64_t grain_ms,
+                    struct buf *out);
+
+/* Returns the first mark that covers this point, or NULL if the point isn't committed. */
+const struct age_mark *age_table_find(const struct age_table *table, uint64_t point);
+/* Returns the highest point that was committed by this time, or 0. */
+uint64_t age_table_point_at(const struct age_table *table, uint64_t time_ms);
+
+/* Returns the highest point that the table covers, or 0. */
+static inline uint64_t age_table_end(const struct age_table *table)
+{
+    const size_t count = BUF_COUNT(struct age_mark, &table->marks);
+    return count > 0 ? BUF_ITEMS(struct age_mark, &table->marks)[count - 1].point : 0;
+}

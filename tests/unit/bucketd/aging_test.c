@@ -1,0 +1,362 @@
+/* The rule for age in virtual time, for MAXAGE and deletion.rules alike: wrong clocks, restarts,
+ * what the log keeps of the ages, and the table that holds them. */
+#include "bucketd/core/bucket_internal.h"
+#include "tests/sim/prng.h"
+#include "tests/unit/bucketd/deletion_run.h"
+#include "tests/unit/run.h"
+
+#define DAY_NS    (24 * HOUR_NS)
+#define MINUTE_NS (HOUR_NS / 60)
+#define YEAR_MS   (365 * RETENTION_DAY_MS)
+#define AGE_NS    (4 * DAY_NS)
+
+/* The tests' loops choose from these. */
+enum way { BY_MAX_AGE, BY_RULE, WAYS };
+
+static uint64_t time_ms(const struct bucket_run *run)
+{
+    return run->clock_ms + (run->now_ns / NS_PER_MS);
+}
+
+/* The event gets its position from the wall clock, as from netd. */
+static void append_now(struct bucket_run *run, const char *stream)
+{
+    run->proposal = time_ms(run) * POSITIONS_PER_MS;
+    bucket_run_send(run, 0, stream, 1);
+    bucket_run_settle(run);
+}
+
+static uint64_t first_of(struct bucket_run *run, const char *stream)
+{
+    return read_stream(run, stream).from;
+}
+
+static void restart_after(struct bucket_run *run, uint64_t down_ns)
+{
+    bucket_run_close(run);
+    run->clock_ms = time_ms(run) + (down_ns / NS_PER_MS);
+    run->now_ns = 0; /* The machine boots again. */
+    bucket_run_open(run);
+}
+
+static struct bucket_run *open_plain(void)
+{
+    struct bucket_run *run = bucket_run_new();
+    run->config.may_have_groups = run->config.may_have_deletions = true;
+    run->config.segment_bytes = 1U << 20;
+    bucket_run_open(run);
+    return run;
+}
+
+/* The events of "s" are to live for AGE_NS from now on. */
+static void retain(struct bucket_run *run, enum way way)
+{
+    const struct rec_deletion_ask wanted = {.kind = DELETION_CONFIGURE,
+                                            .partition_key = bucket_run_key(0),
+                                            .stream = span_str("s"),
+                                            .max_age_s = AGE_NS / NS_PER_MS / 1000};
+    struct span word;
+    if (way == BY_RULE) {
+        ck_assert_ptr_null(retention_parse(span_str("s=4d"), &run->config.rules, &word));
+        restart_after(run, 0);
+        return;
+    }
+    const struct rec_new_event event = {.stream = span_str(DELETIONS_STREAM)};
+    ck_assert_int_eq(store(run, deletions_key(0), run->appended++, event, &wanted).tag,
+                     TAG_append_reply);
+}
+
+static struct bucket_run *open_retaining(enum way way)
+{
+    struct bucket_run *run = open_plain();
+    append_now(run, "s");
+    retain(run, way);
+    return run;
+}
+
+/* Exactly one more event of "s" goes: not before `least_ns` from now, and by `most_ns`. */
+static void check_goes_between(struct bucket_run *run, uint64_t least_ns, uint64_t most_ns)
+{
+    const uint64_t first = first_of(run, "s");
+    let_pass(run, least_ns);
+    ck_assert_uint_eq(first_of(run, "s"), first);
+    let_pass(run, most_ns - least_ns);
+    ck_assert_uint_eq(first_of(run, "s"), first + 1);
+}
+
+static uint64_t delay_s_of(const struct bucket_run *run)
+{
+    struct replica_state state;
+    bucket_get_replica_state(run->bucket, &state);
+    return state.age_delay_s;
+}
+
+/* --- wall clocks --- */
+
+START_TEST(a_jump_of_the_wall_clock_neither_hastens_nor_delays_a_trim)
+{
+    struct bucket_run *run = open_retaining(_i % WAYS);
+    let_pass(run, DAY_NS);
+    run->clock_ms += _i < WAYS ? YEAR_MS : -YEAR_MS;
+    check_goes_between(run, 3 * DAY_NS - MINUTE_NS, 3 * DAY_NS + HOUR_NS + MINUTE_NS);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(an_event_of_a_clock_that_was_behind_lives_for_its_age)
+{
+    struct bucket_run *run = open_plain();
+    run->clock_ms -= 40 * RETENTION_DAY_MS;
+    append_now(run, "s");
+    retain(run, _i);
+    run->clock_ms += 40 * RETENTION_DAY_MS;
+    append_now(run, "other");
+    check_goes_between(run, AGE_NS - MINUTE_NS, AGE_NS + HOUR_NS + MINUTE_NS);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(no_start_with_a_clock_that_is_ahead_vouches_for_the_next)
+{
+    struct bucket_run *run = open_retaining(_i);
+    for (unsigned start = 0; start < 3; start++) {
+        restart_after(run, YEAR_MS * NS_PER_MS);
+        append_now(run, "other");
+        (void)wal_leave(run->bucket->wal);
+        let_pass(run, 25 * HOUR_NS);
+    }
+    check_goes_between(run, 21 * HOUR_NS - MINUTE_NS, 25 * HOUR_NS);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* Positions never go back, so they stay a year ahead of the clock. */
+START_TEST(events_expire_after_the_clock_was_ahead)
+{
+    struct bucket_run *run = open_plain();
+    run->clock_ms += YEAR_MS;
+    append_now(run, "other");
+    run->clock_ms -= YEAR_MS;
+    append_now(run, "s");
+    retain(run, _i);
+    check_goes_between(run, AGE_NS - MINUTE_NS, AGE_NS + HOUR_NS + MINUTE_NS);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* --- restarts --- */
+
+START_TEST(downtime_delays_a_trim_and_is_reported_until_then)
+{
+    struct bucket_run *run = open_retaining(_i % WAYS);
+    let_pass(run, 2 * DAY_NS);
+    ck_assert_uint_eq(delay_s_of(run), 0);
+    if (_i >= WAYS) { /* The record is then in the snapshot of the segment before. */
+        append_now(run, "other");
+        (void)wal_leave(run->bucket->wal);
+        let_pass(run, NS_PER_MS);
+    }
+    restart_after(run, 10 * DAY_NS);
+    let_pass(run, 10 * NS_PER_MS);
+    ck_assert_uint_ge(delay_s_of(run), 10 * 86400);
+    ck_assert_uint_le(delay_s_of(run), (10 * 86400) + 3602);
+    check_goes_between(run, 2 * DAY_NS - MINUTE_NS, 2 * DAY_NS + 2 * HOUR_NS + MINUTE_NS);
+    let_pass(run, _i >= WAYS ? 2 * DAY_NS : 0); /* A rule waits for the other event, too. */
+    ck_assert_uint_eq(delay_s_of(run), 0);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_graceful_stop_loses_less_than_a_second)
+{
+    struct bucket_run *run = open_retaining(BY_MAX_AGE);
+    let_pass(run, DAY_NS + (HOUR_NS / 2));
+    bucket_stop(run->bucket);
+    restart_after(run, 0);
+    const uint64_t left_ns = AGE_NS - DAY_NS - (HOUR_NS / 2);
+    check_goes_between(run, left_ns, left_ns + (1002 * NS_PER_MS));
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_node_that_crashes_often_keeps_three_quarters_of_its_time)
+{
+    struct bucket_run *run = open_retaining(_i);
+    uint64_t running_ns = 0;
+    for (; first_of(run, "s") == 0; running_ns += 3 * HOUR_NS) {
+        ck_assert_uint_le(running_ns, AGE_NS * 4 / 3);
+        restart_after(run, HOUR_NS);
+        let_pass(run, 3 * HOUR_NS);
+    }
+    ck_assert_uint_ge(running_ns, AGE_NS);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* One segment spans three ages, and a rule takes a restart. */
+START_TEST(retention_that_is_turned_on_later_knows_the_ages)
+{
+    struct bucket_run *run = open_plain();
+    for (unsigned day = 0; day < 12; day++) {
+        append_now(run, "s");
+        let_pass(run, DAY_NS - HOUR_NS);
+        append_now(run, "other");
+        let_pass(run, HOUR_NS);
+    }
+    append_now(run, "other");
+    retain(run, _i);
+    let_pass(run, MINUTE_NS);
+    ck_assert_uint_ge(first_of(run, "s"), 8);
+    let_pass(run, 21 * HOUR_NS - MINUTE_NS);
+    ck_assert_uint_eq(first_of(run, "s"), 9);
+    for (unsigned day = 0; day < 3; day++)
+        check_goes_between(run, 3 * HOUR_NS - MINUTE_NS, DAY_NS);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* So it is after an upgrade, too. */
+START_TEST(events_without_a_record_count_from_the_start)
+{
+    struct bucket_run *run = open_plain();
+    append_now(run, "s");
+    restart_after(run, 100 * DAY_NS);
+    retain(run, _i);
+    let_pass(run, 10 * NS_PER_MS);
+    ck_assert_uint_eq(delay_s_of(run), 100 * 86400);
+    check_goes_between(run, AGE_NS - MINUTE_NS, AGE_NS + HOUR_NS + MINUTE_NS);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(an_idle_bucket_without_retention_writes_nothing)
+{
+    struct bucket_run *run = open_plain();
+    append_now(run, "s");
+    for (unsigned start = 0; start < 2; start++) {
+        const uint64_t last_idx = wal_last_idx(run->bucket->wal);
+        for (unsigned hour = 0; hour < 48; hour++)
+            let_pass(run, HOUR_NS);
+        ck_assert_uint_eq(wal_last_idx(run->bucket->wal), last_idx);
+        restart_after(run, 0);
+    }
+    bucket_run_free(run);
+}
+END_TEST
+
+/* A program of that format would take the entry for corruption. */
+START_TEST(a_log_whose_format_has_no_groups_gets_no_record)
+{
+    struct bucket_run *run = bucket_run_new();
+    bucket_run_open(run);
+    append_now(run, "s");
+    const uint64_t last_idx = wal_last_idx(run->bucket->wal);
+    let_pass(run, 2 * HOUR_NS);
+    append_now(run, "s");
+    ck_assert_uint_eq(wal_last_idx(run->bucket->wal), last_idx + 1);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* --- the record, and the table --- */
+
+START_TEST(a_holding_behind_a_record_is_stated_again)
+{
+    const struct change hold = {.kind = CHANGE_HOLD, .holding = {HOLDER_FIRST, 7, 1, 0}};
+    const struct recorded_age ages[] = {{1, 1}, {POSITION_MAX, UINT32_MAX}};
+    struct buf list = {0};
+    struct changes changes = {0};
+    for (size_t i = 0; i < 2; i++)
+        recorded_age_add(&list, ages[i]);
+    changes_add(&changes, &hold);
+    changes_add(&changes, &(struct change){.kind = CHANGE_AGES, .ages = buf_span(&list)});
+    changes_add(&changes, &hold);
+    struct change_reader reader = changes_read(buf_span(&changes.bytes));
+    ck_assert(changes_next(&reader) && changes_next(&reader) && reader.change.kind == CHANGE_AGES);
+    struct span rest = reader.change.ages;
+    struct recorded_age age;
+    for (size_t i = 0; i < 2; i++) {
+        ck_assert(recorded_age_next(&rest, &age));
+        ck_assert(age.point == ages[i].point && age.age_s == ages[i].age_s);
+    }
+    ck_assert(!recorded_age_next(&rest, &age));
+    ck_assert(changes_next(&reader) && reader.change.kind == CHANGE_HOLD);
+    ck_assert_mem_eq(&reader.change.holding, &hold.holding, sizeof hold.holding);
+    ck_assert(!changes_next(&reader) && !reader.at.bad);
+    buf_release(&changes.bytes);
+    buf_release(&list);
+}
+END_TEST
+
+#define POINTS 20000U
+
+/* Bursts alternate with pauses of up to a day. */
+START_TEST(the_table_stays_small_and_is_never_early_nor_much_late)
+{
+    struct prng prng = {.state = (uint64_t)_i};
+    struct age_table table = {0};
+    uint64_t *times = calloc(POINTS, sizeof *times), now_ms = AGE_CLOCK_OFFSET_MS;
+    for (uint64_t point = 1; point < POINTS; point++) {
+        now_ms += prng_below(&prng, UINT64_C(1) << prng_below(&prng, 7 + (10 * (unsigned)_i)));
+        age_table_extend(&table, point, times[point] = now_ms);
+    }
+    age_table_check_invariants(&table);
+    ck_assert_uint_le(BUF_COUNT(struct age_mark, &table.marks), 1500);
+    for (uint64_t point = 1; point < POINTS; point++) {
+        const uint64_t known_ms = age_table_find(&table, point)->time_ms;
+        ck_assert(known_ms >= times[point] &&
+                  known_ms <= times[point] + max_u64((now_ms - times[point]) / 32, 50) &&
+                  age_table_find(&table, point)->first_ms <= times[point] &&
+                  age_table_point_at(&table, known_ms) >= point &&
+                  age_table_point_at(&table, known_ms - 1) < point);
+    }
+    ck_assert_ptr_null(age_table_find(&table, POINTS));
+    age_table_release(&table);
+    free(times);
+}
+END_TEST
+
+START_TEST(merged_facts_give_each_point_its_earliest_time)
+{
+    enum { FEW = 30 };
+    struct prng prng = {.state = (uint64_t)_i};
+    struct age_table table = {0};
+    uint64_t earliest[FEW + 1] = {0};
+    for (unsigned i = 0; i < 40; i++) {
+        const uint64_t point = 1 + prng_below(&prng, FEW);
+        const struct age_mark mark = {.point = point, .time_ms = point + prng_below(&prng, 10)};
+        ck_assert(age_table_merge(&table, point, mark.time_ms) ==
+                  (earliest[point] == 0 || mark.time_ms < earliest[point]));
+        age_table_check_invariants(&table);
+        for (uint64_t each = 1; each <= FEW; each++) {
+            if (each <= point && (earliest[each] == 0 || mark.time_ms < earliest[each]))
+                earliest[each] = mark.time_ms;
+            const struct age_mark *found = age_table_find(&table, each);
+            ck_assert((found != NULL ? found->time_ms : 0) == earliest[each]);
+        }
+    }
+    age_table_release(&table);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("aging");
+    tcase_set_timeout(tcase, 60);
+    tcase_add_loop_test(tcase, a_jump_of_the_wall_clock_neither_hastens_nor_delays_a_trim, 0,
+                        2 * WAYS);
+    tcase_add_loop_test(tcase, an_event_of_a_clock_that_was_behind_lives_for_its_age, 0, WAYS);
+    tcase_add_loop_test(tcase, no_start_with_a_clock_that_is_ahead_vouches_for_the_next, 0, WAYS);
+    tcase_add_loop_test(tcase, events_expire_after_the_clock_was_ahead, 0, WAYS);
+    tcase_add_loop_test(tcase, downtime_delays_a_trim_and_is_reported_until_then, 0, 2 * WAYS);
+    tcase_add_test(tcase, a_graceful_stop_loses_less_than_a_second);
+    tcase_add_loop_test(tcase, a_node_that_crashes_often_keeps_three_quarters_of_its_time, 0, WAYS);
+    tcase_add_loop_test(tcase, retention_that_is_turned_on_later_knows_the_ages, 0, WAYS);
+    tcase_add_loop_test(tcase, events_without_a_record_count_from_the_start, 0, WAYS);
+    tcase_add_test(tcase, an_idle_bucket_without_retention_writes_nothing);
+    tcase_add_test(tcase, a_log_whose_format_has_no_groups_gets_no_record);
+    tcase_add_test(tcase, a_holding_behind_a_record_is_stated_again);
+    tcase_add_loop_test(tcase, the_table_stays_small_and_is_never_early_nor_much_late, 0, 3);
+    tcase_add_loop_test(tcase, merged_facts_give_each_point_its_earliest_time, 0, 5);
+    return run_case(tcase);
+}

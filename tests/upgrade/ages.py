@@ -1,0 +1,48 @@
+"""Retention by age across an upgrade and a downgrade. The records of ages need no newer data format."""
+
+import tempfile
+from pathlib import Path
+
+from released import Release
+from support.clocks import Clocks
+from support.node import Node, wait_for
+from support.report import Result
+
+DAY_S = 86400
+CONFIG = {"bucket.count": 1, "deletion.rules": "ruled-*=30d"}
+
+
+def length(node: Node) -> int:
+    with node.client() as client:
+        return int(client.ok("XLEN", "ruled-1"))
+
+
+def run(release: Release, build: str, port: int, result: Result) -> None:
+    with tempfile.TemporaryDirectory(prefix="sierradb-ages-") as base:
+        clocks = Clocks(Path(base, "clocks"), build)
+        with Node(Path(base, "data"), port, CONFIG, build=release.build()) as node:
+            with node.client() as client:
+                client.ok("XADD", "ruled-1", "*", "event_name", "Measured")
+            old_format = node.data_format()
+            node.stop()
+
+            clocks.advance(100 * DAY_S)
+            node.build = clocks.build
+            node.start()
+            wait_for("status has a note", lambda: "100 days late" in node.cli("status", "-d", node.dir).stdout)
+            result.expect(length(node) == 1, "an event of the older version counts its age from the upgrade")
+            clocks.advance(20 * DAY_S)
+            node.stop()
+            result.expect(node.data_format() == old_format, "the records of ages leave the format as it is")
+
+            node.build = release.build()
+            node.start()
+            result.expect(length(node) == 1, f"{release.version} reads a log that has records of ages")
+            node.stop()
+            node.verify()
+
+            node.build = clocks.build
+            node.start()
+            result.expect(length(node) == 1, "the event has ten days left")
+            clocks.advance(18 * DAY_S)
+            wait_for("the event is trimmed by the age that it had before the downgrade", lambda: length(node) == 0)

@@ -1,0 +1,107 @@
+"""Retention by age on real nodes whose clocks move: through downtime, restores, growth and a failover."""
+
+import os
+
+import pytest
+from shared.backups import backup, restore
+from support.clocks import Clocks
+from support.node import wait_for
+
+pytestmark = pytest.mark.slow
+
+DAY_S = 86400
+CONFIG = {"bucket.count": 1, "deletion.streams": "own-*", "deletion.rules": "ruled-*=30d"}
+STREAMS = "own-1", "ruled-1"
+
+
+@pytest.fixture
+def clocks(tmp_path):
+    return Clocks(tmp_path / "clocks")
+
+
+def append_to_both(node):
+    with node.client() as client:
+        for stream in STREAMS:
+            client.ok("XADD", stream, "*", "event_name", "Measured")
+        client.ok("XCFGSET", "own-1", "MAXAGE", 30 * DAY_S)
+
+
+def lengths(node):
+    with node.client() as client:
+        return [client.ok("XLEN", stream) for stream in STREAMS]
+
+
+def wait_lengths(node, wanted):
+    wait_for(f"the lengths are {wanted}", lambda: lengths(node) == wanted, every=0.1)
+
+
+def wait_delay(node, days):
+    """A leader reports the delay when it has looked at its events, and has left them."""
+    wait_for(f"a delay of {days} days", lambda: round(node.total("retention_delay_seconds") / DAY_S) == days, every=0.1)
+
+
+def test_downtime_is_no_age_and_both_status_commands_say_so(start, clocks):
+    node = start(CONFIG, build=clocks.build)
+    append_to_both(node)
+    clocks.advance(20 * DAY_S)
+    node.stop()
+    clocks.advance(40 * DAY_S)
+    wait_delay(node.start(), 40)
+    assert lengths(node) == [1, 1]
+    for command in ["status"], ["cluster", "status"]:
+        said = " ".join(node.cli(*command, "-d", node.dir).stdout.split())
+        assert "note: " in said and "retention by age is up to 40 days late" in said
+    assert "nothing is wrong" in said
+    clocks.advance(10 * DAY_S + 7200)
+    wait_lengths(node, [0, 0])
+    wait_for("the note ends", lambda: "retention by age" not in node.cli("cluster", "status", "-d", node.dir).stdout)
+
+
+def test_a_clock_that_was_behind_ages_nothing(start, clocks):
+    clocks.jump(-40 * DAY_S)
+    node = start(CONFIG, build=clocks.build)
+    append_to_both(node)
+    clocks.jump(40 * DAY_S)
+    clocks.advance(29 * DAY_S)
+    append_to_both(node)
+    wait_delay(node, 40)
+    assert lengths(node) == [2, 2]
+    clocks.advance(8 * DAY_S)
+    wait_lengths(node, [1, 1])
+
+
+@pytest.mark.parametrize("buckets", [1, 4])
+def test_a_restored_store_goes_on_from_the_ages_in_its_backup(start, clocks, tmp_path, buckets):
+    node = start(CONFIG, build=clocks.build)
+    append_to_both(node)
+    clocks.advance(20 * DAY_S)
+    node.stop()
+    path = backup(node.start(), tmp_path / "backups")["path"]
+    node.stop()
+    clocks.advance(100 * DAY_S)
+    restored, _ = restore(lambda *args, **options: start(*args, build=clocks.build, **options), path, "--buckets",
+                          buckets, config=CONFIG | {"bucket.count": buckets})
+    restored.start()
+    wait_for("the delay is known", lambda: restored.total("retention_delay_seconds") > 99 * DAY_S, every=0.1)
+    assert lengths(restored) == [1, 1]
+    clocks.advance(10 * DAY_S + 7200)
+    wait_lengths(restored, [0, 0])
+
+
+def test_new_replicas_know_the_ages_and_trim_the_old_part_of_a_segment(start, next_port, clocks):
+    address = f"127.0.0.1:{next_port()}"
+    first = start(CONFIG | {"network.cluster_address": address}, build=clocks.build)
+    for days in 28, 1:
+        append_to_both(first)
+        clocks.advance(days * DAY_S)
+    first.cli("cluster", "add", "-d", first.dir)
+    joining = CONFIG | {"network.peers": address, "cluster.secret_file": os.path.join(first.dir, "secret")}
+    others = [start(joining | {"node.index": index, "network.cluster_address": f"127.0.0.1:{next_port()}"},
+                    build=clocks.build) for index in (1, 2)]
+    first.cli("cluster", "status", "--wait", "-d", first.dir)
+    first.kill()
+    wait_lengths(others[0], [2, 2])
+    clocks.advance(8 * DAY_S)
+    wait_lengths(others[0], [1, 1])
+    clocks.advance(29 * DAY_S)
+    wait_lengths(others[0], [0, 0])
