@@ -21,7 +21,8 @@ DOCUMENTS = sorted(os.path.relpath(path, ROOT)
                    for path in glob.glob(os.path.join(ROOT, pattern)))
 LINE_COLUMNS_MAX = 120
 README_LINES_MAX = 200
-MANUAL_WORDS_MAX = 50_000  # docs/ without its internals, as `wc -w` counts
+# The words of folders of docs/, as `wc -w` counts them. The reference has what it needs.
+WORDS_MAX = {("start", "guides"): 22_000, ("operate",): 15_000}
 # These commands have a row in the reference, and no section.
 AS_IN_REDIS = ["MULTI", "DISCARD", "UNWATCH", "UNLINK", "TYPE", "TTL", "PTTL", "OBJECT", "MEMORY", "AUTH", "PING",
                "ECHO", "SELECT", "ROLE", "UNSUBSCRIBE", "PSUBSCRIBE", "PUNSUBSCRIBE", "RESET", "QUIT", "CONFIG",
@@ -329,10 +330,11 @@ def check_lines(document):
 
 
 def check_words():
-    words = sum(len(read(document).split()) for document in DOCUMENTS
-                if document.startswith("docs/") and not document.startswith("docs/internals/"))
-    if words > MANUAL_WORDS_MAX:
-        yield f"the manual has {words:,} words, {MANUAL_WORDS_MAX:,} are allowed: cut what it says twice"
+    for folders, words_max in WORDS_MAX.items():
+        paths = tuple(f"docs/{folder}/" for folder in folders)
+        words = sum(len(read(document).split()) for document in DOCUMENTS if document.startswith(paths))
+        if words > words_max:
+            yield f"{' and '.join(paths)}: {words:,} words, but {words_max:,} are allowed: leave something out"
 
 
 def list_snippets():
