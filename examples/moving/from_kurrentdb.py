@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Prints the events of KurrentDB (EventStoreDB) as lines for `sierradb append`. They keep their order and times.
 
-    pip install kurrentdbclient
+    python3 -m venv ~/venv && . ~/venv/bin/activate && pip install kurrentdbclient
     python3 from_kurrentdb.py 'kurrentdb://admin:changeit@127.0.0.1:2113?tls=false' | sierradb append
 
 $all keeps deleted, truncated and expired events until a scavenge. So it is read twice: first to learn what readers of

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Prints the entries of Redis's streams as lines for `sierradb append`. They keep their fields, order and times.
 
-    pip install redis
+    python3 -m venv ~/venv && . ~/venv/bin/activate && pip install redis
     python3 from_redis.py redis://127.0.0.1:6379 | sierradb append         # or: ... 6379 orders:17 orders:18
 
 For a Redis Cluster, name any of its nodes. The commands that recreate the consumer groups go to standard error.

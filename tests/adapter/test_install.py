@@ -1,9 +1,11 @@
 """The package installs with pip into a new environment, and works there without the checkout."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from store import PACKAGE
@@ -90,6 +92,16 @@ def test_the_client_library_installs_beside_it(store, tmp_path, source):
     run(tmp_path, sys.executable, "-m", "venv", "--without-pip", "venv")
     run(tmp_path, sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile", *wanted)
     run(tmp_path, python, "-c", LIBRARY_PROGRAM, f"s-installed-{source}", *store.urls())
+
+
+@pytest.mark.parametrize("document", ["README.md", "clients/python/README.md"])
+def test_the_printed_installation_works_with_the_system_s_python(store, tmp_path, name, document):
+    """Debian's own pip refuses to install anything (PEP 668). tests/wire/test_documents_pip.py checks other pages."""
+    text = Path(ROOT, document).read_text(encoding="utf-8")
+    commands = re.search(r"`(.*pip install \./clients/python)`|^```sh\n((?s:.*?))^```", text, re.M)
+    shutil.copytree(f"{ROOT}/clients/python", tmp_path / "clients" / "python")
+    script = f'PATH=/usr/bin:/bin\n{commands[1] or commands[2]}\npython3 -c "$@"'.replace("~/", f"{tmp_path}/")
+    run(tmp_path, "bash", "-ec", script, "bash", LIBRARY_PROGRAM, name, *store.urls())
 
 
 @pytest.mark.parametrize("version", ["5.3.0", "6.4.0"])
