@@ -209,6 +209,21 @@ def test_a_read_goes_on_behind_a_trim_but_not_behind_a_deletion(db, name):
     assert after(2) == []
 
 
+@pytest.mark.parametrize("count", [2, 3])
+def test_a_stream_that_was_trimmed_to_nothing_does_not_begin_anew(db, name, count):
+    """24. Three events get a snapshot. Only a deletion lets the state begin anew."""
+    db.append(*[NewEvent(name, "E", "a")] * count)
+    folded(db, name)
+    db.execute(["XTRIM", name, "MAXLEN", 0])
+    for _ in "while it is empty", "with a new event":
+        with pytest.raises(LookupError):
+            folded(db, name)
+        db.append(NewEvent(name, "E", "b"))
+    db.erase(name)
+    db.append(NewEvent(name, "E", "c"))
+    assert folded(db, name) == ("c", 1)
+
+
 def folded(db, stream, schema=1):
     """The state, and how many events it took."""
     found = []
