@@ -22,7 +22,7 @@ from .session import Session, check, code_of
 # No stream gets that far, and it is no timestamp either.
 NO_VERSION = 999_999_998
 # A key whose events come in another order is recognised by the ids of so many numbers in each stream, as by ECOMMIT.
-NUMBERS_SEARCHED = 8
+NUMBERS_SEARCHED = 4
 
 Request = Callable[[Sequence[Command]], Operation[list[Any]]]
 
