@@ -22,7 +22,8 @@ PYTHON = {
     "another name for a marker": ("deciding", 'safe=":/@"', 'safe="()*"'),
     "a transaction is resent without its watch": ("older", "elif left:", "elif False:"),
     "another id on the older path": ("older", "None if is_legacy else ids_of(", "None if True else ids_of("),
-    "a key of an older library is missed": ("older", "if is_callers_key else", "if False else"),
+    "a key of an older library is missed": ("older", "if not is_callers_key:", "if True:"),
+    "an older library misses a key": ("older", "legacy=guarding,", "legacy=(),"),
 }
 
 TYPESCRIPT = {

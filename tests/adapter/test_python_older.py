@@ -9,6 +9,7 @@ import pytest
 import shop
 from driven import Driven
 from sierradb import Client, ConflictError, Group, NewEvent, RefusedError, UnknownOutcomeError
+from sierradb import older as older_path
 from sierradb.keys import keyed_id
 from vectors import VECTORS
 
@@ -106,6 +107,26 @@ def as_before(db, events, guarded, key):
             commands.append(["XADD", event.stream, "IDMP", key, number, "*", *fields])
         left.discard(event.stream)
     db.execute(["MULTI"], *commands, ["EXEC"])
+
+
+def test_an_earlier_library_finds_a_key_of_the_older_path(db, connect, store, name):
+    events = transfer(name, "ab")
+    connect(*store.urls("older")).append(*events, expected={events[0].stream: None}, key="k")
+    as_before(db, events, [events[0].stream], "k")
+    assert [len(list(db.read(event.stream))) for event in events] == [1, 1]
+
+
+def test_an_ecommit_that_comes_after_the_probes_is_no_conflict(db, connect, store, name, monkeypatch):
+    event, trace_key = NewEvent(name, "Paid"), older_path.trace_key
+
+    def with_a_delayed_commit(*args):
+        found = yield from trace_key(*args)
+        db.append(event, expected={name: None}, key="k")
+        return found
+
+    monkeypatch.setattr(older_path, "trace_key", with_a_delayed_commit)
+    assert connect(*store.urls("older")).append(event, expected={name: None}, key="k") == [0]
+    assert len(list(db.read(name))) == 1
 
 
 def transfer(name, targets):

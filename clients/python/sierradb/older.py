@@ -59,8 +59,8 @@ def trace_key(
 ) -> Operation[tuple[bool, set[int]]]:
     """Returns whether the key is used in one of these streams, and the numbers of the events with legacy ids.
 
-    `firsts` has the number of each stream's first event. Up to 0.5.0, this library gave that event the id of
-    `IDEMPOTENCY_KEY key-N` if the stream had an expected version. Probes need no permission to read.
+    `firsts` has the number of each stream's first event. That event has the *legacy* id of `IDEMPOTENCY_KEY key-N` if
+    this path stored it with an expected version. Probes need no permission to read.
     """
     probes: list[Command] = []
     for stream, first in firsts.items():
@@ -68,10 +68,11 @@ def trace_key(
         events: list[Command] = [
             (stream, "Probe", "EXPECTED_VERSION", NO_VERSION, "EVENT_ID", str(one)) for one in ids if one
         ]
-        probes.append(append_of(NewEvent(stream, "Probe"), key, first, NO_VERSION, is_legacy=True))
+        # Both ids of the first event have probes of their own, for users who may not run EMAPPEND.
+        probes += [append_of(NewEvent(stream, "Probe"), key, first, NO_VERSION, is_legacy=one) for one in (True, False)]
         probes.append(["EMAPPEND", str(key_of(stream)), *itertools.chain(*events)])
     found = yield from session.request(probes, next(iter(firsts)), deadline=deadline, judge=which_are_stored)
-    return any(found), set(itertools.compress(firsts.values(), found[::2]))
+    return any(found), set(itertools.compress(firsts.values(), found[::3]))
 
 
 def which_are_stored(replies: list[Any]) -> list[bool]:
@@ -109,11 +110,53 @@ def append(
     deadline: float | None = None,
     on_doubt: Callable[[], None],
 ) -> Operation[Versions]:
-    """Returns the events' versions. The server looks for the events' ids before it checks any guard."""
-    left, appends, firsts = dict(expected), list[Command](), dict[str, int]()
+    """Returns the events' versions. The server looks for the events' ids before it checks any guard.
+
+    An event that guards its stream gets the legacy id of a caller's key, since earlier libraries look for no other.
+    ECOMMIT finds that id by COMPAT.
+    """
+    firsts = first_numbers(events)
+    attempt = functools.partial(
+        send, session, events, expected, conditions, key=key, more=more, deadline=deadline, on_doubt=on_doubt
+    )
+    if not is_callers_key:
+        return (yield from attempt(legacy=(), is_used=False))
+    is_used, legacy = yield from trace_key(session, firsts, key, deadline)
+    if not is_used:
+        guarding = {number for stream, number in firsts.items() if stream in expected and events[number].due is None}
+        try:
+            return (yield from attempt(legacy=guarding, is_used=False))
+        except ConflictError:
+            # A delayed ECOMMIT with this key may have come after the probes, and caused the conflict.
+            is_used, legacy = (yield from trace_key(session, firsts, key, deadline)) if guarding else (False, set())
+            if not is_used:
+                raise
+    return (yield from attempt(legacy=legacy, is_used=True))
+
+
+def first_numbers(events: Sequence[NewEvent]) -> dict[str, int]:
+    """Returns the number of each stream's first event."""
+    firsts: dict[str, int] = {}
     for number, event in enumerate(events):
         firsts.setdefault(event.stream, number)
-    is_used, legacy = (yield from trace_key(session, firsts, key, deadline)) if is_callers_key else (False, set())
+    return firsts
+
+
+def send(
+    session: Session,
+    events: Sequence[NewEvent],
+    expected: Mapping[str, int | None],
+    conditions: Sequence[tuple[Query, int]],
+    *,
+    key: str,
+    legacy: Container[int],
+    is_used: bool,
+    more: Sequence[Command],
+    deadline: float | None,
+    on_doubt: Callable[[], None],
+) -> Operation[Versions]:
+    """`legacy` has the numbers of the events with legacy ids. If the key `is_used`, nothing can be stored."""
+    left, appends, firsts = dict(expected), list[Command](), first_numbers(events)
     # A stream's first event is its guard. The streams that are left are watched.
     for number, event in enumerate(events):
         can_guard = firsts[event.stream] == number and (event.due is None or left.get(event.stream) is not None)
