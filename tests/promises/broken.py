@@ -18,11 +18,14 @@ class Fault(enum.Enum):
     ERASED_IS_READ = "a read shows erased content"
     ERASED_ON_DISK = "a file has content that is reported as gone"
     PERSON_ON_DISK = "a file has content of a tag that was erased as the manual says"
-    ERASURE_NOT_REPEATED = "the listed erasures, repeated after a restore, leave content"
+    ERASURE_NOT_REPEATED = "erasures that are repeated after a restore or in a copy leave content"
+    FORBIDDEN_IS_READ = "a user has read an event without the permission"
     # Limits hold.
     STORED_TWICE = "the log has an event that no acknowledged append or schedule accounts for"
     COMMAND_TWICE = "a request or a command that was stored isn't recognised"
     GUARD_IGNORED = "a request is committed although a guard doesn't hold"
+    OVERTAKEN = "a command has taken effect before an earlier one of its connection"
+    PERMISSIONS_DIFFER = "the server, ACL DRYRUN and the manual differ on a permission"
     READ_TWICE = "a reader got an event again, or out of order"
     NOT_ITS_EVENT = "a group or a reader got an event that its key doesn't cover"
     FIRED_EARLY = "a schedule has fired before it was due"
@@ -33,6 +36,7 @@ class Fault(enum.Enum):
     NEVER_DRAINS = "a group doesn't get all its events"
     GROUP_IS_FULL = "a group refuses reads although it has few unfinished events"
     NEVER_GONE = "an erasure doesn't leave the disks"
+    NEVER_MERGED = "sealed segments don't get into sorted runs"
     REFUSED = "a valid request is refused, or gets no reply"
     CRASHED = "a process has crashed, or its files are corrupt"
 

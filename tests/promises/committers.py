@@ -7,7 +7,7 @@ from support.resp import Error
 
 from . import workers, writers
 from .broken import Fault, expect
-from .history import World, observe
+from .history import World, catch_up, observe
 from .model import Draft, Event, Stream
 
 
@@ -54,9 +54,12 @@ def commit(world: World, request: Request) -> bool:
     """Whether this copy is the first that is told `committed`."""
     model, sent = world.model, world.store.moment()
     broken = [read.stream.ref for read in request.reads if is_outdated(world, read)]
+    was_stored = request.id in model.requests
+    if was_stored and model.requests[request.id] != request.drafts:
+        repeat_reordered(world, request)
+        return False
     reply = world.store.ask(*request.words(), is_write=True, may_fail=("WRONGVER", *["NOGROUP"] * bool(request.ack)))
     outcome = "conflict" if isinstance(reply, Error) else reply["outcome"].decode()
-    was_stored = request.id in model.requests
     if was_stored or request.command in model.commands:
         expect(outcome == ("committed" if was_stored else "repeat"), Fault.COMMAND_TWICE, f"{request.id}: {reply}")
     else:
@@ -67,9 +70,17 @@ def commit(world: World, request: Request) -> bool:
         return False
     appends = [writers.Append(draft, "ECOMMIT") for draft in request.drafts]
     writers.stored(world, appends, [{"stream_version": version} for version in reply["versions"]], sent)
-    model.requests.add(request.id)
+    model.requests[request.id] = request.drafts
     model.commands.update(filter(None, [request.command]))
     return not was_stored
+
+
+def repeat_reordered(world: World, request: Request) -> None:
+    """The request's id has stored the same events in another order. Whatever the reply is, nothing more is stored."""
+    world.store.ask(*request.words(), is_write=True, may_fail=("EXISTS", "WRONGVER"))
+    world.store.site.happened["ECOMMIT: reordered"] += 1
+    for partition in {world.model.stream(draft.stream).partition for draft in request.drafts}:
+        catch_up(world, partition)
 
 
 def is_outdated(world: World, read: Read) -> bool:

@@ -103,14 +103,16 @@ def erase_bounded(world: World, ref: str, versions: Sequence[int], is_through: b
     observe(world, stream)
     if versions[-1] >= len(stream.events):
         return
-    world.store.ask("EERASE", ref, *(["THROUGH", versions[-1]] if is_through else ["VERSIONS", *versions]),
-                    is_write=True)
+    command = ["EERASE", ref, *(["THROUGH", versions[-1]] if is_through else ["VERSIONS", *versions])]
+    events = stream.events[:versions[-1] + 1] if is_through else [stream.events[version] for version in versions]
+    world.store.ask(*command, is_write=True)
+    world.model.bounded_erasures.append((command, events))
     catch_up(world, stream.partition)
-    for version in range(versions[-1] + 1) if is_through else versions:
+    for event in events:
         if is_through:
-            stream.events[version].is_erased = True
+            event.is_erased = True
         else:
-            mark_erased(stream.events[version])
+            mark_erased(event)
     observe(world, stream)
 
 

@@ -1,4 +1,4 @@
-"""Backups, the archive, restores and copies, by the steps of docs/operate."""
+"""Backups, the archive and restores, by the steps of docs/operate."""
 
 import contextlib
 import copy
@@ -6,18 +6,16 @@ import itertools
 import os
 import shlex
 import shutil
-import subprocess
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from support.archive import wait_archived
-from support.node import Node, build_dir
-from support.timing import DEADLINE_S
 
 from . import deleters, writers
 from .broken import Fault, expect
-from .history import World, content_of, judge_content, observe_all
+from .history import World, observe_all
 from .model import PARTITIONS, Model, Trim
 
 KINDS = ("backup", "archive", "position")
@@ -98,8 +96,8 @@ def copy_archive(archive: Path, to: Path) -> Path:
                 return to
 
 
-def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool) -> None:
-    """All disks are lost. while_running: by `archive restore`, on empty nodes."""
+def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool, kills: Sequence[int]) -> None:
+    """All disks are lost. while_running: by `archive restore`, on empty nodes. kills: as for Store.start."""
     store, lost = world.store, world.model
     store.ambush = None
     store.wait_whole()
@@ -118,13 +116,13 @@ def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool)
     if saved.generation:
         source = source.rename(store.archive) / saved.generation
     if while_running or store.is_cluster:
-        store.start()
+        store.start(kills)
         store.operate("archive", "restore", saved.generation or source, *options)
         if not saved.generation:
             store.wait_whole()  # until then, the other nodes serve an empty store
     else:
         store.operate("restore", source, *options)
-        store.start()
+        store.start(kills)
     store.site.happened["restores"] += 1
     world.model = saved.model
     go_back(world, lost, to_position=saved.source is None)
@@ -151,14 +149,17 @@ def listed_erasures(world: World) -> list[tuple[str, str]]:
     return [(row[:header.index("USER")], row[command:]) for row in rows if row[on_disk] != "-"]
 
 
+def commands_of(line: str) -> list[list[str]]:
+    lexer = shlex.shlex(line, posix=True, punctuation_chars=";")
+    lexer.whitespace_split, lexer.commenters = True, ""
+    return [list(words) for is_end, words in itertools.groupby(lexer, lambda word: word == ";") if not is_end]
+
+
 def repeat(world: World, erasures: list[tuple[str, str]], lost: Model) -> None:
     missing = Counter(erasures) - Counter(listed_erasures(world))
     for _, line in missing:
-        lexer = shlex.shlex(line, posix=True, punctuation_chars=";")
-        lexer.whitespace_split, lexer.commenters = True, ""
-        for is_separator, words in itertools.groupby(lexer, lambda word: word == ";"):
-            if not is_separator:
-                perform(world, *words)
+        for words in commands_of(line):
+            perform(world, *words)
     erased = {event.position for event in lost.events() if event.is_erased}
     left = [event for event in world.model.events()
             if event.position in erased and not event.is_erased and not event.is_placeholder]
@@ -169,6 +170,8 @@ def perform(world: World, command: str, ref: str, *words: str) -> None:
     versions = [int(word.removesuffix("-1")) for word in words if word.endswith("-1")]
     if command == "XTRIM":
         deleters.trim(world, ref, Trim(min_id=int(words[1])))
+    elif (command, *words) == ("XCFGSET", "PERSIST"):
+        deleters.retain(world, ref, None)
     elif command == "XDEL":
         deleters.erase(world, ref, versions)
     elif command == "XDELEX":
@@ -176,22 +179,3 @@ def perform(world: World, command: str, ref: str, *words: str) -> None:
     else:
         expect(command == "DEL", Fault.ERASURE_NOT_REPEATED, f"the manual doesn't explain {command}")
         deleters.delete(world, command, [ref])
-
-
-def check_copy(world: World) -> None:
-    """`tail` and `append`, into an empty store."""
-    store, folder = world.store, world.store.folder / "copy"
-    store.wait_whole()
-    wanted = list(world.model.events())
-    lines = store.operate("tail", "--all", "--from", "start", "--no-follow", "--json")
-    config = {"partition.count": PARTITIONS, "bucket.count": 1, "segment.size_bytes": "4MiB"}
-    with Node(folder, store.site.port + 4, config, build=build_dir()) as node, node.client() as client:
-        done = subprocess.run([node.binary, "-d", folder, "append"], input=lines, capture_output=True, text=True,
-                              env=node.environment(), timeout=DEADLINE_S, check=False)
-        expect(done.returncode == 0, Fault.NOT_COPIED, done.stdout + done.stderr)
-        copied = {ref: client.ok("XRANGE", ref, "-", "+") for ref in world.model.streams}
-    shutil.rmtree(folder)
-    observe_all(world)
-    for event in wanted:
-        expect(event.version < len(copied[event.stream.ref]), Fault.NOT_COPIED, event)
-        judge_content(event, *content_of(copied[event.stream.ref][event.version][1]), "a copy")

@@ -12,10 +12,22 @@ from typing import Any, TypeVar
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
-from . import committers, deleters, disasters, projections, readers, workers, writers
+from . import (
+    committers,
+    copies,
+    deleters,
+    disasters,
+    losses,
+    pipelines,
+    projections,
+    readers,
+    users,
+    workers,
+    writers,
+)
 from .broken import Fault, expect
 from .history import World, observe_all
-from .model import DAY_S, HOUR_S, Draft, Event, Selection, Stream, Trim
+from .model import DAY_S, HOUR_S, PARTITIONS, Draft, Event, Selection, Stream, Trim
 from .store import Site, Store
 
 T = TypeVar("T")
@@ -47,6 +59,7 @@ selections = st.tuples(one_of("stream", "stream", "stream", "$ce", "$ce", "$all"
                        numbers, one_of(None, None, None, "match", "type", "tag"))
 group_settings = settings_of(LEASE=one_of([100], [0]), MAXDELIVERIES=one_of([1], [2], [0]), BACKOFF=one_of([50, 200]))
 starts = one_of("0", "0", "0", "$", 0, 3)
+first_kills = st.lists(one_of(*range(12), *range(12, 100, 6)), max_size=2)
 configs = st.fixed_dictionaries({
     "bucket.count": one_of(1, 2), "segment.compression": flags, "runs.content": one_of("events", "events", "addresses"),
     "groups.max_pending": one_of(1000, 6), "cache.capacity_bytes": one_of("16MiB", "1MiB")})
@@ -61,7 +74,7 @@ def step(function: Callable[..., None]) -> Callable[..., None]:
 
     @functools.wraps(function)
     def run(self: "Product", **drawn: Any) -> None:
-        if self.has_ended:
+        if self.has_ended or self.site.without & {function.__name__, drawn.get("what")}:
             return
         self.has_ended = True
         self.site.steps += 1
@@ -83,13 +96,14 @@ class Product(RuleBasedStateMachine):
         self.refs: list[str] = []
         self.projections = [projections.Projection(Selection(key)) for key in ("$all", "$ce-job", "$et-Paid")]
         self.saved: disasters.Saved | None = None
+        self.copy: copies.Copy | None = None
 
     @initialize(config=configs, has_archive=flags, refs=st.lists(one_of(*STREAMS), min_size=2, max_size=4, unique=True),
-                groups=st.lists(st.tuples(selections, group_settings), min_size=1, max_size=3))
+                groups=st.lists(st.tuples(selections, group_settings), min_size=1, max_size=3), kills=first_kills)
     @step
-    def begin(self, config, has_archive, refs, groups):
+    def begin(self, config, has_archive, refs, groups, kills):
         self.world, self.refs = World(Store(self.site, config, has_archive)), refs
-        self.world.store.start()
+        self.world.store.start(kills)
         for selection, settings in groups:
             workers.create(self.world, self.selection(*selection), "a", "0", settings)
         writers.burst(self.world, [self.draft(number, TYPES[0], TAGS[:1], 0, None) for number in range(8)])
@@ -169,10 +183,11 @@ class Product(RuleBasedStateMachine):
             self.send(when, writers.transact, *arguments)
 
     @rule(drawn=st.lists(drafts, max_size=3), read=st.lists(numbers, min_size=1, max_size=2),
-          command=one_of(None, 0, 1, 2), clicks=st.lists(whens, min_size=1, max_size=2), erased=st.none() | numbers)
+          command=one_of(None, 0, 1, 2), clicks=st.lists(whens, min_size=1, max_size=2), erased=st.none() | numbers,
+          variant=one_of(None, None, "more guards", "fewer guards", "reordered"), other=numbers, then=whens)
     @step
-    def commit(self, drawn, read, command, clicks, erased):
-        """Each click is a request of its own, with equal events."""
+    def commit(self, drawn, read, command, clicks, erased, variant, other, then):
+        """Each click is a request of its own, with equal events. variant: how a repeat of the last one differs."""
         all = [self.draft(number, type.replace("$entry", "Noted"), *rest) for number, type, *rest in drawn]
         reads = [committers.read(self.world, stream) for stream in dict.fromkeys(map(self.stream, read))]
         scope = all[-1].stream if all else reads[0].stream.ref
@@ -180,7 +195,25 @@ class Product(RuleBasedStateMachine):
         if erased is not None:
             deleters.erase(self.world, self.stream(erased).ref, self.versions(self.stream(erased), [erased]))
         for when in clicks if request.command else clicks[:1]:
-            self.send(when, committers.commit, replace(request, id=next(self.world.marks)))
+            request = replace(request, id=next(self.world.marks))
+            self.send(when, committers.commit, request)
+        if variant == "more guards":
+            more = [*reads, committers.read(self.world, self.stream(other))]
+            self.send(then, committers.commit, replace(request, reads=more))
+        elif variant is not None and all:
+            change = {"reads": reads[1:]} if variant == "fewer guards" else {"drafts": all[1:] + all[:1]}
+            self.send(then, committers.commit, replace(request, **change))
+
+    parts = st.lists(st.tuples(one_of("ECOMMIT", "ECOMMIT", *pipelines.KINDS), numbers, one_of(2, 1, 3)), min_size=3,
+                     max_size=6)
+
+    @rule(drawn=st.lists(parts, min_size=1, max_size=3))
+    @step
+    def pipeline(self, drawn):
+        for parts in drawn:
+            pipelines.send(self.world, [
+                pipelines.Part(kind, [self.draft(number + i, TYPES[0]) for i in range(count)])
+                for kind, number, count in parts])
 
     @rule(numbers=st.lists(one_of(*range(30)), min_size=1, max_size=3))
     @step
@@ -295,6 +328,12 @@ class Product(RuleBasedStateMachine):
         else:
             readers.look_up(self.world, self.stream(stream), way, tag)
 
+    @rule(user=one_of(*users.USERS), requests=one_of(10, 40), overview=one_of(*users.OVERVIEWS))
+    @step
+    def log_in(self, user, requests, overview):
+        users.attempt(self.world, user, overview)
+        users.log_in(self.world, user, requests)
+
     # The world around the store.
 
     @rule(seconds=one_of(0.25, 0.25, 1.5, 1.5, 1.5, DAY_S + HOUR_S), node=numbers)
@@ -330,21 +369,42 @@ class Product(RuleBasedStateMachine):
         else:
             act()
 
-    @rule(what=one_of("person", "gone", "save", "save", "restore", "restore", "copy"), kind=one_of(*disasters.KINDS),
-          tag=one_of(*TAGS), more_buckets=one_of(False, False, True), while_running=flags)
+    @rule(node=st.none() | numbers, seconds=one_of(0.2, 0.05, 0.05, 0.5), stream=numbers, count=one_of(12, 0, 4, 20))
     @step
-    def operate(self, what, kind, tag, more_buckets, while_running):
+    def fill_disk(self, node, seconds, stream, count):
+        """The appends use up the space that the log has reserved."""
+        store = self.world.store
+        store.fill(store.nodes if node is None else [pick(store.nodes, node)], seconds)
+        writers.burst(self.world, [self.draft(stream, TYPES[0], (), 28000) for _ in range(count)])
+
+    @rule(partitions=one_of(PARTITIONS, 4, 32), buckets=one_of(1, 2), run=one_of(*copies.RUNS),
+          erasures=one_of(*copies.ERASURES))
+    @step
+    def update_copy(self, partitions, buckets, run, erasures):
+        self.copy = self.copy or copies.begin(self.world, partitions, buckets)
+        copies.update(self.world, self.copy, run, erasures)
+
+    def remove_copy(self) -> None:
+        if self.copy is not None:
+            self.copy.remove()
+        self.copy = None
+
+    @rule(what=one_of("person", "gone", "save", "save", "restore", "restore", "merged"), kind=one_of(*disasters.KINDS),
+          tag=one_of(*TAGS), more_buckets=one_of(False, False, True), while_running=flags, kills=first_kills)
+    @step
+    def operate(self, what, kind, tag, more_buckets, while_running, kills):
         if what == "person":
             deleters.erase_person(self.world, tag)
         elif what == "gone":
             deleters.check_gone(self.world)
-        elif what == "copy":
-            disasters.check_copy(self.world)
+        elif what == "merged":
+            losses.check_merged(self.world)
         elif self.saved is None:
             self.saved = disasters.save(self.world, kind)
         elif what == "restore":
             projections.catch_up(self.world, pick(self.projections, TAGS.index(tag)), is_whole=False)
-            disasters.restore(self.world, self.saved, more_buckets, while_running)
+            self.remove_copy()
+            disasters.restore(self.world, self.saved, more_buckets, while_running, kills)
             self.saved = None
 
     # The end.
@@ -353,7 +413,7 @@ class Product(RuleBasedStateMachine):
     def end(self):
         """The faults stop."""
         world, store = self.world, self.world.store
-        store.ambush = None
+        store.ambush = store.stand_in = None
         store.set_clocks(0)
         self.drain()
         waiting = [schedule.due_ms for stream in world.model.streams.values() if (schedule := stream.schedule())]
@@ -367,6 +427,7 @@ class Product(RuleBasedStateMachine):
         for ref in self.refs:
             readers.read_on(world, readers.Reader(Selection(ref)), "XRANGE")
         deleters.check_gone(world)
+        losses.check_merged(world)
         self.check_files()
 
     def drain(self) -> None:
@@ -398,4 +459,5 @@ class Product(RuleBasedStateMachine):
         finally:
             for reader in self.world.readers.values():
                 reader.unsubscribe()
+            self.remove_copy()
             self.world.store.close()

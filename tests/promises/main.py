@@ -15,11 +15,12 @@ import hypothesis
 from hypothesis.configuration import set_hypothesis_home_dir
 from hypothesis.stateful import run_state_machine_as_test
 from support.clocks import Clocks
+from support.disks import Disk
 from support.node import first_port
 from support.report import Result
 from support.timing import DEADLINE_S
 
-from . import commands
+from . import commands, users
 from .broken import Broken
 from .machine import Product
 from .store import Site
@@ -33,8 +34,10 @@ STEPS_FOR_ALL_COMMANDS = 5000
 class Run:
     def __init__(self, options: argparse.Namespace, folder: Path) -> None:
         self.options, self.began = options, time.monotonic()
-        clocks = [Clocks(folder / f"clocks{index}") for index in range(options.nodes)]
-        self.site = Site(folder, options.port, clocks, options.patience)
+        disks = [Disk(folder / f"disk{index}") for index in range(options.nodes)]
+        clocks = [Clocks(folder / f"clocks{index}", disk.build) for index, disk in enumerate(disks)]
+        self.site = Site(folder, options.port, clocks, disks, options.patience, set(options.without))
+        users.write_file(self.site.users_file, has_password=options.nodes > 1)
         self.failures: Counter[str] = Counter()
         self.is_failing = False
 
@@ -63,7 +66,7 @@ class Run:
         if not self.options.keep_going:
             self.is_failing = True
             raise error
-        print(f"{kept.name}: {error}"[:600], flush=True)
+        print(f"{kept.name} after {time.monotonic() - self.began:.0f} s: {error}"[:600], flush=True)
 
     def batch(self, result: Result, seed: int) -> None:
         phases = [hypothesis.Phase.generate] + [hypothesis.Phase.shrink] * self.options.shrink
@@ -85,6 +88,8 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--nodes", type=int, choices=(1, 3), default=1, help="of the store")
     parser.add_argument("--port", type=int, default=first_port(9700), help="the first of five")
     parser.add_argument("--patience", type=float, default=DEADLINE_S, help="seconds after which a wait has hung")
+    parser.add_argument("--without", nargs="+", default=[], metavar="STEP",
+                        help="leave out these rules of machine.py, or these values of their argument `what`")
     parser.add_argument("--shrink", action="store_true", help="look for the smallest example that fails")
     parser.add_argument("--keep-going", action="store_true", help="list all failures, and count their kinds")
     return parser.parse_args()
@@ -92,7 +97,7 @@ def parse() -> argparse.Namespace:
 
 def check_commands(result: Result, site: Site) -> None:
     result.expect(not (problems := commands.problems()), "; ".join(problems))
-    if site.steps >= STEPS_FOR_ALL_COMMANDS:
+    if site.steps >= STEPS_FOR_ALL_COMMANDS and not site.without:
         unsent = {name.partition("|")[0] for name in commands.with_rules()} - set(site.sent)
         result.expect(not unsent, f"no rule has sent {sorted(unsent)}")
 

@@ -8,7 +8,7 @@ import hashlib
 import re
 import uuid
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
@@ -214,8 +214,9 @@ class Model:
         self.logs: list[list[Event]] = [[] for _ in range(PARTITIONS)]
         self.deletion_logs = [Stream(f"$deletions-{partition}") for partition in range(PARTITIONS)]
         self.groups: dict[tuple[str, str], Group] = {}  # by key and name
-        self.requests: set[int] = set()  # of ECOMMIT, those that were stored
+        self.requests: dict[int, Sequence[Draft]] = {}  # of ECOMMIT, those that were stored
         self.commands: set[tuple[str, int]] = set()
+        self.bounded_erasures: list[tuple[Sequence[object], list[Event]]] = []  # each EERASE, and what it names
         for partition, stream in enumerate(self.deletion_logs):
             stream.name, stream.partition = "$deletions", partition
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from support.clocks import Clocks
+from support.disks import Disk
 from support.loopback import LoopbackCluster, Ports
 from support.node import Node, wait_for
 from support.resp import Client, Closed, Error, encode
@@ -37,15 +38,22 @@ SETTINGS = {
 
 @dataclass
 class Site:
-    """What all examples of a run share. clocks: one for each node. patience_s: what takes longer has hung."""
+    """What all examples of a run share. clocks, disks: one for each node. patience_s: what takes longer has hung.
+    without: the names of steps that are left out."""
 
     folder: Path
     port: int
     clocks: list[Clocks]
+    disks: list[Disk]
     patience_s: float
+    without: set[str]
     steps: int = 0
     sent: Counter[str] = field(default_factory=Counter)  # by command
     happened: Counter[str] = field(default_factory=Counter)  # what else a run has covered
+
+    @property
+    def users_file(self) -> Path:
+        return self.folder / "users"
 
 
 class Moment(NamedTuple):
@@ -53,12 +61,22 @@ class Moment(NamedTuple):
     clock_ms: int
 
 
+def is_temporary(reply: Any, may_repeat: bool) -> bool:
+    """may_repeat: an unknown outcome counts, too."""
+    if not isinstance(reply, Error):
+        return False
+    if reply.code == "WRITEERR":
+        return may_repeat or "disk full" in reply.text
+    return reply.code in NOT_STORED or may_repeat and reply.code == "TIMEOUT"
+
+
 class Store:
     def __init__(self, site: Site, config: dict[str, object], has_archive: bool) -> None:
         self.site, self.folder = site, site.folder / "example"
         self.archive = self.folder / "archive" if has_archive else None
         self.errors_ahead_s: set[float] = set()
-        self.config = {**SETTINGS, **config, **({"archive.url": self.archive} if has_archive else {})}
+        self.config = {**SETTINGS, **config, "network.users_file": site.users_file,
+                       **({"archive.url": self.archive} if has_archive else {})}
         shutil.rmtree(self.folder, ignore_errors=True)
         self.folder.mkdir()
         self.journal = (self.folder / "journal").open("w", encoding="utf-8")
@@ -67,11 +85,16 @@ class Store:
         else:
             ports = Ports(*range(site.port, site.port + 4))
             self.nodes = LoopbackCluster(self.folder, ports, len(site.clocks), self.config).nodes
-        for node, clocks in zip(self.nodes, site.clocks, strict=True):
-            node.build = clocks.build
+        for node, clocks, disk in zip(self.nodes, site.clocks, site.disks, strict=True):
+            node.build, node.prefix = clocks.build, disk.prefix
             clocks.set(0, 0)
+            disk.fill(0)
+            disk.stop_after(None)
         self.node = self.nodes[0]  # the one that clients use
-        self.client: Client | None = None
+        self.clients: dict[str | None, Client] = {}  # by user
+        self.retries = 0
+        # It sends a request in the place of `ask`, and returns a list with the reply, or an empty one.
+        self.stand_in: Callable[[Command, dict[str, bool]], list[Any]] | None = None
         self.ambush: Callable[[], None] | None = None  # runs while the next request that may be repeated is in flight
         self.passed_s = 0.0
         self.clock_changes: list[Moment] = []  # when each was made, and what the clock had reached
@@ -135,42 +158,47 @@ class Store:
 
     # Requests.
 
-    def connect(self) -> Client:
+    def connect(self, user: str | None = None) -> Client:
         def attempt() -> Client | None:
             expect(self.node.process.poll() is None, Fault.CRASHED, self.node.log_tail(5))
             try:
-                return self.node.client()
+                client = self.node.client()
+                if user is not None:
+                    client.ok("AUTH", user, user)
+                return client
             except (OSError, Closed):
                 return None
 
         return wait_for("a connection", attempt)
 
     def disconnect(self) -> None:
-        if self.client is not None:
-            self.client.close()
-        self.client = None
+        while self.clients:
+            self.clients.popitem()[1].close()
 
     def use(self, index: int) -> None:
         self.note("clients move to node", index % len(self.nodes))
         self.disconnect()
         self.node = self.nodes[index % len(self.nodes)]
 
-    def pipeline(self, commands: Sequence[Command], may_repeat: bool = True, is_write: bool = False) -> list[Any]:
+    def pipeline(self, commands: Sequence[Command], may_repeat: bool = True, is_write: bool = False,
+                 user: str | None = None) -> list[Any]:
         """The replies, none of which is a temporary error. may_repeat: also when the outcome is unknown."""
-        deadline, temporary = time.monotonic() + DEADLINE_S, NOT_STORED + ("TIMEOUT",) * may_repeat
+        deadline = time.monotonic() + DEADLINE_S
         self.site.sent.update(str(command[0]) for command in commands)
         while True:
             if not may_repeat:
-                self.pipeline([["PING"]])
-            self.client = self.client or self.connect()
+                self.pipeline([["PING"]], user=user)
+            if user not in self.clients:
+                self.clients[user] = self.connect(user)
             try:
-                replies = self.exchange(self.client, commands, may_repeat and is_write)
-                if not any(isinstance(reply, Error) and reply.code in temporary for reply in replies):
+                replies = self.exchange(self.clients[user], commands, may_repeat and is_write)
+                if not any(is_temporary(reply, may_repeat) for reply in replies):
                     return replies
             except (OSError, Closed) as error:
                 expect(may_repeat, Fault.REFUSED, f"{commands[0][:2]}: {error!r}")
                 replies = [error]
             expect(time.monotonic() < deadline, Fault.REFUSED, f"{commands[0][:2]}: {replies}")
+            self.retries += 1
             self.disconnect()
             time.sleep(0.01)
 
@@ -187,7 +215,7 @@ class Store:
 
     def ask(self, *command: object, may_fail: tuple[str, ...] = (), **options: bool) -> Any:
         """may_fail: the codes of the errors that the caller expects."""
-        reply, = self.pipeline([command], **options)
+        reply, = self.stand_in and self.stand_in(command, options) or self.pipeline([command], **options)
         expect(not isinstance(reply, Error) or reply.code in may_fail, Fault.REFUSED, f"{command[:6]}: {reply!r:.200}")
         return reply
 
@@ -211,11 +239,36 @@ class Store:
 
     # Processes.
 
-    def start(self) -> None:
+    def start(self, kills: Sequence[int] = ()) -> None:
+        """kills: for each, the nodes first start once more, and are killed after so many changes to their disks."""
+        for changes in kills:
+            self.start_and_kill(changes)
         for node in self.nodes:
             if node.process is None:
                 node.start(wait=False)
         self.ask("PING")
+
+    def start_and_kill(self, changes: int) -> None:
+        """A start that needs fewer changes is killed when it is complete."""
+        self.note("a start is killed after", changes)
+        Path(self.node.log_path).touch()
+        starts = self.node.log_text().count("event=node.ready")
+        for node, disk in zip(self.nodes, self.site.disks, strict=True):
+            disk.stop_after(changes)
+            node.start(wait=False)
+        wait_for("the start ends", lambda: any(disk.has_stopped for disk in self.site.disks)
+                 or self.node.log_text().count("event=node.ready") > starts)
+        self.site.happened["killed first starts"] += any(disk.has_stopped for disk in self.site.disks)
+        self.stop(self.nodes, kills=True)
+        for disk in self.site.disks:
+            disk.stop_after(None)
+
+    def fill(self, nodes: Sequence[Node], seconds: float) -> None:
+        """The next steps go on meanwhile."""
+        self.note("full disk", seconds, *(node.listen for node in nodes))
+        self.site.happened["full disks"] += 1
+        for node in nodes:
+            self.site.disks[self.nodes.index(node)].fill(seconds)
 
     def wait_whole(self) -> None:
         for node in self.nodes:
@@ -226,6 +279,7 @@ class Store:
         self.note("kill" if kills else "stop", *(node.listen for node in nodes))
         self.site.happened["restarts"] += 1
         for node in nodes:
+            self.site.disks[self.nodes.index(node)].fill(0)
             if kills:
                 node.kill()
             elif node.process is not None:

@@ -93,7 +93,7 @@ def transact(world: World, appends: Sequence[Append], watched: Sequence[str] = (
         may_fail = ("WRONGVER",) * any(one.version is not None for one in appends) + ("NOGROUP",) * bool(conditions)
         may_fail += ("INVALIDARG",) * any(is_from_lost_history(world, condition) for condition in conditions)
         expect(reply.code in may_fail, Fault.REFUSED, f"EXEC: {reply!r}, after {queued}")
-        world.store.ask("UNWATCH")
+        world.store.pipeline([["UNWATCH"]])
     expect(reply is not None or watched or conditions, Fault.REFUSED, "EXEC without a condition gives null")
     is_stored = isinstance(reply, list)
     stored(world, appends, reply[:len(appends)] if is_stored else None, sent)
