@@ -36,16 +36,15 @@ class Fault(enum.Enum):
     NEVER_DRAINS = "a group doesn't get all its events"
     GROUP_IS_FULL = "a group refuses reads although it has few unfinished events"
     NEVER_GONE = "an erasure doesn't leave the disks"
+    NEVER_EXPIRES = "retention by age keeps an event far longer"
     NEVER_MERGED = "sealed segments don't get into sorted runs"
     REFUSED = "a valid request is refused, or gets no reply"
     CRASHED = "a process has crashed, or its files are corrupt"
 
 
-# To a process that has just started, that looks like two outages, and the first wrong time like a proven one.
-AHEAD_TWICE = ", after the clock was ahead by two different times"
 # Faults of the product that aren't fixed yet, each with a text of its failure's message. An example that meets one ends
 # there, and doesn't fail.
-KNOWN: list[tuple[Fault, str]] = [(Fault.TRIMMED_YOUNG, AHEAD_TWICE)]
+KNOWN: list[tuple[Fault, str]] = []
 
 
 class Broken(AssertionError):

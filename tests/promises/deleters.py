@@ -1,6 +1,7 @@
 """Trims and erasures, and whether erased content has left the disks."""
 
 import contextlib
+import itertools
 import os
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
@@ -11,7 +12,7 @@ from support.resp import Error
 from . import writers
 from .broken import Fault, expect
 from .history import World, catch_up, judge_removal, observe, observe_all
-from .model import HOUR_S, Draft, Event, Trim
+from .model import HOUR_S, Draft, Event, Stream, Trim
 
 
 def trim(world: World, ref: str, how: Trim) -> None:
@@ -27,6 +28,26 @@ def retain(world: World, ref: str, how: Trim | None) -> None:
         expect(stream.first == len(stream.events), Fault.REFUSED, f"XCFGSET {ref}: {reply!r}")
     else:
         stream.retention = how
+
+
+def check_expiry(world: World, stream: Stream, longest_s: int) -> None:
+    """While the store runs, its events age whatever the wall clock says. Twice the limit passes at once, and then more
+    while the model waits, because a new leader may have missed some of that time. longest_s: it doesn't wait for
+    a longer limit."""
+    limits = [trim.max_age_s for trim in stream.retentions() if trim.max_age_s and not trim.acked]
+    due = [event for event in stream.events if event.is_promised and not event.is_schedule]
+    if not limits or min(limits) > longest_s or not due:
+        return
+    shares = itertools.chain([0.25] * 8, itertools.repeat(0.005))
+
+    def kept() -> object:
+        world.store.let_pass(min(limits) * next(shares))
+        observe(world, stream)
+        return due[-1].is_promised and f"{due[-1]}, with {[trim.words() for trim in stream.retentions()]}"
+
+    world.store.wait_whole()
+    world.store.eventually(Fault.NEVER_EXPIRES, kept)
+    world.store.site.happened["awaited expiries"] += 1
 
 
 def delete(world: World, command: str, refs: Sequence[str]) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from .broken import AHEAD_TWICE, Broken, Fault, expect
+from .broken import Broken, Fault, expect
 from .model import Draft, Event, Model, Stream, Trim
 from .store import Store
 
@@ -81,10 +81,8 @@ def judge_removal(world: World, event: Event, *asked: Trim) -> None:
     if not event.is_promised or any(not trim.acked for trim in covering):
         return
     if not covering:
-        clocks = AHEAD_TWICE * (len(world.store.errors_ahead_s) > 1)
         raise Broken(Fault.TRIMMED_YOUNG if any(trim.max_age_s for trim in trims) else Fault.TRIMMED,
-                     f"{event}, after {world.store.now_s() - event.sent_s:.1f} s, with {[t.words() for t in trims]}"
-                     + clocks)
+                     f"{event}, after {world.store.now_s() - event.sent_s:.1f} s, with {[t.words() for t in trims]}")
     expect(event is not event.stream.schedule(), Fault.TRIMMED_SCHEDULE, f"{event} by {covering[0].words()}")
     group = world.model.needed_by(event)
     expect(group is None, Fault.TRIMMED_NEEDED, f"{event} by {covering[0].words()}, for {group}")

@@ -50,7 +50,7 @@ numbers, flags = one_of(*range(12)), st.booleans()
 whens = one_of("now", "now", "now", "now", "twice", "late")
 trims = (st.builds(Trim, max_len=one_of(0, 1, 3), acked=flags, is_approximate=flags)
          | st.builds(Trim, min_id=one_of(1, 4, 30), acked=flags))
-retentions = st.builds(Trim, max_len=one_of(None, 1, 4), max_age_s=one_of(1, HOUR_S, None), acked=flags)
+retentions = st.builds(Trim, max_len=one_of(None, 1, 4), max_age_s=one_of(1, HOUR_S, 30 * DAY_S, None), acked=flags)
 drafts = st.tuples(numbers, one_of(*TYPES, *TYPES, "$entry"), one_of((), TAGS[:1], TAGS[1:2], TAGS),
                    one_of(0, 0, 500, 9000), one_of(None, None, None, None, 0, 100, 1000, HOUR_S * 1000))
 appends = st.tuples(drafts, one_of(*writers.Append.FORMS, "XADD IDMP"), one_of(None, None, None, 0, -1),
@@ -59,6 +59,7 @@ selections = st.tuples(one_of("stream", "stream", "stream", "$ce", "$ce", "$all"
                        numbers, one_of(None, None, None, "match", "type", "tag"))
 group_settings = settings_of(LEASE=one_of([100], [0]), MAXDELIVERIES=one_of([1], [2], [0]), BACKOFF=one_of([50, 200]))
 starts = one_of("0", "0", "0", "$", 0, 3)
+clock_errors = one_of(0, 0, 2 * HOUR_S, -2 * HOUR_S, 3 * DAY_S, -40 * DAY_S, 365 * DAY_S)
 first_kills = st.lists(one_of(*range(12), *range(12, 100, 6)), max_size=2)
 configs = st.fixed_dictionaries({
     "bucket.count": one_of(1, 2), "segment.compression": flags, "runs.content": one_of("events", "events", "addresses"),
@@ -99,10 +100,12 @@ class Product(RuleBasedStateMachine):
         self.copy: copies.Copy | None = None
 
     @initialize(config=configs, has_archive=flags, refs=st.lists(one_of(*STREAMS), min_size=2, max_size=4, unique=True),
-                groups=st.lists(st.tuples(selections, group_settings), min_size=1, max_size=3), kills=first_kills)
+                groups=st.lists(st.tuples(selections, group_settings), min_size=1, max_size=3), kills=first_kills,
+                error_s=one_of(0, 0, 0, -40 * DAY_S))
     @step
-    def begin(self, config, has_archive, refs, groups, kills):
+    def begin(self, config, has_archive, refs, groups, kills, error_s):
         self.world, self.refs = World(Store(self.site, config, has_archive)), refs
+        self.world.store.set_clocks(error_s)
         self.world.store.start(kills)
         for selection, settings in groups:
             workers.create(self.world, self.selection(*selection), "a", "0", settings)
@@ -339,14 +342,18 @@ class Product(RuleBasedStateMachine):
     @rule(seconds=one_of(0.25, 0.25, 1.5, 1.5, 1.5, DAY_S + HOUR_S), node=numbers)
     @step
     def time_passes(self, seconds, node):
-        if seconds > DAY_S:  # a clock that is wrong for a day is believed
-            self.world.store.set_clocks(0)
         self.world.store.let_pass(seconds)
         self.world.store.use(node)
         observe_all(self.world)
 
+    @rule(longest_s=one_of(1, HOUR_S, HOUR_S, DAY_S, 30 * DAY_S))
+    @step
+    def expire(self, longest_s):
+        for ref in self.refs:
+            deleters.check_expiry(self.world, self.world.model.stream(ref), longest_s)
+
     @rule(what=one_of("process", "process", "node", "stop", "all", "clock", "clock"), number=numbers, node=numbers,
-          error_s=one_of(None, None, 0, 0, 2 * HOUR_S, -2 * HOUR_S, 3 * DAY_S), in_flight=flags)
+          error_s=st.none() | clock_errors, in_flight=flags)
     @step
     def disturb(self, what, number, node, error_s, in_flight):
         """A clock may be set while the node is down. in_flight: it waits for the next request."""

@@ -74,7 +74,6 @@ class Store:
     def __init__(self, site: Site, config: dict[str, object], has_archive: bool) -> None:
         self.site, self.folder = site, site.folder / "example"
         self.archive = self.folder / "archive" if has_archive else None
-        self.errors_ahead_s: set[float] = set()
         self.config = {**SETTINGS, **config, "network.users_file": site.users_file,
                        **({"archive.url": self.archive} if has_archive else {})}
         shutil.rmtree(self.folder, ignore_errors=True)
@@ -143,7 +142,6 @@ class Store:
         before = self.moment()
         self.site.happened["wrong clocks"] += error_s != 0
         self.clock_was_wrong |= error_s != 0
-        self.errors_ahead_s |= {error_s} if error_s > 0 else set()
         for clocks in self.site.clocks[:1] if only_first else self.site.clocks:
             clocks.set(wall_s=self.passed_s + error_s)
         now_s = self.now_s()
