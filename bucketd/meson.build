@@ -30,7 +30,7 @@ bucket_core_sources = [
   'core/holds/snapshot.c', 'core/holds/file.c', 'core/holds/holds.c',
   'core/index/begun.c', 'core/index/bloom.c', 'core/index/catalog.c', 'core/index/check.c',
   'core/index/expect.c', 'core/index/find.c', 'core/index/ids.c',
-  'core/index/cache.c', 'core/index/file.c',
+  'core/index/cache.c', 'core/index/file.c', 'core/index/origin.c', 'core/index/seal.c',
   'core/index/format.c', 'core/index/index.c', 'core/index/memory.c', 'core/index/names.c',
   'core/index/building.c', 'core/index/inventory.c', 'core/index/read.c', 'core/index/segment_files.c',
   'core/index/summaries.c', 'core/index/summary.c', 'core/index/term_table.c',

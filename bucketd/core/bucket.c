@@ -522,7 +522,7 @@ void bucket_get_replica_state(const struct bucket *bucket, struct replica_state 
     ret_state->stale = query_is_stale(&bucket->events);
     /* Damage that another replica can't make good stays. */
     bool damaged = raft_is_alone(bucket->raft) && bucket->scrub.counts.damaged > 0;
-    ret_state->holed = bucket->segments.holed || damaged;
+    ret_state->holed = bucket->segments.holed || bucket->segments.lacks_data || damaged;
     /* The file that a repair builds may have erased content of other replicas. */
     ret_state->erased_idx = repair_waits(bucket) ? 0 : bucket->deletions.done.idx;
     ret_state->erasing_ms = bucket->deletions.since_ms;

@@ -47,11 +47,12 @@ void inventory_open(struct bucket *bucket)
         env_start_job(bucket->env, &job_new(bucket)->job);
 }
 
-/* After a restore, no segment has an index. Lookups would then build them all in memory. */
+/* After a restore, no segment has an index, and the first lookup would wait for them all. If the
+ * start that builds them was interrupted, the one that it would have built last is missing. */
 static bool lacks_indexes(const struct bucket *bucket)
 {
     struct format_salt salt = bucket->salt;
-    salt.segment = bucket->segments.unchecked - 1;
+    salt.segment = min_u64(bucket->segments.unchecked, INDEX_SUMMARY_SEGMENTS) - 1;
     return !segment_inventory_take(bucket->env->disk, &salt).has_index;
 }
 

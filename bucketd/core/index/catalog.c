@@ -15,31 +15,14 @@
 /* In a full cache, the headers of open files may take one part in so many. */
 #define PINNED_PART 2u
 
-/* Writes one sealed segment's index files. */
-struct seal_job {
-    struct job job;
-    struct segments *segments;
-    const struct index *index;
-    struct format_salt salt;
-    enum err err;
-};
-
 static void mark_holes(struct segments *segments, const struct wal_recovery *recovery);
 static struct index *new_index(const struct segments *segments);
 static struct segment *add_segment(struct segments *segments, uint64_t number, struct index *index);
 static bool take_dead(struct buf *recovered, uint64_t from_idx, struct recovered_entry *ret_dead);
 static enum err build_index(struct segments *segments, uint32_t i, bool despite_io);
-static bool has_files(struct segment *segment, const struct segment_inventory *found);
-static void start_seal(struct segments *segments, struct segment *segment);
-static void run_seal(struct seal_job *job, struct segment *segment);
-static void seal_work(struct job *job, struct disk *disk);
-static void seal_done(struct job *job);
-static void seal_resume(struct job *base);
-static void seal_at_once(struct segments *segments, struct segment *segment);
-static enum err sealed(struct segments *segments, struct segment *segment, enum err err);
-static struct index *attach_files(struct segments *segments, uint64_t number);
+static bool has_files(struct segments *segments, struct segment *segment,
+                      const struct segment_inventory *found);
 static bool pick_to_close(struct segments *segments, const struct segment *keep);
-static struct format_salt segment_salt(const struct segments *segments, uint64_t number);
 
 void segments_init(struct segments *segments, const struct segments_config *config)
 {
@@ -144,10 +127,10 @@ enum err segments_open(struct segments *segments, const struct wal_recovery *rec
         segments->list[i] = (struct segment){.number = i};
     segments->unchecked = (uint32_t)recovery->unchecked;
     for (uint32_t i = segments->unchecked; i < older; i++) {
-        const struct format_salt salt = segment_salt(segments, segments->list[i].number);
+        const struct format_salt salt = segments_salt(segments, segments->list[i].number);
         const struct segment_inventory found =
             segment_inventory_take(segments->config.env->disk, &salt);
-        if (has_files(&segments->list[i], &found))
+        if (has_files(segments, &segments->list[i], &found))
             continue;
         log_info(segments->config.env->log, "index.rebuild", "segment=%lu remaining=%lu",
                  segments->list[i].number, older - i);
@@ -179,14 +162,17 @@ void segments_adopt(struct segments *segments, uint64_t number,
     const bool is_listed = segments_find_part(segments, number, &i);
     ASSERT(is_listed);
     struct segment *segment = &segments->list[i];
-    if ((segment->index != NULL && !index_in_files(segment->index)) || has_files(segment, found))
+    if ((segment->index != NULL && !index_in_files(segment->index)) ||
+        has_files(segments, segment, found))
         return;
     log_info(segments->config.env->log, "index.rebuild", "segment=%lu remaining=%u", number,
              segments->unchecked);
     index_free(segment->index);
-    const enum err err = build_index(segments, i, true);
-    ASSERT(err == ERR_OK); /* what can't be read is a hole */
-    if (!segments->list[i].kept)
+    segment->index = NULL;
+    /* A failed read may be a passing fault. The next lookup there tries again. */
+    if (build_index(segments, i, false) != ERR_OK)
+        segments->config.on_damage(segments->config.ctx, number);
+    else if (!segments->list[i].kept)
         seal_at_once(segments, &segments->list[i]);
 }
 
@@ -218,9 +204,8 @@ void segments_seal(struct segments *segments, uint64_t number)
         struct segment *segment = &segments->list[i];
         if (segment->index == NULL || index_in_files(segment->index))
             break;
-        if (segment->number < number && !segment->sealing && !segment->is_unwritten &&
-            !segment->kept)
-            start_seal(segments, segment);
+        if (segment->number < number && segment_awaits_seal(segment))
+            seal_start(segments, segment);
     }
 }
 
@@ -229,7 +214,7 @@ enum err segments_index(struct segments *segments, uint32_t i, struct index **re
     struct segment *segment = &segments->list[i];
     segment->is_used = true;
     if (segment->index == NULL)
-        segment->index = attach_files(segments, segment->number);
+        segment->index = seal_attach_files(segments, segment);
     if (segments_are_full(segments))
         segments_trim(segments, segment);
     *ret_index = segment->index;
@@ -252,6 +237,7 @@ enum err segments_rebuild(struct segments *segments, uint32_t i, uint32_t *ret_i
 {
     struct segment *segment = &segments->list[i];
     uint32_t count = segments->count;
+    seal_waiting(segments);
     log_warn(segments->config.env->log, "index.rebuild",
              "segment=%lu reason=\"missing or damaged\"", segment->number);
     if (segment->index != NULL) {
@@ -264,7 +250,7 @@ enum err segments_rebuild(struct segments *segments, uint32_t i, uint32_t *ret_i
         *ret_i = i + (segments->count - count);
         segment = &segments->list[*ret_i];
         if (!segment->kept)
-            start_seal(segments, segment);
+            seal_soon(segments, segment);
     }
     return err;
 }
@@ -305,7 +291,7 @@ void segments_replace(struct segments *segments, uint64_t number, struct index *
         ASSERT(err == ERR_OK); /* what can't be read is a hole */
     }
     if (!segments->list[first].kept)
-        start_seal(segments, &segments->list[first]);
+        seal_start(segments, &segments->list[first]);
 }
 
 struct index *segments_open_index(struct segments *segments)
@@ -366,6 +352,7 @@ struct rebuild {
     struct buf recovered; /* struct recovered_entry: what a cut may take back */
 };
 
+static bool keeps_index(const struct segments *segments, uint64_t number);
 static void rebuild_drop(struct rebuild *rebuild);
 static void rebuild_entry(void *ctx, const struct wal_entry *entry);
 static void rebuild_cut(void *ctx, uint64_t from_idx);
@@ -375,7 +362,7 @@ static enum err scan_for_index(struct rebuild *rebuild, uint64_t number,
                                struct wal_scan_result *ret_result)
 {
     struct segments *segments = rebuild->segments;
-    struct format_salt salt = segment_salt(segments, number);
+    struct format_salt salt = segments_salt(segments, number);
     struct wal_scan scan = {.ctx = rebuild, .on_entry = rebuild_entry, .on_cut = rebuild_cut};
     enum err err = ERR_IO;
     for (unsigned tries = 0; err == ERR_IO && tries < SCAN_TRIES; tries++) {
@@ -410,6 +397,10 @@ static enum err build_index(struct segments *segments, uint32_t i, bool despite_
     bool whole = err == ERR_OK && result.problems == 0 && rebuild.count == 1;
     if (!whole)
         segments->config.on_damage(segments->config.ctx, number);
+    if (!whole && !despite_io && keeps_index(segments, number)) {
+        rebuild_drop(&rebuild);
+        return ERR_CORRUPT;
+    }
     for (uint32_t part = 1; part < rebuild.count; part++)
         add_segment(segments, 0, NULL);
     memmove(segments->list + i + rebuild.count, segments->list + i + 1,
@@ -428,6 +419,21 @@ static enum err build_index(struct segments *segments, uint32_t i, bool despite_
     segments->moves++;
     free(rebuild.parts);
     return ERR_OK;
+}
+
+/* A caller may have taken corrupt data for a corrupt index. On a single node, intact index files
+ * then know more than the data does, and a hole in their place would stop every new stream. */
+static bool keeps_index(const struct segments *segments, uint64_t number)
+{
+    char dir[32];
+    const struct format_salt salt = segments_salt(segments, number);
+    struct index *index = NULL;
+    const bool is_kept = !wal_config_replicated(wal_settings(segments->config.wal)) &&
+                         index_open(segments->config.env->disk, wal_segment_dir(number, dir), &salt,
+                                    &index) == ERR_OK &&
+                         index_check_all(index) == ERR_OK;
+    index_free(index);
+    return is_kept;
 }
 
 static void rebuild_drop(struct rebuild *rebuild)
@@ -469,8 +475,12 @@ static void rebuild_cut(void *ctx, uint64_t from_idx)
 }
 
 /* Whether its data and its index are there; notes what their heads say. If the index is damaged,
- * that is noticed when it is used: it counts no streams before. */
-static bool has_files(struct segment *segment, const struct segment_inventory *found)
+ * that is noticed when it is used: it counts no streams before.
+ *
+ * A single node keeps the index of missing data, which still tells exactly which ids and streams
+ * the loss concerns. A replica gets both anew from the others. */
+static bool has_files(struct segments *segments, struct segment *segment,
+                      const struct segment_inventory *found)
 {
     if (found->has_edition) {
         segment->edition = found->edition;
@@ -480,115 +490,21 @@ static bool has_files(struct segment *segment, const struct segment_inventory *f
         segment->begun = found->counts.begun;
         segment->untagged = found->counts.terms == 0;
     }
-    return found->data_err == ERR_OK && found->has_index && !found->lacks_terms;
-}
-
-static void start_seal(struct segments *segments, struct segment *segment)
-{
-    struct seal_job *job = calloc(1, sizeof *job);
-    ASSERT(job != NULL);
-    *job = (struct seal_job){
-        .job = {.work = seal_work,
-                .done = seal_done,
-                .resume = seal_resume,
-                .discard = job_discard,
-                .kind = JOB_BUILD,
-                .segment = segment->number,
-                .indexes = 1},
-        .segments = segments,
-        .salt = segment_salt(segments, segment->number),
-    };
-    run_seal(job, segment);
-}
-
-static void run_seal(struct seal_job *job, struct segment *segment)
-{
-    job->index = segment->index;
-    job->segments->sealing++;
-    segment->sealing = true;
-    segment->is_unwritten = false;
-    env_start_job(job->segments->config.env, &job->job);
-}
-
-static void seal_work(struct job *base, struct disk *disk)
-{
-    struct seal_job *job = (struct seal_job *)base;
-    char dir[32];
-    job->err = index_write(job->index, disk, wal_segment_dir(base->segment, dir), &job->salt);
-}
-
-static void seal_done(struct job *base)
-{
-    struct seal_job *job = (struct seal_job *)base;
-    struct segments *segments = job->segments;
-    segments->sealing--;
-    uint32_t i = segments->count - 1;
-    while (segments->list[i].index != job->index)
-        ASSERT(i-- > 0);
-    struct segment *segment = &segments->list[i];
-    segment->sealing = false;
-    const enum err err = sealed(segments, segment, job->err);
-    segment->is_unwritten = err != ERR_OK;
-    if (err == ERR_OK)
-        free(job);
-    else if (env_retry_job(segments->config.env, base, err))
-        log_warn(segments->config.env->log, "index.not_written",
-                 "segment=%lu error=%s effect=\"tried again\"", segment->number, err_name(err));
-    segments->config.on_sealed(segments->config.ctx);
-}
-
-/* A segment that was replaced meanwhile has got a job of its own. */
-static void seal_resume(struct job *base)
-{
-    struct seal_job *job = (struct seal_job *)base;
-    uint32_t i;
-    if (segments_find_part(job->segments, base->segment, &i) && job->segments->list[i].is_unwritten)
-        run_seal(job, &job->segments->list[i]);
-    else
-        free(job);
-}
-
-/* After a failure, a job takes over. */
-static void seal_at_once(struct segments *segments, struct segment *segment)
-{
-    char dir[32];
-    struct format_salt salt = segment_salt(segments, segment->number);
-    const enum err err = index_write(segment->index, segments->config.env->disk,
-                                     wal_segment_dir(segment->number, dir), &salt);
-    if (sealed(segments, segment, err) != ERR_OK)
-        start_seal(segments, segment);
-}
-
-/* The index files are written, or not (err): from now on they are used, or the index stays in
- * memory and the error is returned. */
-static enum err sealed(struct segments *segments, struct segment *segment, enum err err)
-{
-    const uint64_t number = segment->number;
-    struct index *written = attach_files(segments, number);
-    segments_forget_files(segments, number);
-    if (err == ERR_OK)
-        err = index_open_files(written);
-    if (err == ERR_OK) {
-        index_free(segment->index);
-        segment->index = written;
-        segment->begun = index_begun(written);
-        segment->untagged = index_term_count(written) == 0;
-        segments->sealed++;
-        summaries_update(segments, number);
-        building_want_all(segments, segment);
-        log_debug(segments->config.env->log, "segment.sealed", "segment=%lu", number);
-    } else {
-        index_free(written);
+    segment->has_own_index = found->origin == ORIGIN_OWN;
+    if (found->origin == ORIGIN_FOREIGN) {
+        log_warn(segments->config.env->log, "index.foreign",
+                 "segment=%lu why=\"it was made from another data.evts\" effect=\"built anew\"",
+                 segment->number);
+        return false;
     }
-    return err;
-}
-
-static struct index *attach_files(struct segments *segments, uint64_t number)
-{
-    char dir[32];
-    const struct format_salt salt = segment_salt(segments, number);
-    return index_attach(&segments->config.pager->disk, wal_segment_dir(number, dir), &salt,
-                        &segments->cache);
+    if (found->data_err == ERR_NOTFOUND && found->has_counts &&
+        !wal_config_replicated(wal_settings(segments->config.wal))) {
+        log_error(segments->config.env->log, "segment.damaged", "segment=%lu problems=1 error=%s",
+                  segment->number, err_name(found->data_err));
+        segments->lacks_data = true;
+        return true;
+    }
+    return found->data_err == ERR_OK && found->has_index && !found->lacks_terms;
 }
 
 /* Picks an index in files at random, as the cache picks a page, and frees it unless it was used
@@ -608,11 +524,4 @@ static bool pick_to_close(struct segments *segments, const struct segment *keep)
         return true;
     }
     return false;
-}
-
-static struct format_salt segment_salt(const struct segments *segments, uint64_t number)
-{
-    struct format_salt salt = segments->salt;
-    salt.segment = number;
-    return salt;
 }

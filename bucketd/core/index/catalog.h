@@ -1,7 +1,8 @@
 /* All segments of a bucket with their indexes: one is open, some are being sealed, the others have
  * immutable index files, which are opened when they are used.
  *
- *   catalog.c    the table: sealing, opening, rebuilding
+ *   catalog.c    the table: opening, rebuilding
+ *   seal.c       writes the index files
  *   walk.c       lists all streams, by the hashes of their names
  *   find.c       looks a stream, a version, a sequence or an event up in all of them
  *   building.c   makes further indexes, such as that of events' names, one at a time
@@ -33,6 +34,7 @@ struct segment {
     uint64_t ends_at;    /* no event up to its end has a higher position; 0: unknown */
     uint64_t edition;    /* as in its header, if has_edition */
     bool has_edition;
+    bool has_own_index;         /* its index files are known to be made from its data */
     bool wanted[SEGMENT_FILES]; /* it was asked for, and isn't made yet, or can't be */
 };
 
@@ -71,6 +73,7 @@ struct segments {
     uint32_t count, cap;
     uint32_t unchecked;    /* the segments below this one await segments_adopt */
     uint32_t sealing;      /* how many are being written */
+    uint64_t waiting;      /* 1 + the segment whose rebuilt index waits for a job; or 0 */
     uint32_t terms_seen;   /* in the open index, by segments_term_growth */
     uint32_t terms_added;  /* when that number last changed */
     uint64_t sealed;       /* counts the indexes that went from memory into files */
@@ -84,6 +87,7 @@ struct segments {
     bool building;        /* a job of building.c runs */
     struct buf wanted;    /* the files that it is to make */
     bool holed;           /* some part has hole_before */
+    bool lacks_data;      /* some segment has only its index */
     struct buf recovered; /* struct recovered_entry: what a cut found in recovery may take back */
     struct segment_start *starts; /* SEGMENT_STARTS that were read last, by hash; NULL: none yet */
 };
@@ -111,6 +115,32 @@ static inline bool segments_find_part(const struct segments *segments, uint64_t 
     *ret_i = from;
     return from < segments->count && segments->list[from].number == segment;
 }
+
+static inline struct format_salt segments_salt(const struct segments *segments, uint64_t number)
+{
+    struct format_salt salt = segments->salt;
+    salt.segment = number;
+    return salt;
+}
+
+/* --- seal.c --- */
+/* Its index is in memory, and no job has been started to write it. */
+static inline bool segment_awaits_seal(const struct segment *segment)
+{
+    return segment->index != NULL && !index_in_files(segment->index) && !segment->sealing &&
+           !segment->is_unwritten && !segment->kept;
+}
+/* Starts a job that writes the segment's index files. After a failure, it is retried. */
+void seal_start(struct segments *segments, struct segment *segment);
+/* Writes them in this thread. After a failure, a job takes over. */
+void seal_at_once(struct segments *segments, struct segment *segment);
+/* One lookup may rebuild any number of indexes, while no job can end. So these two bound the
+ * memory: an index that seal_soon gives no job waits for the next free one, or for seal_waiting,
+ * which writes it at once before the next index is built. */
+void seal_soon(struct segments *segments, struct segment *segment);
+void seal_waiting(struct segments *segments);
+/* Returns the segment's index in files. It reads nothing yet. */
+struct index *seal_attach_files(struct segments *segments, const struct segment *segment);
 
 /* --- catalog.c --- */
 /* Before wal_open. */
@@ -142,7 +172,8 @@ static inline bool segments_are_full(const struct segments *segments)
 /* Gives up that memory. keep: its index stays, though perhaps without pages; or NULL. */
 void segments_trim(struct segments *segments, const struct segment *keep);
 /* A lookup met a bad page: closes the index and builds the index from the data. A damaged
- * segment may come out as several parts: *ret_i is then the last of them. */
+ * segment may come out as several parts: *ret_i is then the last of them. ERR_CORRUPT: only the
+ * data is damaged, and a single node keeps the index. */
 enum err segments_rebuild(struct segments *segments, uint32_t i, uint32_t *ret_i) MUST_CHECK;
 /* The segment was written anew: this is its index, and it has no index files yet. NULL: it is still
  * damaged, and indexed as far as it can be read. */

@@ -37,6 +37,7 @@ struct index_files {
     struct index_cache *cache; /* NULL: each file keeps its pages */
     struct format_salt salt;
     char dir[32];
+    enum index_origin origin;
 };
 
 /* Opens one of the files, unless it is open. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO, ERR_AGAIN. */

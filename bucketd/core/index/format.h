@@ -88,7 +88,9 @@ struct index_header {
     /* name.nidx only: bytes of data.evts in one of NAMES_STRETCHES parts. */
     uint64_t stretch_bytes;
     uint32_t terms; /* in the segment; in a summary: the sum of its segments'. 0 in name.nidx */
-    uint32_t reserved;
+    /* The CRC of its segment's footer (origin.h). In a summary, the low bits of the chain behind
+     * its segments. It is 0 in name.nidx, and in files of version 0.5.0 and before. */
+    uint32_t origin;
 };
 _Static_assert(sizeof(struct index_header) == 112, "fixed layout");
 

@@ -95,6 +95,14 @@ enum err index_write(const struct index *index, struct disk *disk, const char *d
  */
 struct index *index_attach(struct disk *disk, const char *dir, const struct format_salt *salt,
                            struct index_cache *cache);
+/* Whether index files were made from the data.evts beside them. Until that is known, each file is
+ * compared with the data when it is opened, and a foreign one counts as corrupt. Files are believed
+ * where the data can't tell, because it is missing or corrupt itself. */
+enum index_origin { ORIGIN_UNKNOWN, ORIGIN_OWN, ORIGIN_FOREIGN };
+/* Returns ORIGIN_UNKNOWN if one of the three files can't be opened. */
+enum index_origin index_find_origin(struct disk *disk, const struct format_salt *salt);
+/* Spares an index in files that comparison. */
+void index_set_own(struct index *index);
 /* Reads the heads of the three files. The counts of an index in files are known only afterwards.
  * ERR_NOTFOUND: one is missing; ERR_CORRUPT: a header or size is wrong, or the salt is another's;
  * ERR_IO. */

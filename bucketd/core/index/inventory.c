@@ -1,4 +1,4 @@
-/* The inventory of one sealed segment (inventory.h). It reads the heads of two files. Damage
+/* The inventory of one sealed segment (inventory.h). It reads only the ends of its files. Damage
  * anywhere else is found by the lookup that meets it, or by the scrubber. */
 #include "bucketd/core/index/inventory.h"
 
@@ -17,6 +17,7 @@ struct segment_inventory segment_inventory_take(struct disk *disk, const struct 
     for (unsigned i = 0; i < INDEX_FILES && found.has_index; i++)
         found.has_index = file_exists(disk, salt->segment, index_file_names[i]);
     found.has_counts = found.has_index && index_peek(disk, salt, &found.counts) == ERR_OK;
+    found.origin = found.has_index ? index_find_origin(disk, salt) : ORIGIN_UNKNOWN;
     found.lacks_terms = found.has_counts && found.counts.terms > 0 &&
                         !file_exists(disk, salt->segment, INDEX_TERMS_FILE);
     return found;

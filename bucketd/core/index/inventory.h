@@ -12,6 +12,7 @@ struct segment_inventory {
     bool has_index;   /* all of its three files */
     bool has_counts;  /* false: the head of the index is damaged */
     struct index_counts counts;
+    enum index_origin origin;
     bool lacks_terms; /* it has tags, and their index file is missing */
 };
 

@@ -1,16 +1,22 @@
 /* The form of a segment's index in files: which of them are open, and lookups. Each file is opened
- * by the first lookup that needs it, and is then compared with those that are open. */
+ * by the first lookup that needs it, and is then compared with the data and the other files. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "bucketd/core/index/bloom.h"
 #include "bucketd/core/index/file.h"
+#include "bucketd/core/index/origin.h"
 #include "common/assert.h"
 
 /* Of an index in files, without any of them. */
 #define FILES_BYTES (sizeof(struct index) + sizeof(struct index_files))
 
 static enum err open_file(struct index_files *files, enum index_kind kind);
+static enum err check_origin(struct index_files *files, enum index_kind kind);
+static enum err check_last_event(struct index_files *files, enum index_kind kind,
+                                 uint64_t data_end);
+static enum err find_at(struct index_files *files, enum index_kind kind,
+                        const struct origin_event *last);
 static bool fits_the_others(const struct index_files *files, const struct index_file *file);
 
 struct index *index_attach(struct disk *disk, const char *dir, const struct format_salt *salt,
@@ -49,6 +55,22 @@ enum err index_open(struct disk *disk, const char *dir, const struct format_salt
     return ERR_OK;
 }
 
+void index_set_own(struct index *index)
+{
+    index->files->origin = ORIGIN_OWN;
+}
+
+enum index_origin index_find_origin(struct disk *disk, const struct format_salt *salt)
+{
+    char dir[32];
+    struct index *index = index_attach(disk, wal_segment_dir(salt->segment, dir), salt, NULL);
+    const enum index_origin origin =
+        index_open_files(index) == ERR_OK ? ORIGIN_OWN : index->files->origin;
+    index_files_free(index->files);
+    free(index);
+    return origin;
+}
+
 enum err index_peek(struct disk *disk, const struct format_salt *salt,
                     struct index_counts *ret_counts)
 {
@@ -82,21 +104,81 @@ static enum err open_file(struct index_files *files, enum index_kind kind)
                                              : index_file_names[kind];
     const int len = snprintf(path, sizeof path, "%s/%s", files->dir, name);
     ASSERT(len > 0 && (size_t)len < sizeof path);
-    const enum err err = files->cache != NULL && kind != INDEX_NAMES
-                             ? index_file_peek(&file, kind, files->disk, path, &files->salt)
-                             : index_file_open(&file, kind, files->disk, path, &files->salt);
+    enum err err = files->cache != NULL && kind != INDEX_NAMES
+                       ? index_file_peek(&file, kind, files->disk, path, &files->salt)
+                       : index_file_open(&file, kind, files->disk, path, &files->salt);
     if (err != ERR_OK)
         return err;
-    if (!fits_the_others(files, &file)) {
-        index_file_release(&file);
-        return ERR_CORRUPT;
-    }
     if (files->cache != NULL)
         index_file_use_cache(&file, files->cache);
     files->file[kind] = malloc(sizeof file);
     ASSERT(files->file[kind] != NULL);
     *files->file[kind] = file;
-    return ERR_OK;
+    if (kind < INDEX_FILES && files->origin != ORIGIN_OWN)
+        err = check_origin(files, kind);
+    if (err == ERR_OK && !fits_the_others(files, &file))
+        err = ERR_CORRUPT;
+    if (err != ERR_OK)
+        index_files_close(files, kind);
+    return err;
+}
+
+/* Returns ERR_CORRUPT for a foreign file, or ERR_AGAIN. */
+static enum err check_origin(struct index_files *files, enum index_kind kind)
+{
+    const struct index_header *header = &files->file[kind]->header;
+    struct segment_footer footer;
+    enum err err = origin_read_footer(files->disk, files->dir, &files->salt, &footer);
+    if (err != ERR_OK)
+        return err == ERR_AGAIN ? err : ERR_OK;
+    if (header->origin != 0)
+        err = header->origin == footer.crc ? ERR_OK : ERR_NOTFOUND;
+    else if (header->events != footer.events)
+        err = ERR_NOTFOUND;
+    else if (footer.events > 0)
+        err = check_last_event(files, kind, footer.data_end);
+    if (err != ERR_NOTFOUND)
+        return err;
+    files->origin = ORIGIN_FOREIGN;
+    return ERR_CORRUPT;
+}
+
+/* Returns ERR_NOTFOUND if the file has that event elsewhere, or not at all. */
+static enum err check_last_event(struct index_files *files, enum index_kind kind, uint64_t data_end)
+{
+    struct origin_event last = {0};
+    enum err err = origin_read_last_event(files->disk, files->dir, &files->salt, data_end, &last);
+    if (err == ERR_OK)
+        err = index_file_outcome(files->file[kind], find_at(files, kind, &last));
+    else if (err != ERR_AGAIN)
+        err = ERR_OK;
+    buf_release(&last.bytes);
+    return err;
+}
+
+static enum err find_at(struct index_files *files, enum index_kind kind,
+                        const struct origin_event *last)
+{
+    const struct event_view *event = &last->event.view;
+    struct index_stream stream;
+    struct index_partition partition;
+    uint32_t offset = 0;
+    enum err err = ERR_OK;
+    if (kind == INDEX_EVENTS) {
+        for (uint32_t skip = 0; err == ERR_OK && offset != last->offset; skip++)
+            err = index_files_find_event(files, &event->event_id, skip, &offset);
+    } else if (kind == INDEX_STREAMS) {
+        err = index_files_find_stream(files, event->partition, event->stream, &stream);
+        if (err == ERR_OK && event->version - stream.first_version < stream.count)
+            err = index_files_stream_position(
+                files, &stream, (uint32_t)(event->version - stream.first_version), &offset);
+    } else {
+        err = index_files_find_partition(files, event->partition, &partition);
+        if (err == ERR_OK && event->sequence - partition.first_seq < partition.count)
+            err = index_files_partition_position(
+                files, &partition, (uint32_t)(event->sequence - partition.first_seq), &offset);
+    }
+    return err == ERR_OK && offset != last->offset ? ERR_NOTFOUND : err;
 }
 
 static bool fits_the_others(const struct index_files *files, const struct index_file *file)

@@ -29,6 +29,7 @@ static enum err add_keys(struct index_file *file, bool tags_apart, uint8_t *bloo
                          uint64_t bloom_lines);
 static enum err add_terms(struct index_files *files, uint8_t *bloom, uint64_t lines);
 static enum err open_file(struct index_summary *summary);
+static enum err check_origin(const struct index_summary *summary);
 static enum err find(struct index_summary *summary, uint64_t bloom, uint64_t lines, uint64_t hash);
 static enum err fail(struct index_summary *summary, enum err err);
 
@@ -36,6 +37,9 @@ enum err index_summary_write(struct disk *disk, const struct format_salt *salt, 
 {
     ASSERT(salt->segment % INDEX_SUMMARY_SEGMENTS == 0);
     struct index_image image = {.disk = disk, .header = {.hash_seed = index_file_seed(salt)}};
+    uint64_t chain = 0;
+    if (wal_peek_chain(disk, salt->segment + INDEX_SUMMARY_SEGMENTS, &chain) == ERR_OK)
+        image.header.origin = (uint32_t)chain;
     enum err err = count_keys(disk, salt, &image.header);
     if (err == ERR_OK)
         index_image_begin(&image, INDEX_SUMMARY, salt);
@@ -240,19 +244,33 @@ static enum err open_file(struct index_summary *summary)
     struct index_file *file = &summary->file;
     char path[INDEX_SUMMARY_PATH];
     index_summary_path(summary->salt.segment, summary->disk_id, path);
-    const enum err err =
-        summary->cache != NULL
-            ? index_file_peek(file, INDEX_SUMMARY, summary->disk, path, &summary->salt)
-            : index_file_open(file, INDEX_SUMMARY, summary->disk, path, &summary->salt);
+    enum err err = summary->cache != NULL
+                       ? index_file_peek(file, INDEX_SUMMARY, summary->disk, path, &summary->salt)
+                       : index_file_open(file, INDEX_SUMMARY, summary->disk, path, &summary->salt);
     if (err != ERR_OK)
         return err;
-    if (file->header.hash_seed != index_file_seed(&summary->salt)) {
+    err = file->header.hash_seed == index_file_seed(&summary->salt) ? check_origin(summary)
+                                                                    : ERR_CORRUPT;
+    if (err != ERR_OK)
         index_file_release(file);
-        return ERR_CORRUPT;
-    }
-    if (summary->cache != NULL)
+    else if (summary->cache != NULL)
         index_file_use_cache(file, summary->cache);
-    return ERR_OK;
+    return err;
+}
+
+/* The chain proves that the log has the same events, whichever editions its segments are of. A copy
+ * of the directory that went on by itself has the same disk id, but another chain. */
+static enum err check_origin(const struct index_summary *summary)
+{
+    const uint32_t origin = summary->file.header.origin;
+    uint64_t chain = 0;
+    if (origin == 0)
+        return ERR_OK;
+    const enum err err =
+        wal_peek_chain(summary->disk, summary->salt.segment + INDEX_SUMMARY_SEGMENTS, &chain);
+    if (err == ERR_AGAIN)
+        return err;
+    return err == ERR_OK && (uint32_t)chain != origin ? ERR_CORRUPT : ERR_OK;
 }
 
 static enum err find(struct index_summary *summary, uint64_t bloom, uint64_t lines, uint64_t hash)

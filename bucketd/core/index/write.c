@@ -1,10 +1,12 @@
 /* Writes the index files of an in-memory index: each is built whole in memory, then written,
  * synced and renamed. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "bucketd/core/index/bloom.h"
 #include "bucketd/core/index/image.h"
 #include "bucketd/core/index/internal.h"
+#include "bucketd/core/index/origin.h"
 #include "bucketd/core/index/term_table.h"
 #include "bucketd/core/log/segment.h"
 #include "common/assert.h"
@@ -25,6 +27,7 @@ struct key_cursor {
 };
 typedef bool next_key_fn(struct key_cursor *at, uint64_t *ret_hash, uint32_t *ret_value);
 
+static enum err remove_terms(struct disk *disk, const char *dir);
 static void make_image(struct index_image *image, enum index_kind kind, const struct index *index,
                        const struct format_salt *salt);
 static void count_streams(const struct index_memory *memory, struct index_header *header);
@@ -42,14 +45,21 @@ enum err index_write(const struct index *index, struct disk *disk, const char *d
 {
     ASSERT(index->memory != NULL);
     const enum index_kind kinds[] = {INDEX_EVENTS, INDEX_TERMS, INDEX_PARTITIONS, INDEX_STREAMS};
+    struct segment_footer footer = {0};
+    const enum err footer_err = origin_read_footer(disk, dir, salt, &footer);
     const struct index_header common = {.hash_seed = index_file_seed(salt),
+                                        .origin = footer_err == ERR_OK ? footer.crc : 0,
                                         .events = index_memory_events(index->memory),
                                         .terms = term_table_count(index->terms)};
     uint32_t crc_before = 0;
     for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
         const bool of_terms = kinds[i] == INDEX_TERMS;
-        if (of_terms && common.terms == 0)
+        if (of_terms && common.terms == 0) {
+            const enum err err = remove_terms(disk, dir);
+            if (err != ERR_OK)
+                return err;
             continue;
+        }
         struct index_image image = {.disk = disk, .header = common};
         image.header.made_for = of_terms ? crc_before : 0;
         make_image(&image, kinds[i], index, salt);
@@ -61,6 +71,15 @@ enum err index_write(const struct index *index, struct disk *disk, const char *d
             return err;
     }
     return disk->ops->sync_dir(disk, dir);
+}
+
+/* The index of another edition may have left that file, with the hashes of erased tags. */
+static enum err remove_terms(struct disk *disk, const char *dir)
+{
+    char path[48];
+    (void)snprintf(path, sizeof path, "%s/" INDEX_TERMS_FILE, dir);
+    const enum err err = disk->ops->unlink(disk, path);
+    return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
 static void make_image(struct index_image *image, enum index_kind kind, const struct index *index,

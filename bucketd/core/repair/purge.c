@@ -151,17 +151,14 @@ static enum err finish(struct purge *purge)
     if (err != ERR_NOTFOUND)
         return err;
     rewrite->has_index_files = purge->index != NULL;
-    err = rewrite->has_index_files
-              ? index_write(rewrite->index, rewrite->disk, REWRITE_DIR, &rewrite->salt)
-              : ERR_OK;
-    if (err != ERR_OK)
-        return err;
     footer.data_end = rewrite->batch.at.offset = purge->new_at;
     footer.emptied = purge->emptied & MARK_ENTRIES_MAX;
     purge->pass = PURGE_WRITTEN;
-    return purge->front.sealed
-               ? wal_footer_write(rewrite->disk, rewrite->file, purge->base, &footer)
-               : ERR_OK;
+    err = purge->front.sealed ? wal_footer_write(rewrite->disk, rewrite->file, purge->base, &footer)
+                              : ERR_OK;
+    if (err == ERR_OK && rewrite->has_index_files) /* they name that footer */
+        err = index_write(rewrite->index, rewrite->disk, REWRITE_DIR, &rewrite->salt);
+    return err;
 }
 
 /* --- a batch --- */

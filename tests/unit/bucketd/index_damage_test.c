@@ -9,8 +9,8 @@
 #include "tests/unit/run.h"
 
 /* Operations of one index_write that count (mem_disk.h): unlink, create, write, sync and rename of
- * three files, and the directory's sync. */
-#define WRITE_OPERATIONS 16
+ * three files, the unlink of a stale index of tags, and the directory's sync. */
+#define WRITE_OPERATIONS 17
 
 /* --- damaged files
  * ------------------------------------------------------------------------------------ */

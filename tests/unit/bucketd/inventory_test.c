@@ -106,6 +106,15 @@ START_TEST(a_missing_segment_is_found_without_a_read)
     remove_file(OLD_DIR "/data.evts");
     bucket_run_open(run);
     bucket_run_settle(run);
+    struct replica_state state;
+    bucket_get_replica_state(run->bucket, &state);
+    ck_assert(state.holed && !run->bucket->segments.holed); /* its index still answers */
+    bucket_run_append(run, 0, "new", 1);
+
+    bucket_run_close(run);
+    remove_file(OLD_DIR "/stream.sidx");
+    bucket_run_open(run);
+    bucket_run_settle(run);
     ck_assert(run->bucket->segments.holed);
 }
 END_TEST
