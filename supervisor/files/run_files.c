@@ -5,6 +5,7 @@
 #include <jansson.h>
 #include <stdio.h>
 
+#include "bucketd/core/log/event.h"
 #include "bucketd/core/runs/file.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/escaped.h"
@@ -12,23 +13,50 @@
 /* An erasure rewrites a slot in far less time than a further read of its file takes. */
 #define TRIES 3U
 
+struct sequence_range {
+    uint64_t from, end;
+};
+
 struct verifying {
     struct disk *disk;
-    void (*on_corrupt)(void *ctx, const char *name);
+    const struct emptied_events *emptied;
+    void (*on_wrong)(void *ctx, const char *name, bool is_outdated);
     void *ctx;
 };
 
 static void verify_name(void *ctx, const char *name);
+static enum err check_content(const struct verifying *verifying, const struct run_file *file);
+static bool is_emptied(const struct emptied_events *emptied, const struct event_view *event);
 static void print_header(const struct run_header *header, bool json);
 static void print_bundle(const struct bundle *bundle, size_t stored_len, bool json);
 static void print_object(json_t *object);
 
-void run_files_verify(struct disk *disk, void (*on_corrupt)(void *ctx, const char *name), void *ctx)
+void emptied_events_add(struct emptied_events *emptied, uint32_t partition, uint64_t sequence)
 {
-    struct verifying verifying = {disk, on_corrupt, ctx};
+    while (BUF_COUNT(struct buf, &emptied->partitions) <= partition)
+        BUF_PUSH(struct buf, &emptied->partitions, (struct buf){0});
+    struct buf *ranges = BUF_ITEMS(struct buf, &emptied->partitions) + partition;
+    const size_t count = BUF_COUNT(struct sequence_range, ranges);
+    if (count > 0 && BUF_ITEMS(struct sequence_range, ranges)[count - 1].end == sequence)
+        BUF_ITEMS(struct sequence_range, ranges)[count - 1].end++;
+    else
+        BUF_PUSH(struct sequence_range, ranges, ((struct sequence_range){sequence, sequence + 1}));
+}
+
+void emptied_events_release(struct emptied_events *emptied)
+{
+    for (size_t i = 0; i < BUF_COUNT(struct buf, &emptied->partitions); i++)
+        buf_release(BUF_ITEMS(struct buf, &emptied->partitions) + i);
+    buf_release(&emptied->partitions);
+}
+
+void run_files_verify(struct disk *disk, const struct emptied_events *emptied,
+                      void (*on_wrong)(void *ctx, const char *name, bool is_outdated), void *ctx)
+{
+    struct verifying verifying = {disk, emptied, on_wrong, ctx};
     const enum err err = disk->ops->list(disk, RUNS_DIR, verify_name, &verifying);
     if (err != ERR_OK && err != ERR_NOTFOUND)
-        on_corrupt(ctx, ".");
+        on_wrong(ctx, ".", false);
 }
 
 static void verify_name(void *ctx, const char *name)
@@ -45,10 +73,56 @@ static void verify_name(void *ctx, const char *name)
         if (err != ERR_OK)
             continue;
         err = run_file_check(verifying->disk, file, UINT64_MAX, &hash);
+        if (err == ERR_OK && file->header.has_copies && verifying->emptied->partitions.len > 0)
+            err = check_content(verifying, file);
         run_file_free(file);
     }
     if (err != ERR_OK && err != ERR_NOTFOUND)
-        verifying->on_corrupt(verifying->ctx, name);
+        verifying->on_wrong(verifying->ctx, name, err == ERR_CHANGED);
+}
+
+/* Compaction takes content out of the runs first, and the log was read before them. So ERR_CHANGED
+ * proves that the file is from before a compaction. */
+static enum err check_content(const struct verifying *verifying, const struct run_file *file)
+{
+    struct run_reader reader = {0};
+    struct buf items = {0};
+    struct bundle bundle;
+    enum err err = ERR_OK;
+    run_reader_begin(&reader, file, 0);
+    while (err == ERR_OK && (err = run_reader_next(&reader, verifying->disk, &bundle)) == ERR_OK) {
+        items.len = 0;
+        err = bundle_unpack(&bundle, &items);
+        for (size_t at = 0; err == ERR_OK && at < items.len;
+             at += bundle_item_len(items.ptr + at)) {
+            struct event_read event;
+            if (event_read(span_of(items.ptr + at, load_u32(items.ptr + at)), &event) &&
+                (event.view.more & MORE_EMPTIED) == 0 &&
+                is_emptied(verifying->emptied, &event.view))
+                err = ERR_CHANGED;
+        }
+    }
+    buf_release(&items);
+    run_reader_release(&reader);
+    return err == ERR_NOTFOUND ? ERR_OK : err;
+}
+
+static bool is_emptied(const struct emptied_events *emptied, const struct event_view *event)
+{
+    if (event->partition >= BUF_COUNT(struct buf, &emptied->partitions))
+        return false;
+    const struct buf *list = BUF_ITEMS(struct buf, &emptied->partitions) + event->partition;
+    const struct sequence_range *ranges = BUF_ITEMS(struct sequence_range, list);
+    for (size_t from = 0, to = BUF_COUNT(struct sequence_range, list); from < to;) {
+        const size_t middle = from + ((to - from) / 2);
+        if (event->sequence < ranges[middle].from)
+            to = middle;
+        else if (event->sequence >= ranges[middle].end)
+            from = middle + 1;
+        else
+            return true;
+    }
+    return false;
 }
 
 int run_files_dump(const char *path, bool json)

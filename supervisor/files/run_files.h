@@ -3,9 +3,18 @@
 
 #include "bucketd/core/env.h"
 
-/* Reads all of a bucket's, and tells of each corrupt one. Files that a running node removes or
- * rewrites meanwhile aren't. */
-void run_files_verify(struct disk *disk, void (*on_corrupt)(void *ctx, const char *name),
-                      void *ctx);
+/* The events that have lost their content in the log, as ranges of each partition's sequences. A
+ * zeroed set is empty. */
+struct emptied_events {
+    struct buf partitions; /* By partition, these are each a struct buf of ranges. */
+};
+/* A partition's sequences must ascend. */
+void emptied_events_add(struct emptied_events *emptied, uint32_t partition, uint64_t sequence);
+void emptied_events_release(struct emptied_events *emptied);
+
+/* Reads all of a bucket's, and tells of each that is corrupt, or is outdated because it has content
+ * that the log has lost. Files that a running node removes or rewrites meanwhile aren't. */
+void run_files_verify(struct disk *disk, const struct emptied_events *emptied,
+                      void (*on_wrong)(void *ctx, const char *name, bool is_outdated), void *ctx);
 /* Prints the header, and a line for each stream. Returns the exit status. */
 int run_files_dump(const char *path, bool json);

@@ -16,14 +16,14 @@
 
 struct verifying {
     struct disk *disk;
-    void (*on_corrupt)(void *ctx, const char *name);
+    void (*on_wrong)(void *ctx, const char *name, bool is_outdated);
     void *ctx;
 };
 
 static void verify_name(void *ctx, const char *name);
 static enum err check_entries(struct disk *disk, const struct table_file *file);
-static bool agrees_with_index(struct disk *disk, const struct table_file *file, uint32_t i,
-                              uint64_t sum);
+static enum err compare_with_index(struct disk *disk, const struct table_file *file, uint32_t i,
+                                   uint64_t sum);
 static void print_header(const struct table_file *file, bool json);
 static void print_entry(const struct table_id *id, const struct table_entry *entry, bool json);
 static void print_object(json_t *object);
@@ -33,10 +33,10 @@ static uint64_t hash_of(const struct table_entry *entry)
     return (uint64_t)entry->hash << 16 | entry->more;
 }
 
-void table_files_verify(struct disk *disk, void (*on_corrupt)(void *ctx, const char *name),
-                        void *ctx)
+void table_files_verify(struct disk *disk,
+                        void (*on_wrong)(void *ctx, const char *name, bool is_outdated), void *ctx)
 {
-    struct verifying verifying = {disk, on_corrupt, ctx};
+    struct verifying verifying = {disk, on_wrong, ctx};
     const enum err err = disk->ops->list(disk, TABLES_DIR, verify_name, &verifying);
     (void)err; /* the check of the runs reports it, since they have the same directory */
 }
@@ -57,11 +57,12 @@ static void verify_name(void *ctx, const char *name)
     }
     if (err == ERR_OK)
         return;
+    const bool is_outdated = err == ERR_CHANGED;
     err = disk->ops->open(disk, path, OPEN_READ, &handle);
     if (err == ERR_OK)
         disk->ops->close(disk, handle);
     if (err != ERR_NOTFOUND)
-        verifying->on_corrupt(verifying->ctx, name);
+        verifying->on_wrong(verifying->ctx, name, is_outdated);
 }
 
 static enum err check_entries(struct disk *disk, const struct table_file *file)
@@ -81,16 +82,18 @@ static enum err check_entries(struct disk *disk, const struct table_file *file)
     uint64_t chain = 0;
     const bool is_of_log =
         wal_peek_chain(disk, header->id.to, &chain) == ERR_OK && chain == header->chain;
-    for (uint32_t i = 0; i < width && is_of_log && err == ERR_NOTFOUND; i++)
-        err = agrees_with_index(disk, file, i, sums[i]) ? err : ERR_CORRUPT;
+    err = err == ERR_NOTFOUND ? ERR_OK : err;
+    for (uint32_t i = 0; i < width && is_of_log && err == ERR_OK; i++)
+        err = compare_with_index(disk, file, i, sums[i]);
     table_reader_release(&reader);
     free(sums);
-    return err == ERR_NOTFOUND ? ERR_OK : err;
+    return err;
 }
 
-/* A corrupt index is reported with its segment. That of another edition may have other keys. */
-static bool agrees_with_index(struct disk *disk, const struct table_file *file, uint32_t i,
-                              uint64_t sum)
+/* A corrupt index is reported with its segment. That of another edition has other offsets. If it
+ * has fewer terms, compaction would have removed the table first: ERR_CHANGED. */
+static enum err compare_with_index(struct disk *disk, const struct table_file *file, uint32_t i,
+                                   uint64_t sum)
 {
     const struct table_id *id = &file->header.id;
     const struct format_salt salt = {
@@ -101,8 +104,11 @@ static bool agrees_with_index(struct disk *disk, const struct table_file *file, 
     for (size_t k = 0; k < BUF_COUNT(struct table_entry, &entries); k++)
         sum -= hash_of(BUF_ITEMS(struct table_entry, &entries) + k);
     buf_release(&entries);
-    return err != ERR_OK || now.edition != file->segments[i].edition ||
-           (sum == 0 && memcmp(&now, &file->segments[i], sizeof now) == 0);
+    if (err != ERR_OK)
+        return ERR_OK;
+    if (now.edition != file->segments[i].edition)
+        return now.terms < file->segments[i].terms ? ERR_CHANGED : ERR_OK;
+    return sum == 0 && memcmp(&now, &file->segments[i], sizeof now) == 0 ? ERR_OK : ERR_CORRUPT;
 }
 
 int table_files_dump(const char *path, bool json)

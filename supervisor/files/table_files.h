@@ -4,8 +4,9 @@
 #include "bucketd/core/env.h"
 
 /* Reads all of a bucket's tables, compares them with the indexes of their segments, and tells of
- * each one that is corrupt. Files that a running node removes meanwhile aren't. */
-void table_files_verify(struct disk *disk, void (*on_corrupt)(void *ctx, const char *name),
-                        void *ctx);
+ * each one that is corrupt, or is outdated because it has terms that they have lost. Files that a
+ * running node removes meanwhile aren't. */
+void table_files_verify(struct disk *disk,
+                        void (*on_wrong)(void *ctx, const char *name, bool is_outdated), void *ctx);
 /* Prints the header, and a line for each segment and each entry. Returns the exit status. */
 int table_files_dump(const char *path, bool json);

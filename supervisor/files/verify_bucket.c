@@ -10,6 +10,7 @@
 #include "common/assert.h"
 #include "bucketd/core/groups/file.h"
 #include "bucketd/core/holds/file.h"
+#include "bucketd/core/log/event.h"
 #include "bucketd/core/log/segment.h"
 #include "common/stream_name.h"
 #include "supervisor/files/disk_read.h"
@@ -24,6 +25,7 @@
 #include "supervisor/files/whole_end.h"
 
 #define HELD_KEEP_BYTES (16u << 20)
+#define OUTDATED        "has deleted content that the log has lost; stop the node and remove it"
 
 struct walk {
     struct verify_bucket *out;
@@ -32,6 +34,7 @@ struct walk {
     struct wal_config config;
     struct verify_streams *streams;
     struct verify_positions positions;
+    struct emptied_events emptied;
     uint64_t *next_seq;  /* by partition */
     bool hole;           /* events before this one are missing: counts may have gone on */
     struct index *index; /* of this segment; NULL: none to compare */
@@ -65,8 +68,6 @@ static void open_index(struct walk *walk, bool sealed);
 static void close_index(struct walk *walk, uint64_t events);
 static void check_names(struct walk *walk);
 static void change_summary(struct walk *walk);
-static enum err summary_check_all(struct walk *walk, uint64_t first);
-static void ignore_line(void *ctx, const struct index_line *line);
 static void on_batch(void *ctx, const struct batch_mark *mark);
 static void on_entry(void *ctx, const struct wal_entry *entry);
 static void on_cut(void *ctx, uint64_t from_idx);
@@ -75,8 +76,8 @@ static void check_entry(struct walk *walk, const struct wal_entry *entry);
 static void check_event(struct walk *walk, const struct event_view *event, uint32_t position);
 static void check_stream(struct walk *walk, const struct event_view *event, uint64_t offset);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
-static void on_corrupt_run(void *ctx, const char *name);
-static void on_corrupt_table(void *ctx, const char *name);
+static void on_wrong_run(void *ctx, const char *name, bool is_outdated);
+static void on_wrong_table(void *ctx, const char *name, bool is_outdated);
 static void run_problem(struct walk *walk, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 static void problem(struct walk *walk, uint64_t offset, const char *format, ...)
@@ -113,8 +114,8 @@ enum err verify_bucket(struct verify_bucket *out)
     if (err == ERR_OK || err == ERR_NOTFOUND)
         err = walk_segments(&walk, &numbers);
     if (err == ERR_OK) {
-        run_files_verify(walk.disk, on_corrupt_run, &walk);
-        table_files_verify(walk.disk, on_corrupt_table, &walk);
+        run_files_verify(walk.disk, &walk.emptied, on_wrong_run, &walk);
+        table_files_verify(walk.disk, on_wrong_table, &walk);
     }
     if (walk.summary != NULL)
         index_summary_free(walk.summary);
@@ -123,6 +124,7 @@ enum err verify_bucket(struct verify_bucket *out)
     buf_release(&walk.scratch);
     buf_release(&walk.name);
     buf_release(&walk.held);
+    emptied_events_release(&walk.emptied);
     free(walk.next_seq);
     verify_streams_free(walk.streams);
     disk_read_close(walk.disk);
@@ -406,6 +408,8 @@ static void check_event(struct walk *walk, const struct event_view *event, uint3
     if (wrong != NULL)
         problem(walk, offset, "the event has %s", wrong);
     check_stream(walk, event, offset);
+    if ((event->more & MORE_EMPTIED) != 0)
+        emptied_events_add(&walk->emptied, event->partition, event->sequence);
     const char *missing = walk->index != NULL && !walk->index_bad
                               ? verify_index_misses(walk->index, &walk->salt, event, position)
                               : NULL;
@@ -463,6 +467,8 @@ static void open_index(struct walk *walk, bool sealed)
     }
     if (err == ERR_NOTFOUND)
         walk->out->indexes_missing++; /* a start makes it again */
+    else if (err != ERR_OK && index_find_origin(walk->disk, &walk->salt) == ORIGIN_FOREIGN)
+        index_problem(walk, "index files are of another data.evts; they are rebuilt at startup");
     else if (err != ERR_OK)
         index_problem(walk, "index files are corrupt; they are rebuilt when a read needs them");
     walk->index_bad = err != ERR_OK;
@@ -497,37 +503,13 @@ static void change_summary(struct walk *walk)
     if (walk->summary != NULL)
         index_summary_free(walk->summary);
     walk->summary = NULL;
-    enum err err = summary_check_all(walk, salt.segment);
+    enum err err = verify_summary_pages(walk->disk, salt.segment, walk->disk_id);
     if (err == ERR_OK)
         err = index_summary_open(walk->disk, &salt, walk->disk_id, &walk->summary);
     if (err != ERR_OK)
         walk->summary = NULL;
     if (err != ERR_OK && err != ERR_NOTFOUND)
         index_problem(walk, "the summary is corrupt; it is rebuilt when a read needs it");
-}
-
-static enum err summary_check_all(struct walk *walk, uint64_t first)
-{
-    char path[INDEX_SUMMARY_PATH];
-    struct file *file = NULL;
-    struct buf bytes;
-    index_summary_path(first, walk->disk_id, path);
-    enum err err = walk->disk->ops->open(walk->disk, path, OPEN_READ, &file);
-    if (err != ERR_OK)
-        return err;
-    err = disk_read_whole(walk->disk, file, &bytes);
-    walk->disk->ops->close(walk->disk, file);
-    if (err != ERR_OK)
-        return err;
-    err = index_walk(buf_span(&bytes), ignore_line, NULL);
-    buf_release(&bytes);
-    return err;
-}
-
-static void ignore_line(void *ctx, const struct index_line *line)
-{
-    (void)ctx;
-    (void)line;
 }
 
 /* --- problems --- */
@@ -547,19 +529,20 @@ static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const 
 }
 
 /* It is told with its first segment. */
-static void on_corrupt_run(void *ctx, const char *name)
+static void on_wrong_run(void *ctx, const char *name, bool is_outdated)
 {
     struct walk *walk = ctx;
     walk->segment = strtoull(name, NULL, 10);
-    run_problem(walk, "the sorted run %s is corrupt; a read or scrubbing will rebuild it", name);
+    run_problem(walk, "the sorted run %s %s", name,
+                is_outdated ? OUTDATED : "is corrupt; a read or scrubbing will rebuild it");
 }
 
-static void on_corrupt_table(void *ctx, const char *name)
+static void on_wrong_table(void *ctx, const char *name, bool is_outdated)
 {
     struct walk *walk = ctx;
     walk->segment = strtoull(name + strcspn(name, "0123456789"), NULL, 10);
-    run_problem(walk, "the lookup table %s is corrupt; a lookup or scrubbing will rebuild it",
-                name);
+    run_problem(walk, "the lookup table %s %s", name,
+                is_outdated ? OUTDATED : "is corrupt; a lookup or scrubbing will rebuild it");
 }
 
 static void run_problem(struct walk *walk, const char *format, ...)

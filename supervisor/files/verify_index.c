@@ -2,6 +2,7 @@
 #include "supervisor/files/verify_index.h"
 
 #include "bucketd/core/index/terms.h"
+#include "supervisor/files/disk_read.h"
 
 static struct event_terms terms_of(const struct term_space *space, const struct event_view *event)
 {
@@ -54,4 +55,28 @@ bool verify_summary_knows(struct index_summary *summary, const struct format_sal
     }
     return index_summary_find_event(summary, &event->event_id) == ERR_OK &&
            index_summary_find_stream(summary, event->partition, event->stream) == ERR_OK;
+}
+
+static void ignore_line(void *ctx, const struct index_line *line)
+{
+    (void)ctx;
+    (void)line;
+}
+
+enum err verify_summary_pages(struct disk *disk, uint64_t first, uint64_t disk_id)
+{
+    char path[INDEX_SUMMARY_PATH];
+    struct file *file = NULL;
+    struct buf bytes;
+    index_summary_path(first, disk_id, path);
+    enum err err = disk->ops->open(disk, path, OPEN_READ, &file);
+    if (err != ERR_OK)
+        return err;
+    err = disk_read_whole(disk, file, &bytes);
+    disk->ops->close(disk, file);
+    if (err != ERR_OK)
+        return err;
+    err = index_walk(buf_span(&bytes), ignore_line, NULL);
+    buf_release(&bytes);
+    return err;
 }

@@ -10,3 +10,6 @@ const char *verify_index_misses(struct index *index, const struct format_salt *s
                                 const struct event_view *event, uint32_t position);
 bool verify_summary_knows(struct index_summary *summary, const struct format_salt *salt,
                           const struct event_view *event);
+/* Checks every page of the summary that begins at this segment. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO.
+ */
+enum err verify_summary_pages(struct disk *disk, uint64_t first, uint64_t disk_id) MUST_CHECK;

@@ -14,6 +14,7 @@ uint64_t verify_streams_count(const struct verify_streams *streams);
 struct verify_stream {
     uint64_t hash;
     uint64_t next_version, first;
+    uint64_t next_seq; /* for a restore: its next event can't lie before this sequence */
     struct uuid key;
     uint64_t name_at; /* in the names' buffer */
     uint32_t partition;

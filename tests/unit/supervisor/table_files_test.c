@@ -7,10 +7,11 @@
 
 enum edit { COUNT_LOWER, COUNT_HIGHER, OTHER_HASH, OTHER_SEGMENT, NO_SEGMENT, SWAPPED, EDITS };
 
-static void count_corrupt(void *ctx, const char *name)
+static void count_corrupt(void *ctx, const char *name, bool is_outdated)
 {
     unsigned *count = ctx;
     ck_assert_ptr_nonnull(strstr(name, TABLE_SUFFIX));
+    ck_assert(!is_outdated);
     (*count)++;
 }
 
