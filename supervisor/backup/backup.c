@@ -210,6 +210,7 @@ static bool make_part(struct backup *backup, const char *part, const char *earli
     const struct meta *meta = backup->meta;
     char last[4096] = "";
     backup->copy = (struct copy){
+        .takes_runs = backup->offline,
         .from = backup->config.dir,
         .to.dir = part,
         .wal = {.cluster_id = meta->cluster_id,

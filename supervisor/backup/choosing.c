@@ -79,17 +79,27 @@ static bool is_expected(const struct restore *restore, uint32_t bucket)
     return false;
 }
 
+static bool check_named(const struct restore *restore)
+{
+    const uint32_t count = restore->sources[0].meta->bucket_count;
+    for (uint32_t i = 0; i < BUCKET_COUNT_MAX; i++) {
+        if (i >= count && (restore->truncates[i] || restore->accepts[i]))
+            fprintf(stderr, "sierradb: --%s: there is no bucket %u; bucket.count is %u\n",
+                    restore->truncates[i] ? "truncate" : "accept-loss", i, count);
+        else if (restore->truncates[i] && restore->accepts[i])
+            fprintf(stderr,
+                    "sierradb: name bucket %u after --truncate or --accept-loss, not both\n", i);
+        else
+            continue;
+        return false;
+    }
+    return true;
+}
+
 /* No bucket is given up unless the operator names it. */
 static bool check_buckets(struct restore *restore)
 {
     const uint32_t count = restore->sources[0].meta->bucket_count;
-    for (uint32_t i = count; i < BUCKET_COUNT_MAX; i++) {
-        if (!restore->truncates[i])
-            continue;
-        fprintf(stderr, "sierradb: --truncate: there is no bucket %u; bucket.count is %u\n", i,
-                count);
-        return false;
-    }
     bool all = true;
     for (uint32_t i = 0; i < count; i++) {
         const struct choice *choice = &restore->buckets[i];
@@ -99,6 +109,7 @@ static bool check_buckets(struct restore *restore)
         }
         if (choice->source != NULL || !is_expected(restore, i))
             continue;
+        restore->truncates[i] |= restore->accepts[i]; /* with nothing left, both mean the same */
         if (restore->truncates[i])
             result_warn(restore, "bucket %u is in none of the backups, and starts empty", i);
         else
@@ -136,13 +147,14 @@ static bool check_divisible(const struct restore *restore)
     const struct meta *meta = restore->sources[0].meta;
     bool all = true;
     for (uint32_t i = 0; i < meta->bucket_count && restore_is_divided(restore); i++) {
-        if (!restore->buckets[i].corrupt || restore->truncates[i])
+        if (!restore->buckets[i].corrupt || restore->truncates[i] || restore->accepts[i])
             continue;
         fprintf(
             stderr,
-            "sierradb: bucket %u is corrupt, and can't be divided. Leave out --buckets, or give "
-            "up its events after its first corruption with --truncate %u\n",
-            i, i);
+            "sierradb: bucket %u is corrupt, and can't be divided. Leave out --buckets, give up "
+            "its corrupt events with --accept-loss %u, or all after its first corruption with "
+            "--truncate %u\n",
+            i, i, i);
         all = false;
     }
     return all;
@@ -166,6 +178,7 @@ bool choosing_run(struct restore *restore)
             return false;
     }
     return choose(restore) && history_check(restore->sources, restore->count) &&
-           check_buckets(restore) && choosing_check_count(restore, restore->sources[0].meta) &&
-           check_divisible(restore) && check_until(restore) && check_sources(restore);
+           check_named(restore) && check_buckets(restore) &&
+           choosing_check_count(restore, restore->sources[0].meta) && check_divisible(restore) &&
+           check_until(restore) && check_sources(restore);
 }

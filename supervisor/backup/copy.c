@@ -10,6 +10,7 @@
 #include "bucketd/core/log/entries.h"
 #include "bucketd/core/index/segment_files.h"
 #include "bucketd/core/log/segment.h"
+#include "bucketd/core/runs/file.h"
 #include "bucketd/disk_posix.h"
 #include "common/assert.h"
 #include "common/layout.h"
@@ -32,6 +33,7 @@ struct bucket_copy {
 };
 
 static bool copy_log(struct bucket_copy *bucket);
+static bool copy_runs(struct bucket_copy *bucket);
 static bool copy_snapshot(struct bucket_copy *bucket, uint64_t segment);
 static bool follow_prepares(struct bucket_copy *bucket, uint64_t segment, uint64_t copied_before);
 static void on_segment_name(void *ctx, const char *name);
@@ -164,7 +166,44 @@ static bool copy_log(struct bucket_copy *bucket)
             !copy_snapshot(bucket, segment))
             return false;
     }
-    return true;
+    return !bucket->copy->takes_runs || bucket->done.corrupt == 0 || copy_runs(bucket);
+}
+
+struct run_listing {
+    struct bucket_copy *bucket;
+    bool is_copied;
+};
+
+static void on_run_name(void *ctx, const char *name)
+{
+    struct run_listing *listing = ctx;
+    struct copy *copy = listing->bucket->copy;
+    const uint32_t number = listing->bucket->point->bucket;
+    struct run_file *file = NULL;
+    char path[RUN_PATH_LEN];
+    if (!listing->is_copied || !run_file_path_of_name(name, path) ||
+        run_file_open(listing->bucket->from, path, &file) != ERR_OK)
+        return;
+    bool is_needed = false, unreadable = false;
+    for (uint64_t segment = file->header.id.from; segment < file->header.id.to; segment++)
+        is_needed |=
+            store_find(&copy->to, layout_segment_file(number, segment, COPY_CORRUPT_FILE).text) ==
+            ERR_OK;
+    run_file_free(file);
+    const struct layout_path whole = layout_path(layout_bucket(".", number).text, path);
+    const char *own = whole.text + strlen("./");
+    if (is_needed)
+        listing->is_copied = store_put(&copy->to, own, copy->from, &copy->pace, &unreadable) &&
+                             note_copied(copy, own);
+}
+
+/* `restore --accept-loss` takes the events of corrupt segments from their copies in the runs. */
+static bool copy_runs(struct bucket_copy *bucket)
+{
+    struct run_listing listing = {.bucket = bucket, .is_copied = true};
+    const enum err err = bucket->from->ops->list(bucket->from, RUNS_DIR, on_run_name, &listing);
+    (void)err; /* There may be no runs. */
+    return listing.is_copied;
 }
 
 /* A restored node can't replay its groups and timers across a corrupt segment, and not every

@@ -23,6 +23,7 @@ struct copy {
     struct store to, last; /* this backup, and the one before */
     struct wal_config wal; /* but for `bucket` */
     bool repairable;       /* a bucket that is in sync has other replicas to repair it */
+    bool takes_runs;       /* those that cover a corrupt segment, and may have its lost events */
     bool has_prepares;     /* the format allows that */
     struct pace pace;
     struct progress *progress;

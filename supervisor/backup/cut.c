@@ -14,7 +14,7 @@ static enum err read_begin(struct disk *disk, const struct wal_config *wal, uint
 static enum err check_followed(struct disk *disk, const struct wal_config *wal, uint64_t segment,
                                const struct log_end *end, bool *is_followed);
 
-bool cut_parse(const char *list, bool truncates[static BUCKET_COUNT_MAX])
+bool cut_parse(const char *option, const char *list, bool buckets[static BUCKET_COUNT_MAX])
 {
     for (const char *at = list; at != NULL;) {
         const char *comma = strchrnul(at, ',');
@@ -23,11 +23,11 @@ bool cut_parse(const char *list, bool truncates[static BUCKET_COUNT_MAX])
         int len = snprintf(word, sizeof word, "%.*s", (int)(comma - at), at);
         if (len >= (int)sizeof word || !config_parse_u64(word, &bucket) ||
             bucket >= BUCKET_COUNT_MAX) {
-            fprintf(stderr, "sierradb: expected buckets after --truncate, as 0,3; got '%s'\n",
+            fprintf(stderr, "sierradb: expected buckets after --%s, as 0,3; got '%s'\n", option,
                     list);
             return false;
         }
-        truncates[bucket] = true;
+        buckets[bucket] = true;
         at = *comma == ',' ? comma + 1 : NULL;
     }
     return true;

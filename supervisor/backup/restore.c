@@ -15,6 +15,7 @@
 #include "supervisor/backup/copy.h"
 #include "supervisor/backup/cut.h"
 #include "supervisor/backup/divide.h"
+#include "supervisor/backup/partial.h"
 #include "supervisor/backup/restoring.h"
 #include "supervisor/backup/target.h"
 #include "supervisor/backup/tasks.h"
@@ -40,6 +41,7 @@ static struct place log_of(const struct restore *restore, uint32_t bucket);
 static bool restore_bucket(struct restore *restore, uint32_t bucket);
 static bool decide_bucket(struct restore *restore, uint32_t bucket);
 static bool finish_bucket(struct restore *restore, uint32_t bucket);
+static bool list_partial(struct restore *restore);
 static bool adopt_bucket(struct restore *restore, uint32_t bucket);
 static bool restore_files(struct restore *restore, uint32_t bucket);
 static bool restore_file(struct restore *restore, uint32_t bucket, uint64_t segment,
@@ -97,11 +99,13 @@ static bool parse(struct restore *restore, char *const *words, unsigned count)
     }
     restore->log = (struct log){.level = LOG_WARN, .proc = "restore"};
     restore->count = count;
+    restore->intact_position = POSITION_MAX;
     restore->sources = calloc(count, sizeof *restore->sources);
     ASSERT(restore->sources != NULL);
     for (size_t i = 0; i < count; i++)
         restore->sources[i] = (struct source){.store.dir = words[i], .is_unpacked = has_archive};
-    return cut_parse(options_get(options, "truncate"), restore->truncates) &&
+    return cut_parse("truncate", options_get(options, "truncate"), restore->truncates) &&
+           cut_parse("accept-loss", options_get(options, "accept-loss"), restore->accepts) &&
            divide_parse(options_get(options, "buckets"), &restore->bucket_count) &&
            until_parse(&restore->until, options_get(options, "until"));
 }
@@ -213,7 +217,7 @@ static bool restore_buckets(struct restore *restore)
             return false;
     }
     restore_end_history(restore);
-    if (restore_is_divided(restore) && !tree_remove(restore->copies))
+    if ((restore_is_divided(restore) && !tree_remove(restore->copies)) || !list_partial(restore))
         return false;
     for (uint32_t i = 0; i < restore->bucket_count; i++) { /* now that `high` is known */
         if (restore->segments[i] > 0 && !adopt_bucket(restore, i))
@@ -271,8 +275,14 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
 {
     struct choice *choice = &restore->buckets[bucket];
     const struct place place = log_of(restore, bucket);
-    if (is_copied(restore, bucket) && !restore_files(restore, bucket))
+    if (choice->corrupt && restore->accepts[bucket]) {
+        const uint64_t bytes = bucket_bytes(restore, bucket);
+        if (!accept_loss(restore, place.dir.text, &place.wal))
+            return false;
+        progress_add(&restore->progress, bytes);
+    } else if (is_copied(restore, bucket) && !restore_files(restore, bucket)) {
         return false;
+    }
     struct log_end end;
     if (!adopt_read_end(place.dir.text, &place.wal, choice->segments, &end) ||
         !choice_check_events(choice, bucket, end.events))
@@ -306,11 +316,37 @@ static bool finish_bucket(struct restore *restore, uint32_t bucket)
                                   .segments = choice->segments,
                                   .to = restore->part,
                                   .count = (uint32_t)restore->bucket_count,
+                                  .has_receipts = restore->history.id != 0,
+                                  .meta = restore->sources[0].meta,
                                   .log = &restore->log,
                                   .progress = &restore->progress};
     return !restore_is_divided(restore) ||
            (divide_bucket(&divide, restore->segments) && unpacking_release(restore, bucket) &&
             (!is_copied(restore, bucket) || tree_remove(place.dir.text)));
+}
+
+/* A consistent cut has every transaction whole. */
+static bool list_partial(struct restore *restore)
+{
+    const struct until *until = &restore->until;
+    const bool is_cut =
+        until->position != 0 || (until->lowest != 0 && until->lowest == until->highest);
+    if (!until->has_prepares || (is_cut && restore->warnings.len == 0))
+        return true;
+    struct buf logs = {0};
+    for (uint32_t i = 0; i < restore->bucket_count; i++) {
+        if (restore->segments[i] == 0)
+            continue;
+        struct place place = place_of(restore, restore->part, i);
+        place.wal.bucket_count = (uint32_t)restore->bucket_count;
+        BUF_PUSH(struct partial_log, &logs,
+                 ((struct partial_log){place.dir, place.wal, restore->segments[i]}));
+    }
+    const bool is_listed =
+        partial_list(buf_span(&logs), min_u64(restore->history.shared, restore->intact_position),
+                     &restore->warnings, &restore->partial_count);
+    buf_release(&logs);
+    return is_listed;
 }
 
 static bool adopt_bucket(struct restore *restore, uint32_t bucket)
@@ -335,9 +371,15 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket)
     if (read_only)
         result_warn(
             restore,
-            "bucket %u takes no appends, because its newest segment is corrupt. To give up all "
-            "its events after the first corruption instead, restore with --truncate %u",
-            bucket, bucket);
+            "bucket %u takes no appends, because its newest segment is corrupt. To keep all that "
+            "is intact and go on, restore with --accept-loss %u. To give up all its events after "
+            "the first corruption instead, restore with --truncate %u",
+            bucket, bucket, bucket);
+    else if (choice->corrupt)
+        result_warn(restore,
+                    "bucket %u stays corrupt, so whatever needs its lost events fails. To keep all "
+                    "that is intact and give those up, restore with --accept-loss %u",
+                    bucket, bucket);
     return true;
 }
 

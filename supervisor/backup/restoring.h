@@ -31,9 +31,12 @@ struct restore {
     uint64_t generation;
     struct rec_history history; /* that it begins; its id is 0 in a store of an older format */
     struct changes lineage;     /* they add that one */
+    uint64_t intact_position;   /* an accepted loss concerns no transaction up to here */
+    uint64_t partial_count;     /* transactions that are restored in part */
     struct buf sequences;
     struct schedule_count schedules;
     bool truncates[BUCKET_COUNT_MAX]; /* by bucket: --truncate names it */
+    bool accepts[BUCKET_COUNT_MAX];   /* and --accept-loss */
     struct buf warnings;              /* lines */
 };
 
@@ -59,6 +62,11 @@ void unpacking_plan_division(struct restore *restore, uint64_t bytes);
 bool unpacking_release(const struct restore *restore, uint32_t bucket);
 /* After a failure: removes what the next run can't use, and says what stays. */
 void unpacking_abandon(struct restore *restore);
+
+/* --- accept_loss.c --- */
+/* Writes the corrupt log of wal's bucket into this directory as an intact one (refill.h), and
+ * updates its choice. */
+bool accept_loss(struct restore *restore, const char *dir, const struct wal_config *wal);
 
 /* --- lineage.c --- */
 /* Before the logs are cut: draws the generation. */

@@ -58,6 +58,10 @@ static void print_text(const struct restore *restore, uint64_t events)
         printf("Checkpoints up to position %" PRIu64
                " stay valid. Projections with a later one must be rebuilt.\n",
                restore->history.shared);
+    else if (restore->history.shared >= POSITION_FLOOR && restore->history.shared < POSITION_MAX)
+        printf("The backup predates checkpoints. A projection whose checkpoint is refused can "
+               "go on from its bare position, if that is at most %" PRIu64 ".\n",
+               restore->history.shared);
     if (restore->schedules.waiting > 0)
         printf("Scheduled events that wait: %" PRIu64 ". Of these, %" PRIu64
                " are due, and fire as soon as the node starts.\n",
@@ -133,6 +137,8 @@ static void print_json(const struct restore *restore, uint64_t events)
         buf_printf(&out, ",\"streams_with_max_age\":%" PRIu64, restore->schedules.aging);
     if (restore->history.id != 0)
         buf_printf(&out, ",\"shared_position\":\"%" PRIu64 "\"", restore->history.shared);
+    if (restore->partial_count > 0)
+        buf_printf(&out, ",\"partial_transactions\":%" PRIu64, restore->partial_count);
     char asked[TIME_TEXT_LEN];
     if (restore->until.position != 0)
         buf_printf(&out,

@@ -1,0 +1,52 @@
+/* The new log that refill.c writes. It takes entries in their order, and adapts each to those
+ * before it: the trims of its events, the changes of groups, and the ends of prepares. Each
+ * function returns ERR_INVALID for an entry that can't follow, or an error of the disk. */
+#pragma once
+
+#include "bucketd/core/log/event.h"
+#include "bucketd/core/repair/rewrite.h"
+#include "supervisor/backup/lost_groups.h"
+#include "supervisor/files/verify_positions.h"
+#include "supervisor/files/verify_streams.h"
+
+struct refill_log {
+    struct disk *disk;
+    const struct wal_config *config;
+    struct rewrite_start next; /* The open segment began so, or the next one will. */
+    struct wal_config_at in_force;
+    struct rewrite rewrite; /* It has a file from the segment's first entry on. */
+    uint64_t last_ms;       /* This is the time of the last event. */
+
+    struct verify_streams *streams;
+    struct verify_positions positions;
+    struct lost_groups groups;
+    struct buf open;             /* struct open_prepare */
+    struct buf records, deletes; /* of the entry at hand */
+    uint32_t emptied;            /* So many of its events have no content. */
+};
+
+void refill_log_init(struct refill_log *log, struct disk *disk, const struct wal_config *config);
+void refill_log_release(struct refill_log *log);
+
+static inline const struct wal_state *refill_log_state(const struct refill_log *log)
+{
+    return log->rewrite.file != NULL ? &log->rewrite.state : &log->next.state;
+}
+
+/* Ends the open segment, if there is one. The next one will say that it began at this time. */
+enum err refill_log_seal(struct refill_log *log, uint64_t begun_ms) MUST_CHECK;
+/* Adds an entry of the old log. */
+enum err refill_log_add_entry(struct refill_log *log, const struct wal_entry *entry) MUST_CHECK;
+/* Adds a new entry without events, in the log's last term. */
+enum err refill_log_add_short(struct refill_log *log, enum entry_kind kind,
+                              struct span body) MUST_CHECK;
+/* Adds what every log begins with, as far as this one lacks it. */
+enum err refill_log_begin(struct refill_log *log) MUST_CHECK;
+/* Ends the open prepares: all, or those that compaction has emptied, which proves them settled. */
+enum err refill_log_settle(struct refill_log *log, bool only_emptied) MUST_CHECK;
+/* Returns a position up to which no transaction has a further part to come in this log. */
+uint64_t refill_log_settled_position(const struct refill_log *log);
+
+/* These two add a transaction: each of its events, and then its end. The event is changed. */
+enum err refill_log_add_event(struct refill_log *log, struct event_read *event) MUST_CHECK;
+enum err refill_log_end_transaction(struct refill_log *log) MUST_CHECK;
