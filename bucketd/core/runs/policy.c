@@ -7,7 +7,7 @@
 #define RUN_RATIO      3U
 /* A run is narrow below this part of all runs' segments, and below this width. A merge takes at
  * least TIER_RUNS narrow runs. */
-#define NARROW_PART      16U
+#define NARROW_PART      32U
 #define NARROW_WIDTH_MAX 32U
 #define TIER_RUNS        4U
 /* A small merge can't be interrupted, so it stays within this width, and takes in no run that has
