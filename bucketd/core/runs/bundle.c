@@ -12,8 +12,18 @@
 #define COMPRESSED_ITEMS_MIN 3U
 #define COMPRESSED_BYTES_MIN 256U
 #define COMPRESSED_GAIN_PART 8U
+/* An lz4 token counts a match from this length on, and this value says that a length goes on. */
+#define LZ4_MATCH_MIN      4
+#define LZ4_LENGTH_GOES_ON 15
+
+/* These are the lengths of an lz4 block without its last sequence. */
+struct lz4_prefix {
+    int stored_len, plain_len;
+};
 
 static bool are_whole(struct span items, uint32_t count);
+static struct lz4_prefix prefix_of(struct span block);
+static int take_length(const uint8_t **at, int length);
 
 enum err bundle_read(struct span *slot, struct bundle *ret_bundle)
 {
@@ -72,17 +82,35 @@ void bundle_keep(struct bundle *bundle, uint64_t count, size_t bytes)
     bundle->items_len = (uint32_t)items->len;
 }
 
-void bundle_write(struct buf *out, const struct bundle *bundle, bool compresses)
+/* A match refers to earlier bytes by their distance, so the known sequences stay valid. The rest is
+ * compressed with their bytes as its dictionary, and its sequences follow them. */
+void bundle_compress(struct bundle *bundle, struct span known, char block[static BUNDLE_BYTES_MAX])
+{
+    ASSERT(!bundle_is_compressed(bundle) && bundle->items_len <= BUNDLE_BYTES_MAX);
+    if (bundle->count < COMPRESSED_ITEMS_MIN || bundle->items_len < COMPRESSED_BYTES_MIN)
+        return;
+    const char *items = (const char *)bundle->stored.ptr;
+    const int len = (int)bundle->items_len, len_max = len - (len / (int)COMPRESSED_GAIN_PART);
+    const struct lz4_prefix kept = known.len > 0 ? prefix_of(known) : (struct lz4_prefix){0};
+    int added = 0;
+    if (kept.stored_len == 0) {
+        added = LZ4_compress_default(items, block, len, len_max);
+    } else if (kept.stored_len < len_max) {
+        LZ4_stream_t stream;
+        ASSERT(kept.plain_len < len);
+        memcpy(block, known.ptr, (size_t)kept.stored_len);
+        (void)LZ4_loadDict(LZ4_initStream(&stream, sizeof stream), items, kept.plain_len);
+        added = LZ4_compress_fast_continue(&stream, items + kept.plain_len, block + kept.stored_len,
+                                           len - kept.plain_len, len_max - kept.stored_len, 1);
+    }
+    if (added > 0)
+        bundle->stored = span_of(block, (size_t)kept.stored_len + (size_t)added);
+}
+
+void bundle_write(struct buf *out, const struct bundle *bundle)
 {
     const bool has_key = !uuid_is_nil(&bundle->partition_key);
-    struct span stored = bundle->stored;
-    char packed[BUNDLE_BYTES_MAX];
-    ASSERT(!compresses || !bundle_is_compressed(bundle));
-    if (compresses && bundle->count >= COMPRESSED_ITEMS_MIN && stored.len >= COMPRESSED_BYTES_MIN) {
-        const int len = LZ4_compress_default((const char *)stored.ptr, packed, (int)stored.len,
-                                             (int)(stored.len - stored.len / COMPRESSED_GAIN_PART));
-        stored = len > 0 ? span_of(packed, (size_t)len) : stored;
-    }
+    const struct span stored = bundle->stored;
     const uint64_t numbers[] = {2ULL * bundle->partition + has_key,
                                 bundle->first,
                                 bundle->begin,
@@ -108,4 +136,33 @@ static bool are_whole(struct span items, uint32_t count)
         items = span_of(items.ptr + len, items.len - len);
     }
     return items.len == 0;
+}
+
+/* The block has been unpacked, so it is valid. Each of its sequences has a token with two lengths,
+ * literals, and a match's distance. The last one ends behind its literals, so no other can follow
+ * it. The format is in lz4's lz4_Block_format.md. */
+static struct lz4_prefix prefix_of(struct span block)
+{
+    const uint8_t *at = block.ptr;
+    struct lz4_prefix prefix = {0};
+    for (;;) {
+        const uint8_t token = *at++;
+        const int literals = take_length(&at, token >> 4);
+        at += literals;
+        if (at >= block.ptr + block.len)
+            return prefix;
+        at += sizeof(uint16_t);
+        prefix.plain_len += literals + LZ4_MATCH_MIN + take_length(&at, token & LZ4_LENGTH_GOES_ON);
+        prefix.stored_len = (int)(at - block.ptr);
+    }
+}
+
+/* Adds the further bytes of a length to the four bits that its token has. */
+static int take_length(const uint8_t **at, int length)
+{
+    for (bool goes_on = length == LZ4_LENGTH_GOES_ON; goes_on; (*at)++) {
+        length += **at;
+        goes_on = **at == UINT8_MAX;
+    }
+    return length;
 }

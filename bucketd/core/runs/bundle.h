@@ -47,5 +47,9 @@ enum err bundle_read(struct span *slot, struct bundle *ret_bundle) MUST_CHECK;
 enum err bundle_unpack(struct bundle *bundle, struct buf *out) MUST_CHECK;
 /* Keeps the newest items of an unpacked bundle that fit both limits. */
 void bundle_keep(struct bundle *bundle, uint64_t count, size_t bytes);
-/* Appends the bundle to `out`. Only an unpacked one can be compressed. */
-void bundle_write(struct buf *out, const struct bundle *bundle, bool compresses);
+/* Compresses an unpacked bundle if that pays. `stored` is then a view of `block`. Unless `known` is
+ * empty, it is the block that bundle_unpack has turned into the first items. Those aren't
+ * compressed again. */
+void bundle_compress(struct bundle *bundle, struct span known, char block[static BUNDLE_BYTES_MAX]);
+/* Appends the bundle to `out`, with its items as they are stored. */
+void bundle_write(struct buf *out, const struct bundle *bundle);

@@ -159,13 +159,16 @@ static void count_cost(struct erasing *erasing, struct run_slot slot)
 static enum err rewrite_slot(struct erasing *erasing, struct span bundles, bool keeps_items)
 {
     struct bundle bundle;
+    char block[BUNDLE_BYTES_MAX];
     enum err err;
     erasing->new.len = 0;
     buf_append_zeros(&erasing->new, sizeof(uint32_t));
     while ((err = bundle_read(&bundles, &bundle)) == ERR_OK &&
            (err = empty_items(erasing, &bundle)) == ERR_OK) {
         bundle_keep(&bundle, keeps_items ? BUNDLE_ITEMS_MAX : 0, BUNDLE_BYTES_MAX);
-        bundle_write(&erasing->new, &bundle, erasing->batch->compresses);
+        if (erasing->batch->compresses)
+            bundle_compress(&bundle, (struct span){0}, block);
+        bundle_write(&erasing->new, &bundle);
     }
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }

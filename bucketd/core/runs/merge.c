@@ -3,7 +3,7 @@
  *   1. takes that hash's bundles from each input, the oldest input first;
  *   2. joins those of one stream. A bundle's items are its newest versions without a gap, so older
  *      items are dropped if the newer bundle doesn't have all of its own;
- *   3. hands each joined bundle to the writer.
+ *   3. hands each joined bundle to the writer, which compresses only what follows its oldest block.
  * If the hash has only one bundle, and that comes from a run, the merge copies it as it is stored.
  * The reader has verified its checksum, and an erasure has rewritten it in place, so it needs
  * neither unpacking nor compressing.
@@ -17,6 +17,8 @@ struct joined {
     struct bundle bundle; /* Its spans are set only when it is written. */
     uint8_t name[STREAM_ID_LEN_MAX];
     struct buf items;
+    struct buf
+        known; /* An input had the first items in this compressed block, unless it is empty. */
 };
 
 static enum err begin(struct run_merge *merge, struct disk *disk);
@@ -87,8 +89,10 @@ void run_merge_free(struct run_merge *merge)
         run_reader_release(&merge->inputs[i].reader);
         sorter_release(&merge->inputs[i].sorter);
     }
-    for (size_t i = 0; i < BUF_COUNT(struct joined, &merge->streams); i++)
+    for (size_t i = 0; i < BUF_COUNT(struct joined, &merge->streams); i++) {
         buf_release(&BUF_ITEMS(struct joined, &merge->streams)[i].items);
+        buf_release(&BUF_ITEMS(struct joined, &merge->streams)[i].known);
+    }
     buf_release(&merge->streams);
     run_writer_release(&merge->writer);
     if (merge->file != NULL)
@@ -180,7 +184,7 @@ static enum err join_hash(struct run_merge *merge, struct disk *disk, uint64_t h
         stream->bundle.name.ptr = stream->name;
         stream->bundle.stored = buf_span(&stream->items);
         err = run_writer_add(&merge->writer, (uint32_t)hash, stream->bundle,
-                             merge->settings.compresses);
+                             buf_span(&stream->known), merge->settings.compresses);
     }
     return err;
 }
@@ -203,6 +207,9 @@ static enum err join(struct run_merge *merge, struct bundle bundle, size_t *coun
     *count += i == *count;
     memcpy(stream->name, bundle.name.ptr, bundle.name.len);
     stream->items.len = is_gapless ? stream->items.len : 0;
+    stream->known.len = is_gapless ? stream->known.len : 0;
+    if (stream->items.len == 0 && bundle_is_compressed(&bundle))
+        buf_append_span(&stream->known, bundle.stored);
     const enum err err = bundle_unpack(&bundle, &stream->items);
     bundle.count += is_gapless ? stream->bundle.count : 0;
     bundle.begin = follows ? stream->bundle.begin : bundle.begin;

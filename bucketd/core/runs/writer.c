@@ -38,8 +38,10 @@ void run_writer_release(struct run_writer *writer)
 }
 
 enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct bundle bundle,
-                        bool compresses)
+                        struct span known, bool compresses)
 {
+    char block[BUNDLE_BYTES_MAX];
+    const uint32_t count = bundle.count;
     const size_t slots = slot_count_of(writer);
     if (slots == 0 || BUF_ITEMS(struct run_entry, &writer->entries)[slots - 1].hash != hash)
         begin_slot(writer, hash);
@@ -47,7 +49,9 @@ enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct bundle 
     const bool is_crowded = writer->out.len - writer->slot_at > BUNDLE_BYTES_MAX;
     bundle_keep(&bundle, min_u64(BUNDLE_ITEMS_MAX, bundle.next - bundle.first),
                 is_crowded ? 0 : BUNDLE_BYTES_MAX);
-    bundle_write(&writer->out, &bundle, compresses);
+    if (compresses)
+        bundle_compress(&bundle, bundle.count == count ? known : (struct span){0}, block);
+    bundle_write(&writer->out, &bundle);
     count_items(writer, &bundle);
     return writer->out.len - writer->slot_at <= RUN_SLOT_BYTES_MAX ? ERR_OK : ERR_FULL;
 }
@@ -55,7 +59,7 @@ enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct bundle 
 void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct bundle *bundle)
 {
     begin_slot(writer, hash);
-    bundle_write(&writer->out, bundle, false);
+    bundle_write(&writer->out, bundle);
     count_items(writer, bundle);
 }
 

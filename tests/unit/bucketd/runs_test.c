@@ -281,6 +281,56 @@ START_TEST(a_copy_takes_along_neither_corruption_nor_erased_content)
 }
 END_TEST
 
+/* Makes an item of noise, runs of one byte, and pieces of earlier items, in lengths on both sides
+ * of those at which lz4 needs further bytes. */
+static void add_random_item(struct buf *items, struct prng *prng)
+{
+    const size_t begin = items->len;
+    buf_append_zeros(items, sizeof(struct run_address));
+    for (uint64_t pieces = prng_below(prng, 6); pieces > 0; pieces--) {
+        const size_t len = prng_range(prng, 1, prng_chance(prng, 200000) ? 600 : 30);
+        const uint64_t kind = prng_below(prng, 4), from = prng_below(prng, items->len);
+        uint8_t *to = buf_extend(items, len);
+        for (size_t i = 0; i < len; i++)
+            to[i] = kind == 0 ? (uint8_t)prng_below(prng, 256) : items->ptr[from + (kind > 1) * i];
+    }
+    store_u32(items->ptr + begin, (uint32_t)(items->len - begin));
+}
+
+START_TEST(a_block_that_grows_unpacks_to_its_items_and_stays_small)
+{
+    struct prng prng = {.state = 1};
+    struct buf items = {0}, known = {0}, unpacked = {0};
+    uint64_t grown_bytes = 0, fresh_bytes = 0, grown = 0;
+    char block[BUNDLE_BYTES_MAX];
+    for (unsigned round = 0; round < 200; round++) {
+        items.len = known.len = 0;
+        for (uint32_t count = 0; items.len < BUNDLE_BYTES_MAX / 4;) {
+            for (uint64_t more = prng_below(&prng, 4); more > 0; more--, count++)
+                add_random_item(&items, &prng);
+            struct bundle fresh = {
+                .count = count, .items_len = (uint32_t)items.len, .stored = buf_span(&items)};
+            struct bundle bundle = fresh;
+            bundle_compress(&fresh, (struct span){0}, block);
+            bundle_compress(&bundle, buf_span(&known), block);
+            fresh_bytes += fresh.stored.len;
+            grown_bytes += bundle.stored.len;
+            grown += known.len > 0;
+            known.len = unpacked.len = 0;
+            if (bundle_is_compressed(&bundle))
+                buf_append_span(&known, bundle.stored);
+            ck_assert(bundle_unpack(&bundle, &unpacked) == ERR_OK &&
+                      span_equal(bundle.stored, buf_span(&items)));
+        }
+    }
+    ck_assert_uint_gt(grown, 2000);
+    ck_assert_uint_le(grown_bytes, fresh_bytes + fresh_bytes / 20);
+    buf_release(&items);
+    buf_release(&known);
+    buf_release(&unpacked);
+}
+END_TEST
+
 START_TEST(runs_shrink_with_the_log)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -358,5 +408,6 @@ int main(void)
     tcase_add_test(tcase, directories_stay_within_the_index_cache);
     tcase_add_loop_test(tcase, a_stream_that_one_input_has_is_copied_as_it_is, 0, 4);
     tcase_add_loop_test(tcase, a_copy_takes_along_neither_corruption_nor_erased_content, 0, 2);
+    tcase_add_test(tcase, a_block_that_grows_unpacks_to_its_items_and_stays_small);
     return run_case(tcase);
 }
