@@ -283,9 +283,10 @@ static uint64_t count_mergeable(const struct runs *runs)
 static enum err choose_merge(struct runs *runs)
 {
     const uint64_t log_bytes = wal_written_bytes(runs->segments->config.wal);
-    const struct merge_candidates log = {.segments = count_mergeable(runs),
-                                         .are_runs_bloated =
-                                             runs->copied_bytes > log_bytes + log_bytes / 4};
+    /* A log that has lost data is smaller, too, and then the runs may have the only copy of it. */
+    const bool are_bloated =
+        runs->copied_bytes > log_bytes + log_bytes / 4 && !runs->segments->lacks_data;
+    const struct merge_candidates log = {count_mergeable(runs), are_bloated};
     const struct merge_choice choice = merge_policy_choose(runs, log);
     if (choice.action == MERGE_REBUILD) {
         runs_void(runs, 0);

@@ -228,6 +228,28 @@ START_TEST(merges_go_past_a_lost_segment)
 }
 END_TEST
 
+START_TEST(a_run_that_is_larger_than_the_log_stays_if_the_log_has_lost_data)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    struct disk *disk = &model->run->mem->disk;
+    model->run->config.segment_bytes = 128U << 10;
+    restart(model->run);
+    model_fill(model, 9);
+    let_pass(model->run, QUIET_NS);
+    bucket_run_close(model->run);
+    for (unsigned segment = 0; segment < 7; segment++) {
+        char path[48];
+        wal_data_path(segment, false, path);
+        ck_assert_int_eq(disk->ops->unlink(disk, path), ERR_OK);
+    }
+    bucket_run_open(model->run);
+    let_pass(model->run, FAULT_NS);
+    ck_assert_uint_gt(runs_of(model)->copied_bytes, 2 * wal_written_bytes(model->run->bucket->wal));
+    ck_assert(is_in_runs(model, 0, 40) && !is_on_disk(model->run, model->streams[0].ids[40]));
+    model_free(model);
+}
+END_TEST
+
 /* Bytes abound, so only the inodes tell that the files would be removed again. */
 START_TEST(without_inodes_the_files_are_removed_once_and_the_warning_says_why)
 {
@@ -269,5 +291,6 @@ int main(void)
     SLOW(tcase_add_loop_test(tcase, any_one_operation_may_fail, 0, 2));
     tcase_add_test(tcase, without_inodes_the_files_are_removed_once_and_the_warning_says_why);
     tcase_add_loop_test(tcase, merges_go_past_a_lost_segment, 0, 2);
+    tcase_add_test(tcase, a_run_that_is_larger_than_the_log_stays_if_the_log_has_lost_data);
     return run_case(tcase);
 }
