@@ -222,3 +222,86 @@ def test_a_truncated_bucket_bounds_what_is_shared(start, back_up, restore, bucke
         file.write(b"damaged")
     rescued = restore(back_up(node, "--offline"), "--truncate", str(bucket))
     assert verdicts(rescued, early, late, position(late)) == [None, int(last), None] and rescued.shared == int(last)
+
+
+def first_commits(node):
+    """They leave bucket 0 empty, whose log is to hold the lineage."""
+    with node.client() as client:
+        for stream in in_each_bucket(client, "s")[1:]:
+            commit(client, event(stream))
+        return client.ok("EPOSITION")
+
+
+def checkpoint_of(node):
+    with node.client() as client:
+        return list(pages(client, "$all"))[-1]["checkpoint"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [(), ("--until",), ("--buckets", "8")], ids=["whole", "until", "divided"])
+def test_a_backup_from_before_the_first_checkpoint(start, back_up, restore, options):
+    other, node = start(), start()
+    first_commits(other)
+    shared = first_commits(node)
+    if options == ("--until",):
+        options += (shared.decode() if isinstance(shared, bytes) else str(shared),)
+        first_commits(node)
+    backup = back_up(node)
+    with node.client() as client:
+        commit(client, event(in_each_bucket(client, "s")[0]))
+        valid = client.ok("ESCAN", "$all", "-", shared, "AFTER", 0)["checkpoint"]
+    restored = restore(backup, *options, config={"bucket.count": 8 if "--buckets" in options else 4})
+    assert restored.shared == position(valid) == int(shared)
+    checkpoints = valid, advance(node), checkpoint_of(other)
+    assert verdicts(restored, *checkpoints) == [None, restored.shared, 0]
+    again = restore(back_up(restored), config=restored.config)
+    assert verdicts(again, *checkpoints) == [None, restored.shared, 0]
+
+
+@pytest.mark.slow
+def test_an_archive_from_before_the_first_checkpoint(start, restore, tmp_path):
+    node = start({"archive.url": tmp_path, "archive.interval_ms": 50})
+    first_commits(node)
+    node.stop()
+    node.config = {}
+    assert verdicts(restore(tmp_path), checkpoint_of(node.start())) == [None]
+
+
+@pytest.mark.slow
+def test_clusters_of_one_name_are_told_apart_before_their_first_checkpoint(tmp_path, next_port, back_up, restore):
+    checkpoints = []
+    for name in "other", "restored":
+        with LoopbackCluster(tmp_path / name, Ports(*(next_port() for _ in Ports._fields)),
+                             config={"bucket.count": 4}) as cluster:
+            cluster.start()
+            first_commits(cluster.nodes[0])
+            backup = back_up(cluster.nodes[1])
+            checkpoints.append(checkpoint_of(cluster.nodes[2]))
+    assert verdicts(restore(backup), *checkpoints) == [0, None]
+
+
+@pytest.mark.slow
+def test_a_backup_of_an_older_format_names_the_bare_positions_that_stay_valid(start, back_up):
+    node, restored = start(), start(wait=None)
+    with node.client() as client:
+        client.ok("EAPPEND", "order-17", "Placed")
+    backup, old_format = back_up(node), node.data_format()
+    checkpoint = checkpoint_of(node)
+    said = sierradb(restored, "restore", backup).stdout
+    assert f"bare position, if that is at most {position(checkpoint)}." in said
+    assert restored.data_format() == old_format
+    assert verdicts(restored.start(), checkpoint, position(checkpoint)) == [0, None]
+
+
+@pytest.mark.slow
+def test_a_checkpoint_between_the_last_event_and_the_point_in_time_stays_valid(start, back_up, restore):
+    node = start()
+    advance(node)
+    with node.client() as client:
+        commit(client, event("later"))
+        between = int(client.ok("EPOSITION")) - 2
+        checkpoint = client.ok("ESCAN", "$all", "-", between, "AFTER", 0)["checkpoint"]
+    restored = restore(back_up(node), "--until", str(between))
+    assert position(checkpoint) == between and verdicts(restored, checkpoint) == [None]
+    advance(restored)
+    assert verdicts(restored, checkpoint) == [None]

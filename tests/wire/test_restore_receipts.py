@@ -1,0 +1,106 @@
+"""After `restore --buckets`, EERASED confirms a receipt when its content is gone, and never earlier."""
+
+import json
+from pathlib import Path
+
+import pytest
+from shared.backups import ERASABLE, backup, restore
+from support.marks import wait_gone
+from support.node import wait_for
+
+pytestmark = pytest.mark.slow
+PATIENT = ERASABLE | {"segment.compression": False}
+EAGER = PATIENT | {"deletion.within_ms": 1000}
+
+
+def erase(node, secret):
+    with node.client() as client:
+        version = client.ok("EAPPEND", "person-7", "Named", "PAYLOAD", secret)["stream_version"]
+        return client.ok("EERASE", "person-7", "THROUGH", version)["receipt"]
+
+
+def confirmed(node):
+    with node.client() as client:
+        return client.ok("EERASED", "person-7")["entry"]
+
+
+def is_on_disk(node, secret):
+    return any(secret.encode() in path.read_bytes() for path in Path(node.dir).rglob("data.evts"))
+
+
+def wait_confirmed(node, receipt, secret):
+    wait_for("the receipt is confirmed", lambda: confirmed(node) >= receipt, every=0.05)
+    node.stop()
+    assert not is_on_disk(node, secret)
+
+
+def restored(start, node, folder, count, *options):
+    path = backup(node, folder)["path"]
+    node.stop()
+    return restore(start, path, "--buckets", count, *options, config=PATIENT | {"bucket.count": count})[0]
+
+
+def eager(node):
+    if node.process is not None:
+        node.stop()
+    node.config |= EAGER
+    return node.start()
+
+
+def patient(node):
+    del node.config["deletion.within_ms"]
+    return node.start()
+
+
+@pytest.mark.parametrize("others", [400, 0], ids=["renumbered downwards", "upwards"])
+def test_old_and_new_receipts_through_two_divisions(start, tmp_path, others):
+    node = start(PATIENT | {"bucket.count": 1})
+    with node.client() as client:
+        client.pipeline([("EAPPEND", f"order-{number}", "Placed") for number in range(others)])
+    receipts = [erase(node, "first secret")]
+    for count in 4, 16:
+        node = restored(start, node, tmp_path / str(count), count)
+        assert is_on_disk(node, "secret")
+        wait_confirmed(eager(node), receipts[-1], "secret")
+        assert node.verify()[0]
+        before = confirmed(patient(node))
+        wait_for("the start has reported", lambda node=node: confirmed(node) >= receipts[-1], every=0.05)
+        receipts.append(erase(node, f"secret of {count}"))
+        assert receipts[-1] > max(before, confirmed(node), *receipts[:-1])
+    wait_confirmed(eager(node), receipts[-1], "secret")
+    wait_gone(node.start())
+    last = json.loads(node.cli("deletions", "--json", "-d", node.dir).stdout.splitlines()[-1])
+    assert last["entry"] == receipts[-1]
+
+
+def test_a_later_restore_to_a_point_in_time_keeps_them(start, tmp_path):
+    node = start(PATIENT | {"bucket.count": 1})
+    with node.client() as client:
+        client.pipeline([("EAPPEND", f"order-{number}", "Placed") for number in range(400)])
+        receipt, position = erase(node, "secret"), client.ok("EPOSITION")
+    node = restored(start, node, tmp_path / "first", 16).start()
+    with node.client() as client:
+        client.ok("EAPPEND", "person-7", "LeftOut")
+    wait_confirmed(eager(restored(start, node, tmp_path / "second", 16, "--until", int(position))), receipt, "secret")
+
+
+def test_the_archive_must_have_lost_the_content_too(start, tmp_path):
+    node = start(PATIENT | {"bucket.count": 1})
+    with node.client() as client:
+        client.pipeline([("EAPPEND", f"order-{number}", "Placed") for number in range(400)])
+    receipt = erase(node, "secret")
+    node = restored(start, node, tmp_path / "backups", 4)
+    archive = tmp_path / "archive"
+    archive.mkdir()
+    node.config |= {"archive.url": archive, "archive.interval_ms": 50, "archive.undo_ms": 0}
+    wait_confirmed(eager(node), receipt, "secret")
+    assert not is_on_disk(restore(start, archive, config=PATIENT | {"bucket.count": 4})[0], "secret")
+
+
+def test_a_store_without_erasures_keeps_its_format_and_its_receipts(start, tmp_path):
+    node = start(PATIENT | {"bucket.count": 1})
+    with node.client() as client:
+        client.ok("ECOMMIT", "REQUEST", "r", "EVENT", "log", "Noted", "p", "EVENT", "log", "Noted", "p")
+        client.ok("XTRIM", "log", "MAXLEN", 1)
+    divided = restored(start, node, tmp_path, 4)
+    assert divided.data_format() == node.data_format() and erase(divided.start(), "secret") < 100
