@@ -399,6 +399,26 @@ def commanded(build: str, port: int, folder: str) -> None:
         maker.pack("commanded", answers)
 
 
+def divided(build: str, port: int, folder: str) -> None:
+    """Format 16: a division's marks of erasures, and a receipt with its offset."""
+    config = SMALL | {"bucket.count": 1, "deletion.streams": "*"}
+    with Maker(build, port, folder, config=config) as maker:
+        node, backups = maker.cluster.nodes[0], os.path.join(maker.base, "backups")
+        maker.store([["EAPPEND", f"person-{number % 4}", "Named"]] for number in range(12))
+        maker.store([["EERASE", f"person-{number}", "VERSIONS", 0]] for number in range(4))
+        node.cli("backup", backups, "-d", node.dir)
+        node.kill()
+        shutil.rmtree(node.dir)
+        maker.config = config | {"bucket.count": 4}
+        node.config["bucket.count"] = 4
+        node.cli("restore", glob.glob(os.path.join(backups, "2*"))[0], "--buckets", "4", "-d", node.dir)
+        node.start(wait=True)
+        maker.store([[["EERASE", "person-0", "VERSIONS", 1]]])
+        answers = maker.answers()
+        node.stop()
+        maker.pack("divided", answers)
+
+
 def vaults(build: str, port: int, folder: str) -> None:
     """A plain and an encrypted archive, each with the node that wrote it: entries of all kinds, a transaction over two
     keys, tags, a group and a schedule, in objects of sealed segments and of the newest one."""
@@ -449,5 +469,5 @@ def placement(node: ClusterNode) -> list[list[list[object]]]:
 
 def make(build: str, port: int, folder: str) -> None:
     for kind in (single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned, transactions, tagged,
-                 merged, timed, commanded, vaults):
+                 merged, timed, commanded, divided, vaults):
         kind(build, port, folder)
