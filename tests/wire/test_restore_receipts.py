@@ -97,6 +97,24 @@ def test_the_archive_must_have_lost_the_content_too(start, tmp_path):
     assert not is_on_disk(restore(start, archive, config=PATIENT | {"bucket.count": 4})[0], "secret")
 
 
+def test_a_node_that_has_joined_confirms_them_too(start, next_port, tmp_path):
+    node = start(PATIENT | {"bucket.count": 1})
+    with node.client() as client:
+        client.pipeline([("EAPPEND", f"order-{number}", "Placed") for number in range(400)])
+    old, address = erase(node, "secret"), f"127.0.0.1:{next_port()}"
+    first = restored(start, node, tmp_path, 2)
+    first.config["network.cluster_address"] = address
+    first.start().cli("cluster", "add", "-d", first.dir)
+    second = start(PATIENT | {"bucket.count": 2, "node.index": 1, "network.peers": address,
+                              "network.cluster_address": f"127.0.0.1:{next_port()}",
+                              "cluster.secret_file": Path(first.dir, "secret")})
+    new = erase(second, "later secret")
+    assert new > old and new > confirmed(second)
+    eager(first)
+    wait_confirmed(eager(second), new, "secret")
+    assert not is_on_disk(first, "secret")
+
+
 def test_a_store_without_erasures_keeps_its_format_and_its_receipts(start, tmp_path):
     node = start(PATIENT | {"bucket.count": 1})
     with node.client() as client:

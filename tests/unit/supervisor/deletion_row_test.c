@@ -1,5 +1,6 @@
 /* When `sierradb deletions` says that content is gone. */
 #include "proto/deletion.h"
+#include "proto/receipts.h"
 #include "supervisor/client/deletion_row.h"
 #include "supervisor/operator/repeat.h"
 #include "tests/unit/run.h"
@@ -51,6 +52,20 @@ START_TEST(every_copy_counts)
     buf_release(&nodes);
     buf_release(&replicas);
     buf_release(&text);
+}
+END_TEST
+
+/* A division has moved the erasure with the receipt 403 to the idx 92, or up to 500. */
+START_TEST(a_divided_log_confirms_old_receipts_only_with_its_last_mark)
+{
+    const uint64_t marked = _i == 0 ? 92 : 500;
+    ck_assert_uint_eq(receipt_of(403, 0, 4), 403);
+    ck_assert_uint_eq(receipt_of(marked - 1, marked, 4), 0);
+    ck_assert_uint_ge(receipt_of(marked, marked, 4), RECEIPT_IDX_END);
+    const uint64_t later = receipt_of(marked + 1000, marked, 4);
+    ck_assert_uint_gt(later, receipt_of(marked + 999, marked, 4));
+    ck_assert_uint_eq(receipt_idx(later), marked + 1000);
+    ck_assert_uint_gt(receipt_of(3, 3, 8), later);
 }
 END_TEST
 
@@ -126,6 +141,7 @@ int main(void)
     tcase_add_loop_test(tcase, every_copy_counts, 0, sizeof cases / sizeof *cases);
     tcase_add_loop_test(tcase, the_command_deletes_no_more_than_the_record, 0,
                         sizeof records / sizeof *records);
+    tcase_add_loop_test(tcase, a_divided_log_confirms_old_receipts_only_with_its_last_mark, 0, 2);
     tcase_add_test(tcase, no_command_has_more_ids_than_a_node_takes);
     tcase_add_test(tcase, nothing_is_guessed);
     return run_case(tcase);
