@@ -37,6 +37,7 @@ class Fault(enum.Enum):
     GROUP_IS_FULL = "a group refuses reads although it has few unfinished events"
     NEVER_GONE = "an erasure doesn't leave the disks"
     NEVER_EXPIRES = "retention by age keeps an event far longer"
+    NOT_RESCUED = "after a loss, something that is intact doesn't work"
     NEVER_MERGED = "sealed segments don't get into sorted runs"
     REFUSED = "a valid request is refused, or gets no reply"
     CRASHED = "a process has crashed, or its files are corrupt"

@@ -1,11 +1,108 @@
-"""Derived files, which a node makes by itself."""
+"""Lost and stale files that a node replaces by itself."""
 
+import contextlib
+import filecmp
 import json
+import os
+import shutil
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from support.node import Node
 
 from .broken import Fault
 from .history import World
 
+# The files of a bucket that are derived from its log.
+DERIVED = ("runs/*.run", "runs/*.table", "summaries/*", "newest", "erased", "0*/groups", "0*/holds", "0*/index.eidx",
+           "0*/stream.sidx", "0*/partition.pidx", "0*/tag.tidx", "0*/name.nidx")
+HARMS = ("stale", "removed", "cut short", "corrupt")
+# What else a node can lose: a segment's data.evts, its second half or its directory, a bucket, or meta.json.
+PARTS = ("log", "half", "segment", "bucket", "meta")
 UNCOVERED_SEGMENTS_MAX = 3
+
+
+def derived(top: Path, kinds: Sequence[str]) -> Iterator[Path]:
+    """Relative to the data directory."""
+    paths = {path for kind in kinds for path in top.glob(f"buckets/*/segments/{kind}")}
+    return (path.relative_to(top) for path in sorted(paths))
+
+
+def attic_of(world: World, node: Node) -> Path:
+    return world.store.folder / "attic" / Path(node.dir).name
+
+
+def remember(world: World) -> None:
+    """Keeps the first edition that it sees of each derived file, as a careless copy of the directory would."""
+    for node in world.store.nodes:
+        with contextlib.suppress(FileNotFoundError):  # the node is at work
+            for name in derived(Path(node.dir), DERIVED):
+                if not (kept := attic_of(world, node) / name).exists():
+                    kept.parent.mkdir(parents=True, exist_ok=True)
+                    shutil.copy(node.dir / name, kept)
+
+
+def forget(world: World) -> None:
+    world.harmed.clear()
+    shutil.rmtree(world.store.folder / "attic", ignore_errors=True)
+
+
+def harm_derived(world: World, node: Node, kinds: Sequence[str], harm: str, every: int) -> None:
+    """The log is intact, so the node needs no help."""
+    store, attic = world.store, attic_of(world, node)
+    store.stop([node], kills=True)
+    for name in list(derived(attic if harm == "stale" else Path(node.dir), kinds))[::every]:
+        path = node.dir / name
+        if not path.parent.exists() or harm == "stale" and path.exists() and filecmp.cmp(attic / name, path, False):
+            continue
+        store.note(harm, str(path))
+        store.site.happened[f"derived files that were {harm}"] += 1
+        if harm == "stale":
+            shutil.copy(attic / name, path)
+        elif harm == "removed":
+            path.unlink()
+        elif content := bytearray(path.read_bytes()):
+            content[len(content) // 2] ^= 1
+            path.write_bytes(content[:len(content) // 2] if harm == "cut short" else content)
+        if harm != "removed":
+            world.harmed[path] = path.read_bytes()
+    node.start(wait=False)
+
+
+def remove_unnoticed(world: World) -> None:
+    """A node finds a bad derived file only when it reads it, but `verify` rightly reports them all."""
+    for path, content in world.harmed.items():
+        if path.exists() and path.read_bytes() == content:
+            path.unlink()
+
+
+def lose_replica(world: World, node: Node, what: str, number: int) -> None:
+    """In a cluster, the other replicas repair it."""
+    store = world.store
+    store.wait_whole()
+    store.stop([node], kills=True)
+    lose(world, pick_log(Path(node.dir), number), what)
+    node.start(wait=False)
+    store.wait_whole()
+
+
+def pick_log(top: Path, number: int) -> Path:
+    logs = sorted(top.glob("buckets/*/segments/0*/data.evts"))
+    return logs[number % len(logs)]
+
+
+def lose(world: World, log: Path, what: str) -> None:
+    """In a cluster, the manual treats a node without its meta.json as lost, so it starts empty."""
+    meta = log.parents[4] if world.store.is_cluster else log.parents[4] / "meta.json"
+    path = {"log": log, "half": log, "segment": log.parent, "bucket": log.parents[2], "meta": meta}[what]
+    world.store.note("lost", what, str(path))
+    world.store.site.happened["lost logs"] += 1
+    if what == "half":
+        os.truncate(path, path.stat().st_size // 2)
+    elif path.is_dir():
+        shutil.rmtree(path)
+    else:
+        path.unlink()
 
 
 def check_merged(world: World) -> None:

@@ -21,6 +21,7 @@ from . import (
     pipelines,
     projections,
     readers,
+    rescues,
     users,
     workers,
     writers,
@@ -81,6 +82,7 @@ def step(function: Callable[..., None]) -> Callable[..., None]:
         self.site.steps += 1
         try:
             function(self, **drawn)
+            losses.remember(self.world)
             self.has_ended = False
         except Exception as error:
             self.on_failure(error)
@@ -384,6 +386,20 @@ class Product(RuleBasedStateMachine):
         store.fill(store.nodes if node is None else [pick(store.nodes, node)], seconds)
         writers.burst(self.world, [self.draft(stream, TYPES[0], (), 28000) for _ in range(count)])
 
+    @rule(what=one_of(*["derived"] * 6, "log", *losses.PARTS), node=numbers, number=numbers,
+          spared=st.lists(one_of(*losses.DERIVED), max_size=6), harm=one_of("stale", *losses.HARMS))
+    @step
+    def lose_files(self, what, node, number, spared, harm):
+        store = self.world.store
+        node = pick(store.nodes, node)
+        if what == "derived":
+            kinds = [kind for kind in losses.DERIVED if kind not in spared]
+            losses.harm_derived(self.world, node, kinds, harm, every=1 + number % 2)
+        elif store.is_cluster:
+            losses.lose_replica(self.world, node, what, number)
+        else:
+            rescues.rehearse(self.world, what, number)
+
     @rule(partitions=one_of(PARTITIONS, 4, 32), buckets=one_of(1, 2), run=one_of(*copies.RUNS),
           erasures=one_of(*copies.ERASURES))
     @step
@@ -411,6 +427,7 @@ class Product(RuleBasedStateMachine):
         elif what == "restore":
             projections.catch_up(self.world, pick(self.projections, TAGS.index(tag)), is_whole=False)
             self.remove_copy()
+            losses.forget(self.world)
             disasters.restore(self.world, self.saved, more_buckets, while_running, kills)
             self.saved = None
 
@@ -451,6 +468,7 @@ class Product(RuleBasedStateMachine):
         store.wait_whole()
         store.stop(store.nodes, kills=True)
         store.check_processes()
+        losses.remove_unnoticed(self.world)
         for node in store.nodes:
             done = store.attempt("verify", node=node)
             expect(done.returncode == 0, Fault.CRASHED, done.stdout + done.stderr)
