@@ -43,6 +43,7 @@ void inventory_open(struct bucket *bucket)
         job_work(&job->job, bucket->env->disk);
         adopt(job);
     }
+    bucket->segments.is_serving = true;
     if (bucket->segments.unchecked > 0)
         env_start_job(bucket->env, &job_new(bucket)->job);
 }

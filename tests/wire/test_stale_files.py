@@ -129,6 +129,18 @@ def test_verify_names_a_file_from_before_an_erasure(editions, victim, pattern, k
 
 
 @pytest.mark.slow
+def test_data_from_before_an_erasure_is_erased_again(editions, victim):
+    put_back(editions[1], victim, "0000000001/data.evts")
+    assert on_disk(victim.dir) > editions[2].kept()
+    assert_intact(victim, editions[2])
+    wait_for(
+        "no file has erased content",
+        lambda: on_disk(victim.dir) == editions[2].kept(),
+        every=0.1,
+    )
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["missing", "cut", "corrupt"])
 @pytest.mark.parametrize("pattern", DERIVED)
 def test_a_start_replaces_a_lost_derived_file(editions, victim, pattern, how):

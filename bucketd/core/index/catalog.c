@@ -22,6 +22,7 @@ static bool take_dead(struct buf *recovered, uint64_t from_idx, struct recovered
 static enum err build_index(struct segments *segments, uint32_t i, bool despite_io);
 static bool has_files(struct segments *segments, struct segment *segment,
                       const struct segment_inventory *found);
+static void on_foreign(const struct segments *segments, uint64_t number);
 static bool pick_to_close(struct segments *segments, const struct segment *keep);
 
 void segments_init(struct segments *segments, const struct segments_config *config)
@@ -237,7 +238,10 @@ enum err segments_rebuild(struct segments *segments, uint32_t i, uint32_t *ret_i
 {
     struct segment *segment = &segments->list[i];
     uint32_t count = segments->count;
+    const struct format_salt salt = segments_salt(segments, segment->number);
     seal_waiting(segments);
+    if (index_find_origin(segments->config.env->disk, &salt) == ORIGIN_FOREIGN)
+        on_foreign(segments, segment->number);
     log_warn(segments->config.env->log, "index.rebuild",
              "segment=%lu reason=\"missing or damaged\"", segment->number);
     if (segment->index != NULL) {
@@ -492,9 +496,7 @@ static bool has_files(struct segments *segments, struct segment *segment,
     }
     segment->has_own_index = found->origin == ORIGIN_OWN;
     if (found->origin == ORIGIN_FOREIGN) {
-        log_warn(segments->config.env->log, "index.foreign",
-                 "segment=%lu why=\"it was made from another data.evts\" effect=\"built anew\"",
-                 segment->number);
+        on_foreign(segments, segment->number);
         return false;
     }
     if (found->data_err == ERR_NOTFOUND && found->has_counts &&
@@ -505,6 +507,21 @@ static bool has_files(struct segments *segments, struct segment *segment,
         return true;
     }
     return found->data_err == ERR_OK && found->has_index && !found->lacks_terms;
+}
+
+/* The data may be the older of the two, as when it was put back from a backup, and have erased
+ * content again. Without the file that says what is erased, a start looks at all deletions. */
+static void on_foreign(const struct segments *segments, uint64_t number)
+{
+    struct env *env = segments->config.env;
+    log_warn(env->log, "index.foreign",
+             "segment=%lu why=\"it was made from another data.evts\" effect=\"built anew\"",
+             number);
+    if (env->disk->ops->unlink(env->disk, "segments/" ERASED_FILE) != ERR_OK)
+        return;
+    const enum err err = env->disk->ops->sync_dir(env->disk, "segments");
+    if (err != ERR_OK || segments->is_serving)
+        env->ops->fatal(env, err, "a segment's file was replaced: all deletions are read");
 }
 
 /* Picks an index in files at random, as the cache picks a page, and frees it unless it was used

@@ -87,6 +87,7 @@ struct segments {
     bool building;        /* a job of building.c runs */
     struct buf wanted;    /* the files that it is to make */
     bool holed;           /* some part has hole_before */
+    bool is_serving;      /* the start has ended */
     bool lacks_data;      /* some segment has only its index */
     struct buf recovered; /* struct recovered_entry: what a cut found in recovery may take back */
     struct segment_start *starts; /* SEGMENT_STARTS that were read last, by hash; NULL: none yet */
