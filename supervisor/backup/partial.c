@@ -78,9 +78,9 @@ bool partial_list(struct span logs, uint64_t shared, struct buf *warnings, uint6
 static bool read_log_end(struct search *search, const struct partial_log *log)
 {
     struct disk *disk = disk_read_open(log->dir.text);
-    uint64_t segment = log->segments;
-    while (segment > 0 && read_segment(search, disk, log, --segment) > search->shared)
-        continue;
+    uint64_t before = UINT64_MAX;
+    for (uint64_t left = log->segments; left > 0 && before > search->shared; left--)
+        before = read_segment(search, disk, log, left - 1);
     return disk_read_finish(disk);
 }
 

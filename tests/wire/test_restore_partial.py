@@ -49,7 +49,7 @@ def partial(node, size):
     with node.client() as client:
         wait_for("all prepares are settled", lambda: client.ok("ETRANSACTIONS")["total"] == 0, every=0.05)
         fields = "FIELDS", 3, "transaction_id", "stream_name", "stream_version"
-        for id, stream, version in client.ok("ESCAN", "$all", "-", "+", "COUNT", 1000, *fields)["events"]:
+        for id, stream, version in client.ok("ESCAN", "$et-Moved", "-", "+", "COUNT", 1000, *fields)["events"]:
             found[id.decode()].add((stream.decode(), version))
     return {id: events for id, events in found.items() if len(events) < size}
 
@@ -73,6 +73,24 @@ def test_a_truncated_bucket(start, tmp_path, bucket, occurrence, options, count)
                             config=CONFIG | {"bucket.count": 8 if options else 4})
     assert listed(said) == partial(rescued.start(), 4) and len(listed(said)) == count
     assert json.loads(said.splitlines()[0])["partial_transactions"] == count and "Don't let clients retry" in said
+
+
+def test_the_events_of_an_open_prepare_are_counted(start, tmp_path):
+    node = start(CONFIG)
+    with node.client() as client:
+        streams = in_each_bucket(client, "account")
+        for number in range(2):
+            transfer(client, streams, number)
+        for stream in streams:  # Corruption in a log's last write would pass for a torn write.
+            client.ok("EAPPEND", stream, "Noted")
+    node.stop()
+    corrupt(node, 0, f"part 1 of {streams[0]};", 1)
+    corrupt(node, 1, f"part 1 of {streams[1]};", 0)
+    node.cli("backup", str(tmp_path), "-d", node.dir, "--offline", check=False)
+    rescued, said = restore(start, next(tmp_path.glob("2*")), "--truncate", "0,1", config=CONFIG)
+    [(id, events)] = listed(said).items()
+    assert "has 2 of its 4 events, and gets 1 more when the node starts" in said
+    assert partial(rescued.start(), 4) == {id: events | {(streams[0], 1)}}
 
 
 def test_a_bucket_that_starts_empty_and_a_backup_that_is_whole(start, tmp_path):
