@@ -135,8 +135,11 @@ static enum err restore_groups(struct refill *refill, uint64_t segment,
     struct change_reader reader = changes_read(buf_span(&all.bytes));
     while (err == ERR_OK && has_more) {
         changes_clear(&piece);
-        while (piece.bytes.len < CHANGES_BYTES_MAX && (has_more = changes_next(&reader)))
-            changes_add(&piece, &reader.change);
+        while (has_more && piece.bytes.len < CHANGES_BYTES_MAX) {
+            has_more = changes_next(&reader);
+            if (has_more)
+                changes_add(&piece, &reader.change);
+        }
         if (piece.bytes.len > 0)
             err = refill_log_add_short(&refill->log, ENTRY_GROUP, buf_span(&piece.bytes));
     }

@@ -11,6 +11,7 @@ import pytest
 from shared.data_files import flip
 from support import ids, resp
 from support.groups import Group
+from support.growth import GrowingCluster
 from support.marks import on_disk, wait_gone
 from support.node import Node, wait_for
 from support.ordered import read_all, start_old
@@ -549,3 +550,38 @@ def test_the_option_names_buckets(victim, start, tmp_path):
             "restore", str(made), "-d", str(tmp_path / "refused"), *options, check=False
         )
         assert done.returncode == status and said in done.stderr
+
+
+@pytest.mark.slow
+def test_a_refilled_log_is_replicated_from_its_first_entry(start, next_port, tmp_path):
+    cluster = GrowingCluster(start, next_port)
+    first = cluster.first
+    first.stop()
+    first.config |= {"segment.size_bytes": 128 << 10, "segment.compression": False}
+    with first.start().client() as client:
+        for number in range(300):
+            client.ok(
+                "EAPPEND", f"order-{number % 40}", "Placed", "PAYLOAD", bytes(3000)
+            )
+    first.stop()
+    for paths in first.segments().values():
+        shutil.rmtree(Path(paths[0]).parent)
+    rescued, _ = rescue(
+        first, start, tmp_path, "--accept-loss", "0,1", config=first.config
+    )
+    cluster.first = rescued.start()
+    rescued.cli("cluster", "add", "-d", rescued.dir)
+    others = [cluster.make(index).start() for index in (1, 2)]
+
+    def is_in_sync():
+        status = rescued.cli("cluster", "status", "-d", rescued.dir, check=False).stdout
+        return "nothing is wrong" in status and all(
+            len(node.segments()) == 2 for node in others
+        )
+
+    wait_for("all replicas are in sync", is_in_sync, every=0.1)
+    for node in others:
+        assert len(events_of(node, 32)) == 301
+    for node in others:
+        node.stop()
+        assert node.verify()[0]

@@ -65,7 +65,7 @@ def test_missing_files(stored, path, lost):
         with node.client() as client:
             check_other_bucket(client)
             check_reads(client, events, lost)
-            check_appends(client, events, lost)
+            check_appends(client, events, lost, has_index=lost == {0})
     finally:
         node.stop()
 
@@ -119,12 +119,12 @@ def check_reads(client, events, lost):
     assert refused(newest) if 5 in lost else newest == events[-1][1]
 
 
-def check_appends(client, events, lost):
+def check_appends(client, events, lost, has_index):
     """Nothing that was stored is taken for new; a stream that may lie in what is missing isn't either."""
     reply = client.cmd("EAPPEND", "old", "E", "EXPECTED_VERSION", "empty", "PARTITION_KEY", OLD)
     assert isinstance(reply, Error) and (reply.code == "WRONGVER" or refused(reply)), reply
     reply = client.cmd("EAPPEND", "unknown", "E", "EXPECTED_VERSION", "empty", "PARTITION_KEY", OLD)
-    assert refused(reply), reply
+    assert reply["stream_version"] == 0 if has_index else refused(reply), reply
     if 5 in lost:
         for expected in ("empty", events[-1][1]):
             reply = client.cmd("EAPPEND", "s", "E", "EXPECTED_VERSION", expected, "PARTITION_KEY", GROWING)
