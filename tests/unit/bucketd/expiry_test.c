@@ -42,15 +42,14 @@ static void append_at(struct bucket_run *run, uint64_t now_ms)
     buf_release(&events);
 }
 
-/* An event in each hour, so that a version is the hour of its append. slack_h: how much earlier
- * than its rule says an event may go. */
-static void live(struct bucket_run *run, unsigned hours, unsigned slack_h)
+/* An event in each hour, so that a version is the hour of its append. */
+static void live(struct bucket_run *run, unsigned hours)
 {
     for (unsigned hour = 0; hour < hours; hour++) {
         append_at(run, run->clock_ms + run->now_ns / NS_PER_MS);
         let_pass(run, HOUR_NS);
         const uint64_t first = read_stream(run, "s").from;
-        ck_assert_msg(first == 0 || run->appended - (first - 1) + slack_h >= AGE_H,
+        ck_assert_msg(first == 0 || run->appended - (first - 1) >= AGE_H,
                       "the event of hour %lu is gone in hour %u", first - 1, run->appended);
     }
 }
@@ -73,7 +72,7 @@ START_TEST(a_right_clock_trims_in_time)
 {
     struct bucket_run *run = open_aging();
     for (unsigned day = 0; day < 10; day++) {
-        live(run, 24, 0);
+        live(run, 24);
         check_trimmed(run);
     }
     bucket_run_free(run);
@@ -84,7 +83,7 @@ START_TEST(a_node_that_restarts_often_trims_too)
 {
     struct bucket_run *run = open_aging();
     for (unsigned time = 0; time < 40; time++) {
-        live(run, 6, 0);
+        live(run, 6);
         restart(run);
     }
     ck_assert_uint_le(run->appended - read_stream(run, "s").from, AGE_H + AGE_H / 4 + 50);
@@ -97,11 +96,11 @@ START_TEST(a_clock_that_was_behind_for_days)
 {
     const uint64_t wrong[] = {RIGHT - YEAR_MS, RIGHT - 3 * RETENTION_DAY_MS, 946684800000, 1};
     struct bucket_run *run = open_aging();
-    live(run, 30, 0);
+    live(run, 30);
     set_clock(run, wrong[_i / 2], _i % 2 == 1);
-    live(run, 60, 0);
+    live(run, 60);
     set_clock(run, RIGHT, _i % 2 == 1);
-    live(run, 240, 0);
+    live(run, 240);
     check_trimmed(run);
     bucket_run_free(run);
 }
@@ -116,9 +115,9 @@ START_TEST(a_node_that_began_without_its_time)
     ck_assert_ptr_null(retention_parse(span_str("s=4d"), &run->config.rules, &word));
     run->clock_ms = _i / 2 == 0 ? 1 : 946684800000;
     bucket_run_open(run);
-    live(run, 60, 0);
+    live(run, 60);
     set_clock(run, RIGHT, _i % 2 == 1);
-    live(run, 240, 0);
+    live(run, 240);
     check_trimmed(run);
     bucket_run_free(run);
 }
@@ -129,36 +128,33 @@ START_TEST(a_clock_that_was_ahead_for_hours)
 {
     const uint64_t wrong[] = {RIGHT + YEAR_MS, RIGHT + 3 * RETENTION_DAY_MS};
     struct bucket_run *run = open_aging();
-    live(run, 60, 0);
+    live(run, 60);
     set_clock(run, wrong[_i / 2], _i % 2 == 1);
-    live(run, 20, 0);
+    live(run, 20);
     set_clock(run, RIGHT, _i % 2 == 1);
-    live(run, 240, 0);
+    live(run, 240);
     check_trimmed(run);
     bucket_run_free(run);
 }
 END_TEST
 
-/* Each is too small to be taken for a jump. Events may go early by as much as the clock was wrong
- * when they were stored. */
-START_TEST(small_steps_back_do_not_pause_the_rules)
+START_TEST(small_steps_back_change_nothing)
 {
     struct bucket_run *run = open_aging();
     for (unsigned step = 0; step < 12; step++) {
-        live(run, 11, 0);
+        live(run, 11);
         run->clock_ms -= HOUR_MS / 12;
     }
     check_trimmed(run);
     set_clock(run, RIGHT, false);
-    live(run, 150, 1);
+    live(run, 150);
     check_trimmed(run);
     bucket_run_free(run);
 }
 END_TEST
 
-/* Events of three days ago come into a new file. In a replica that is a copy; without other
- * replicas it is a clock that had gone back. */
-START_TEST(a_copy_is_as_old_as_its_events)
+/* A netd whose clock is three days behind has proposed the position. */
+START_TEST(an_old_position_makes_no_event_older)
 {
     struct bucket_run *run = open_aging();
     const bool replicated = _i == 1;
@@ -169,10 +165,10 @@ START_TEST(a_copy_is_as_old_as_its_events)
     restart(run);
     let_pass(run, 2 * HOUR_NS);
     append_at(run, RIGHT - 3 * RETENTION_DAY_MS);
-    let_pass(run, 20 * HOUR_NS);
+    let_pass(run, AGE_H * HOUR_NS);
     check_stream(run, "s", 0, "e");
-    let_pass(run, 8 * HOUR_NS);
-    check_stream(run, "s", replicated && proposes, replicated && proposes ? "" : "e");
+    let_pass(run, AGE_H / 4 * HOUR_NS);
+    check_stream(run, "s", 1, "");
     bucket_run_free(run);
 }
 END_TEST
@@ -186,8 +182,8 @@ static int run_all(void)
     SLOW(tcase_add_loop_test(tcase, a_clock_that_was_behind_for_days, 0, 8));
     SLOW(tcase_add_loop_test(tcase, a_node_that_began_without_its_time, 0, 4));
     SLOW(tcase_add_loop_test(tcase, a_clock_that_was_ahead_for_hours, 0, 4));
-    tcase_add_test(tcase, small_steps_back_do_not_pause_the_rules);
-    tcase_add_loop_test(tcase, a_copy_is_as_old_as_its_events, 0, 2);
+    tcase_add_test(tcase, small_steps_back_change_nothing);
+    tcase_add_loop_test(tcase, an_old_position_makes_no_event_older, 0, 2);
     return run_case(tcase);
 }
 
