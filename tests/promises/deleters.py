@@ -27,14 +27,15 @@ def retain(world: World, ref: str, how: Trim | None) -> None:
     if isinstance(reply, Error):
         expect(stream.first == len(stream.events), Fault.REFUSED, f"XCFGSET {ref}: {reply!r}")
     else:
-        stream.retention = how
+        stream.retention, stream.may_lack_retention = how, False
 
 
 def check_expiry(world: World, stream: Stream, longest_s: int) -> None:
     """While the store runs, its events age whatever the wall clock says. Twice the limit passes at once, and then more
     while the model waits, because a new leader may have missed some of that time. longest_s: it doesn't wait for
     a longer limit."""
-    limits = [trim.max_age_s for trim in stream.retentions() if trim.max_age_s and not trim.acked]
+    limits = [trim.max_age_s for trim in stream.retentions() if trim.max_age_s and not trim.acked
+              and not (trim is stream.retention and stream.may_lack_retention)]
     due = [event for event in stream.events if event.is_promised and not event.is_schedule]
     if not limits or min(limits) > longest_s or not due:
         return
@@ -128,6 +129,7 @@ def erase_bounded(world: World, ref: str, versions: Sequence[int], is_through: b
     events = stream.events[:versions[-1] + 1] if is_through else [stream.events[version] for version in versions]
     world.store.ask(*command, is_write=True)
     world.model.bounded_erasures.append((command, events))
+    stream.may_lack_retention |= is_through and events[-1] is stream.events[-1]
     catch_up(world, stream.partition)
     for event in events:
         if is_through:

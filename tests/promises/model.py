@@ -72,6 +72,7 @@ class Stream:
     events: list["Event"] = field(default_factory=list)
     first: int = 0
     retention: Trim | None = None
+    may_lack_retention: bool = False  # EERASE THROUGH the last version removes it, as DEL does
 
     def __post_init__(self) -> None:
         explicit, tag = re.fullmatch(r"\{([-0-9a-f]{36})\}(.+)", self.ref), re.search(r"\{(.+?)\}", self.ref)

@@ -99,6 +99,7 @@ def apply_removals(world: World, stream: Stream, parts: Sequence[Part], was_sent
             later = [event.version for other in parts[at:] for event in other.events if event.stream is stream]
             below = part.through + 1 if part.kind == "EERASE" else min(later, default=len(stream.events))
             end, is_deleted = max(end, below), is_deleted or part.kind == "DEL"
+            stream.may_lack_retention |= part.kind == "EERASE"
             for event in stream.events[:below] if part.kind != "XTRIM" else []:
                 event.is_erased = True
     for event in stream.events if not was_sent_once else []:
