@@ -16,7 +16,7 @@
 
 #include <inttypes.h>
 
-/* The interval between records is a quarter of the time for which this process has had retention,
+/* The interval between records is a quarter of the time since this process first had retention,
  * within these limits. A node that restarts often thus keeps most of its time. */
 #define RECORD_PARTS    4U
 #define RECORD_MS_MIN   1000U
@@ -58,8 +58,8 @@ uint64_t aging_turn(struct writer *writer, uint64_t now_ns)
         merge_record(writer, now_ms);
     if (aging->record_at_ms == 0)
         aging->record_at_ms = now_ms + RECORD_MS_MAX;
-    if (!has_retention(writer)) {
-        aging->retains_since_ms = 0;
+    const bool retains = has_retention(writer);
+    if (!retains) {
         if (!has_committed || !ledger->may_have_groups || writer->events->partitions.reached == 0)
             return UINT64_MAX;
     } else if (aging->retains_since_ms == 0) {
@@ -76,13 +76,12 @@ uint64_t aging_turn(struct writer *writer, uint64_t now_ns)
         const enum err err = write_record(writer, now_ms, interval_ms / 2);
         aging->record_at_ms = now_ms + (err == ERR_OK ? interval_ms : RECORD_RETRY_MS);
     }
-    return aging->retains_since_ms != 0 ? (aging->record_at_ms - AGE_CLOCK_OFFSET_MS) * NS_PER_MS
-                                        : UINT64_MAX;
+    return retains ? (aging->record_at_ms - AGE_CLOCK_OFFSET_MS) * NS_PER_MS : UINT64_MAX;
 }
 
 void aging_stop(struct writer *writer)
 {
-    if (writer->aging.retains_since_ms == 0 || !groups_may_decide(writer->consumers))
+    if (!has_retention(writer) || !groups_may_decide(writer->consumers))
         return;
     const enum err err = write_record(writer, aging_clock_ms(writer), RECORD_MS_MIN);
     (void)err; /* Without room for the record, the stop counts as a crash would. */

@@ -42,7 +42,7 @@ struct expiry {
 /* All times are of aging_clock_ms. */
 struct aging {
     struct age_table table;
-    uint64_t retains_since_ms; /* 0: the bucket has no retention */
+    uint64_t retains_since_ms; /* 0: this process has had no retention yet */
     uint64_t record_at_ms;     /* when the leader next writes the table into the log */
     uint64_t delay_ms;         /* Some trims are up to this much later than the wall clock says, */
     uint64_t delayed_until_ms; /* and the last of them is due then. */

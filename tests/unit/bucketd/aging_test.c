@@ -244,6 +244,28 @@ START_TEST(an_idle_bucket_without_retention_writes_nothing)
 }
 END_TEST
 
+/* The bucket has retention only while the stream has an event. */
+START_TEST(a_stream_that_empties_and_refills_adds_few_records)
+{
+    enum { REFILLS = 200 };
+    const struct rec_deletion_ask wanted = {.kind = DELETION_CONFIGURE,
+                                            .partition_key = bucket_run_key(0),
+                                            .stream = span_str("s"),
+                                            .max_age_s = 5};
+    struct bucket_run *run = open_plain();
+    append_now(run, "s");
+    (void)store(run, deletions_key(0), run->appended++,
+                (struct rec_new_event){.stream = span_str(DELETIONS_STREAM)}, &wanted);
+    for (unsigned i = 0; i < REFILLS; i++) {
+        let_pass(run, MINUTE_NS);
+        ck_assert_uint_eq(first_of(run, "s"), i + 1);
+        append_now(run, "s");
+    }
+    ck_assert_uint_le(wal_last_idx(run->bucket->wal), stats_of(run).events + 40);
+    bucket_run_free(run);
+}
+END_TEST
+
 /* A program of that format would take the entry for corruption. */
 START_TEST(a_log_whose_format_has_no_groups_gets_no_record)
 {
@@ -354,6 +376,7 @@ int main(void)
     tcase_add_loop_test(tcase, retention_that_is_turned_on_later_knows_the_ages, 0, WAYS);
     tcase_add_loop_test(tcase, events_without_a_record_count_from_the_start, 0, WAYS);
     tcase_add_test(tcase, an_idle_bucket_without_retention_writes_nothing);
+    tcase_add_test(tcase, a_stream_that_empties_and_refills_adds_few_records);
     tcase_add_test(tcase, a_log_whose_format_has_no_groups_gets_no_record);
     tcase_add_test(tcase, a_holding_behind_a_record_is_stated_again);
     tcase_add_loop_test(tcase, the_table_stays_small_and_is_never_early_nor_much_late, 0, 3);
