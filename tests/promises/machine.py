@@ -109,6 +109,8 @@ class Product(RuleBasedStateMachine):
         self.world, self.refs = World(Store(self.site, config, has_archive)), refs
         self.world.store.set_clocks(error_s)
         self.world.store.start(kills)
+        # A new node refuses reads until it has found its archive empty. It then reloads, which closes connections.
+        self.world.store.ask("EPSEQ", 0)
         for selection, settings in groups:
             workers.create(self.world, self.selection(*selection), "a", "0", settings)
         writers.burst(self.world, [self.draft(number, TYPES[0], TAGS[:1], 0, None) for number in range(8)])
