@@ -5,8 +5,10 @@ from pathlib import Path
 
 import pytest
 from shared.data_files import RUNS_CONFIG, wait_merged
+from support.disks import Disk
 from support.marks import Marks
 from support.node import wait_for
+from support.timing import RUN_DEADLINE_S
 
 
 @pytest.mark.slow
@@ -26,3 +28,18 @@ def test_merges_pass_a_segment_whose_index_could_not_be_written(start):
     assert (segment / "stream.sidx").exists()
     assert node.total("uncovered_segments") < 2 and node.total("segments_without_ids") < 2
     assert node.log_text().count("event=index.not_written") == 1
+
+
+@pytest.mark.slow
+def test_a_start_on_a_full_disk_gives_the_operator_a_new_key(start, tmp_path):
+    disk = Disk(tmp_path / "disk")
+    node = start({"network.password": "secret"}, password="secret", build=disk.build, prefix=disk.prefix)
+    key = Path(node.dir, "run", "operator.key")
+    before = key.read_text()
+    node.stop()
+    disk.fill(RUN_DEADLINE_S)
+    node.start(wait=False)
+    wait_for("the second start", lambda: node.log_text().count("event=node.ready") == 2)
+    assert key.read_text() != before and not key.with_suffix(".key.new").exists()
+    del node.config["network.password"]
+    assert node.cli("-d", node.dir, "run", "PING").stdout.strip() == "PONG"
