@@ -394,6 +394,8 @@ static uint64_t work(struct bucket *bucket)
         return next;
     if (!bucket->stopping)
         next = min_u64(next, aging_turn(&bucket->writer, env->ops->now_ns(env)));
+    else if (bucket->copy == COPY_KEPT)
+        aging_stop(&bucket->writer);
     if (timer_table_count(&bucket->ledger.timers) > 0 && !bucket->stopping)
         next =
             min_u64(next, min_u64(schedules_turn(&bucket->writer), max_age_turn(&bucket->writer)));
@@ -491,7 +493,7 @@ static void start_flush(struct bucket *bucket)
 
 void bucket_stop(struct bucket *bucket)
 {
-    if (!bucket->stopping && bucket->copy == COPY_KEPT)
+    if (bucket->copy == COPY_KEPT)
         aging_stop(&bucket->writer);
     bucket->stopping = true;
     if (!raft_is_alone(bucket->raft)) {

@@ -31,7 +31,10 @@ def run(release: Release, build: str, port: int, result: Result) -> None:
             node.start()
             wait_for("status has a note", lambda: "100 days late" in node.cli("status", "-d", node.dir).stdout)
             result.expect(length(node) == 1, "an event of the older version counts its age from the upgrade")
-            clocks.advance(20 * DAY_S)
+            # A log without positions dates a segment by its end, so that must come when it would on a real clock.
+            clocks.advance(6 * DAY_S)
+            wait_for("a second segment", lambda: length(node) == 1 and len(node.segments()[0]) == 2)
+            clocks.advance(14 * DAY_S)
             node.stop()
             result.expect(node.data_format() == old_format, "the records of ages leave the format as it is")
 

@@ -268,7 +268,7 @@ def test_an_archive_from_before_the_first_checkpoint(start, restore, tmp_path):
 
 
 @pytest.mark.slow
-def test_clusters_of_one_name_are_told_apart_before_their_first_checkpoint(tmp_path_factory, next_port, back_up, restore):
+def test_clusters_of_one_name_are_told_apart_before_any_checkpoint(tmp_path_factory, next_port, back_up, restore):
     checkpoints = []
     for name in "other", "restored":
         with LoopbackCluster(tmp_path_factory.mktemp(name), Ports(*(next_port() for _ in Ports._fields)),

@@ -79,12 +79,13 @@ uint64_t aging_turn(struct writer *writer, uint64_t now_ns)
     return retains ? (aging->record_at_ms - AGE_CLOCK_OFFSET_MS) * NS_PER_MS : UINT64_MAX;
 }
 
+/* On a full disk there is no record, and the stop loses time as a crash would. */
 void aging_stop(struct writer *writer)
 {
-    if (!has_retention(writer) || !groups_may_decide(writer->consumers))
-        return;
-    const enum err err = write_record(writer, aging_clock_ms(writer), RECORD_MS_MIN);
-    (void)err; /* Without room for the record, the stop counts as a crash would. */
+    struct aging *aging = &writer->aging;
+    if (!aging->has_stopped && has_retention(writer) && groups_may_decide(writer->consumers))
+        aging->has_stopped =
+            write_record(writer, aging_clock_ms(writer), RECORD_MS_MIN) != ERR_AGAIN;
 }
 
 /* A mark's time is rounded down, so its events are sure to be old enough a millisecond later. */

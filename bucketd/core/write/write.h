@@ -46,6 +46,7 @@ struct aging {
     uint64_t record_at_ms;     /* when the leader next writes the table into the log */
     uint64_t delay_ms;         /* Some trims are up to this much later than the wall clock says, */
     uint64_t delayed_until_ms; /* and the last of them is due then. */
+    bool has_stopped;          /* The last record needs no further try. */
 };
 
 enum own_kind { OWN_SCHEDULE, OWN_MAX_AGE, OWN_RULE };
@@ -210,7 +211,8 @@ enum err erase_ids_select(struct writer *writer, uint32_t partition,
 uint64_t aging_clock_ms(struct writer *writer);
 /* Must run in each turn, before anything is trimmed by age. Returns the next wanted time. */
 uint64_t aging_turn(struct writer *writer, uint64_t now_ns);
-/* Writes a last record, so that a graceful stop loses no time. */
+/* Writes a last record, so that a graceful stop loses no time. The log may have no room for it yet,
+ * so each turn of a stopping bucket calls this again. */
 void aging_stop(struct writer *writer);
 /* Returns the point up to which events have this age, or 0. */
 uint64_t aging_old_until(const struct writer *writer, uint64_t age_ms, uint64_t now_ms);

@@ -171,6 +171,10 @@ START_TEST(a_graceful_stop_loses_less_than_a_second)
 {
     struct bucket_run *run = open_retaining(BY_MAX_AGE);
     let_pass(run, DAY_NS + (HOUR_NS / 2));
+    if (_i == 1) { /* The log is busy with a new segment. */
+        (void)wal_leave(run->bucket->wal);
+        (void)bucket_turn(run->bucket);
+    }
     bucket_stop(run->bucket);
     restart_after(run, 0);
     const uint64_t left_ns = AGE_NS - DAY_NS - (HOUR_NS / 2);
@@ -371,7 +375,7 @@ int main(void)
     tcase_add_loop_test(tcase, no_start_with_a_clock_that_is_ahead_vouches_for_the_next, 0, WAYS);
     tcase_add_loop_test(tcase, events_expire_after_the_clock_was_ahead, 0, WAYS);
     tcase_add_loop_test(tcase, downtime_delays_a_trim_and_is_reported_until_then, 0, 2 * WAYS);
-    tcase_add_test(tcase, a_graceful_stop_loses_less_than_a_second);
+    tcase_add_loop_test(tcase, a_graceful_stop_loses_less_than_a_second, 0, 2);
     tcase_add_loop_test(tcase, a_node_that_crashes_often_keeps_three_quarters_of_its_time, 0, WAYS);
     tcase_add_loop_test(tcase, retention_that_is_turned_on_later_knows_the_ages, 0, WAYS);
     tcase_add_loop_test(tcase, events_without_a_record_count_from_the_start, 0, WAYS);
