@@ -47,7 +47,7 @@ bool adopt_read_end(const char *dir, const struct wal_config *config, uint64_t s
     return true;
 }
 
-uint64_t adopt_read_birth(const char *dir, const struct wal_config *config)
+bool adopt_read_birth(const char *dir, const struct wal_config *config, uint64_t *ret_birth)
 {
     struct disk *disk = disk_read_open(dir);
     struct entries entries;
@@ -59,8 +59,10 @@ uint64_t adopt_read_birth(const char *dir, const struct wal_config *config)
             err = entries_next(&entries, LOG_BEGUN_IDX, &head, &bytes);
         entries_close(&entries);
     }
-    disk_read_close(disk);
-    return err == ERR_OK ? head.chain : 0;
+    if (!disk_read_finish(disk))
+        return false;
+    *ret_birth = err == ERR_OK ? head.chain : 0;
+    return true;
 }
 
 bool adopt_log(const struct adoption *adoption, const struct log *log, struct buf *sequences,

@@ -37,8 +37,12 @@ bool restore_limit_history(struct restore *restore, uint32_t bucket, const char 
     struct log_end end = {0};
     if (dir != NULL && !adopt_read_end(dir, wal, choice->segments, &end))
         return false;
-    if (dir != NULL && bucket == LINEAGE_BUCKET && history->parent == GENERATION_INITIAL)
-        history->parent = lineage_first_id(&wal->cluster_id, adopt_read_birth(dir, wal), 0);
+    if (dir != NULL && bucket == LINEAGE_BUCKET && history->parent == GENERATION_INITIAL) {
+        uint64_t birth = 0;
+        if (!adopt_read_birth(dir, wal, &birth))
+            return false;
+        history->parent = lineage_first_id(&wal->cluster_id, birth, 0);
+    }
     const uint64_t reached = end.reached;
     history->restored = max_u64(history->restored, reached);
     if (dir == NULL || choice->source->position == 0 || choice->warnings != NULL)
