@@ -80,6 +80,7 @@ def lose_replica(world: World, node: Node, what: str, number: int) -> None:
     """In a cluster, the other replicas repair it."""
     store = world.store
     store.wait_whole()
+    store.operate("cluster", "status", "--wait", node=node)  # After a restore, new replicas may still be filling.
     store.stop([node], kills=True)
     lose(world, pick_log(Path(node.dir), number), what)
     node.start(wait=False)
