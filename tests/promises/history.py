@@ -18,13 +18,13 @@ FIELDS = ("stream_id", "stream_version", "partition_sequence", "position", "even
 @dataclass
 class World:
     """A restore replaces the model. The rest belongs to the applications and the operator, and stays.
-    requests: all that were made, to be sent again. harmed: derived files, and the bad content that they got."""
+    requests: all that were made, to be sent again. harmed: derived files, and their inodes."""
 
     store: Store
     model: Model = field(default_factory=Model)
     marks: Iterator[int] = field(default_factory=itertools.count)
     requests: list[Callable[[], object]] = field(default_factory=list)
-    harmed: dict[Path, bytes] = field(default_factory=dict)
+    harmed: dict[Path, int] = field(default_factory=dict)
     readers: dict[Any, Any] = field(default_factory=dict)
 
 

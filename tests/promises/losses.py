@@ -65,14 +65,17 @@ def harm_derived(world: World, node: Node, kinds: Sequence[str], harm: str, ever
             content[len(content) // 2] ^= 1
             path.write_bytes(content[:len(content) // 2] if harm == "cut short" else content)
         if harm != "removed":
-            world.harmed[path] = path.read_bytes()
+            world.harmed[path] = path.stat().st_ino
     node.start(wait=False)
 
 
 def remove_unnoticed(world: World) -> None:
-    """A node finds a bad derived file only when it reads it, but `verify` rightly reports them all."""
-    for path, content in world.harmed.items():
-        if path.exists() and path.read_bytes() == content:
+    """A node finds a bad derived file only when it reads it, but `verify` rightly reports them all.
+
+    Compaction changes a run in place, so the inode tells whether a file has been replaced. A stale run may keep trimmed
+    events without tags, which have no deadline. Erased content has been sought before."""
+    for path, inode in world.harmed.items():
+        if path.exists() and path.stat().st_ino == inode:
             path.unlink()
 
 

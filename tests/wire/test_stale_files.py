@@ -129,6 +129,40 @@ def test_verify_names_a_file_from_before_an_erasure(editions, victim, pattern, k
 
 
 @pytest.mark.slow
+def test_a_run_is_erased_again_if_the_record_of_erasures_is_as_old(editions, victim):
+    Path(victim.dir, SEGMENTS, "erased").unlink()
+    put_back(editions[1], victim, "runs/*.run")
+    assert_intact(victim, editions[2])
+    wait_for("no file has erased content", lambda: on_disk(victim.dir) == editions[2].kept(), every=0.1)
+
+
+@pytest.mark.slow
+def test_an_erasure_takes_trimmed_events_from_a_run_that_is_older_than_their_compaction(start, tmp_path):
+    node = start(CONFIG)
+    marks = Marks([f"person-{number}" for number in range(10)], 6000)
+    with node.client() as client:
+        marks.store(client)
+        for _ in range(2):
+            client.ok("EAPPEND", "{tags}-1", "Tagged", "TAGS", "kept")
+    wait_merged(node)
+    node.stop()
+    shutil.copytree(Path(node.dir, SEGMENTS), tmp_path / "segments")
+    with node.start().client() as client:
+        for stream in marks.streams:
+            client.ok("XTRIM", stream, "MAXLEN", 0)
+    wait_for("compaction has taken most events", lambda: len(on_disk(node.dir)) < marks.count // 2, every=0.1)
+    node.stop()
+    lost = marks.kept() - on_disk(node.dir)
+    put_back(tmp_path / "segments", node, "runs/*.run")
+    assert on_disk(node.dir) & lost
+    with node.start().client() as client:
+        client.ok("XDEL", "{tags}-1", "0-1")
+    wait_gone(node)
+    node.stop()
+    assert not on_disk(node.dir) & lost and node.verify()[0]
+
+
+@pytest.mark.slow
 def test_data_from_before_an_erasure_is_erased_again(editions, victim):
     put_back(editions[1], victim, "0000000001/data.evts")
     assert on_disk(victim.dir) > editions[2].kept()

@@ -31,6 +31,7 @@ static void begin_segment(struct reclaim *reclaim, uint64_t segment);
 static void plan(struct reclaim *reclaim, uint64_t now);
 static enum err find_scope(struct reclaim *reclaim);
 static enum err plan_some(struct reclaim *reclaim);
+static bool must_leave_runs(const struct reclaim *reclaim);
 static bool leave_runs(struct reclaim *reclaim);
 static enum err check_terms(struct reclaim *reclaim);
 static void drop_terms(struct reclaim *reclaim, uint32_t terms);
@@ -142,6 +143,7 @@ static void begin_round(struct reclaim *reclaim)
     if (reclaim->erases)
         reclaim->goal.uncut = reclaim->end;
     reclaim->back_end = reclaim->clear = 0;
+    reclaim->has_trimmed = false;
     reclaim->phase = RECLAIM_LEAVE;
     begin_scope(reclaim);
 }
@@ -209,6 +211,7 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
     retry_on_success(&reclaim->retry);
     reclaim->rises = reclaim->goal_rises;
     reclaim->config.runs->config.runs->stamp = run_stamp_of(reclaim->goal.uncut);
+    reclaim->trusts_runs |= reclaim->erases && reclaim->minds_tags;
     if (reclaim->erases)
         reclaim->config.on_erased(reclaim->config.ctx, reclaim->goal.idx);
     log_debug(env->log, "deletion.done", "idx=%" PRIu64, reclaim->goal.idx);
@@ -242,20 +245,24 @@ static void step(struct reclaim *reclaim, uint64_t now)
                            RUNS_ANY_SEGMENT, reclaim->config.bytes_per_s);
         reclaim->phase = RECLAIM_RUNS;
     }
-    if (reclaim->phase == RECLAIM_RUNS && reclaim->compaction.state != COMPACTION_WRITTEN) {
+    if (reclaim->phase == RECLAIM_RUNS && !reclaim->has_trimmed) {
         const enum err err = reclaim->erases ? run_jobs_erased(reclaim->config.runs) : ERR_OK;
         if (err == ERR_AGAIN)
             return;
         reclaim->failed = reclaim->failed != ERR_OK ? reclaim->failed : err;
         begin_segment(reclaim, reclaim->erases || reclaim->trims ? 0 : reclaim->end);
     }
-    if (reclaim->phase == RECLAIM_PLAN)
+    if (reclaim->phase == RECLAIM_PLAN) {
         plan(reclaim, now);
-    else if (reclaim->compaction.state != COMPACTION_WRITTEN)
+        return;
+    }
+    if (must_leave_runs(reclaim) && !leave_runs(reclaim))
+        return;
+    if (reclaim->compaction.state == COMPACTION_WRITTEN)
+        place(reclaim, now);
+    else
         start(reclaim,
               reclaim->compaction.state == COMPACTION_NEEDLESS ? RECLAIM_RELEASE : RECLAIM_EMPTY);
-    else if (!reclaim->has_trimmed || leave_runs(reclaim))
-        place(reclaim, now);
 }
 
 /* The round's segments are sealed, so each of their prepares has a hold, or is settled for good. */
@@ -372,6 +379,17 @@ static enum err plan_some(struct reclaim *reclaim)
     return ERR_OK;
 }
 
+/* A run that was put back from a copy of the directory may have trimmed events that its segment
+ * has lost since. The round's stamp would vouch for that run, so the first round after a start that
+ * promises the end of trimmed events with tags also takes those from the runs. */
+static bool must_leave_runs(const struct reclaim *reclaim)
+{
+    const bool doubts_runs = reclaim->minds_tags && !reclaim->trusts_runs;
+    return reclaim->has_trimmed &&
+           (reclaim->compaction.state == COMPACTION_WRITTEN ||
+            (reclaim->compaction.state == COMPACTION_NEEDLESS && doubts_runs));
+}
+
 /* True: no run has the content of the segment's plan. */
 static bool leave_runs(struct reclaim *reclaim)
 {
@@ -381,7 +399,7 @@ static bool leave_runs(struct reclaim *reclaim)
                        reclaim->config.bytes_per_s);
     const enum err err = run_jobs_erased(reclaim->config.runs);
     reclaim->phase = err == ERR_AGAIN ? RECLAIM_RUNS : RECLAIM_EMPTY;
-    reclaim->has_trimmed = err != ERR_OK;
+    reclaim->has_trimmed = err == ERR_AGAIN;
     if (err != ERR_OK && err != ERR_AGAIN) {
         fail_segment(reclaim, err);
         compaction->state = COMPACTION_NEEDLESS;
@@ -504,9 +522,9 @@ static void work(struct job *job, struct disk *disk)
         if (reclaim->err == ERR_OK)
             reclaim->err = rewrite_remove(disk); /* an earlier try may have failed */
         if (reclaim->err == ERR_OK && reclaim->erases) {
+            /* The next start drops a run without the stamp, and no erasure may wait for that. */
             const enum err err = run_erase_stamp(disk, run_stamp_of(reclaim->goal.uncut));
-            (void)
-                err; /* The next start drops a run without it, and no erasure may wait for that. */
+            (void)err;
         }
         if (reclaim->err == ERR_OK)
             reclaim->err = erased_write(disk, &reclaim->wal, reclaim->disk_id, &reclaim->goal);

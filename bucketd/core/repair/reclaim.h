@@ -77,6 +77,7 @@ struct reclaim {
     bool lacks_room;
     struct retry retry; /* of a round that the disk has failed */
     bool has_failed;    /* the last round has, so the next one's scope is the whole log */
+    bool trusts_runs;   /* a round that minds tags has ended since the start */
 
     /* The round. */
     struct erased goal;
