@@ -79,8 +79,9 @@ def test_only_segments_with_tags_have_the_file(start: Callable[..., Node]) -> No
 def test_the_terms_of_erased_events_leave(start: Callable[..., Node]) -> None:
     node = start({**SMALL, "deletion.streams": "person-*", "deletion.within_ms": 200})
     with node.client() as client:
-        client.ok("EAPPEND", "person-1", "Joined", "TAGS", "name:ann")
-        client.ok("EAPPEND", "person-2", "Joined", "TAGS", "name:bob")
+        # One write: the compaction that follows a start may begin a new segment between two.
+        client.pipeline([("EAPPEND", f"person-{number}", "Joined", "TAGS", tag)
+                         for number, tag in ((1, "name:ann"), (2, "name:bob"))])
         fill_segments(client, 2)
         wait_sealed(node)
         (path,) = files(node, "tag.tidx")
