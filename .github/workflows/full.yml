@@ -18,7 +18,7 @@ jobs:
       fail-fast: false
       matrix:
         job: [cluster, endurance, crash, wire, clients, threads, sanitizers, sanitizers2, libraries, adapter,
-              simulation, models, units, analysis, platforms, containers]
+              simulation, models, mutations, units, analysis, platforms, containers]
     steps:
       - uses: actions/checkout@v6
         with:

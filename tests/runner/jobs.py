@@ -150,6 +150,12 @@ def models() -> list[Step]:
     ]
 
 
+def mutations() -> list[Step]:
+    """A small draw's share varies by chance, so the seed is fixed: the job notices tests that get weaker."""
+    return [Step("mutations", CHECK, "tests/mutations/run --seed 26531 --count 50", needs=("install",),
+                 load=Load.ALONE, minutes=120)]
+
+
 def units() -> list[Step]:
     return [
         steps.unit("unit-release", RELEASE),
@@ -195,4 +201,5 @@ def tsan(programs: list[str]) -> list[Step]:
 
 
 JOBS = {job.__name__: job for job in (cluster, endurance, crash, wire, clients, threads, sanitizers, sanitizers2,
-                                      libraries, adapter, simulation, models, units, analysis, platforms, containers)}
+                                      libraries, adapter, simulation, models, mutations, units, analysis, platforms,
+                                      containers)}
