@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "bucketd/core/bucket.h"
+#include "bucketd/cpu_wait.h"
 #include "bucketd/disk_posix.h"
 #include "bucketd/env_posix.h"
 #include "bucketd/relay.h"
@@ -53,6 +54,7 @@ struct daemon {
     struct shelf shelf;
     bool has_shelf;
     struct report report;
+    struct cpu_wait cpu_wait;
     bool stopping;
 };
 
@@ -258,6 +260,7 @@ int main(int argc, char **argv)
     struct disk *disk = open_disk(d); /* makes the directory that remains to it */
     if (disk == NULL)
         return EXIT_FAILURE;
+    cpu_wait_open(&d->cpu_wait);
     sandbox_enter_bucketd(&d->config, d->args.index, &d->log);
     ASSERT(uv_loop_init(&d->loop) == 0); /* in the sandbox: libuv may want an io_uring */
     if (child_open(&d->loop, &d->args, &d->log, &callbacks, &d->child) != ERR_OK)
@@ -354,6 +357,10 @@ static void end_turn(void *ctx)
     uint64_t wait_ns = next_ns > now_ns ? next_ns - now_ns : 0;
     turns_set_wait(&d->turns,
                    next_ns == UINT64_MAX ? next_ns : (wait_ns + NS_PER_MS - 1) / NS_PER_MS);
+    if (d->replicated && cpu_wait_turn(&d->cpu_wait, now_ns)) {
+        log_debug(&d->log, "cpu.changed", "short=%s", d->cpu_wait.is_short ? "true" : "false");
+        bucket_on_cpu(d->bucket, d->cpu_wait.is_short);
+    }
     if (!d->log_begun)
         tell_log_begun(d);
     if (!d->stopping && d->is_merging != bucket_is_merging(d->bucket)) {

@@ -55,7 +55,7 @@ bucket_core_sources = [
   'core/tables/plan.c', 'core/tables/jobs.c', 'core/tables/tables.c',
   'core/raft/catchup.c', 'core/raft/changes.c', 'core/raft/election.c', 'core/raft/follow.c', 'core/raft/lead.c',
   'core/raft/members.c', 'core/raft/peers.c', 'core/raft/raft.c', 'core/raft/roles.c', 'core/raft/state.c',
-  'core/raft/ticks.c', 'core/raft/birth.c', 'core/raft/pair.c',
+  'core/raft/ticks.c', 'core/raft/birth.c', 'core/raft/pair.c', 'core/raft/rounds.c',
   'core/repair/sample.c', 'core/repair/scope.c',
   'core/repair/aside.c', 'core/repair/build.c', 'core/repair/segment_compaction.c', 'core/repair/lend.c',
   'core/repair/notes.c', 'core/repair/purge.c', 'core/repair/reclaim.c', 'core/repair/reclaim_plan.c',
@@ -71,7 +71,7 @@ bucket_core_lib = static_library('bucket_core', bucket_core_sources,
 bucket_relay_lib = static_library('bucket_relay', 'relay.c', 'report.c', 'settings.c',
   include_directories: root, link_with: [proto_lib, common_lib])
 bucketd = executable('sierradb-bucketd', 'main.c', 'disk_direct.c', 'disk_posix.c', 'env_posix.c', 'flusher.c',
-  'background.c', include_directories: root, link_args: whole_program,
+  'background.c', 'cpu_wait.c', include_directories: root, link_args: whole_program,
   dependencies: [uv, threads],
   link_with: [bucket_core_lib, bucket_relay_lib, link_lib, proto_lib, common_lib],
   install: true, install_dir: get_option('libexecdir') / 'sierradb')

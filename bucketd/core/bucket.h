@@ -159,6 +159,8 @@ void bucket_set_run_content(struct bucket *bucket, enum run_content content);
 bool bucket_is_merging(const struct bucket *bucket);
 void bucket_set_merge_share(struct bucket *bucket, const struct msg_merge_share *share);
 enum merge_lag bucket_merge_lag(const struct bucket *bucket);
+/* Tells whether the process waits long for a CPU (raft_on_cpu). */
+void bucket_on_cpu(struct bucket *bucket, bool is_short);
 
 /* Somebody else has read this segment and found damage: it is looked at, and repaired. */
 void bucket_on_damage_found(struct bucket *bucket, uint64_t segment);

@@ -116,6 +116,11 @@ void bucket_on_peer_message(struct bucket *bucket, uint32_t node, const struct m
         evictions_on_tick(&bucket->writer, &msg->u.tick);
 }
 
+void bucket_on_cpu(struct bucket *bucket, bool is_short)
+{
+    raft_on_cpu(bucket->raft, is_short);
+}
+
 void bucket_on_link_up(struct bucket *bucket, uint32_t link)
 {
     env_tell_reached(bucket->env, link);

@@ -7,6 +7,9 @@
 #include "bucketd/core/bucket_internal.h"
 #include "common/assert.h"
 
+/* About so many turns pass until a bucket is told anew whether CPU is short. */
+#define CPU_TOLD_TURNS 200U
+
 /* A job from its submission to its end. */
 struct fiber_job {
     struct node *node;
@@ -65,6 +68,7 @@ void node_init(struct node *node, struct sched *sched, struct trace *trace, stru
     snprintf(node->name, sizeof node->name, "node");
     node->prng = prng_fork(seed);
     node->core_prng = prng_fork(seed);
+    node->cpu_prng.state = ~node->core_prng.state;
     node->faults = (struct node_faults){.threads = 4};
     node->log =
         (struct log){.level = LOG_DEBUG, .proc = "bucketd", .sink = log_line, .sink_ctx = node};
@@ -140,6 +144,8 @@ void node_begin(struct node *node)
 {
     ASSERT(!node->in_turn);
     node->in_turn = true;
+    if (node->bucket != NULL && prng_below(&node->cpu_prng, CPU_TOLD_TURNS) == 0)
+        bucket_on_cpu(node->bucket, prng_below(&node->cpu_prng, 2) == 0);
 }
 
 static void trace_message(struct node *node, const char *way, uint32_t number,

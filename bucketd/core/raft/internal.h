@@ -9,6 +9,7 @@
  *   follow.c    the follower: what is accepted, cut, acknowledged
  *   roles.c     terms and roles
  *   lead.c      the leader: what is sent to whom, what is committed
+ *   rounds.c    the leader: when the next batch of entries is sent and synced
  *   catchup.c   the leader: older entries, from the files
  *   pair.c      two voters, of which one has lost its log
  *   members.c   voters and their disks; who is heard; a copy that goes
@@ -160,6 +161,24 @@ struct standing {
     uint64_t asked_ns; /* ... then */
 };
 
+enum round_state {
+    ROUND_ENDED,  /* The newest round is committed, or there has been none. */
+    ROUND_PAUSES, /* It is committed, and later entries wait for the end of a pause. */
+    ROUND_RUNS,
+};
+
+/* See rounds.c. */
+struct rounds {
+    enum round_state state;
+    uint64_t before_idx,
+        end_idx; /* The newest round has the entries behind one, up to the other. */
+    uint64_t began_ns;
+    uint64_t pause_end_ns;        /* It is 0 if that round had too few writers for a pause. */
+    uint64_t gathered_bytes;      /* This counts the entries behind that round. */
+    uint64_t timed_idx, timed_ns; /* The time of this round is being taken, unless idx is 0. */
+    uint64_t least_ns, usual_ns;  /* So long rounds take until their commit; 0 before the first. */
+};
+
 /* Leading, in one term. */
 struct leading {
     uint64_t begun_idx;   /* the first entry of the term; 0: it isn't in the log yet */
@@ -168,10 +187,7 @@ struct leading {
     uint32_t transfer_to; /* node + 1; 0: no transfer under way */
     uint64_t transfer_ask_ns; /* when the successor is next told to stand */
     uint64_t transfer_deadline_ns, transfer_next_ns;
-    uint64_t round_idx; /* entries up to here may be sent and flushed ... */
-    uint64_t round_ns;  /* ... since then */
-    uint64_t timed_idx, timed_ns; /* the round whose time is taken; idx 0: none */
-    uint64_t least_ns, usual_ns;  /* of rounds, until they are committed; 0: none was */
+    struct rounds rounds;
     uint64_t stored_bytes; /* of the entries that were added since the last turn */
     bool has_yielded;      /* the last turn sent heartbeats instead of entries */
 };
@@ -201,6 +217,7 @@ struct raft {
     bool stopping;         /* it doesn't stand for election */
     bool slow, overdue;    /* its disk: raft_on_disk */
     bool read_hangs;       /* likewise */
+    bool lacks_cpu;        /* raft_on_cpu */
 
     /* Ticks. */
     uint64_t tick_number, next_tick_ns;
@@ -330,6 +347,11 @@ void lead_advance_commit(struct raft *raft);
 void lead_forget_peer(struct peer *peer);
 /* A wanted replica without a vote is heard, and lacks more than is in memory. */
 bool lead_feeds(const struct raft *raft);
+
+/* --- rounds.c --- */
+/* Begins a round if one is due. Only entries up to rounds.end_idx may be sent and flushed. Returns
+ * the next wanted time. */
+uint64_t rounds_turn(struct raft *raft, uint64_t now);
 
 /* --- catchup.c --- */
 /* When the next read for this peer may start: voters never wait. UINT64_MAX: not until other nodes

@@ -1,9 +1,5 @@
 /* The leader's part: it sends each replica the entries that it lacks, and commits what a quorum
- * has.
- *
- * It does so in rounds, as group commit does with syncs: entries that come while a round is being
- * committed form the next one. Every node sends frames of its own, and each would otherwise cost a
- * sync on all replicas. A lone writer finds no round under way.
+ * has. Entries leave in rounds (rounds.c).
  *
  * When no acknowledgement comes in time, the entries may be lost, or still on their way over a slow
  * link. The leader then sends an empty probe behind them. Its answer tells which entries have
@@ -24,14 +20,9 @@
 /* How long a replica that nobody reads from may wait to hear what is committed: the next entries
  * tell it, and a message of its own would wake two processes. */
 #define COMMIT_PATIENCE_NS 5000000u
-/* Then the next round begins in any case. */
-#define ROUND_NS_MAX 20000000u
-#define QUEUED_TIMES 3u
-#define LEAST_PART   16u
 
 static void probe_from(struct peer *peer, uint64_t next);
 static bool yield_to_heartbeat(struct raft *raft);
-static uint64_t begin_round(struct raft *raft, uint64_t now);
 static uint64_t peer_turn(struct raft *raft, struct peer *peer, uint64_t now);
 static void tell_commit(struct raft *raft, struct peer *peer);
 static uint64_t held_back_until(const struct raft *raft, const struct peer *peer, uint64_t now);
@@ -95,7 +86,7 @@ static void probe_from(struct peer *peer, uint64_t next)
 
 uint64_t lead_turn(struct raft *raft, uint64_t now)
 {
-    uint64_t next = begin_round(raft, now), bytes = 0;
+    uint64_t next = rounds_turn(raft, now), bytes = 0;
     if (yield_to_heartbeat(raft))
         return now;
     for (uint32_t i = 0; i < raft->peer_count; i++) {
@@ -122,55 +113,9 @@ static bool yield_to_heartbeat(struct raft *raft)
     return leading->has_yielded;
 }
 
-static void time_round(struct leading *leading, uint64_t commit_idx, uint64_t now)
-{
-    if (leading->timed_idx == 0 || commit_idx < leading->timed_idx)
-        return;
-    const uint64_t took_ns = max_u64(now - leading->timed_ns, 1);
-    const bool is_first = leading->least_ns == 0;
-    leading->least_ns = is_first ? took_ns : min_u64(leading->least_ns, took_ns);
-    leading->usual_ns = is_first ? took_ns : (7 * leading->usual_ns + took_ns) / 8;
-    leading->timed_idx = 0;
-}
-
-/* Waiting pays as far as rounds queue for processors and disks. What even the quickest one takes is
- * distance, over which several may be on their way. */
-static uint64_t round_ns_max(const struct leading *leading)
-{
-    const uint64_t queued_ns = leading->usual_ns - leading->least_ns;
-    return min_u64(QUEUED_TIMES * queued_ns + leading->least_ns / LEAST_PART, ROUND_NS_MAX);
-}
-
-/* Returns when the next one begins at the latest. */
-static uint64_t begin_round(struct raft *raft, uint64_t now)
-{
-    struct leading *leading = &raft->leading;
-    const uint64_t last = wal_last_idx(raft->log), commit_idx = wal_commit_idx(raft->log);
-    time_round(leading, commit_idx, now);
-    if (leading->round_idx >= last)
-        return UINT64_MAX;
-    const uint64_t due = leading->round_ns + round_ns_max(leading);
-    if (commit_idx < leading->round_idx && now < due)
-        return due;
-    leading->round_idx = last;
-    leading->round_ns = now;
-    if (leading->timed_idx == 0) {
-        leading->timed_idx = last;
-        leading->timed_ns = now;
-    }
-    return UINT64_MAX;
-}
-
-bool raft_gathers(const struct raft *raft)
-{
-    const uint64_t round_idx = raft->leading.round_idx;
-    return raft_leads(raft) && wal_commit_idx(raft->log) < round_idx &&
-           round_idx <= wal_durable_idx(raft->log) && round_idx < wal_last_idx(raft->log);
-}
-
 static uint64_t sendable_idx(const struct raft *raft, const struct peer *peer)
 {
-    return min_u64(pair_sendable_idx(raft, peer), raft->leading.round_idx);
+    return min_u64(pair_sendable_idx(raft, peer), raft->leading.rounds.end_idx);
 }
 
 /* A peer drops entries when it has no room, as at the end of a segment, and all that is in flight

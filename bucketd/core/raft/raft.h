@@ -90,6 +90,8 @@ void raft_on_room(struct raft *raft);
 /* is_slow: others should lead. is_overdue: the log waits for it now, so a leader hands over.
  * read_hangs: the same for a read. */
 void raft_on_disk(struct raft *raft, bool is_slow, bool is_overdue, bool read_hangs);
+/* While this node is short of CPU, a leader replicates in fewer and larger rounds. */
+void raft_on_cpu(struct raft *raft, bool is_short);
 /* A request has met corrupt data. True: this replica leads, awaits a repair, and one that doesn't
  * may take over. */
 bool raft_on_corrupt(struct raft *raft);

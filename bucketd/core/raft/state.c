@@ -150,7 +150,9 @@ void raft_remember(struct raft *raft)
             recent_reset(raft->recent);
         struct entry_head head = wal_tail_head(entry);
         recent_push(raft->recent, &head, bytes);
-        if (raft_leads(raft))
+        if (raft_leads(raft)) {
             raft->leading.stored_bytes += bytes.len;
+            raft->leading.rounds.gathered_bytes += bytes.len;
+        }
     }
 }

@@ -184,6 +184,58 @@ START_TEST(a_round_gathers_entries_for_as_long_as_rounds_queue)
 }
 END_TEST
 
+/* Rounds take 2 ms at best, and 4 ms usually. Entry 5 is such a round, and others come during it.
+ */
+static void commit_usual_round(bool lacks_cpu, unsigned entries_behind)
+{
+    script_begin(3);
+    one->is_up = true;
+    script_elect();
+    script_pass(2 * MS);
+    script_ack(1, 3);
+    script_append(1);
+    script_sync();
+    script_pass(18 * MS);
+    script_ack(1, 4);
+    raft_on_cpu(script.raft, lacks_cpu);
+    script_append(1);
+    script_sync();
+    for (unsigned i = 0; i < entries_behind; i++)
+        script_append(1);
+    script_pass(4 * MS);
+    ck_assert_uint_eq(sent_idx(one), 5);
+    script_ack(1, 5);
+}
+
+START_TEST(a_pause_follows_a_shared_round_only_while_cpu_is_short)
+{
+    commit_usual_round(false, 2);
+    ck_assert(sent_idx(one) == 7 && !raft_gathers(script.raft));
+    commit_usual_round(true, 1);
+    ck_assert(sent_idx(one) == 6 && !raft_gathers(script.raft));
+    commit_usual_round(true, 2);
+    ck_assert(sent_idx(one) == 5 && raft_gathers(script.raft));
+    script_append(1);
+    ck_assert_uint_eq(script_await(&one->appends), 2 * MS);
+    ck_assert(sent_idx(one) == 8 && !raft_gathers(script.raft));
+}
+END_TEST
+
+START_TEST(a_pause_ends_when_the_next_round_is_large)
+{
+    commit_usual_round(true, 31);
+    ck_assert_uint_eq(sent_idx(one), 5);
+    script_append(1);
+    ck_assert_uint_eq(sent_idx(one), 37);
+    commit_usual_round(true, 2);
+    for (int i = 0; i < 2; i++) {
+        ck_assert_uint_eq(sent_idx(one), 5);
+        script_append(8192);
+    }
+    ck_assert_uint_eq(sent_idx(one), 9);
+}
+END_TEST
+
 START_TEST(a_large_entry_goes_first_to_the_replicas_that_its_commit_needs)
 {
     enum { COMMITTED, TOO_LONG, FULL, SLOW_DISK, DOWN, CASES };
@@ -425,6 +477,8 @@ int main(void)
     tcase_add_test(tcase, a_replica_that_drops_entries_gets_half_as_many_bytes_at_a_time);
     tcase_add_test(tcase, only_a_replica_with_readers_hears_of_a_commit_at_once);
     tcase_add_test(tcase, a_round_gathers_entries_for_as_long_as_rounds_queue);
+    tcase_add_test(tcase, a_pause_follows_a_shared_round_only_while_cpu_is_short);
+    tcase_add_test(tcase, a_pause_ends_when_the_next_round_is_large);
     tcase_add_test(tcase, a_large_entry_goes_first_to_the_replicas_that_its_commit_needs);
     tcase_add_test(tcase, older_entries_come_from_the_files_and_are_compressed_if_large);
     tcase_add_test(tcase, a_read_that_is_outdated_or_fails_sends_nothing);

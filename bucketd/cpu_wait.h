@@ -1,0 +1,25 @@
+/* Tells whether this process is short of CPU, from how long the kernel has kept its main thread
+ * waiting to run. That includes the time for which a cgroup's quota has throttled it. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* These are the totals of /proc/self/schedstat at one time. */
+struct cpu_sample {
+    uint64_t at_ns, waited_ns, runs;
+};
+
+struct cpu_wait {
+    int fd;         /* It is negative if the kernel doesn't tell. Then CPU is never short. */
+    unsigned turns; /* This counts the loop's turns since the last sample. */
+    struct cpu_sample last;
+    bool is_short;
+};
+
+/* Call this before the process enters its sandbox. The file stays open until the process ends. */
+void cpu_wait_open(struct cpu_wait *wait);
+/* Call this in each turn of the loop. Returns true if `is_short` has changed. */
+bool cpu_wait_turn(struct cpu_wait *wait, uint64_t now_ns);
+/* Judges the time since the last sample. */
+void cpu_wait_on_sample(struct cpu_wait *wait, struct cpu_sample sample);
