@@ -2,7 +2,7 @@
 
 Events have 256 random characters. Every append is on disk before it is answered. All servers run side by side and are
 measured one after the other, row by row; their data is below one folder (--folder, on the disk that is to be
-measured). UmaDB and PostgreSQL take part if they are installed."""
+measured). UmaDB, PostgreSQL and NATS take part if they are installed. `1 bucket` is SierraDB with that setting."""
 
 import argparse
 import contextlib
@@ -18,11 +18,13 @@ sys.path.insert(0, ROOT)
 
 from tests.bench import flat, own, plot, report, services  # noqa: E402
 from tests.bench.perf import Profile  # noqa: E402
+from tests.bench.replicated import NATS  # noqa: E402
 from tests.bench.rivals import PostgreSQL, UmaDB  # noqa: E402
-from tests.bench.stores import (Commands, Redis, RespStore, SierraDB, cpu_seconds, disk_probe,  # noqa: E402
-                                hop_probe, other_build, settle)
+from tests.bench.stores import (Commands, OneBucket, Redis, RespStore, SierraDB, cpu_seconds,  # noqa: E402
+                                disk_probe, hop_probe, other_build, settle)
 
-STORES = {store.name: store for store in (SierraDB, Redis, UmaDB, PostgreSQL)}
+STORES = {store.name: store for store in (SierraDB, OneBucket, Redis, UmaDB, PostgreSQL, NATS)}
+CLUSTERS_MAX, CLUSTER_PORTS = 5, 6
 
 
 class Before(SierraDB):
@@ -58,18 +60,25 @@ class Bench:
     def say(self, text):
         print(f"  {text}", file=sys.stderr, flush=True)
 
+    def is_installed(self, store):
+        if missing := store.missing():
+            self.say(f"{store.name} takes no part{' on three nodes' * (store.machines > 1)}: {missing} isn't installed")
+        return not missing
+
     def open(self, store, as_kind=None, **options):
         """A server in a new folder; of those that run at a time, each has ports of its own. as_kind: a subclass of
         SierraDB, which takes this one's name and build."""
         self.opened += 1
-        if store is Before:
+        if issubclass(store, Before):
             options["node_build"] = self.options.before_build
         if issubclass(store, SierraDB):
             options["config"] = {**dict(self.options.set), **options.get("config", {})}
         port = self.options.port + self.opened % 8
         if as_kind:
-            port, options["name"] = self.options.port + 8 + 6 * (self.opened % 2), store.name
-        return (as_kind or store)(os.path.join(self.folder, f"{store.name}-{self.opened}"), port, self.commands,
+            options["name"] = store.name
+        if (as_kind or store).machines > 1:
+            port = self.options.port + 8 + CLUSTER_PORTS * (self.opened % CLUSTERS_MAX)
+        return (as_kind or store)(os.path.join(self.folder, f"store-{self.opened}"), port, self.commands,
                                   self.options.build, **options)
 
     def record(self, row, unit, store, result):
@@ -155,19 +164,8 @@ def arguments():
     parser.add_argument("--build", default=os.path.join(ROOT, "build"), help="build directory (default: build)")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", type=lambda text: text.split("=", 1),
                         help="a setting of the SierraDB nodes, as in bucket.count=1; may be repeated")
-    parser.add_argument("--port", type=int, default=9180, help="first of 20 ports; default 9180")
+    parser.add_argument("--port", type=int, default=9180, help="first of 40 ports; default 9180")
     return parser.parse_args()
-
-
-def installed(names):
-    stores = []
-    for name in names.split(","):
-        missing = STORES[name].missing()
-        if missing:
-            print(f"{name} takes no part: {missing} isn't installed", file=sys.stderr)
-        else:
-            stores.append(STORES[name])
-    return stores
 
 
 def busy_processors():
@@ -193,10 +191,11 @@ def run(bench):
     if bench.options.flat:
         flat.measure(bench, compare)
         return
-    stores = installed(bench.options.stores)
+    stores = [STORES[name] for name in bench.options.stores.split(",") if bench.is_installed(STORES[name])]
     if bench.options.before:
         stores.append(Before)
     services.measure(bench, [store for store in stores if store is not UmaDB])
+    stores = [store for store in stores if store.machines == 1]
     if any(bench.wanted(row[0]) for row in APPENDS + READS):
         with contextlib.ExitStack() as stack:
             compare(bench, [stack.enter_context(bench.open(store)) for store in stores])

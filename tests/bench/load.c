@@ -1,4 +1,5 @@
 /* The client of the benchmarks, for every server that speaks RESP. Prints one line of JSON.
+ * Where there are CONNECTIONS, PORT may be a list: 9090,9091,9092. They go to its ports in turn.
  *
  *   load requests PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]
  *       Each line of FILE is a command, its words separated by spaces. The connections take the
@@ -15,7 +16,8 @@
  *       another connection was faster, the cycle begins again. The SEED picks the streams; fill
  *       begins with the event of that number, counted from 1. APPEND replaces the XADD. In it, `#`
  *       stands for the stream's number, `^` for the event's version, `&` for its payload, and `%`
- *       for a number that doesn't repeat. RATE: at most so many events a second.
+ *       for a number that doesn't repeat. In a cycle, a further command may follow after `;`.
+ *       RATE: at most so many events a second.
  *   load orders STREAMS COUNT
  *       Prints what fill stores, as rows for PostgreSQL's COPY.
  *   load decide PORT NUMBERS CONNECTIONS COUNT READ CONDITION APPEND
@@ -28,9 +30,7 @@
  *       before FROM LATEST, if it isn't ESUB of the event's stream.
  *   load fanout PORT SUBSCRIBERS COUNT
  *       One event to all subscribers, one event at a time. */
-#include <arpa/inet.h>
 #include <errno.h>
-#include <netinet/tcp.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -38,20 +38,19 @@
 #include <sys/epoll.h>
 #include <sys/queue.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "tests/bench/generator.h"
 #include "tests/bench/orders.h"
 #include "tests/bench/reply_counter.h"
 #include "tests/sim/prng.h"
 
 #define RECEIVE_BYTES     (256u << 10)
-#define WAIT_MS_MAX       30000
-#define CONNECTIONS_MAX   60000ul
 #define PIPELINE_MAX      4096ul
 #define COMMAND_BYTES_MAX (1u << 20)
-#define REQUESTS_MAX      100000000ul
 #define SECONDS_MAX       3600ul
 #define THINK_US_MAX      1000000ul
 #define FILL_PIPELINE     100u
@@ -68,7 +67,7 @@ struct connection {
     STAILQ_ENTRY(connection) next;
     uint64_t stream; /* of its cycle */
     bool appends;    /* the cycle's load is done */
-    unsigned owed;   /* replies to this step of its decision */
+    unsigned owed;   /* replies to this step of its cycle or decision */
 };
 
 STAILQ_HEAD(thinkers, connection);
@@ -104,12 +103,6 @@ struct blanks {
     uint64_t stream, version, position, unique;
 };
 
-/* One figure for each request, in microseconds. */
-struct samples {
-    uint32_t *us;
-    size_t count, max;
-};
-
 static struct run prepare_file(char **argv);
 static struct run prepare_streams(char **argv);
 static struct run prepare_decisions(char **argv);
@@ -117,8 +110,6 @@ static void print_orders(char **argv);
 static void run_requests(struct run run, char **argv);
 static void run_fanout(const char *port_text, const char *subscribers_text, const char *count_text,
                        const char *subscription, const char *think_text);
-static void print_result(const struct samples *samples, uint64_t ns, uint64_t done, uint64_t events,
-                         uint64_t nulls);
 
 int main(int argc, char **argv)
 {
@@ -152,65 +143,7 @@ int main(int argc, char **argv)
     _exit(0); /* memory and sockets go with the process */
 }
 
-/* --- small things ----------------------------------------------------------------------------- */
-
-static void fail(const char *format, ...) __attribute__((format(printf, 1, 2), noreturn));
-static void fail(const char *format, ...)
-{
-    va_list args;
-    va_start(args, format);
-    fputs("load: ", stderr);
-    vfprintf(stderr, format, args);
-    fputc('\n', stderr);
-    va_end(args);
-    exit(1);
-}
-
-static uint64_t now_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
-}
-
-static void *allocate(size_t count, size_t size)
-{
-    void *memory = calloc(count, size);
-    if (!memory)
-        fail("out of memory");
-    return memory;
-}
-
-static unsigned long parse_number(const char *text, const char *what, unsigned long max)
-{
-    char *end;
-    errno = 0;
-    unsigned long value = strtoul(text, &end, 10);
-    if (errno || *end || end == text || value == 0 || value > max)
-        fail("%s: a number from 1 to %lu, not '%s'", what, max, text);
-    return value;
-}
-
-static void samples_add(struct samples *samples, uint64_t ns)
-{
-    if (samples->count < samples->max)
-        samples->us[samples->count++] = (uint32_t)(ns / 1000);
-}
-
 /* --- connections ------------------------------------------------------------------------------ */
-
-static void send_all(int fd, const char *bytes, size_t len)
-{
-    while (len > 0) {
-        ssize_t sent = send(fd, bytes, len, MSG_NOSIGNAL);
-        if (sent < 0 && errno == EINTR)
-            continue;
-        if (sent <= 0)
-            fail("send: %s", strerror(errno));
-        bytes += sent;
-        len -= (size_t)sent;
-    }
-}
 
 /* Reads what is there; blocks for it where `wait`. Returns the number of replies that became whole.
  */
@@ -248,23 +181,12 @@ static void call(struct connection *connection, const char *format, ...)
 
 static void connect_to(struct connection *connection, unsigned long port)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port)};
-    struct timeval limit = {.tv_sec = WAIT_MS_MAX / 1000};
-    int on = 1;
-
-    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    connection->fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (connection->fd < 0)
-        fail("socket: %s", strerror(errno));
-    if (connect(connection->fd, (struct sockaddr *)&address, sizeof address) < 0)
-        fail("connect to port %lu: %s", port, strerror(errno));
-    setsockopt(connection->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    setsockopt(connection->fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
+    connection->fd = dial(port);
     call(connection, "HELLO 3\r\n");
 }
 
 /* Connects `count` times and puts all into a new epoll set. */
-static struct connection *connect_all(unsigned long port, unsigned long count, int *ret_epoll)
+static struct connection *connect_all(const char *ports, unsigned long count, int *ret_epoll)
 {
     struct rlimit files;
     if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
@@ -275,20 +197,12 @@ static struct connection *connect_all(unsigned long port, unsigned long count, i
     int epoll = epoll_create1(EPOLL_CLOEXEC);
     for (unsigned long i = 0; i < count; i++) {
         struct epoll_event event = {.events = EPOLLIN, .data.ptr = &connections[i]};
-        connect_to(&connections[i], port);
+        connect_to(&connections[i], port_in_turn(ports, i));
         if (epoll_ctl(epoll, EPOLL_CTL_ADD, connections[i].fd, &event) < 0)
             fail("epoll_ctl: %s", strerror(errno));
     }
     *ret_epoll = epoll;
     return connections;
-}
-
-static int wait_events(int epoll, struct epoll_event *events, int max)
-{
-    int count = epoll_wait(epoll, events, max, WAIT_MS_MAX);
-    if (count == 0)
-        fail("no answer for %d ms", WAIT_MS_MAX);
-    return count < 0 ? 0 : count;
 }
 
 /* --- requests --------------------------------------------------------------------------------- */
@@ -352,11 +266,11 @@ static struct commands load_commands(const char *path)
     return commands;
 }
 
-/* One command from a template. Returns the end of what it wrote. */
+/* The commands of a template. Returns the end of what it wrote. */
 static char *encode_template(char *out, const char *text, struct blanks blanks)
 {
     char line[STEP_BYTES_MAX + ORDER_BYTES + 1], *to = line;
-    for (; *text != '\0'; text++) {
+    for (; *text != '\0' && *text != ';'; text++) {
         if (to >= line + STEP_BYTES_MAX)
             fail("a command of more than %u bytes", STEP_BYTES_MAX);
         const uint64_t *number = *text == '#'   ? &blanks.stream
@@ -374,7 +288,8 @@ static char *encode_template(char *out, const char *text, struct blanks blanks)
         }
     }
     *to = '\0';
-    return encode_line(out, line);
+    out = encode_line(out, line);
+    return *text == ';' ? encode_template(out, text + 1, blanks) : out;
 }
 
 /* One command about a stream: an append of this version, or with LOAD a load. Returns its length.
@@ -390,13 +305,17 @@ static void send_for_stream(struct run *run, struct connection *connection, uint
 {
     char command[8 * STEP_BYTES_MAX];
     connection->appends = version != LOAD;
+    connection->owed = connection->appends && strchr(run->append, ';') != NULL ? 2 : 1;
     send_all(connection->fd, command, encode_for_stream(run, connection->stream, version, command));
 }
 
-/* A reply has come. False: the cycle goes on. */
-static bool cycle_is_over(struct run *run, struct connection *connection)
+/* Replies have come. False: the cycle goes on. */
+static bool cycle_is_over(struct run *run, struct connection *connection, uint64_t replies)
 {
     struct reply_counter *counter = &connection->counter;
+    connection->owed -= (unsigned)replies;
+    if (connection->owed > 0)
+        return false;
     if (!connection->appends && counter->length == 0)
         fail("order-%lu has no events", connection->stream);
     if (run->work == WORK_LOAD || (connection->appends && counter->errors == 0))
@@ -568,7 +487,7 @@ static uint64_t take_replies(struct run *run, struct connection *connection)
     if (replies == 0 || run->work < WORK_LOAD)
         return replies;
     return run->work == WORK_DECIDE ? decision_is_over(run, connection, replies)
-                                    : cycle_is_over(run, connection);
+                                    : cycle_is_over(run, connection, replies);
 }
 
 /* Its replies are there. */
@@ -602,13 +521,12 @@ static int wait_replies(struct run *run, int epoll, struct epoll_event *events, 
 
 static void run_requests(struct run run, char **argv)
 {
-    unsigned long port = parse_number(argv[2], "port", 65535);
     unsigned long count = parse_number(argv[4], "connections", CONNECTIONS_MAX);
     struct samples samples = {allocate(run.total, sizeof(uint32_t)), 0, run.total};
     struct epoll_event ready[64];
     uint64_t events = 0, nulls = 0;
     int epoll;
-    struct connection *connections = connect_all(port, count, &epoll);
+    struct connection *connections = connect_all(argv[2], count, &epoll);
 
     STAILQ_INIT(&run.thinkers);
     uint64_t start = run.paced_ns = now_ns();
@@ -672,7 +590,7 @@ static void run_fanout(const char *port_text, const char *subscribers_text, cons
 
     snprintf(stream, sizeof stream, "bench-%lx-%x", (unsigned long)now_ns(), (unsigned)getpid());
     connect_to(&writer, port);
-    struct connection *connections = connect_all(port, subscribers, &epoll);
+    struct connection *connections = connect_all(port_text, subscribers, &epoll);
     for (unsigned long i = 0; i < subscribers; i++)
         call(&connections[i], "%s%s FROM LATEST WINDOW 10000000\r\n", subscription ? "" : "ESUB ",
              subscription ? subscription : stream);
@@ -697,34 +615,4 @@ static void run_fanout(const char *port_text, const char *subscribers_text, cons
             usleep((useconds_t)think_us);
     }
     print_result(&samples, now_ns() - start, count, got, 0);
-}
-
-/* --- result ----------------------------------------------------------------------------------- */
-
-static int compare_us(const void *a, const void *b)
-{
-    uint32_t left = *(const uint32_t *)a, right = *(const uint32_t *)b;
-    return left < right ? -1 : left > right;
-}
-
-static uint32_t percentile(const struct samples *samples, unsigned per_thousand)
-{
-    return samples->us[(samples->count - 1) * per_thousand / 1000];
-}
-
-static void print_result(const struct samples *samples, uint64_t ns, uint64_t done, uint64_t events,
-                         uint64_t nulls)
-{
-    double seconds = (double)ns / 1e9;
-    uint64_t sum_us = 0;
-    for (size_t i = 0; i < samples->count; i++)
-        sum_us += samples->us[i];
-    qsort(samples->us, samples->count, sizeof *samples->us, compare_us);
-    printf("{\"done\": %lu, \"events\": %lu, \"seconds\": %.6f, \"per_second\": %.1f, "
-           "\"events_per_second\": %.1f, \"p50_us\": %u, \"p99_us\": %u, \"p999_us\": %u, "
-           "\"max_us\": %u, \"mean_us\": %lu, \"nulls\": %lu}\n",
-           (unsigned long)done, (unsigned long)events, seconds, (double)done / seconds,
-           (double)events / seconds, percentile(samples, 500), percentile(samples, 990),
-           percentile(samples, 999), samples->us[samples->count - 1], sum_us / samples->count,
-           nulls);
 }

@@ -1,4 +1,5 @@
-executable('bench-load', 'load.c', 'orders.c', 'reply_counter.c', include_directories: root)
+executable('bench-load', 'load.c', 'generator.c', 'orders.c', 'reply_counter.c', include_directories: root)
+executable('bench-nats', 'nats.c', 'generator.c', 'orders.c', include_directories: root)
 executable('bench-consume', 'consume.c', dependencies: [dependency('hiredis')])
 executable('bench-disk', 'disk.c', dependencies: [threads])
 executable('bench-hop', 'hop.c')

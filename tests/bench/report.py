@@ -25,7 +25,7 @@ def medians(rows):
     """Of all rounds; `rates` are the single figures, in their order."""
     return {row: {"unit": found["unit"], "stores": {
         store: {key: statistics.median(result[key] for result in results)
-                for key in ("rate", "p50_ms", "p99_ms") if key in results[0]}
+                for key in ("rate", "p50_ms", "p99_ms", "cpu_us") if key in results[0]}
         | {"rates": [result["rate"] for result in results]}
         for store, results in found["stores"].items()}} for row, found in rows.items()}
 
@@ -92,13 +92,19 @@ def print_rows(results):
     if not stores:
         return
     first, others = stores[0], stores[1:]
-    table = [["", "", *stores, *(f"/{store}" for store in others), *(f"p99 ms {store}" for store in stores)]]
-    for name, row in results["rows"].items():
-        found = [row["stores"].get(store, {}) for store in stores]
-        rates, p99s = ([number(store.get(key)) for store in found] for key in ("rate", "p99_ms"))
-        table.append([name, row["unit"], *rates, *(ratio(row, first, store) for store in others), *p99s])
+
+    def figures(row, key):
+        return [number(row["stores"].get(store, {}).get(key)) for store in stores]
+
+    rows = results["rows"].items()
     print()
-    print_table(table)
+    print_table([["", "", *stores, *(f"/{store}" for store in others)],
+                 *([name, row["unit"], *figures(row, "rate"), *(ratio(row, first, store) for store in others)]
+                   for name, row in rows)])
+    for key, title in ("p50_ms", "p50, ms"), ("p99_ms", "p99, ms"), ("cpu_us", "server CPU for each request, µs"):
+        if lines := [[name, *figures(row, key)] for name, row in rows if any(figures(row, key))]:
+            print()
+            print_table([[title, *stores], *lines])
     print("\n" + ", ".join(results["about"]["versions"].values()))
 
 

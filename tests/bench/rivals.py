@@ -68,9 +68,13 @@ class PostgreSQL(Store):
     def missing(cls):
         return None if cls.program("postgres") and cls.program("pgbench") else "postgresql"
 
+    @staticmethod
+    def user():
+        """For subprocess: it refuses to run as root."""
+        return {"user": "postgres", "group": "postgres", "extra_groups": []} if os.geteuid() == 0 else {}
+
     def start(self):
-        # It refuses to run as root.
-        user = {"user": "postgres", "group": "postgres", "extra_groups": []} if os.geteuid() == 0 else {}
+        user = self.user()
         if user:
             shutil.chown(self.folder, "postgres", "postgres")
         data = os.path.join(self.folder, "data")
@@ -78,15 +82,18 @@ class PostgreSQL(Store):
         if is_new:
             subprocess.run([self.program("initdb"), "-D", data, "-U", "bench", "-A", "trust", "-E", "UTF8",
                             "--no-locale"], check=True, stdout=subprocess.DEVNULL, cwd=self.folder, **user)
-        # No checkpoint falls into the run: that would cost it time.
-        settings = {"listen_addresses": "127.0.0.1", "port": self.port, "unix_socket_directories": self.folder,
-                    "max_connections": 300, "synchronous_commit": "on", "checkpoint_timeout": "1h",
-                    "max_wal_size": "64GB", "shared_buffers": f"{(self.cache_bytes or default_cache_bytes()) >> 20}MB"}
-        self.run(self.program("postgres"), "-D", data, *(f"--{key}={value}" for key, value in settings.items()),
-                 cwd=self.folder, **user)
+        self.start_server(data, self.port)
         self.sql("SELECT 1", retry=True)
         if is_new:
             self.sql(TABLE)
+
+    def start_server(self, data, port):
+        # No checkpoint falls into the run: that would cost it time.
+        settings = {"listen_addresses": "127.0.0.1", "port": port, "unix_socket_directories": self.folder,
+                    "max_connections": 300, "synchronous_commit": "on", "checkpoint_timeout": "1h",
+                    "max_wal_size": "64GB", "shared_buffers": f"{(self.cache_bytes or default_cache_bytes()) >> 20}MB"}
+        self.run(self.program("postgres"), "-D", data, *(f"--{key}={value}" for key, value in settings.items()),
+                 port=port, cwd=self.folder, **self.user())
 
     def version(self):
         return f"{self.name} {self.sql('SHOW server_version').split()[0]}"

@@ -13,9 +13,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.bench import consumers
+from tests.bench.replicated import NATS, ThreePostgreSQL, ThreeRedis
+from tests.bench.rivals import PostgreSQL
 from tests.bench.stores import (
     CHUNK,
     KEYED_CYCLE,
+    OneBucket,
     Redis,
     RespStore,
     SierraDB,
@@ -27,13 +30,14 @@ from tests.bench.stores import (
     times,
 )
 from tests.bench.threads import merge_threads, standing_still
-from tests.bench.three_nodes import ThreeNodes
+from tests.bench.three_nodes import SpreadNodes, ThreeNodes
 from tests.support.groups import Group
 from tests.support.node import process_rss, wait_for
 
 SMALL, LARGE = 100_000, 1_000_000
 LONG_STREAMS = {1000: 100, 100_000: 1}  # so many events in each of so many streams
 CYCLES = {1: 1500, 4: 4000, 16: 8000, 64: 12_000}  # for each second of a row, by the number of clients
+SPREAD_CYCLES = {1: 500, 16: 3000, 64: 6000}  # the same on three nodes
 SMALL_CACHE_BYTES = 256 << 20
 COLD_LOADS = {16: 10_000, 1: 1000}  # by the number of clients
 COLD_GETS = 10_000
@@ -41,6 +45,7 @@ PATTERNS = (1, 10, 100)
 MANY_SEGMENTS = {"segment.size_bytes": 3 << 20}  # 1,000 of them, with the large store
 # With these, that store has as many segments and as little cache for its size as one of 10,000,000 streams would.
 SCALE_MODEL = MANY_SEGMENTS | {"cache.capacity_bytes": 32 << 20, "cache.index_capacity_bytes": 51 << 20}
+SPREAD = "replicated"  # three nodes, with clients at all that take writes
 ROW_PREFIXES = (f"{SMALL:,} streams", f"{LARGE:,} streams", "1,000 segments", "streams of", "beside saturating",
                 "scale model")
 # The manual's rows (tests/bench/publish). The README has those with True, and all that another store wins.
@@ -74,11 +79,15 @@ def clients_text(count: int) -> str:
 
 def measure(bench, kinds) -> None:
     """Each part fills stores of its own, if any of its rows is wanted."""
-    nodes = [kind for kind in kinds if issubclass(kind, SierraDB)]
+    replicated = [kind for kind in map(on_three_machines, kinds) if kind and bench.is_installed(kind)]
+    kinds = [kind for kind in kinds if kind.machines == 1]
+    large = [kind for kind in kinds if kind is not OneBucket]  # more would not fit into the page cache
+    nodes = [kind for kind in large if issubclass(kind, SierraDB)]
     parts = [
         (kinds, SMALL, {}, [*in_memory(SMALL, (1, 16), (1, 4, 16, 64)), *with_keys(SMALL), *long_streams()]),
         (nodes, SMALL, {"as_kind": ThreeNodes}, list(on_three_nodes())),
-        (kinds, LARGE, {}, [*in_memory(LARGE, (1, 16), (16,)), *with_keys(LARGE), *against_fewer_streams(),
+        (replicated, SMALL, {}, list(with_clients_at_all())),
+        (large, LARGE, {}, [*in_memory(LARGE, (1, 16), (16,)), *with_keys(LARGE), *against_fewer_streams(),
                             *with_small_cache(), *single_events(), *from_disk(), *writers_beside_merges(),
                             *filtered_readers()]),
         (nodes, LARGE, {"config": MANY_SEGMENTS}, list(writers_beside_readers("1,000 segments"))),
@@ -89,6 +98,13 @@ def measure(bench, kinds) -> None:
                 stores = [stack.enter_context(filled(bench, kind, streams, **options)) for kind in taking_part]
                 for name, run in rows:
                     run(bench, stores, name)
+
+
+def on_three_machines(kind):
+    """The replicated form of a store, or None."""
+    if issubclass(kind, SierraDB) and kind is not OneBucket:
+        return type(kind.__name__, (SpreadNodes, kind), {})
+    return {Redis: ThreeRedis, PostgreSQL: ThreePostgreSQL, NATS: NATS}.get(kind)
 
 
 @contextlib.contextmanager
@@ -120,8 +136,8 @@ def nodes_of(stores):
 
 
 def in_turn(bench, stores, run):
-    """Yields each store with its run(store, seconds, seed). Those that speak RESP take turns within each round."""
-    sliced = [store for store in stores if isinstance(store, RespStore)]
+    """Yields each store with its run(store, seconds, seed). Those with slices take turns within each round."""
+    sliced = [store for store in stores if store.has_slices]
     for _ in range(bench.options.rounds):
         for part in range(bench.options.slices):
             seed = new_seed()
@@ -136,7 +152,9 @@ def serve(store, work, clients, streams, **amount):
     """With what it has cost the server."""
     cpu_before, reads_before = store.cpu_seconds(), disk_reads(store.folder)
     result = store.serve(work, clients, streams, **amount)
-    return result | {"cpu_s": store.cpu_seconds() - cpu_before, "reads": disk_reads(store.folder) - reads_before}
+    cpu_s = store.cpu_seconds() - cpu_before
+    return result | {"cpu_s": cpu_s, "cpu_us": 1e6 * cpu_s / result["done"],
+                     "reads": disk_reads(store.folder) - reads_before}
 
 
 def record_costs(bench, name, store, results) -> None:
@@ -146,9 +164,9 @@ def record_costs(bench, name, store, results) -> None:
         bench.record(f"{name}, {what} per load", unit, store, {"rate": round(total / done, 2)})
 
 
-def serve_in_turn(streams, work, clients, bench, stores, name) -> None:
+def serve_in_turn(streams, work, clients, bench, stores, name, cycles=CYCLES) -> None:
     def run(store, seconds, seed):
-        count = max(clients, round(CYCLES[clients] * seconds)) if work != "load" else None
+        count = max(clients, round(cycles[clients] * seconds)) if work != "load" else None
         return serve(store, work, clients, streams, seconds=seconds, count=count, seed=seed)
 
     stores = [store for store in stores if store.can(work)]
@@ -208,6 +226,12 @@ def with_keys(streams):
 def on_three_nodes():
     for work in "cycle", KEYED_CYCLE:
         yield f"{SMALL:,} streams, three nodes: {work}, 16 clients", functools.partial(serve_in_turn, SMALL, work, 16)
+
+
+def with_clients_at_all():
+    for clients in SPREAD_CYCLES:
+        yield (f"{SMALL:,} streams, {SPREAD}: cycle, {clients_text(clients)}",
+               functools.partial(serve_in_turn, SMALL, "cycle", clients, cycles=SPREAD_CYCLES))
 
 
 def memory(bench, stores, name):

@@ -58,12 +58,12 @@ class Commands:
         return path
 
 
-def bench_load(build, *words):
+def bench_load(build, *words, program="bench-load"):
     """What bench-load prints, with rate, p50_ms and p99_ms."""
-    done = subprocess.run([os.path.join(build, "tests", "bench", "bench-load"), *map(str, words)],
+    done = subprocess.run([os.path.join(build, "tests", "bench", program), *map(str, words)],
                           capture_output=True, text=True, check=False)
     if done.returncode:
-        raise RuntimeError(f"bench-load {words}: {done.stderr}")
+        raise RuntimeError(f"{program} {words}: {done.stderr}")
     result = json.loads(done.stdout)
     return {**result, "rate": result["per_second"], "p50_ms": result["p50_us"] / 1000,
             "p99_ms": result["p99_us"] / 1000}
@@ -135,14 +135,15 @@ def cpu_seconds(pid, children=True):
     try:
         with open(f"/proc/{pid}/stat", encoding="ascii", errors="replace") as file:
             fields = file.read().rpartition(")")[2].split()
-    except (FileNotFoundError, ProcessLookupError):
+        own = own_cpu_seconds(pid)
+    except OSError:
         return 0.0  # it has ended just now: its parent's figure has it
-    own = sum(map(int, fields[11:15 if children else 13])) / os.sysconf("SC_CLK_TCK")
-    return own + sum(cpu_seconds(child, False) for child in process_children(pid))
+    ended = sum(map(int, fields[13:15])) / os.sysconf("SC_CLK_TCK") if children else 0
+    return own + ended + sum(cpu_seconds(child, False) for child in process_children(pid))
 
 
 def own_cpu_seconds(pid):
-    """Of one process with all its threads, in nanoseconds where cpu_seconds has ticks of 10 ms."""
+    """Of one process with all its threads."""
     clock = ctypes.c_int()
     if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
         raise OSError(error, os.strerror(error))
@@ -173,6 +174,7 @@ class Store:
 
     name = None
     machines = 1  # that it would run on
+    has_slices = False  # its client starts so quickly that it can take many short turns
 
     def __init__(self, folder, port, commands, build):
         self.folder, self.port, self.commands, self.build = folder, port, commands, build
@@ -187,10 +189,14 @@ class Store:
     def start(self):
         raise NotImplementedError
 
-    def run(self, *command, **options):
+    def run(self, *command, port=None, **options):
         self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
                                         stderr=subprocess.DEVNULL, **options)
-        wait_for(f"{self.name} accepts connections", lambda: connects(self.port), 30.0)
+        wait_for(f"{self.name} accepts connections", lambda: connects(port or self.port), 30.0)
+
+    def spread_ports(self, seed):
+        """The client ports of all its machines, for a load generator. The seed picks the first."""
+        return ",".join(str(self.port + (seed + index) % self.machines) for index in range(self.machines))
 
     def stop(self):
         if self.process:
@@ -306,6 +312,7 @@ class Store:
 class RespStore(Store):
     """A server that speaks Redis's protocol."""
 
+    has_slices = True
     keyed_append = "XADD order-# IDMP service % ^-1 event_name ItemAdded payload &"
 
     def requests(self, path, connections, pipeline, count):
@@ -334,8 +341,12 @@ class RespStore(Store):
 
     def serve(self, work, clients, streams, seconds=None, count=None, seed=None):
         work, *append = ("cycle", self.keyed_append) if work == KEYED_CYCLE else (work,)
-        return bench_load(self.build, "streams", self.port, work, clients, streams, count or as_time(seconds),
-                          seed or new_seed(), *append)
+        seed = seed or new_seed()
+        return bench_load(self.build, "streams", self.client_ports(seed), work, clients, streams,
+                          count or as_time(seconds), seed, *append)
+
+    def client_ports(self, seed):
+        return self.port
 
 
 class Redis(RespStore):
@@ -365,11 +376,15 @@ class Redis(RespStore):
         return work != KEYED_CYCLE or (name == "Redis" and version >= (8, 6))
 
     def start(self):
-        program = os.path.join(self.folder, "redis-server")
+        self.start_server(self.folder, self.port)
+
+    def start_server(self, folder, port, *more):
+        program = os.path.join(folder, "redis-server")
         os.symlink(self.newest()[2], program)
         # It doesn't write its log anew meanwhile: that would cost it time.
-        self.run(program, "--port", str(self.port), "--bind", "127.0.0.1", "--dir", self.folder, "--save", "",
-                 "--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0")
+        self.run(program, "--port", str(port), "--bind", "127.0.0.1", "--dir", folder, "--save", "",
+                 "--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0", *more,
+                 port=port)
 
     def read_all(self, readers, seconds):
         return None  # it knows streams only
@@ -451,3 +466,13 @@ class SierraDB(RespStore):
 
     def read_all(self, readers, seconds):
         return times(self.requests(self.chunks, readers, 1, as_time(seconds)), CHUNK)
+
+
+class OneBucket(SierraDB):
+    """What a store that will stay small can choose: all appends share one log's syncs."""
+
+    name = "1 bucket"
+
+    def start(self):
+        self.config = self.config | {"bucket.count": 1}
+        super().start()

@@ -42,10 +42,13 @@ class ThreeNodes(SierraDB):
         folder = os.path.join(self.folder, f"data-{index}")
         return Node(folder, self.port + index, config, build=self.node_build, wait=None)
 
+    def report(self) -> dict:
+        return json.loads(self.node.cli("cluster", "status", "--json", "-d", self.node.dir, check=False).stdout)
+
     def is_complete(self) -> bool:
         for node in self.joined:
             assert node.process.poll() is None, node.log_tail()
-        report = json.loads(self.node.cli("cluster", "status", "--json", "-d", self.node.dir, check=False).stdout)
+        report = self.report()
         replicas = [replica for bucket in report["buckets"] for replica in bucket["replicas"]]
         in_sync = sum(replica["ready"] and not replica.get("change") and not replica["lag"] for replica in replicas)
         return in_sync == self.machines * len(report["buckets"]) and not report["problems"]
@@ -58,3 +61,16 @@ class ThreeNodes(SierraDB):
         for node in self.joined:
             node.kill()
         super().__exit__(*args)
+
+
+class SpreadNodes(ThreeNodes):
+    """Clients connect to all nodes, as those of an application do. Its start waits until each node leads a bucket."""
+
+    def client_ports(self, seed: int) -> str:
+        return self.spread_ports(seed)
+
+    def is_complete(self) -> bool:
+        if not super().is_complete():
+            return False
+        leaders = [bucket["leader"] for bucket in self.report()["buckets"]]
+        return len(set(leaders)) == min(self.machines, len(leaders))
