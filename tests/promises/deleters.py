@@ -1,8 +1,8 @@
 """Trims and erasures, and whether erased content has left the disks."""
 
 import contextlib
-import itertools
 import os
+import time
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
@@ -13,6 +13,10 @@ from . import writers
 from .broken import Fault, expect
 from .history import World, catch_up, judge_removal, observe, observe_all
 from .model import HOUR_S, Draft, Event, Stream, Trim
+
+# Time passes as if all nodes had stood still, so each jump deposes the leaders. A new leader applies the retention
+# policies from the log's first segment on, and needs some milliseconds for each.
+UNDISTURBED_S = 2
 
 
 def trim(world: World, ref: str, how: Trim) -> None:
@@ -39,10 +43,13 @@ def check_expiry(world: World, stream: Stream, longest_s: int) -> None:
     due = [event for event in stream.events if event.is_promised and not event.is_schedule]
     if not limits or min(limits) > longest_s or not due:
         return
-    shares = itertools.chain([0.25] * 8, itertools.repeat(0.005))
+    first_shares, passed_at = [0.25] * 8, time.monotonic()
 
     def kept() -> object:
-        world.store.let_pass(min(limits) * next(shares))
+        nonlocal passed_at
+        if first_shares or time.monotonic() >= passed_at + UNDISTURBED_S:
+            world.store.let_pass(min(limits) * (first_shares.pop() if first_shares else 0.02))
+            passed_at = time.monotonic()
         observe(world, stream)
         return due[-1].is_promised and f"{due[-1]}, with {[trim.words() for trim in stream.retentions()]}"
 
