@@ -1,11 +1,13 @@
-/* Loaded into bucketd (LD_PRELOAD), it delays each read by the milliseconds in the file that
- * SLOW_READS names. While they aren't 0, the page cache has nothing. The file is mapped before the
- * sandbox closes. */
+/* Loaded into bucketd (LD_PRELOAD), it delays each read from a disk by the milliseconds in the file
+ * that SLOW_READS names. While they aren't 0, the page cache has nothing. The file is mapped before
+ * the sandbox closes. */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/statfs.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -28,7 +30,9 @@ __attribute__((constructor)) static void load(void)
 
 ssize_t pread64(int fd, void *buf, size_t nbytes, off64_t offset)
 {
-    for (uint32_t ms = 0; delay_ms != NULL && ms < *delay_ms; ms += STEP_MS)
+    struct statfs system;
+    const int is_disk = fstatfs(fd, &system) != 0 || system.f_type != PROC_SUPER_MAGIC;
+    for (uint32_t ms = 0; is_disk && delay_ms != NULL && ms < *delay_ms; ms += STEP_MS)
         usleep(STEP_MS * 1000);
     return syscall(SYS_pread64, fd, buf, nbytes, offset);
 }
