@@ -16,7 +16,7 @@
  *       another connection was faster, the cycle begins again. The SEED picks the streams; fill
  *       begins with the event of that number, counted from 1. APPEND replaces the XADD. In it, `#`
  *       stands for the stream's number, `^` for the event's version, `&` for its payload, and `%`
- *       for a number that doesn't repeat. In a cycle, a further command may follow after `;`.
+ *       for a number that doesn't repeat. In a cycle, further commands may follow after `;`.
  *       RATE: at most so many events a second.
  *   load orders STREAMS COUNT
  *       Prints what fill stores, as rows for PostgreSQL's COPY.
@@ -305,7 +305,9 @@ static void send_for_stream(struct run *run, struct connection *connection, uint
 {
     char command[8 * STEP_BYTES_MAX];
     connection->appends = version != LOAD;
-    connection->owed = connection->appends && strchr(run->append, ';') != NULL ? 2 : 1;
+    connection->owed = 1;
+    for (const char *at = run->append; connection->appends && *at != '\0'; at++)
+        connection->owed += *at == ';';
     send_all(connection->fd, command, encode_for_stream(run, connection->stream, version, command));
 }
 

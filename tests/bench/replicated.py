@@ -1,5 +1,5 @@
 """Stores on three nodes of this machine that, like SierraDB, sync an append on a majority before they reply. Each takes
-up to six ports. docs/reference/performance.md states their settings."""
+up to six ports. README.md in this folder states their settings."""
 
 import contextlib
 import json
@@ -43,7 +43,10 @@ class Replicated(Store):
 
 class ThreeRedis(Replicated, Redis):
     """A primary and two replicas. Clients connect to the primary, since only that takes writes, and send WAITAOF in one
-    pipeline with each append."""
+    pipeline with each append.
+
+    A replica answers the primary's question before it syncs, and by itself only once a second. So WAIT goes first: the
+    question of WAITAOF then finds the sync done."""
 
     @classmethod
     def missing(cls) -> str | None:
@@ -59,7 +62,7 @@ class ThreeRedis(Replicated, Redis):
 
     def serve(self, work: str, clients: int, streams: int, seconds: float | None = None, count: int | None = None,
               seed: int | None = None) -> dict:
-        append = "XADD order-# ^-1 event_name ItemAdded payload & ; WAITAOF 1 1 0"
+        append = "XADD order-# ^-1 event_name ItemAdded payload & ; WAIT 1 0 ; WAITAOF 1 1 0"
         return bench_load(self.build, "streams", self.port, work, clients, streams, count, seed or new_seed(), append)
 
 

@@ -45,7 +45,6 @@ PATTERNS = (1, 10, 100)
 MANY_SEGMENTS = {"segment.size_bytes": 3 << 20}  # 1,000 of them, with the large store
 # With these, that store has as many segments and as little cache for its size as one of 10,000,000 streams would.
 SCALE_MODEL = MANY_SEGMENTS | {"cache.capacity_bytes": 32 << 20, "cache.index_capacity_bytes": 51 << 20}
-SPREAD = "replicated"  # three nodes, with clients at all that take writes
 ROW_PREFIXES = (f"{SMALL:,} streams", f"{LARGE:,} streams", "1,000 segments", "streams of", "beside saturating",
                 "scale model")
 # The manual's rows (tests/bench/publish). The README has those with True, and all that another store wins.
@@ -75,6 +74,10 @@ PUBLISHED = {
 
 def clients_text(count: int) -> str:
     return f"{count} client{'s' if count > 1 else ''}"
+
+
+# Three nodes beside other replicated stores, with clients at all nodes that take writes.
+REPLICATED_ROWS = {count: f"{SMALL:,} streams, replicated: cycle, {clients_text(count)}" for count in SPREAD_CYCLES}
 
 
 def measure(bench, kinds) -> None:
@@ -229,9 +232,8 @@ def on_three_nodes():
 
 
 def with_clients_at_all():
-    for clients in SPREAD_CYCLES:
-        yield (f"{SMALL:,} streams, {SPREAD}: cycle, {clients_text(clients)}",
-               functools.partial(serve_in_turn, SMALL, "cycle", clients, cycles=SPREAD_CYCLES))
+    for clients, name in REPLICATED_ROWS.items():
+        yield name, functools.partial(serve_in_turn, SMALL, "cycle", clients, cycles=SPREAD_CYCLES)
 
 
 def memory(bench, stores, name):
