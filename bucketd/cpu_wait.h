@@ -5,13 +5,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* These are the totals of /proc/self/schedstat at one time. */
+/* A sample has the totals of /proc/self/schedstat at one time. */
 struct cpu_sample {
     uint64_t at_ns, waited_ns, runs;
 };
 
 struct cpu_wait {
-    int fd;         /* It is negative if the kernel doesn't tell. Then CPU is never short. */
+    int fd;         /* CPU never counts as short if this file couldn't be opened. */
     unsigned turns; /* This counts the loop's turns since the last sample. */
     struct cpu_sample last;
     bool is_short;

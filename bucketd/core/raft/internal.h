@@ -163,20 +163,20 @@ struct standing {
 
 enum round_state {
     ROUND_ENDED,  /* The newest round is committed, or there has been none. */
-    ROUND_PAUSES, /* It is committed, and later entries wait for the end of a pause. */
+    ROUND_PAUSES, /* The newest round is committed, and later entries wait out a pause. */
     ROUND_RUNS,
 };
 
 /* See rounds.c. */
 struct rounds {
     enum round_state state;
-    uint64_t before_idx,
-        end_idx; /* The newest round has the entries behind one, up to the other. */
+    /* The newest round has the entries after before_idx, up to end_idx. */
+    uint64_t before_idx, end_idx;
     uint64_t began_ns;
-    uint64_t pause_end_ns;        /* It is 0 if that round had too few writers for a pause. */
-    uint64_t gathered_bytes;      /* This counts the entries behind that round. */
+    uint64_t pause_end_ns;        /* A round with too few writers has no pause, and 0 here. */
+    uint64_t gathered_bytes;      /* The entries after the newest round have this size. */
     uint64_t timed_idx, timed_ns; /* The time of this round is being taken, unless idx is 0. */
-    uint64_t least_ns, usual_ns;  /* So long rounds take until their commit; 0 before the first. */
+    uint64_t least_ns, usual_ns;  /* The least and usual commit latency of rounds; 0 at first. */
 };
 
 /* Leading, in one term. */

@@ -15,7 +15,7 @@
 #define WAIT_NS_MAX  20000000U
 #define QUEUED_TIMES 3U
 #define LEAST_PART   16U
-/* With fewer entries in a round and behind it, a pause adds more latency than it saves CPU. */
+/* A pause needs this many entries in a round and behind it, or it only adds latency. */
 #define PAUSE_ENTRIES_MIN 3U
 /* A round of this size costs more for its entries than for its syncs, so it begins at once. */
 #define LARGE_ROUND_ENTRIES 32U
