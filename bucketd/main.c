@@ -343,6 +343,10 @@ static uint64_t take_steps(struct daemon *d)
         send_packed(d);
         if (!env_posix_do_jobs(&d->env, bucket_awaits_flush(d->bucket)))
             return next_ns;
+        /* A single node's answers are complete when its flush has ended. They leave before the
+         * turn that does the upkeep. */
+        if (!d->replicated && d->netd != NULL)
+            link_flush(d->netd->link);
     } while (uv_hrtime() < end_ns);
     return 0;
 }

@@ -1,4 +1,4 @@
-/* One bucket: its life and its turns. It joins log, index, raft, events and repair, which
+/* One bucket's life. It joins log, index, raft, events and repair, which
  * know nothing of it: what they tell it comes by callbacks. */
 #include "bucketd/core/bucket_internal.h"
 
@@ -9,13 +9,8 @@
 #include "bucketd/core/log/decode.h"
 #include "bucketd/core/repair/aside.h"
 #include "bucketd/core/repair/staged.h"
-#include "bucketd/core/scan/pace.h"
 #include "common/assert.h"
 #include "common/partition_map.h"
-
-#define WITNESS_IDLE_NS    (1000 * NS_PER_MS)
-#define BRIEF_FLUSH_NS_MAX (1 * NS_PER_MS)
-#define SPACE_RETRY_NS     (200 * NS_PER_MS)
 
 #define TICK_NS_DEFAULT        (100 * NS_PER_MS)
 #define ELECTION_NS_DEFAULT    (1000 * NS_PER_MS)
@@ -40,11 +35,6 @@ static void wal_on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct s
 static void wal_on_roll(void *ctx, uint64_t new_segment);
 static void on_room(void *ctx);
 static unsigned memory_used(void *ctx);
-static uint64_t work(struct bucket *bucket);
-static uint64_t group_turn(struct bucket *bucket, uint64_t now);
-static void start_flush(struct bucket *bucket);
-static uint64_t look_for_room(struct bucket *bucket, uint64_t now);
-static uint64_t idle_turn(struct bucket *bucket, uint64_t now);
 
 struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
 {
@@ -357,138 +347,6 @@ static void find_unknown_ends(struct bucket *bucket, const struct wal_recovery *
                 bucket->events.partitions.list[i].end_unknown = false;
         }
     }
-}
-
-/* The disk is judged last, so that the timer knows the jobs that this turn has begun. */
-uint64_t bucket_turn(struct bucket *bucket)
-{
-    const uint64_t next = work(bucket), awaited_ns = env_jobs_awaited_ns(bucket->env);
-    const uint64_t reading_ns = env_jobs_reading_ns(bucket->env);
-    struct stalls *stalls = &bucket->stalls;
-    if (awaited_ns == 0 && reading_ns == 0 && stalls->stall == STALL_NONE)
-        return next;
-    const uint64_t now = bucket->env->ops->now_ns(bucket->env);
-    const uint64_t look_ns = stalls_turn(stalls, awaited_ns, reading_ns, now);
-    raft_on_disk(bucket->raft, stalls->stall != STALL_NONE, stalls->is_overdue, stalls->read_hangs);
-    return min_u64(next, look_ns);
-}
-
-static uint64_t work(struct bucket *bucket)
-{
-    struct env *env = bucket->env;
-    uint64_t next = UINT64_MAX;
-    if (pager_busy(&bucket->pager))
-        pager_turn(&bucket->pager);
-    if (segments_are_full(&bucket->segments))
-        segments_trim(&bucket->segments, NULL);
-    if (bucket->consumers.arrived || bucket->consumers.crowded)
-        groups_retry_waiting(&bucket->consumers);
-    if (!TAILQ_EMPTY(&bucket->events.scans.pace.resting))
-        next = pace_turn(&bucket->events.scans);
-    if ((!holds_none(&bucket->holds) || transactions_have_work(&bucket->transactions)) &&
-        !bucket->stopping)
-        next = min_u64(next, transactions_turn(&bucket->appends, env->ops->now_ns(env)));
-    if (bucket->copy == COPY_RELEASED && bucket_idle(bucket))
-        replica_remove(bucket);
-    if (bucket->copy == COPY_REMOVED)
-        return next;
-    if (!bucket->stopping)
-        next = min_u64(next, aging_turn(&bucket->writer, env->ops->now_ns(env)));
-    else if (bucket->copy == COPY_KEPT)
-        aging_stop(&bucket->writer);
-    if (timer_table_count(&bucket->ledger.timers) > 0 && !bucket->stopping)
-        next =
-            min_u64(next, min_u64(schedules_turn(&bucket->writer), max_age_turn(&bucket->writer)));
-    if (bucket->events.stamps.asked != 0 && wal_pending(bucket->wal) && !bucket->stopping)
-        stamps_renew(&bucket->events);
-    if (raft_is_alone(bucket->raft))
-        (void)raft_begin_alone(bucket->raft);
-    else if (bucket->copy == COPY_KEPT)
-        next = min_u64(next, group_turn(bucket, env->ops->now_ns(env)));
-    if (raft_is_alone(bucket->raft) && bucket->events.gate.held.count > 0)
-        next = min_u64(next, gate_turn(&bucket->events.gate, env->ops->now_ns(env)));
-    uint64_t sealed = wal_durable(bucket->wal).segment;
-    const bool is_checked = bucket->segments.unchecked == 0; /* see inventory.c */
-    if (bucket->deletions.possible && is_checked && !bucket->stopping)
-        next = min_u64(next, deleting_turn(bucket, env->ops->now_ns(env)));
-    /* Both read in the background; only one of them has a deadline. */
-    if (sealed > 0 && !bucket->stopping && bucket->reclaim.phase <= RECLAIM_LEAVE)
-        next = min_u64(next, scrub_turn(&bucket->scrub, env->ops->now_ns(env), sealed));
-    /* Retries wait while the log has no room, so that their pauses don't grow meanwhile. */
-    if (env_has_failed_jobs(env) && !bucket->stopping && bucket->copy == COPY_KEPT &&
-        !wal_disk_full(bucket->wal))
-        next = min_u64(next, env_resume_jobs(env, env->ops->now_ns(env)));
-    if (!bucket->stopping)
-        building_turn(&bucket->segments);
-    if ((is_checked && (bucket->segments.count > 1 || bucket->reclaim.phase == RECLAIM_RUNS)) ||
-        merging_owes_room(bucket))
-        next = min_u64(next, merging_turn(bucket, env->ops->now_ns(env)));
-    if (bucket->searches.count > 0 && !bucket->stopping)
-        next = min_u64(next, search_turn(&bucket->searches));
-    if (bucket->ledger.has_newest && !bucket->stopping)
-        next = min_u64(next, groups_turn(&bucket->consumers));
-    if (timers_are_set(&bucket->timers))
-        next = min_u64(next, timers_fire(&bucket->timers, env->ops->now_ns(env)));
-    if (wal_pending(bucket->wal)) {
-        uint64_t now = env->ops->now_ns(env);
-        stats_on_pending(bucket, now);
-        if (!wal_flushing(bucket->wal) && (bucket->stopping || !raft_gathers(bucket->raft)))
-            start_flush(bucket);
-    }
-    if (wal_disk_full(bucket->wal))
-        next = min_u64(next, look_for_room(bucket, env->ops->now_ns(env)));
-    if (wal_busy(bucket->wal) || wal_pending(bucket->wal) || wal_stuck(bucket->wal))
-        return next;
-    return min_u64(next, idle_turn(bucket, env->ops->now_ns(env)));
-}
-
-/* With other replicas. */
-static uint64_t group_turn(struct bucket *bucket, uint64_t now)
-{
-    uint64_t next = raft_turn(bucket->raft, now);
-    answers_send(&bucket->events.answers, &bucket->events.answers.refusals);
-    next = min_u64(next, gate_turn(&bucket->events.gate, now));
-    if (!bucket->reclaim.running)
-        next = min_u64(next, repairer_turn(bucket->repairer, now));
-    repair_find_groups(bucket, now);
-    replica_show_level(bucket);
-    return raft_end_turn(bucket->raft, now, next);
-}
-
-static uint64_t look_for_room(struct bucket *bucket, uint64_t now)
-{
-    if (now >= bucket->space_retry_ns) {
-        bucket->space_retry_ns = now + SPACE_RETRY_NS;
-        wal_retry_space(bucket->wal);
-    }
-    return bucket->space_retry_ns;
-}
-
-/* When nothing is being written: writes the witness, which says that the last flush was complete.
- */
-static uint64_t idle_turn(struct bucket *bucket, uint64_t now)
-{
-    uint64_t next = UINT64_MAX;
-    if (raft_is_damaged(bucket->raft) || bucket->idle)
-        return next;
-    /* The witness also says what is committed: the next start may not reach the other replicas. */
-    uint64_t witness_ns = bucket->stopping ? now : bucket->flushed_ns + WITNESS_IDLE_NS;
-    if (now < witness_ns)
-        return min_u64(next, witness_ns);
-    bucket->idle = !wal_flush_witness(bucket->wal);
-    return next;
-}
-
-/* A flush runs in the pool, so that reads never wait for it. It runs in this thread if no read came
- * since the last flush and that one was short: the way through the pool costs as much as the disk.
- * The leader of a group always uses the pool: if its disk is slow for once, the others commit. */
-static void start_flush(struct bucket *bucket)
-{
-    bool quiet = bucket->events.counts.reads == bucket->reads_at_flush &&
-                 (raft_is_alone(bucket->raft) || !raft_leads(bucket->raft));
-    wal_set_brief(bucket->wal, quiet && bucket->flush_took_ns < BRIEF_FLUSH_NS_MAX);
-    bucket->reads_at_flush = bucket->events.counts.reads;
-    wal_flush(bucket->wal);
 }
 
 void bucket_stop(struct bucket *bucket)

@@ -65,6 +65,7 @@ struct bucket {
     uint64_t told_at_ack;                     /* reads and live events when that was last sent */
     uint64_t flushed_ns;                      /* when the last flush ended */
     bool idle;                                /* and the witness of it is written */
+    bool has_put_off_upkeep;                  /* in the last turn (turn.c) */
     uint64_t space_retry_ns;
     struct retry reload;                      /* of deletions that couldn't be read */
     bool stopping;

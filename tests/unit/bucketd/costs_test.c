@@ -209,6 +209,39 @@ START_TEST(a_segment_with_a_larger_index_opens_and_is_left)
 }
 END_TEST
 
+static void do_nothing(struct timer *timer, uint64_t now_ns)
+{
+    (void)timer;
+    (void)now_ns;
+}
+
+/* A timer that is due stands for all upkeep. An append is there at each turn. */
+START_TEST(upkeep_waits_for_one_brief_flush_and_no_longer)
+{
+    struct bucket_run *run = bucket_run_new();
+    bucket_run_open(run);
+    bucket_run_append(run, 0, "s", 10);
+    bucket_run_settle(run);
+    struct timer timer = {.fire = do_nothing};
+    for (int turn = 0; turn < 6; turn++) {
+        timers_set(&run->bucket->timers, &timer, run->now_ns);
+        bucket_run_send(run, 0, "s", 10);
+        bucket_turn(run->bucket);
+        ck_assert(wal_flushing(run->bucket->wal));
+        ck_assert_int_eq(timers_are_set(&run->bucket->timers), turn % 2 == 0);
+        mem_disk_settle(run->mem);
+    }
+    /* No turn is sure to follow soon after a flush in another thread. */
+    run->bucket->flush_took_ns = 5 * NS_PER_MS;
+    timers_set(&run->bucket->timers, &timer, run->now_ns);
+    bucket_run_send(run, 0, "s", 10);
+    bucket_turn(run->bucket);
+    ck_assert(!timers_are_set(&run->bucket->timers));
+    bucket_run_settle(run);
+    bucket_run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("costs");
@@ -219,5 +252,6 @@ int main(void)
     tcase_add_test(tcase, unreadable_indexes_are_built_again);
     SLOW(tcase_add_test(tcase, an_index_that_is_large_fills_its_segment));
     tcase_add_test(tcase, a_segment_with_a_larger_index_opens_and_is_left);
+    tcase_add_test(tcase, upkeep_waits_for_one_brief_flush_and_no_longer);
     return run_case(tcase);
 }
