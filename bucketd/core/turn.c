@@ -97,6 +97,8 @@ static uint64_t replicate(struct bucket *bucket)
         (void)raft_begin_alone(bucket->raft);
     } else if (bucket->copy == COPY_KEPT) {
         const uint64_t now = now_of(bucket);
+        if (gate->held.count > 0)
+            raft_on_read_waiting(bucket->raft);
         next = raft_turn(bucket->raft, now);
         answers_send(&bucket->events.answers, &bucket->events.answers.refusals);
         next = min_u64(next, gate_turn(gate, now));

@@ -344,14 +344,21 @@ void follow_turn(struct raft *raft)
         return;
     raft->owed.ack = durable < raft->following.verified_idx;
     bool dropped = raft->dropped || (raft->starved && lacks_room(raft));
+    raft->following.has_said_read = raft->callbacks.is_read(raft->callbacks.ctx);
     send_ack(raft, node,
              &(struct msg_entries_ack){.ok = true,
                                        .match_idx = min_u64(durable, raft->following.verified_idx),
                                        .dropped = dropped,
                                        .probe = raft->owed.probe,
-                                       .read = raft->callbacks.is_read(raft->callbacks.ctx)});
+                                       .read = raft->following.has_said_read});
     raft->starved |= dropped;
     raft->dropped = false;
+}
+
+void raft_on_read_waiting(struct raft *raft)
+{
+    raft->owed.ack |= raft->role == ROLE_FOLLOWER && !raft->following.has_said_read &&
+                      raft->following.verified_idx > wal_commit_idx(raft->log);
 }
 
 void raft_on_room(struct raft *raft)

@@ -144,6 +144,7 @@ struct following {
     uint64_t floor_idx;    /* committed before this term, or this start: every leader has it */
     /* How far this replica is: the oldest statement of a settled leader that isn't reached yet. */
     uint64_t statement_idx, statement_ns; /* ns 0: none open */
+    bool has_said_read; /* in its last acknowledgement, so the leader tells commits at once */
 };
 
 /* What a follower has to tell its leader. */

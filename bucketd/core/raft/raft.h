@@ -118,6 +118,9 @@ void raft_give_up(struct raft *raft, const char *why);
  * there is no other replica, and nothing to prove. */
 uint64_t raft_prove(struct raft *raft);
 bool raft_proven(const struct raft *raft, uint64_t proof);
+/* A read waits here, maybe for a commit that the leader isn't in a hurry to tell. A follower asks
+ * for it in its next turn. */
+void raft_on_read_waiting(struct raft *raft);
 
 /* --- state --- */
 /* There is no other replica, and there will be none while this process runs. */

@@ -349,6 +349,27 @@ START_TEST(who_is_read_hears_of_commits_at_once)
 }
 END_TEST
 
+/* A client has its append acknowledged, and reads it at a follower that had no readers. */
+START_TEST(a_follower_asks_for_the_commit_that_a_read_waits_for)
+{
+    struct group_world *group = group_new(200 * US);
+    const uint32_t leader = group_leader(group), node = (leader + 1) % GROUP_NODES;
+    group_run(group, 1000 * MS, MS);
+    group_append(group, leader, 1, 10);
+    while (group->answered == 0)
+        group_run(group, 50 * US, 50 * US);
+    group_ask(group, node,
+              &(struct msg){.tag = TAG_sequence_req, .u.sequence_req = {.req_id = 2, .need = 1}});
+    group_run(group, 100 * US, 50 * US);
+    ck_assert_uint_eq(group->answered, 1);
+    const uint64_t packed = group->packed_bytes;
+    group_run(group, 700 * US, 50 * US);
+    ck_assert_uint_eq(group->answered, 2);
+    ck_assert_uint_lt(group->packed_bytes - packed, 100); /* it has asked only once */
+    group_free(group);
+}
+END_TEST
+
 /* Leaves the leader's flush running. */
 static struct bucket *begin_flush(struct group_world *group)
 {
@@ -459,6 +480,7 @@ int main(void)
     tcase_add_test(tc, commits_are_timed_by_the_leader);
     tcase_add_test(tc, a_successor_is_asked_until_it_stands);
     tcase_add_test(tc, who_is_read_hears_of_commits_at_once);
+    tcase_add_test(tc, a_follower_asks_for_the_commit_that_a_read_waits_for);
     tcase_add_loop_test(tc, a_leader_awaits_its_flush_only_if_something_follows_from_it, 0, 3);
     tcase_add_test(tc, appends_that_come_during_a_round_share_the_next_one);
     tcase_add_test(tc, a_lone_writer_waits_for_one_round_trip);
