@@ -11,6 +11,7 @@
 #include "common/limits.h"
 #include "netd/routing/credit.h"
 #include "netd/routing/fresh.h"
+#include "netd/routing/frame_limit.h"
 #include "netd/routing/gather.h"
 #include "netd/routing/impatience.h"
 #include "netd/routing/router.h"
@@ -116,9 +117,7 @@ struct router {
     struct router_callbacks callbacks;
     uint32_t route_count;
     uint32_t first_route; /* whose turn it is to send first */
-    /* How many frames of appends may be at work at a time: as many as there are processors. More
-     * frames would be smaller, and each costs about as much as 20 appends. */
-    uint32_t working_max;
+    struct frame_limit frame_limit;
     bool room_made;
     bool proposes;     /* positions are on */
     bool clock_is_set; /* it has learned what earlier netds have shown, or has waited for that */

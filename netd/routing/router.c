@@ -18,9 +18,7 @@ static void target_lost(struct target *target);
 static void check_clock(struct router *router);
 static uint32_t flush_appends(struct route *route, bool may_work);
 static void flush_route(struct route *route);
-static uint32_t frames_at_work(const struct router *router);
-static bool holds_all_buckets(const struct router *router);
-static bool are_appends_few(const struct router *router);
+static uint32_t frames_allowed(struct router *router, uint64_t now_ns);
 static void tell_shown(struct route *route);
 
 struct router *router_new(const struct config *config, const struct log *log, uint64_t own_boot,
@@ -33,7 +31,7 @@ struct router *router_new(const struct config *config, const struct log *log, ui
     router->log = log;
     router->callbacks = *callbacks;
     router->route_count = config->bucket.count;
-    router->working_max = processors;
+    frame_limit_init(&router->frame_limit, processors);
     router->gathers = router->route_count == 1;
     /* Unique: no other node has the same number, and this node had another one at each earlier
      * start. */
@@ -418,8 +416,8 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
         call_list_remove(call);
         call_list_add(&router->routes[call->bucket].reads, call);
     }
-    const bool is_limited = holds_all_buckets(router) && !are_appends_few(router);
-    uint32_t working = is_limited ? frames_at_work(router) : 0, first = router->first_route;
+    const uint32_t allowed = frames_allowed(router, now_ns), first = router->first_route;
+    uint32_t sent = 0;
     for (uint32_t i = 0; i < router->route_count; i++) {
         struct route *route = &router->routes[(first + i) % router->route_count];
         if (!router->marks[route->bucket])
@@ -435,7 +433,7 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
                      gather_waits(&router->gather, route->queued_appends, now_ns);
         bool large = route->queued_appends >= LARGE_FRAME_APPENDS;
         if (!waits && route->frame_pending == 0 && route->appends.first != NULL)
-            working += flush_appends(route, !is_limited || large || working < router->working_max);
+            sent += flush_appends(route, large || sent < allowed);
         flush_route(route);
         if (route->appends.first != NULL || route_has_reads(route))
             route_mark(route);
@@ -477,36 +475,25 @@ static void flush_route(struct route *route)
     }
 }
 
-/* Otherwise frames are at work on other machines, and a bucket's appends come through many nodes:
- * only its leader can gather them. */
-static bool holds_all_buckets(const struct router *router)
+/* How many further frames of appends may leave now. There is no limit on a node that lacks some
+ * bucket: frames are at work on other machines then, and only a bucket's leader can gather them.
+ * Nor is there one for a few appends, whose time goes to the disk and not to the CPUs. A frame that
+ * takes long waits for a slow disk or a stopped process, and doesn't hold up the others. */
+static uint32_t frames_allowed(struct router *router, uint64_t now_ns)
 {
-    for (uint32_t i = 0; i < router->route_count; i++) {
-        if (router->routes[i].local == NULL)
-            return false;
-    }
-    return true;
-}
-
-/* Then their time goes to the disk, not to the processors, and none gains by waiting for others. */
-static bool are_appends_few(const struct router *router)
-{
-    uint64_t count = 0, most = 2ull * router->working_max;
-    for (uint32_t i = 0; i < router->route_count && count <= most; i++)
-        count += router->routes[i].frame_pending + router->routes[i].queued_appends;
-    return count <= most;
-}
-
-/* Frames that keep a processor busy. A frame that takes longer waits for something else (a slow
- * disk, a stopped process) and doesn't hold up others. */
-static uint32_t frames_at_work(const struct router *router)
-{
-    uint32_t count = 0;
+    uint64_t open = 0;
+    uint32_t working = 0;
     for (uint32_t i = 0; i < router->route_count; i++) {
         const struct route *route = &router->routes[i];
-        count += route->frame_pending > 0 && router->now_ms - route->frame_sent_ms < WORKING_MS_MAX;
+        if (route->local == NULL)
+            return UINT32_MAX;
+        open += route->frame_pending + route->queued_appends;
+        working +=
+            route->frame_pending > 0 && router->now_ms - route->frame_sent_ms < WORKING_MS_MAX;
     }
-    return count;
+    frame_limit_turn(&router->frame_limit, open, router->stats.frame_appends, now_ns);
+    const uint32_t limit = router->frame_limit.frames;
+    return open <= 2ULL * limit ? UINT32_MAX : limit - (uint32_t)min_u64(working, limit);
 }
 
 void router_tick(struct router *router, uint64_t now_ms)

@@ -63,6 +63,7 @@ unit_tests = [
   ['peer_items', 'netd/peer_items_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['router', ['netd/router_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],
   ['router_fresh', ['netd/router_fresh_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],
+  ['frame_limit', 'netd/frame_limit_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['router_gather', ['netd/router_gather_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],
   ['router_local', 'netd/router_local_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['router_read', ['netd/router_read_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],

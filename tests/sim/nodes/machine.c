@@ -155,7 +155,8 @@ static void start_netd(void *ctx, uint64_t unused)
     struct process *process = machine->process = calloc(1, sizeof *process);
     ASSERT(process != NULL);
     process->machine = machine;
-    process->env = (struct netd_env){.ops = &env_ops, .process_id = 1, .processors = 2};
+    process->env = (struct netd_env){
+        .ops = &env_ops, .process_id = 1, .processors = machine->index % 2 == 0 ? 2 : 16};
     sockets_fill_io(&process->io);
     machine_configure(machine, &process->config);
     struct child_args args = machine_next_args(machine, 0);
