@@ -16,7 +16,7 @@ FROM ${BASE} AS build
 WORKDIR /src
 # Packages first: they stay in the cache while the sources change.
 COPY deploy/common.sh deploy/packages.txt deploy/
-RUN bash -euo pipefail -c 'root=/src; . deploy/common.sh; need_packages build; rm -rf /var/lib/apt/lists/*'
+RUN bash -euo pipefail -c 'root=/src; . deploy/common.sh; need_packages build profile; rm -rf /var/lib/apt/lists/*'
 COPY meson.build meson_options.txt ./
 COPY tests/check_core_symbols.py tests/
 COPY common/ common/
@@ -27,9 +27,9 @@ COPY supervisor/ supervisor/
 COPY archived/ archived/
 COPY webd/ webd/
 COPY web/ web/
-COPY deploy/meson.build deploy/sierradb.service deploy/
-RUN bash -euo pipefail -c 'root=/src; . deploy/common.sh; \
-        build /build "${release_options[@]}" --prefix=/usr -Dtests=disabled; \
+COPY deploy/meson.build deploy/profile.sh deploy/sierradb.service deploy/training.c deploy/
+RUN bash -euo pipefail -c 'root=/src; . deploy/common.sh; . deploy/profile.sh; \
+        build_with_profile /build "" "${release_options[@]}" --prefix=/usr -Dtests=disabled || exit; \
         DESTDIR=/image meson install -C /build --no-rebuild --strip'
 
 FROM ${BASE}

@@ -1,5 +1,5 @@
-# The tarball: programs that are linked statically with Debian's libraries. Sourced after common.sh and debian.sh, by
-# deploy/package and deploy/release.
+# The tarball: programs that are linked statically with Debian's libraries. Sourced after common.sh, debian.sh and
+# profile.sh, by deploy/package and deploy/release.
 # shellcheck shell=bash disable=SC2154 # root and release_options come with common.sh
 
 # apt_sources FOLDER ARGUMENT...: apt-get in that folder, for the source packages of this machine's Debian. The
@@ -115,15 +115,13 @@ add_licences() {
 make_tarball() {
     local to=$1 work=$2 dir=$root/build/tarball/programs libraries=$root/build/tarball/libraries
     local name tree doc program links
-    need_packages tarball
+    need_packages profile tarball
     static_libraries "$libraries" "$work"
     # nng is found without pkg-config, and may need Mbed TLS. With %, each program gets a map of its own.
     links='-static-pie -Wl,--undefined=portable_start,-Map=% -lmbedtls -lmbedx509 -lmbedcrypto'
-    # An upgraded library keeps the date of its package, so ninja wouldn't link again.
-    rm -f "$dir"/supervisor/sierradb "$dir"/*/sierradb-*d
-    run "building the programs" "$work/log" build "$dir" "${release_options[@]}" --prefix=/usr/local --libdir=lib \
-        -Dtests=disabled -Ddebug=false -Db_pie=false -Dprefer_static=true -Dpkg_config_path="$libraries" \
-        -Dc_link_args="$links"
+    run "building the programs twice, the second time with a profile" "$work/log" \
+        build_with_profile "$dir" "$links" "${release_options[@]}" --prefix=/usr/local --libdir=lib -Dtests=disabled \
+        -Db_pie=false -Dprefer_static=true -Dpkg_config_path="$libraries"
     run "meson install" "$work/log" meson install -C "$dir" --no-rebuild --strip --destdir "$work/installed"
 
     name=sierradb-$(meson introspect --projectinfo "$dir" | sed 's/.*"version": "\([^"]*\)".*/\1/')-linux-$(uname -m)
