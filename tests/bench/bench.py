@@ -72,6 +72,7 @@ class Bench:
         if issubclass(store, Before):
             options["node_build"] = self.options.before_build
         if issubclass(store, SierraDB):
+            options.setdefault("node_build", self.options.node_build)
             options["config"] = {**dict(self.options.set), **options.get("config", {})}
         port = self.options.port + self.opened % 8
         if as_kind:
@@ -162,6 +163,8 @@ def arguments():
     parser.add_argument("--perf", action="store_true", help="perf record of the node's processes for each row")
     parser.add_argument("--folder", help="where the data lies meanwhile (default: beside the project)")
     parser.add_argument("--build", default=os.path.join(ROOT, "build"), help="build directory (default: build)")
+    parser.add_argument("--node-build", metavar="DIR", type=os.path.abspath,
+                        help="another build for the nodes, such as build/package, which is built with a profile")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", type=lambda text: text.split("=", 1),
                         help="a setting of the SierraDB nodes, as in bucket.count=1; may be repeated")
     parser.add_argument("--port", type=int, default=9180, help="first of 40 ports; default 9180")

@@ -1,6 +1,6 @@
-/* Loaded into a node's processes (LD_PRELOAD), it makes their disk full for a while, or stops it
- * after a number of changes. The file that DISK names says which (disks.py), and is mapped before
- * the sandbox closes. */
+/* Loaded into a node's processes (LD_PRELOAD), it makes their disk full for a while, stops it after
+ * a number of changes, or delays its syncs. The file that DISK names says which (disks.py), and is
+ * mapped before the sandbox closes. */
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -20,7 +21,7 @@
 
 /* The disk stops when changes_left has come down to 1. At 0 there is no limit. */
 struct disk {
-    _Atomic int64_t full_until_ns, changes_left;
+    _Atomic int64_t full_until_ns, changes_left, sync_us_min, sync_us_max;
 };
 
 static struct disk *disk;
@@ -72,6 +73,18 @@ static bool is_refused(int fd, off64_t end)
     return true;
 }
 
+/* The clock's last digits draw the delay. */
+static void delay_sync(void)
+{
+    struct timespec now = {0};
+
+    if (disk == NULL || disk->sync_us_max == 0)
+        return;
+    syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &now);
+    const int64_t range = disk->sync_us_max - disk->sync_us_min + 1;
+    usleep((useconds_t)(disk->sync_us_min + (range > 0 ? now.tv_nsec % range : 0)));
+}
+
 #define NEXT(name) ((typeof(name) *)dlsym(RTLD_NEXT, #name))
 
 /* The names of the parameters in libc's headers are reserved. */
@@ -102,7 +115,14 @@ int fsync(int fd)
 int fdatasync(int fd)
 {
     count_change();
+    delay_sync();
     return NEXT(fdatasync)(fd);
+}
+
+ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off64_t offset, int flags)
+{
+    delay_sync();
+    return NEXT(pwritev64v2)(fd, parts, count, offset, flags);
 }
 
 int fstatfs64(int fd, struct statfs64 *info)

@@ -32,9 +32,9 @@ class Group:
         self.path = root / f"sierradb-scale-{os.getpid()}-{name}"
         self.path.mkdir()
 
-    def enter(self) -> None:
-        """For the calling process and its future children."""
-        (self.path / "cgroup.procs").write_text("0")
+    def enter(self, pid: int = 0) -> None:
+        """For a process and its future children; by default the calling one."""
+        (self.path / "cgroup.procs").write_text(str(pid))
 
     def limit(self, part: int | None) -> None:
         """To 1/part of a CPU, or not at all."""
