@@ -2,6 +2,7 @@
 
 import dataclasses
 import functools
+import json
 import types
 import typing
 from collections.abc import Callable, Mapping, Sequence
@@ -11,7 +12,8 @@ from enum import Enum
 from typing import Any, Generic, TypeVar
 from uuid import UUID
 
-from .model import Event, NewEvent
+from .losses import find_loss
+from .model import Event, NewEvent, to_bytes
 
 E = TypeVar("E")
 Upcaster = Callable[[Any], Any]
@@ -47,7 +49,7 @@ def from_plain(kind: Any, plain: Any) -> Any:
         return from_plain(choices[0], plain) if len(choices) == 1 else plain
     if isinstance(origin, type) and dataclasses.is_dataclass(origin):
         names = (field.name for field in dataclasses.fields(origin) if field.init and field.name in plain)
-        return origin(**{name: from_plain(hints_of(origin)[name], plain[name]) for name in names})
+        return origin(**{name: field_from_plain(origin, name, plain[name]) for name in names})
     if origin in (dict, Mapping):
         return {
             int(key) if inner[0] is int else from_plain(inner[0], key): from_plain(inner[1], item)
@@ -64,12 +66,29 @@ def from_plain(kind: Any, plain: Any) -> Any:
     return origin(plain) if isinstance(origin, type) and issubclass(origin, Enum) else plain
 
 
+def field_from_plain(kind: type, name: str, plain: Any) -> Any:
+    """An error gets a note that names the field."""
+    try:
+        return from_plain(hints_of(kind)[name], plain)
+    except Exception as error:
+        error.add_note(f"in {kind.__name__}.{name}")
+        raise
+
+
 class Codec(Generic[E]):
-    """An event's type is its class's name. `dump` and `load` replace the rules for dataclasses, as for pydantic."""
+    """An event's type is its class's name. `dump` and `load` replace the rules for dataclasses, as for pydantic.
+
+    `encode` reads each event back, and raises TypeError unless it is whole. `reads_back=False` turns that off.
+    """
 
     def __init__(
-        self, *classes: type[E], dump: Callable[[E], Any] = to_plain, load: Callable[[Any, Any], E] = from_plain
+        self,
+        *classes: type[E],
+        dump: Callable[[E], Any] = to_plain,
+        load: Callable[[Any, Any], E] = from_plain,
+        reads_back: bool = True,
     ) -> None:
+        self._reads_back = reads_back
         self._classes, self._dump, self._load = {kind.__name__: kind for kind in classes}, dump, load
         self._upcasters: dict[str, list[Upcaster]] = {name: [] for name in self._classes}
         if len(self._classes) < len(classes):
@@ -99,7 +118,10 @@ class Codec(Generic[E]):
         """In the newest schema version."""
         version = len(self._upcasters_of(type(value))) + 1
         metadata = {**(metadata or {}), **({"schema_version": version} if version > 1 else {})}
-        return NewEvent(stream, type(value).__name__, self._dump(value), metadata=metadata or None, tags=tags, due=due)
+        plain = self._dump(value)
+        if self._reads_back:
+            self._read_back(value, plain)
+        return NewEvent(stream, type(value).__name__, plain, metadata=metadata or None, tags=tags, due=due)
 
     def decode(self, event: Event) -> E | None:
         """None for a type that it doesn't know, such as `$erased`."""
@@ -111,6 +133,16 @@ class Codec(Generic[E]):
         for upcast in upcasters[version - 1 :]:
             plain = upcast(plain)
         return self._load(self._classes[event.type], {} if plain is None else plain)
+
+    def _read_back(self, value: E, plain: Any) -> None:
+        name = type(value).__name__
+        try:
+            back = self._load(type(value), json.loads(to_bytes(plain) or "{}"))
+        except Exception as error:
+            where = getattr(error, "__notes__", [f"in {name}"])[0]
+            raise TypeError(f"the value {where} couldn't be read again: {error!r}") from error
+        if lost := find_loss(value, back, name, to_plain):
+            raise TypeError(f"{lost} would come back from JSON as another value: check its annotation")
 
     def _upcasters_of(self, kind: type[E]) -> list[Upcaster]:
         if self._classes.get(kind.__name__) is not kind:

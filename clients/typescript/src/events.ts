@@ -1,7 +1,8 @@
 // Events as applications see them, and as the server takes and returns them.
 
-import { types } from "node:util";
 import { isRecord, known } from "./checks.js";
+import { bareName } from "./keys.js";
+import { refuseLosses } from "./losses.js";
 import { joinTags } from "./query.js";
 import { asPosition, type Word } from "./resp.js";
 
@@ -84,6 +85,8 @@ const JSON_START = /^\s*(?:[-[{"\d]|true|false|null)/;
 
 export class Codec {
   readonly #upcasters: Map<string, Upcasters[string]>;
+  /** The schema versions that events have stated. Metadata with one of them may be a copy. */
+  readonly #versionsRead = new Set<unknown>();
 
   constructor(upcasters: Upcasters = {}) {
     this.#upcasters = new Map(Object.entries(upcasters));
@@ -104,7 +107,8 @@ export class Codec {
   }
 
   /** The event's own names win over added ones. */
-  metadataOf({ type, data, metadata }: NewEvent, added?: Metadata): string | Buffer {
+  metadataOf(event: NewEvent, added?: Metadata): string | Buffer {
+    const { type, data, metadata } = event;
     const upcasts = this.#upcasters.get(type)?.length;
     if (ArrayBuffer.isView(metadata)) {
       if (upcasts) throw new TypeError(`${type} has a schema version, so its metadata must be an object`);
@@ -112,10 +116,23 @@ export class Codec {
     }
     if (metadata && !isRecord(metadata)) throw new TypeError(`the metadata of ${type} must be an object or bytes`);
     const merged = { ...added, ...metadata };
-    // Metadata that is copied from another event must not bring its schema version. That of bytes is the caller's.
-    if (upcasts) merged.schema_version = upcasts + 1;
-    else if (!ArrayBuffer.isView(data)) delete merged.schema_version;
+    // The schema version of bytes is the caller's.
+    if (upcasts || !ArrayBuffer.isView(data)) {
+      this.#refuseOwnVersion(event, merged.schema_version, (upcasts ?? 0) + 1);
+      if (upcasts) merged.schema_version = upcasts + 1;
+      else delete merged.schema_version;
+    }
     return Object.keys(merged).length ? serialize(merged) : "";
+  }
+
+  /** Metadata that is copied from another event loses that event's schema version. One of the caller's would be lost. */
+  #refuseOwnVersion(event: NewEvent, stated: unknown, written: number): void {
+    if (stated === undefined || Number(stated) === written) return;
+    if ("rawMetadata" in event || this.#versionsRead.has(stated)) return;
+    throw new TypeError(
+      `${event.type} is stored in schema version ${written}, but its metadata.schema_version is ${stated}: ` +
+        "leave that out, and give the client an upcaster for each older version",
+    );
   }
 
   /** The rows of a single stream don't name it. */
@@ -147,7 +164,8 @@ export class Codec {
     const upcasters = this.#upcasters.get(event.type) ?? [];
     const stated = event.metadata.schema_version ?? 1;
     const version = Number(stated);
-    if (version === upcasters.length + 1 || event.type.startsWith("$")) return;
+    if (Number.isInteger(version) && "schema_version" in event.metadata) this.#versionsRead.add(stated);
+    if (version === upcasters.length + 1 || event.type.startsWith("$") || isSnapshot(event)) return;
     try {
       if (!upcasters[version - 1]) {
         throw new RangeError(`${event.type} in ${event.stream} has the schema version ${stated}: upgrade this reader`);
@@ -161,6 +179,11 @@ export class Codec {
       });
     }
   }
+}
+
+/** A snapshot's schema version is that of its fold. */
+function isSnapshot({ type, stream }: RecordedEvent): boolean {
+  return type === "Snapshot" && bareName(stream).startsWith("folded-");
 }
 
 /** Takes one event, several, or none. */
@@ -179,20 +202,8 @@ export function serialize(value: unknown): string | Buffer {
   if (value === undefined) return "";
   if (ArrayBuffer.isView(value)) return Buffer.copyBytesFrom(value as Uint8Array);
   const json = JSON.stringify(value) ?? "null";
-  // A replacer is slow, so it runs only where something may have been lost.
-  return json.includes("null") || json.includes("{}") || json.includes('{"0":')
-    ? JSON.stringify(value, refuseLosses)
-    : json;
-}
-
-/** JSON.stringify would silently store NaN and an invalid Date as null, and a Map as {}. */
-function refuseLosses(this: Json, name: string, value: unknown): unknown {
-  const isLost =
-    typeof value === "number" || types.isDate(this[name])
-      ? !Number.isFinite(+this[name])
-      : Object(value) === value && !isRecord(value) && !Array.isArray(value);
-  if (isLost) throw new TypeError(`JSON can't hold the value of '${name || "data"}': convert it first`);
-  return value;
+  refuseLosses(value, "data");
+  return json;
 }
 
 function parse(bytes: Buffer): unknown {

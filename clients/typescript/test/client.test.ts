@@ -56,6 +56,59 @@ describe("a client", () => {
     equal((await all(untyped.read("copied")))[0]?.data, 1);
   });
 
+  it("refuses a schema version of the caller's, which it would replace", async () => {
+    using writer = new Client(node.url, options);
+    const event = { stream: "stated", type: "Paid", data: { cents: 300 } };
+    await rejects(writer.append({ ...event, metadata: { schema_version: 2 } }), /version 1, but its metadata/);
+    await writer.append({ ...event, metadata: { schema_version: 1 } });
+    await writer.append({ ...event, data: Buffer.from("{}"), metadata: { schema_version: 2 } });
+    const [, second] = await all(writer.read("stated"));
+    await writer.append({ ...event, metadata: { ...second?.metadata, cause: 1 } });
+    deepEqual((await all(writer.read("stated"))).at(-1)?.metadata, { cause: 1 });
+  });
+
+  it("reads its own snapshots", async () => {
+    await db.append(paid("cached"));
+    await db.decide(async (view) => {
+      await view.fold("cached", { ...balance, snapshots: { schema: 2, every: 1 } });
+    });
+    const events = await all(untyped.read("$et-Snapshot"));
+    equal(events.find(({ stream }) => stream.endsWith("folded-cached"))?.data, 1);
+  });
+
+  it("refuses what JSON would leave out, however deep it lies", () => {
+    class Money {
+      currency = "EUR";
+      #cents = 1990;
+      get amount() {
+        return this.#cents;
+      }
+    }
+    class Euros extends Money {}
+    class Colour {
+      static #made = 0;
+      number = Colour.#made++; // #not = a field;
+      text = " #fff;";
+    }
+    const open = new (class extends Money {
+      toJSON = () => ({ cents: this.amount });
+    })();
+    const lost = [new Money(), new Euros(), Number.NaN, new Set(), /a/, Symbol(), () => 1, { toJSON: () => new Map() }];
+    const kept = [new Colour(), open, new Date(0), Object.create(null), null, "{}"];
+    const wrappers = [
+      (part: unknown) => ({ part }),
+      (part: unknown) => [1, part],
+      (part: unknown) => ({ toJSON: () => ({ part }) }),
+    ];
+    for (const outer of wrappers) {
+      for (const inner of wrappers) {
+        const store = (part: unknown) => given({ stream: "s", type: "T", data: outer(inner({ field: part })) });
+        for (const part of lost) throws(() => store(part), /can't hold .* of 'field'/);
+        for (const part of kept) store(part);
+      }
+    }
+  });
+
   it("gives each try events of its own", async () => {
     await db.append(paid("changed"));
     await db.decide(async (view) => {

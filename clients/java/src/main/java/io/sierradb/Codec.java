@@ -22,4 +22,9 @@ public interface Codec<E> {
 
   /** Returns nothing for a type that it doesn't know, such as {@code $erased}. */
   Optional<E> decode(Payload payload);
+
+  /** Is false if no event of this type is of this class. Such an event isn't decoded for it. */
+  default boolean mayDecodeAs(String type, Class<?> kind) {
+    return true;
+  }
 }

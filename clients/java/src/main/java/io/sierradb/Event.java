@@ -59,7 +59,9 @@ public final class Event<E> implements Batch.Item<E> {
 
   /** Is empty unless the data is of this class. */
   public <T extends E> Optional<T> data(Class<T> kind) {
-    return data().filter(kind::isInstance).map(kind::cast);
+    return codec.mayDecodeAs(type(), kind)
+        ? data().filter(kind::isInstance).map(kind::cast)
+        : Optional.empty();
   }
 
   public Payload payload() {

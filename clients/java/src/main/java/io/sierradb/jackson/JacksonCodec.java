@@ -21,7 +21,8 @@ import tools.jackson.databind.json.JsonMapper;
 
 /**
  * Stores the records of a sealed interface as JSON, by Jackson 3. An event's type is its record's
- * simple name, or its {@link JsonTypeName}. A codec is immutable.
+ * simple name, or its {@link JsonTypeName}. An event that wouldn't be read back whole is refused
+ * with an IllegalArgumentException. A codec is immutable.
  */
 public final class JacksonCodec<E> implements Codec<E> {
   private static final byte[] NO_FIELDS = {'{', '}'};
@@ -30,10 +31,12 @@ public final class JacksonCodec<E> implements Codec<E> {
 
   private final ObjectMapper mapper;
   private final Map<String, Type<E>> types;
+  private final boolean readsBack;
   private final Map<Class<?>, String> names = new HashMap<>();
 
-  private JacksonCodec(ObjectMapper mapper, Map<String, Type<E>> types) {
+  private JacksonCodec(ObjectMapper mapper, Map<String, Type<E>> types, boolean readsBack) {
     this.mapper = mapper;
+    this.readsBack = readsBack;
     this.types = types;
     types.forEach((name, type) -> names.put(type.kind, name));
   }
@@ -58,7 +61,7 @@ public final class JacksonCodec<E> implements Codec<E> {
   public static <E> JacksonCodec<E> of(Class<E> sealed, ObjectMapper mapper) {
     var types = new HashMap<String, Type<E>>();
     collect(sealed, types);
-    return new JacksonCodec<>(mapper, types);
+    return new JacksonCodec<>(mapper, types, true);
   }
 
   /** Returns a codec that also turns the JSON of this schema version, from 1, into the next. */
@@ -72,7 +75,12 @@ public final class JacksonCodec<E> implements Codec<E> {
     }
     var changed = new HashMap<>(types);
     changed.put(nameOf(kind), new Type<>(kind, upcasters));
-    return new JacksonCodec<>(mapper, changed);
+    return new JacksonCodec<>(mapper, changed, readsBack);
+  }
+
+  /** Returns a codec that doesn't read each new event back, and so may store incomplete ones. */
+  public JacksonCodec<E> unchecked() {
+    return new JacksonCodec<>(mapper, types, false);
   }
 
   /** Caches a state after every 100 events. See {@link Snapshots} for the schema. */
@@ -84,7 +92,16 @@ public final class JacksonCodec<E> implements Codec<E> {
   @Override
   public Payload encode(E event) {
     String name = nameOf(event.getClass());
-    return new Payload(name, types.get(name).upcasters.size() + 1, mapper.writeValueAsBytes(event));
+    byte[] json = mapper.writeValueAsBytes(event);
+    if (readsBack) {
+      new RoundTrip(mapper).check(name, event, json);
+    }
+    return new Payload(name, types.get(name).upcasters.size() + 1, json);
+  }
+
+  @Override
+  public boolean mayDecodeAs(String type, Class<?> kind) {
+    return types.containsKey(type) && kind.isAssignableFrom(types.get(type).kind);
   }
 
   @Override

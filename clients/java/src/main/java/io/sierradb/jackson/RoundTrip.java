@@ -1,0 +1,169 @@
+package io.sierradb.jackson;
+
+import com.fasterxml.jackson.annotation.JsonIgnore;
+import java.lang.reflect.Array;
+import java.lang.reflect.Field;
+import java.lang.reflect.Modifier;
+import java.math.BigDecimal;
+import java.time.OffsetDateTime;
+import java.time.ZonedDateTime;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.Set;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
+import tools.jackson.core.JacksonException;
+import tools.jackson.databind.ObjectMapper;
+
+/**
+ * Reads an event's JSON back, so that an incomplete event is refused before it is sent. Equal
+ * objects pass at once. Others are compared part by part, since not every class has an {@code
+ * equals}.
+ */
+record RoundTrip(ObjectMapper mapper) {
+  void check(String type, Object event, byte[] json) {
+    try {
+      compare(type, event, mapper.readValue(json, event.getClass()));
+    } catch (JacksonException e) {
+      String path =
+          e.getPath().stream()
+              .map(at -> "." + Objects.toString(at.getPropertyName(), "" + at.getIndex()))
+              .collect(Collectors.joining());
+      throw refusal(type + path, "couldn't be read again (" + e.getOriginalMessage() + ")", e);
+    }
+  }
+
+  private void compare(String path, Object given, Object back) {
+    if (Objects.deepEquals(given, back)) {
+      return;
+    }
+    if (given instanceof Optional<?> ours && back instanceof Optional<?> theirs) {
+      compare(path, ours.orElse(null), theirs.orElse(null));
+    } else if (given == null || back == null) {
+      refuseUnless(back != null, path); // a reader may put a default in the place of a null
+    } else if (given instanceof Map<?, ?> ours && back instanceof Map<?, ?> theirs) {
+      compareMaps(path, ours, theirs);
+    } else if (hasItems(given) && hasItems(back)) {
+      compareItems(path, given, back);
+    } else if (given.getClass() != back.getClass()) {
+      compareUntyped(path, given, back);
+    } else if (isOfJdk(given)) {
+      refuseUnless(isSameValue(given, back), path);
+    } else {
+      compareFields(path, given, back);
+    }
+  }
+
+  /** The keys of a map without a type come back as strings. */
+  private void compareMaps(String path, Map<?, ?> given, Map<?, ?> back) {
+    refuseUnless(given.size() == back.size(), path);
+    boolean hasTexts = back.keySet().stream().allMatch(String.class::isInstance);
+    given.forEach(
+        (key, item) -> {
+          Object stored = hasTexts && (key instanceof Enum || isOfJdk(key)) ? key.toString() : key;
+          refuseUnless(back.containsKey(stored), path + "." + key);
+          compare(path + "." + key, item, back.get(stored));
+        });
+  }
+
+  private void compareItems(String path, Object given, Object back) {
+    List<?> ours = itemsOf(given);
+    List<?> theirs = itemsOf(back);
+    refuseUnless(ours.size() == theirs.size(), path);
+    for (int i = 0; i < ours.size(); i++) {
+      Object item = ours.get(i);
+      if (!(back instanceof Set<?> set)) {
+        compare(path + "." + i, item, theirs.get(i));
+      } else if (!set.contains(item)) {
+        // A set's order says nothing, so the item is compared with one that has the same JSON.
+        var json = mapper.valueToTree(item);
+        var twin =
+            theirs.stream().filter(other -> json.equals(mapper.valueToTree(other))).findAny();
+        compare(path + "." + i, item, twin.orElse(null));
+      }
+    }
+  }
+
+  /**
+   * A field of type Object comes back as a map, a list, a string or a number. That holds all of a
+   * value which its own class can read back.
+   */
+  private void compareUntyped(String path, Object given, Object back) {
+    refuseUnless(isOfJdk(back), path);
+    Object again;
+    try {
+      again = mapper.readValue(mapper.writeValueAsBytes(given), given.getClass());
+    } catch (JacksonException e) {
+      throw refusal(path, "couldn't be read again (" + e.getOriginalMessage() + ")", e);
+    }
+    refuseUnless(given.getClass().isInstance(again), path);
+    compare(path, given, again);
+    if (given instanceof Number ours && back instanceof Number theirs) {
+      refuseUnless(isSameNumber(ours, theirs), path);
+    }
+  }
+
+  private void compareFields(String path, Object given, Object back) {
+    for (Class<?> kind = given.getClass(); kind != null; kind = kind.getSuperclass()) {
+      for (Field field : kind.getDeclaredFields()) {
+        boolean isState = (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0;
+        if (isState && !field.isAnnotationPresent(JsonIgnore.class) && field.trySetAccessible()) {
+          try {
+            compare(path + "." + field.getName(), field.get(given), field.get(back));
+          } catch (IllegalAccessException e) {
+            throw new AssertionError("it was made accessible", e);
+          }
+        }
+      }
+    }
+  }
+
+  /** Compares values of the JDK that {@code equals} has found to differ. */
+  private static boolean isSameValue(Object given, Object back) {
+    if (given instanceof ZonedDateTime ours && back instanceof ZonedDateTime theirs) {
+      return ours.isEqual(theirs)
+          && ours.getZone().normalized().equals(theirs.getZone().normalized());
+    }
+    if (given instanceof BigDecimal ours && back instanceof BigDecimal theirs) {
+      return isSameNumber(ours, theirs);
+    }
+    if (given instanceof OffsetDateTime ours && back instanceof OffsetDateTime theirs) {
+      return ours.isEqual(theirs); // an application's own mapper may read it in another zone
+    }
+    return given.toString().equals(back.toString());
+  }
+
+  private static boolean isSameNumber(Number given, Number back) {
+    return new BigDecimal(given.toString()).compareTo(new BigDecimal(back.toString())) == 0;
+  }
+
+  private static boolean isOfJdk(Object value) {
+    return value.getClass().getName().startsWith("java.");
+  }
+
+  private static boolean hasItems(Object value) {
+    return value instanceof Collection || value.getClass().isArray();
+  }
+
+  private static List<?> itemsOf(Object value) {
+    return value instanceof Collection<?> items
+        ? new ArrayList<>(items)
+        : IntStream.range(0, Array.getLength(value)).mapToObj(i -> Array.get(value, i)).toList();
+  }
+
+  private static void refuseUnless(boolean isKept, String path) {
+    if (!isKept) {
+      throw refusal(path, "would come back from JSON as another value", null);
+    }
+  }
+
+  private static IllegalArgumentException refusal(String path, String what, Throwable cause) {
+    return new IllegalArgumentException(
+        path + " " + what + ": use a record or an OffsetDateTime, or add Jackson's annotations",
+        cause);
+  }
+}

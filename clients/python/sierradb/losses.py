@@ -1,0 +1,43 @@
+"""Compares an event with what a reader would get, so that an incomplete one is refused before it is sent."""
+
+import dataclasses
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+
+def find_loss(given: Any, back: Any, path: str, to_plain: Callable[[Any], Any]) -> str | None:
+    """Returns the path of the first part of `given` that `back` lacks, or has changed.
+
+    A part counts as kept if only its type differs, as for a tuple in a list's place, or a UUID in a field of type Any.
+    """
+    if given == back:
+        return None
+    ours, theirs = dict(parts_of(given, to_plain)), dict(parts_of(back, to_plain))
+    if not ours:
+        return None if back is not None and str(to_plain(given)) == str(to_plain(back)) else path
+    if isinstance(given, Mapping) and len(ours) < len(given):
+        return path  # two keys have the same text
+    for name, part in ours.items():
+        lost = find_loss(part, theirs[name], f"{path}.{name}", to_plain) if name in theirs else f"{path}.{name}"
+        if lost:
+            return lost
+    is_other_class = dataclasses.is_dataclass(back) and not isinstance(given, Mapping) and type(back) is not type(given)
+    return path if is_other_class else None
+
+
+def parts_of(value: Any, to_plain: Callable[[Any], Any]) -> Iterator[tuple[str, Any]]:
+    """The names are those that the parts have in JSON. A value that is stored as text or as a number has none."""
+    if dataclasses.is_dataclass(value):
+        yield from ((field.name, getattr(value, field.name)) for field in dataclasses.fields(value) if field.compare)
+    elif isinstance(value, Mapping):
+        yield from ((text_of_key(to_plain(key)), item) for key, item in value.items())
+    elif isinstance(value, list | tuple | set | frozenset):
+        items = to_plain(value) if isinstance(value, set | frozenset) else value
+        yield from ((str(index), item) for index, item in enumerate(items))
+    elif to_plain(value) is value:
+        yield from getattr(value, "__dict__", {}).items()  # the classes of a custom `dump`
+
+
+def text_of_key(key: Any) -> str:
+    """As `json.dumps` writes it."""
+    return "null" if key is None else str(key).lower() if isinstance(key, bool) else str(key)

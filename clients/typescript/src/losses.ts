@@ -1,0 +1,47 @@
+// What JSON.stringify would silently leave out of a value, or store as null.
+
+import { types } from "node:util";
+import { isRecord } from "./checks.js";
+
+// A private field's declaration, or what a compiler makes of it for an older target.
+const PRIVATE_FIELD = /(?:^|[\s;{}])#(\w+)\s*[;=}\n]|\b_\w+\.set\(this\b|\b_*(?:privateAdd|classPrivateFieldInit\w*)\(/;
+const privateFields = new WeakMap<object, string | undefined>();
+
+/** Throws for the first such part, with its name. The value must have no cycle. */
+export function refuseLosses(value: unknown, name: string): void {
+  const isObject = typeof value === "object" && value !== null;
+  if (isObject && !types.isDate(value) && "toJSON" in value && typeof value.toJSON === "function") {
+    refuseInParts(value.toJSON(), name);
+  } else {
+    refuseInParts(value, name);
+  }
+}
+
+function refuseInParts(value: unknown, name: string): void {
+  if (Array.isArray(value)) {
+    for (const item of value) refuseLosses(item, name);
+  } else if (isRecord(value)) {
+    const hidden = privateFieldOf(Object.getPrototypeOf(value));
+    if (hidden) throw new TypeError(`JSON can't hold ${hidden} of '${name}': use a plain object, or add a toJSON`);
+    for (const key of Object.keys(value)) refuseLosses(value[key], key);
+  } else if (!isKept(value)) {
+    throw new TypeError(`JSON can't hold the value of '${name}': convert it first`);
+  }
+}
+
+function isKept(value: unknown): boolean {
+  if (typeof value === "number" || types.isDate(value)) return Number.isFinite(+value);
+  return value === undefined || value === null || typeof value === "string" || typeof value === "boolean";
+}
+
+/** No reflection shows private fields, so the source of each class in the chain is searched, once. */
+function privateFieldOf(prototype: object | null): string | undefined {
+  if (prototype === null || prototype === Object.prototype) return undefined;
+  if (!privateFields.has(prototype)) {
+    const source = `${prototype.constructor}`.replace(/\/\*.*?\*\/|\/\/[^\n]*|(["'`])(?:\\.|[^\\])*?\1/gs, "");
+    const found = PRIVATE_FIELD.exec(source.replace(/\bstatic\s+#/g, ""));
+    const own = found && (found[1] ? `the private field #${found[1]}` : "the private fields");
+    privateFields.set(prototype, own ?? privateFieldOf(Object.getPrototypeOf(prototype)));
+  }
+  return privateFields.get(prototype);
+}
