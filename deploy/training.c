@@ -2,12 +2,12 @@
  * profiles. A node's processes end with _exit, which skips that step, and their sandbox forbids the
  * profiles' files. The linker's --wrap sends their calls here. */
 #include <errno.h>
-#include <gcov.h>
 #include <stdarg.h>
 #include <sys/syscall.h>
 
 #define SYSCALL_ARGUMENTS 6
 
+void write_profile(void) __asm__("__gcov_dump");
 _Noreturn void real_exit(int status) __asm__("__real__exit");
 _Noreturn void exit_with_profile(int status) __asm__("__wrap__exit");
 long real_syscall(long number, ...) __asm__("__real_syscall");
@@ -15,7 +15,7 @@ long syscall_without_landlock(long number, ...) __asm__("__wrap_syscall");
 
 _Noreturn void exit_with_profile(int status)
 {
-    __gcov_dump();
+    write_profile();
     real_exit(status);
 }
 

@@ -372,7 +372,7 @@ bool bucket_idle(const struct bucket *bucket)
     bool requests_wait = pager_busy(&bucket->pager) || bucket->events.queries_len > 0 ||
                          bucket->appends.waiting.count > 0;
     return written && !requests_wait && !env_has_jobs(bucket->env) &&
-           !raft_busy(bucket->raft);
+           !raft_busy(bucket->raft) && !bucket->has_put_off_upkeep;
 }
 
 void bucket_get_replica_state(const struct bucket *bucket, struct replica_state *ret_state)

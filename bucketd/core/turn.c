@@ -39,6 +39,9 @@ static uint64_t now_of(const struct bucket *bucket)
 
 static uint64_t work(struct bucket *bucket)
 {
+    /* Never twice in a row, or steady appends would starve the upkeep. */
+    const bool may_put_off = !bucket->has_put_off_upkeep;
+    bucket->has_put_off_upkeep = false;
     uint64_t next = resume_requests(bucket);
     if (bucket->copy == COPY_RELEASED && bucket_idle(bucket))
         replica_remove(bucket);
@@ -46,9 +49,7 @@ static uint64_t work(struct bucket *bucket)
         return next;
     next = min_u64(next, write_when_due(bucket));
     next = min_u64(next, replicate(bucket));
-    /* Never twice in a row, or steady appends would starve the upkeep. */
-    bucket->has_put_off_upkeep =
-        !bucket->has_put_off_upkeep && is_flush_due(bucket) && is_flush_brief(bucket);
+    bucket->has_put_off_upkeep = may_put_off && is_flush_due(bucket) && is_flush_brief(bucket);
     if (!bucket->has_put_off_upkeep)
         next = min_u64(next, do_upkeep(bucket));
     return min_u64(next, flush_log(bucket));

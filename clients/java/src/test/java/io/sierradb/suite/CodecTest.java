@@ -40,11 +40,17 @@ final class CodecTest {
 
   /** This class has no equals. */
   static class Note {
-    public String text = "";
+    private String text = "";
+
+    public String getText() {
+      return text;
+    }
   }
 
   static final class SignedNote extends Note {
-    public String by = "the bank";
+    public String getSigner() {
+      return "the bank";
+    }
   }
 
   sealed interface Method {}
