@@ -11,6 +11,8 @@
 #define EVENTS 60U
 
 static struct bucket_run *run;
+/* Of index files. The jobs that follow a sealed segment open further ones. */
+static uint64_t opens_until_reply;
 
 /* Event n is stored at NOW + n, and its id was drawn after the one before. */
 static bool is_duplicate(uint32_t n, uint64_t flags, uint64_t drawn_after)
@@ -33,6 +35,11 @@ static bool is_duplicate(uint32_t n, uint64_t flags, uint64_t drawn_after)
                                                      .events = buf_span(&events),
                                                      .proposal = NOW + n,
                                                      .drawn_after = drawn_after}});
+    while (run->out.len == 0) {
+        bucket_turn(run->bucket);
+        mem_disk_settle(run->mem);
+    }
+    opens_until_reply = run->index_opens;
     bucket_run_settle(run);
     buf_release(&events);
     struct span frame = buf_span(&run->out);
@@ -95,10 +102,10 @@ START_TEST(only_later_segments_are_opened_even_after_a_restart)
 {
     restart();
     ck_assert(!is_duplicate(EVENTS, APPEND_RETRY, NOW + EVENTS - 10));
-    const uint64_t near = run->index_opens;
+    const uint64_t near = opens_until_reply;
     restart();
     ck_assert(!is_duplicate(EVENTS + 1, APPEND_RETRY, 0));
-    ck_assert_uint_lt(2 * near, run->index_opens);
+    ck_assert_uint_lt(2 * near, opens_until_reply);
 }
 END_TEST
 
