@@ -1,9 +1,10 @@
 /* A bucket's turn: what it does after the messages that came in, and before it waits again.
  *
- * A turn has four steps: resume the requests that waited, replicate, do the upkeep, and flush the
- * log. Each step returns the time at which it wants the next turn, or NEVER. Most features cost one
- * test of a field while they aren't in use. A flush in this thread is followed by another turn at
- * once, so the turn before it leaves the upkeep to that one, and the appends don't wait for it. */
+ * A turn resumes the requests that waited, writes the entries that are due, replicates, does the
+ * upkeep, flushes the log, and judges the disk. Each step returns the time at which it wants the
+ * next turn, or NEVER. Most features cost one test of a field while they aren't in use. A flush in
+ * this thread is followed by another turn at once, so the turn before it leaves the upkeep to that
+ * one, and the appends don't wait for it. */
 #include "bucketd/core/bucket_internal.h"
 #include "bucketd/core/scan/pace.h"
 
@@ -39,7 +40,7 @@ static uint64_t now_of(const struct bucket *bucket)
 
 static uint64_t work(struct bucket *bucket)
 {
-    /* Never twice in a row, or steady appends would starve the upkeep. */
+    /* The upkeep is never put off twice in a row, or steady appends would starve it. */
     const bool may_put_off = !bucket->has_put_off_upkeep;
     bucket->has_put_off_upkeep = false;
     uint64_t next = resume_requests(bucket);

@@ -11,7 +11,7 @@
 #define EVENTS 60U
 
 static struct bucket_run *run;
-/* Of index files. The jobs that follow a sealed segment open further ones. */
+/* The index files that were opened before the last reply. Background jobs open more after it. */
 static uint64_t opens_until_reply;
 
 /* Event n is stored at NOW + n, and its id was drawn after the one before. */
