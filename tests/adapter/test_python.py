@@ -7,6 +7,7 @@ import inspect
 import os
 import subprocess
 import sys
+import threading
 import time
 import uuid
 from dataclasses import dataclass
@@ -191,6 +192,63 @@ def test_a_worker_that_is_interrupted_gives_its_events_back(store, monkeypatch, 
     wait_for("all are handled", lambda: other.work(group, lambda view, event: done.append(event.data), follow=False)
              or sorted(done) == list(range(5)))
     other.close()
+
+
+def test_cancelled_calls_leave_no_reply_on_a_shared_connection(store, name):
+    """9."""
+    async def main():
+        async with AsyncClient(*store.urls(), timeout=DEADLINE_S) as db:
+            async def read(number):
+                return [event.data async for event in db.read(f"{name}-{number}")]
+
+            await db.append(*(NewEvent(f"{name}-{number}", "E", number) for number in range(20)))
+            for turns in range(20):
+                tasks = [asyncio.create_task(read(number)) for number in range(20)]
+                for _ in range(turns % 5):
+                    await asyncio.sleep(0)
+                for task in tasks[1::2]:
+                    task.cancel()
+                assert await asyncio.gather(*tasks[::2]) == [[number] for number in range(0, 20, 2)]
+
+    asyncio.run(main())
+
+
+def test_a_started_worker_outlives_exits_and_cancellations(store, name):
+    """36."""
+    group = Group(name, "g", max_deliveries=1)
+
+    def exits(view, event):
+        return NewEvent(f"{name}-out", "Done") if event.version % 2 else sys.exit()
+
+    async def awaits_a_cancelled_task(view, event):
+        (task := asyncio.create_task(asyncio.sleep(0))).cancel()
+        return NewEvent(f"{name}-out", "Done") if event.version % 2 else await task
+
+    async def main():
+        async with AsyncClient(*store.urls(), timeout=DEADLINE_S) as db:
+            await db.append(*[NewEvent(name, "Job")] * 2)
+            await db.start_worker(group, awaits_a_cancelled_task, follow=False)
+
+    with Client(*store.urls(), timeout=DEADLINE_S) as db:
+        db.append(*[NewEvent(name, "Job")] * 2)
+        db.start_worker(group, exits, follow=False).result()
+        asyncio.run(main())
+        assert len(list(db.read(f"{name}-out"))) == 2
+
+
+def test_a_shutdown_waits_for_a_projection_s_batch(store, name):
+    """37."""
+    db, begun, steps = Client(*store.urls(), timeout=DEADLINE_S), threading.Event(), []
+
+    def project():
+        for _ in db.project(f"$ce-{name}"):
+            begun.set()
+            with contextlib.suppress(ValueError):  # if the shutdown has begun
+                list(db.follow(name))
+            steps.append("applied")
+
+    threading.Thread(target=project).start()
+    assert begun.wait(DEADLINE_S) and db.shutdown(DEADLINE_S) and steps == ["applied"]
 
 
 def test_one_client_serves_several_event_loops(store, name):

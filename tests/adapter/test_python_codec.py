@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from sierradb import Codec, Event
+from sierradb import Codec, Event, NewEvent
 
 
 class Colour(enum.Enum):
@@ -79,6 +79,24 @@ def test_a_part_may_come_back_as_another_type(kind, value, back):
 
 def test_the_check_can_be_turned_off():
     assert round_trip(Card, GoldCard("1", 5), reads_back=False) == Card("1")
+
+
+def test_a_codec_warns_once_where_its_defaults_may_do_harm(caplog):
+    paid = make_dataclass("Paid", [("cents", int, 0)])
+    codec = Codec(paid)
+    codec.upcaster(paid, 1)(lambda old: old)
+    for _ in range(2):
+        assert codec.encode("s", paid(1)).metadata == {"schema_version": 2}
+        assert codec.decode(Event.of(NewEvent("s", "Paid", {"amount": 5}))) == paid(0)
+        assert codec.decode(Event.of(NewEvent("s", "Payment"))) is None
+    assert [message.split()[1:3] for message in caplog.messages] == \
+        [["is", "written"], ["lacks", "['cents'],"], ["unknown", "type"]]
+
+
+def test_copied_metadata_loses_its_schema_version():
+    codec = Codec(Card, Voucher)
+    codec.upcaster(Card, 1)(lambda old: old)
+    assert codec.decode(Event.of(codec.encode("s", Voucher("1"), metadata={"schema_version": 2}))) == Voucher("1")
 
 
 LEAVES = st.sampled_from([int, str, bool, float, Decimal, date, datetime, uuid.UUID, Colour, Card]).flatmap(

@@ -5,6 +5,7 @@ from .blocking import Client, View
 from .codec import Codec
 from .errors import (
     ConflictError,
+    DecodingError,
     Error,
     Park,
     RefusedError,
@@ -24,6 +25,7 @@ __all__ = [
     "Client",
     "Codec",
     "ConflictError",
+    "DecodingError",
     "Erased",
     "Erasure",
     "Error",

@@ -1,24 +1,28 @@
 """The client for asyncio. Each method is that of the blocking client, which describes it."""
 
 import asyncio
+import contextlib
 import inspect
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from concurrent.futures import Future
 from typing import Any, Self
 from uuid import UUID
 
-from . import committing, deciding, erasing, folding
+from . import committing, deciding, erasing, folding, recalling
 from .asynchronous_connections import Connections
 from .blocking import Decided
 from .decision import Decision
-from .effects import Call, Command, Effect, Operation, Send, Sleep, T, Wait
+from .effects import Call, Command, Effect, Operation, Send, Sleep, T
 from .folding import Snapshots
 from .hooks import Hooks
+from .loops import Stop
 from .model import Batch, Erased, Event, Group, NewEvent, Outcome, Query, Versions
 from .nodes import Nodes
-from .projecting import Projection, ProjectOptions
+from .projecting import Projection, ProjectOptions, Subscription
 from .reading import Cursor
-from .session import Session, Stop
-from .working import Worker, WorkOptions, dismiss
+from .session import Session
+from .working import GIVE_BACK_S, Worker, WorkOptions
 
 
 class AsyncView:
@@ -26,6 +30,10 @@ class AsyncView:
 
     def __init__(self, client: "AsyncClient", decision: Decision) -> None:
         self._client, self._decision = client, decision
+
+    def is_stopping(self) -> bool:
+        """See View.is_stopping."""
+        return not self._decision.goes_on()
 
     async def read(self, source: str | Query, after: int | None = None) -> list[Event]:
         """See View.read."""
@@ -42,10 +50,17 @@ class AsyncClient:
     """Tasks may share it, also those of several event loops. If one is cancelled in an append, that may be stored."""
 
     def __init__(
-        self, *urls: str, timeout: float = 30, routes: bool = True, hooks: Hooks | None = None, **options: Any
+        self,
+        *urls: str,
+        timeout: float = 30,
+        routes: bool = True,
+        hooks: Hooks | None = None,
+        idle_timeout: float | None = 30,
+        **options: Any,
     ) -> None:
         self._session = Session(Nodes(urls or ["redis://localhost:9090"], options, routes=routes), timeout, hooks)
-        self._connections = Connections()
+        self._connections = self._session.places.lanes = Connections(idle_timeout)
+        self._workers: set[asyncio.Task[None]] = set()  # an event loop keeps only weak references to its tasks
 
     async def read(
         self,
@@ -82,6 +97,20 @@ class AsyncClient:
         """See Client.decide."""
         return await self.run(deciding.decide(self._session, function, command_id, scope))
 
+    async def events_of(self, outcome: Outcome, scope: str) -> list[Event]:
+        """See Client.events_of."""
+        return await self.run(recalling.events_of(self._session, outcome.position, scope))
+
+    async def follow(self, stream: str, after: int | None = None, *, stop: Stop | None = None) -> AsyncIterator[Event]:
+        """See Client.follow."""
+        subscription = Subscription(self._session, stream, after, stop)
+        try:
+            while events := await self.run(subscription.next_page()):
+                for event in events:
+                    yield event
+        finally:
+            subscription.loop.end()
+
     async def project(
         self,
         key: str,
@@ -97,8 +126,11 @@ class AsyncClient:
         projection = Projection(
             self._session, key, after, ProjectOptions(follow, erasures, name, whole_transactions, stop)
         )
-        while batch := await self.run(projection.next_batch()):
-            yield batch
+        try:
+            while batch := await self.run(projection.next_batch()):
+                yield batch
+        finally:
+            projection.loop.end()
 
     async def work(
         self,
@@ -114,25 +146,18 @@ class AsyncClient:
     ) -> None:
         """See Client.work."""
         options = WorkOptions(follow, batch, concurrency, handler_timeout, correlate, stop)
-        workers = [Worker(self._session, group, handler, options) for _ in range(concurrency)]
+        await self._work(Worker(self._session, group, handler, options))
 
-        async def run_one(worker: Worker) -> None:
-            try:
-                await self.run(worker.run())
-            except BaseException as error:
-                dismiss(workers)
-                if isinstance(error, asyncio.CancelledError):
-                    await self.run(worker.resign())
-                raise
-
-        others = [asyncio.create_task(run_one(worker)) for worker in workers[1:]]
-        try:
-            await run_one(workers[0])
-            await asyncio.gather(*others)
-        finally:
-            for other in others:
-                other.cancel()
-            await asyncio.gather(*others, return_exceptions=True)
+    def start_worker(
+        self, group: Group, handler: Callable[[AsyncView, Event], Awaitable[Decided] | Decided], **options: Any
+    ) -> asyncio.Task[None]:
+        """As `work`, but in a task of the running event loop."""
+        loop = asyncio.get_running_loop()
+        worker = Worker(self._session, group, handler, WorkOptions(**options))
+        self._workers.add(task := loop.create_task(self._work(worker)))
+        task.add_done_callback(self._workers.discard)
+        task.add_done_callback(lambda _: worker.loop.end())  # a task that is cancelled at once never runs
+        return task
 
     async def cancel(self, stream: str) -> bool:
         """See Client.cancel."""
@@ -160,9 +185,16 @@ class AsyncClient:
         """See Client.ping."""
         await self.run(self._session.ping())
 
+    async def shutdown(self, timeout: float = 10) -> bool:
+        """See Client.shutdown. A handler that hasn't finished by then is cancelled."""
+        try:
+            return await self.run(self._session.loops.shut_down(timeout))
+        finally:
+            await self._connections.close()
+
     async def close(self) -> None:
         """See Client.close."""
-        self._session.closings += 1
+        self._session.loops.close()
         await self._connections.close()
 
     async def __aenter__(self) -> Self:
@@ -191,17 +223,57 @@ class AsyncClient:
         if isinstance(effect, Send):
             return await self._connections.send(effect)
         if isinstance(effect, Call):
-            value = effect.function(AsyncView(self, effect.decision), *effect.arguments)
-            async with asyncio.timeout(effect.seconds):
-                return await value if inspect.isawaitable(value) else value
+            return await self._call(effect)
         if isinstance(effect, Sleep):
             return await asyncio.sleep(effect.seconds)
-        if isinstance(effect, Wait):
-            return await asyncio.wait([asyncio.wrap_future(effect.future)], timeout=effect.seconds)
+        return await wait_for(effect.future, effect.seconds)
 
-        async def repeat() -> None:
-            while True:
-                await asyncio.sleep(effect.seconds)
-                await self.run(effect.operation())
+    async def _call(self, call: Call) -> Any:
+        try:
+            value = call.function(AsyncView(self, call.decision), *call.arguments)
+            async with asyncio.timeout(call.seconds):
+                return await value if inspect.isawaitable(value) else value
+        except BaseException as error:
+            task = asyncio.current_task()
+            ends_task = isinstance(error, KeyboardInterrupt | SystemExit | GeneratorExit) or (
+                task and task.cancelling()
+            )
+            if call.is_isolated and not isinstance(error, Exception) and not ends_task:
+                raise RuntimeError(f"the handler has raised {error!r}") from error
+            raise
 
-        return asyncio.create_task(repeat()).cancel
+    async def _work(self, worker: Worker) -> None:
+        """The caller's task ends the worker, so that it can give the events back when it is cancelled."""
+        operations = [worker.keep(), *(worker.serve() for _ in range(worker.options.concurrency))]
+        tasks = [asyncio.create_task(self.run(operation)) for operation in operations]
+        try:
+            await self.run(worker.finish())
+        except asyncio.CancelledError:
+            worker.loop.is_stopped = True
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks, timeout=GIVE_BACK_S)
+            await self.run(worker.resign(time.monotonic()))
+            raise
+        finally:
+            worker.loop.end()
+            was_cancelled = any(task.cancelled() for task in tasks)
+            for task in tasks:
+                task.cancel()
+        if was_cancelled:
+            raise asyncio.CancelledError
+        worker.done.result()
+
+
+async def wait_for(future: Future[Any], seconds: float) -> None:
+    """Waits until the future is done, but at most so long. Unlike `wrap_future`, it never cancels the future."""
+    loop, is_done = asyncio.get_running_loop(), asyncio.Event()
+
+    def wake(_: object) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(is_done.set)
+
+    future.add_done_callback(wake)
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await is_done.wait()

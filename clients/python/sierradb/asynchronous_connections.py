@@ -1,63 +1,182 @@
-"""As blocking_connections.py, for asyncio. A connection belongs to the event loop that opened it."""
+"""As blocking_connections.py, for asyncio, and with lanes. A connection belongs to the event loop that opened it."""
 
 import asyncio
 import contextlib
+import functools
 import math
+import ssl
 import time
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from typing import Any
 
 import redis
 import redis.asyncio
 
+from .blocking_connections import SWEEPS_PER_IDLE_TIME, checked_idle_s, failure_of_lookup, lookup_s_of
 from .effects import Command, Node, NotSentError, Send
+from .lane import Lane
+from .queues import Seat
+
+
+class Pool:
+    """The connections of one event loop to one node."""
+
+    def __init__(self, node: Node) -> None:
+        self.node = node
+        self.idle: list[Any] = []
+        self.lanes: dict[Hashable, tuple[Lane, Seat]] = {}
+        self.calls = 0  # those that are under way
+
+    def open_lane(self, key: Hashable, seat: Seat) -> Lane | None:
+        """Calls that come one at a time need no lane. Half of the node's connections remain for other requests."""
+        places = self.node.options["max_connections"] or math.inf
+        if key in self.lanes or not self.calls or 2 * (len(self.lanes) + 1) > places:
+            return None
+        lane = Lane(unconnected(self.node), self._connect_lane, functools.partial(self._on_lane_end, key))
+        self.lanes[key] = lane, seat
+        return lane
+
+    def close_unused(self, oldest: float = math.inf) -> None:
+        """Closes the idle connections that were last used before this time."""
+        for connection in [one for one in self.idle if one.idle_since < oldest]:
+            self.idle.remove(connection)
+            drop(connection)
+        for lane, _ in list(self.lanes.values()):
+            if lane.is_idle() and lane.heard_at < oldest:
+                lane.end()
+
+    def on_silence(self, connection: Any) -> None:
+        """A firewall may have forgotten the idle connections too, and each would cost a timeout."""
+        self.node.addresses.on_failure(connection.address)
+        self.close_unused()
+
+    async def _connect_lane(self, own: Any) -> Any:
+        return await reuse([own] if own else self.idle) or await connect(self.node)
+
+    def _on_lane_end(self, key: Hashable, connection: Any, error: BaseException | None) -> None:
+        self.lanes.pop(key)[1].leave()
+        if connection:
+            drop(connection)
+            if isinstance(error, redis.TimeoutError):
+                self.on_silence(connection)
 
 
 class Connections:
     """Those of a loop that has ended can't be closed any more, and are left to the garbage collector."""
 
-    def __init__(self) -> None:
-        self._idle: dict[asyncio.AbstractEventLoop, dict[Node, list[Any]]] = {}
+    def __init__(self, idle_s: float | None) -> None:
+        self._pools: dict[asyncio.AbstractEventLoop, dict[Node, Pool]] = {}
+        self._swept: set[asyncio.AbstractEventLoop] = set()  # the loops with a pending timer
+        self._idle_s = checked_idle_s(idle_s)
         self._is_closed = False
+
+    def count(self, node: Node) -> int:
+        """See Lanes."""
+        return len(self._pool_of(node).lanes)
+
+    def find(self, node: Node, key: Hashable) -> Lane | None:
+        """See Lanes."""
+        lane, _ = self._pool_of(node).lanes.get(key, (None, None))
+        return lane if lane and lane.admits() else None
+
+    def open(self, node: Node, key: Hashable, seat: Seat) -> Lane | None:
+        """See Lanes."""
+        return self._pool_of(node).open_lane(key, seat)
 
     async def send(self, send: Send) -> list[Any]:
         """See Send."""
-        idle, connection = self._of_loop().setdefault(send.node, []), None
+        pool = self._pool_of(send.node)
+        pool.calls += 1
         try:
-            try:
-                async with asyncio.timeout(send.until - time.monotonic() if send.until < math.inf else None):
-                    connection = await reuse(idle) or await connect(send.node)
-                    replies = await exchange(connection, send.commands)
-                    replies = await exchange(connection, send.then(replies)) if send.then else replies
-            except TimeoutError:
-                raise redis.TimeoutError("no reply before the deadline") from None
-        except BaseException as error:
-            if connection:
-                await connection.disconnect(nowait=True)
-                while idle and isinstance(error, redis.TimeoutError):  # a firewall may have forgotten them too
-                    await idle.pop().disconnect(nowait=True)
-            elif isinstance(error, redis.RedisError):
-                raise NotSentError from error
-            raise
-        idle.append(connection)
-        if self._is_closed:
-            await self.close()
-        return replies
+            return await (send_shared(send) if send.lane else send_alone(send, pool))
+        finally:
+            pool.calls -= 1
+            if self._is_closed:
+                pool.close_unused()
+            else:
+                self._set_timer()
 
     async def close(self) -> None:
         """From now on, no connection stays open after its reply."""
         self._is_closed = True
-        for idle in list(self._of_loop().values()):
-            while idle:
+        for pool in list(self._of_loop().values()):
+            while pool.idle:
                 with contextlib.suppress(redis.TimeoutError):
-                    await idle.pop().disconnect()
+                    await pool.idle.pop().disconnect()
+            pool.close_unused()
+        await asyncio.sleep(0)  # a transport closes its socket in the loop's next turn
 
-    def _of_loop(self) -> dict[Node, list[Any]]:
+    def _set_timer(self) -> None:
         loop = asyncio.get_running_loop()
-        if loop not in self._idle:
-            for ended in [other for other in list(self._idle) if other.is_closed()]:
-                self._idle.pop(ended, None)
-        return self._idle.setdefault(loop, {})
+        if loop not in self._swept and self._idle_s < math.inf:
+            self._swept.add(loop)
+            loop.call_later(self._idle_s / SWEEPS_PER_IDLE_TIME, self._close_unused)
+
+    def _close_unused(self) -> None:
+        self._swept.discard(asyncio.get_running_loop())
+        pools = list(self._of_loop().values())
+        for pool in pools:
+            pool.close_unused(time.monotonic() - self._idle_s)
+        if any(pool.idle or pool.lanes for pool in pools):
+            self._set_timer()
+
+    def _pool_of(self, node: Node) -> Pool:
+        pools = self._of_loop()
+        return pools.get(node) or pools.setdefault(node, Pool(node))
+
+    def _of_loop(self) -> dict[Node, Pool]:
+        loop = asyncio.get_running_loop()
+        if loop not in self._pools:
+            for ended in [other for other in list(self._pools) if other.is_closed()]:
+                self._swept.discard(ended)
+                for pool in self._pools.pop(ended, {}).values():
+                    for _, seat in pool.lanes.values():
+                        seat.leave()
+        return self._pools.setdefault(loop, {})
+
+
+def time_left(send: Send) -> asyncio.Timeout:
+    """Returns the limit of one try."""
+    return asyncio.timeout(send.until - time.monotonic() if send.until < math.inf else None)
+
+
+async def send_shared(send: Send) -> list[Any]:
+    """Sends the command on its lane."""
+    try:
+        async with time_left(send):
+            return [await send.lane.send(send.commands[0])]
+    except TimeoutError:
+        raise redis.TimeoutError("no reply before the deadline") from None
+
+
+async def send_alone(send: Send, pool: Pool) -> list[Any]:
+    """Sends the commands on a connection that serves no other call meanwhile."""
+    connection = None
+    try:
+        try:
+            async with time_left(send):
+                connection = await reuse(pool.idle) or await connect(send.node)
+                replies = await exchange(connection, send.commands)
+                replies = await exchange(connection, send.then(replies)) if send.then else replies
+        except TimeoutError:
+            raise redis.TimeoutError("no reply before the deadline") from None
+    except BaseException as error:
+        if connection:
+            await connection.disconnect(nowait=True)
+            if isinstance(error, redis.TimeoutError):
+                pool.on_silence(connection)
+        elif isinstance(error, redis.RedisError):
+            raise NotSentError from error
+        raise
+    connection.idle_since = time.monotonic()
+    pool.idle.append(connection)
+    return replies
+
+
+def drop(connection: Any) -> None:
+    """Closes a connection without waiting, as a timer must."""
+    connection._close()
+    connection._reader = None
 
 
 async def reuse(idle: list[Any]) -> Any:
@@ -72,23 +191,55 @@ async def reuse(idle: list[Any]) -> Any:
     return None
 
 
-async def connect(node: Node) -> Any:
+def unconnected(node: Node, **more: Any) -> Any:
     """The node's options name the blocking class of a TLS connection."""
+    tls: dict[str, Any] = {"connection_class": redis.asyncio.SSLConnection}
+    options = node.options | tls if "connection_class" in node.options else node.options
+    factory = redis.asyncio.ConnectionPool(**options, **more)
+    return factory.connection_class(**factory.connection_kwargs)
+
+
+async def connect(node: Node) -> Any:
+    """As in blocking_connections.py."""
+    try:
+        async with asyncio.timeout(lookup_s_of(node)):
+            found = await asyncio.wrap_future(node.addresses.look_up(node.options["host"]))
+    except OSError as error:
+        raise failure_of_lookup(node, error) from error
+    *others, last = node.addresses.in_order(found)
+    for address in others:
+        reached: list[bool] = []
+        try:
+            return await connect_to(node, address, reached)
+        except redis.RedisError as error:
+            if reached or isinstance(error.__context__, ssl.SSLError):
+                raise
+    return await connect_to(node, last, [])
+
+
+async def connect_to(node: Node, address: str, reached: list[bool]) -> Any:
+    """`reached` gets an item once the connection stands."""
 
     async def greet(connection: Any) -> None:
+        reached.append(True)
         await connection.on_connect()
         await connection.send_command("ECONSISTENCY", "LINEARIZABLE")
         await connection.read_response()
 
-    tls: dict[str, Any] = {"connection_class": redis.asyncio.SSLConnection}
-    options = node.options | tls if "connection_class" in node.options else node.options
-    factory = redis.asyncio.ConnectionPool(**options, redis_connect_func=greet)
-    connection = factory.connection_class(**factory.connection_kwargs)
+    def arguments() -> dict[str, Any]:
+        own = {**type(connection)._connection_arguments(connection), "host": address}
+        return own | {"server_hostname": node.options["host"]} if "ssl" in own else own
+
+    connection = unconnected(node, redis_connect_func=greet)
+    connection.address, connection._connection_arguments = address, arguments
     try:
         await connection.connect()
     except BaseException:
+        node.addresses.on_failure(address)
         await connection.disconnect(nowait=True)
         raise
+    finally:
+        del connection._connection_arguments
     return connection
 
 

@@ -7,18 +7,19 @@ from concurrent import futures
 from typing import Any, Self
 from uuid import UUID
 
-from . import committing, deciding, erasing, folding
+from . import committing, deciding, erasing, folding, recalling
 from .blocking_connections import Connections
 from .decision import Decision
-from .effects import Call, Command, Effect, Operation, Send, Sleep, T, Wait
+from .effects import Call, Command, Effect, Operation, Send, Sleep, T
 from .folding import Snapshots
 from .hooks import Hooks
+from .loops import Stop
 from .model import Batch, Erased, Event, Group, NewEvent, Outcome, Query, Versions
 from .nodes import Nodes
-from .projecting import Projection, ProjectOptions
+from .projecting import Projection, ProjectOptions, Subscription
 from .reading import Cursor
-from .session import Session, Stop
-from .working import Worker, WorkOptions, dismiss
+from .session import Session
+from .working import Worker, WorkOptions
 
 Decided = NewEvent | Iterable[NewEvent] | None
 
@@ -28,6 +29,10 @@ class View:
 
     def __init__(self, client: "Client", decision: Decision) -> None:
         self._client, self._decision = client, decision
+
+    def is_stopping(self) -> bool:
+        """Tells a handler that its worker has begun to stop, so that it can end long work early."""
+        return not self._decision.goes_on()
 
     def read(self, source: str | Query, after: int | None = None) -> list[Event]:
         """All events of a stream or a query, or those after a snapshot's version or position.
@@ -48,14 +53,20 @@ class Client:
 
     Each request is retried on the next node for `timeout` seconds. That time also bounds `append`, `decide` and each
     page of a read; 0 allows one try of any length. With `routes`, a request goes to its bucket's leader if that can be
-    reached. `options` are redis-py's, for all URLs.
+    reached. A connection is closed after `idle_timeout` seconds without use. `options` are redis-py's, for all URLs.
     """
 
     def __init__(
-        self, *urls: str, timeout: float = 30, routes: bool = True, hooks: Hooks | None = None, **options: Any
+        self,
+        *urls: str,
+        timeout: float = 30,
+        routes: bool = True,
+        hooks: Hooks | None = None,
+        idle_timeout: float | None = 30,
+        **options: Any,
     ) -> None:
         self._session = Session(Nodes(urls or ["redis://localhost:9090"], options, routes=routes), timeout, hooks)
-        self._connections = Connections()
+        self._connections = Connections(idle_timeout)
 
     def read(
         self,
@@ -99,6 +110,23 @@ class Client:
         """
         return self.run(deciding.decide(self._session, function, command_id, scope))
 
+    def events_of(self, outcome: Outcome, scope: str) -> list[Event]:
+        """Reads the events that a command has stored; for a repeat, those of its first try.
+
+        Unless all are in the stream `scope`, it searches `$all`. Raises LookupError if some are no longer stored.
+        """
+        return self.run(recalling.events_of(self._session, outcome.position, scope))
+
+    def follow(self, stream: str, after: int | None = None, *, stop: Stop | None = None) -> Iterator[Event]:
+        """Yields a stream's events after a version, and then each new one, until the client is closed."""
+        subscription = Subscription(self._session, stream, after, stop)
+        subscription.loop.threads.add(threading.get_ident())
+        try:
+            while events := self.run(subscription.next_page()):
+                yield from events
+        finally:
+            subscription.loop.end()
+
     def project(
         self,
         key: str,
@@ -113,13 +141,17 @@ class Client:
         """The events of `$all` or a key like it after a checkpoint. Without `follow`, it ends once it has caught up.
 
         Raises RestoredError if the store no longer has all that lies before the checkpoint. Operators see the lag of a
-        projection that has a `name`.
+        projection that has a `name`. With "now" as its checkpoint, it begins after the newest event.
         """
         projection = Projection(
             self._session, key, after, ProjectOptions(follow, erasures, name, whole_transactions, stop)
         )
-        while batch := self.run(projection.next_batch()):
-            yield batch
+        projection.loop.threads.add(threading.get_ident())
+        try:
+            while batch := self.run(projection.next_batch()):
+                yield batch
+        finally:
+            projection.loop.end()
 
     def work(
         self,
@@ -135,30 +167,30 @@ class Client:
     ) -> None:
         """Calls the handler for the group's events, as `decide` does. If it raises, the event is retried later.
 
-        It returns when the client is closed, or `stop` is set. Without `follow`, also when no event is ready. Each of
-        `concurrency` workers takes `batch` events at a time. An event fails after `handler_timeout` seconds. With
-        `correlate`, the handler's events name their cause in their metadata, and carry its trace on.
+        It returns when the client is closed, or `stop` is set. Without `follow`, also when no event is ready. Up to
+        `concurrency` handlers run at a time, one of them in the caller's thread. A fetch takes `batch` events for each
+        idle handler. An event fails after `handler_timeout` seconds. With `correlate`, the handler's events name their
+        cause in their metadata, and carry its trace on.
         """
         options = WorkOptions(follow, batch, concurrency, handler_timeout, correlate, stop)
-        workers = [Worker(self._session, group, handler, options) for _ in range(concurrency)]
+        worker = Worker(self._session, group, handler, options)
+        worker.loop.threads.add(threading.get_ident())
+        try:
+            self._start(worker, concurrency - 1)
+            self._serve(worker)
+            worker.done.result()
+        except BaseException:
+            worker.loop.is_stopped = True
+            futures.wait([worker.done])
+            raise
 
-        def run_one(worker: Worker) -> None:
-            try:
-                self.run(worker.run())
-            except BaseException as error:
-                dismiss(workers)
-                if isinstance(error, KeyboardInterrupt | SystemExit):
-                    self.run(worker.resign())
-                raise
-
-        with futures.ThreadPoolExecutor(concurrency, "sierradb-worker") as threads:
-            others = [threads.submit(run_one, worker) for worker in workers[1:]]
-            run_one(workers[0])
-            try:
-                for other in others:
-                    other.result()
-            finally:
-                dismiss(workers)
+    def start_worker(
+        self, group: Group, handler: Callable[[View, Event], Decided], **options: Any
+    ) -> futures.Future[None]:
+        """As `work`, but in daemon threads. The future is done when the worker has ended, and has its error."""
+        worker = Worker(self._session, group, handler, WorkOptions(**options))
+        self._start(worker, worker.options.concurrency)
+        return worker.done
 
     def cancel(self, stream: str) -> bool:
         """Cancels the stream's schedule. False if there is none, as when its event has already come."""
@@ -184,9 +216,20 @@ class Client:
         """Tries each listed node once, so that a program with a wrong address fails at its start, and without delay."""
         self.run(self._session.ping())
 
+    def shutdown(self, timeout: float = 10) -> bool:
+        """Stops all workers and projections, waits for them, and closes the client.
+
+        Running handlers get `timeout` seconds. Their events are then given back, which takes at most 2 s more. Returns
+        False if something hasn't finished. A signal handler may call it, but can't wait for a loop in its own thread.
+        """
+        try:
+            return self.run(self._session.loops.shut_down(timeout))
+        finally:
+            self._connections.close()
+
     def close(self) -> None:
-        """Also ends `project` and `work`, from any thread. A connection that is in use is closed after its reply."""
-        self._session.closings += 1
+        """Tells workers and projections to end, without waiting. A connection in use is closed after its reply."""
+        self._session.loops.close()
         self._connections.close()
 
     def __enter__(self) -> Self:
@@ -215,16 +258,25 @@ class Client:
         if isinstance(effect, Send):
             return self._connections.send(effect)
         if isinstance(effect, Call):
-            return effect.function(View(self, effect.decision), *effect.arguments)
+            try:
+                return effect.function(View(self, effect.decision), *effect.arguments)
+            except BaseException as error:
+                is_main = threading.current_thread() is threading.main_thread()  # only that thread gets signals
+                is_signal = is_main and isinstance(error, KeyboardInterrupt | SystemExit)
+                if effect.is_isolated and not isinstance(error, Exception) and not is_signal:
+                    raise RuntimeError(f"the handler has raised {error!r}") from error
+                raise
         if isinstance(effect, Sleep):
             return time.sleep(effect.seconds)
-        if isinstance(effect, Wait):
-            return futures.wait([effect.future], effect.seconds)
-        is_over = threading.Event()
+        return futures.wait([effect.future], effect.seconds)
 
-        def repeat() -> None:
-            while not is_over.wait(effect.seconds):
-                self.run(effect.operation())
+    def _start(self, worker: Worker, handlers: int) -> None:
+        """Starts the worker's own threads, and so many for handlers."""
+        for name, operation in ("sierradb-leases", worker.keep()), ("sierradb-shutdown", worker.finish()):
+            threading.Thread(target=self.run, args=(operation,), name=name, daemon=True).start()
+        for _ in range(handlers):
+            threading.Thread(target=self._serve, args=(worker,), name="sierradb-worker", daemon=True).start()
 
-        threading.Thread(target=repeat, name="sierradb-leases", daemon=True).start()
-        return is_over.set
+    def _serve(self, worker: Worker) -> None:
+        worker.loop.threads.add(threading.get_ident())
+        self.run(worker.serve())

@@ -7,6 +7,7 @@ import contextlib
 import math
 import os
 import socket
+import threading
 import time
 from collections.abc import Sequence
 from typing import Any
@@ -14,6 +15,8 @@ from typing import Any
 import redis
 
 from .effects import Command, Node, NotSentError, Send
+
+SWEEPS_PER_IDLE_TIME = 4
 
 
 class DeadlineSocket:
@@ -56,9 +59,12 @@ def within(until: float, timeout: float | None) -> float | None:
 class Connections:
     """It takes no lock: a list's `append` and `pop` are atomic."""
 
-    def __init__(self) -> None:
-        self._idle: dict[Node, list[Any]] = {}
+    def __init__(self, idle_s: float | None) -> None:
+        self._idle: dict[Node, list[Any]] = {}  # the connection that was used last is at the end
         self._is_closed = False
+        self._idle_s = checked_idle_s(idle_s)
+        self._timer: threading.Timer | None = None
+        self._timer_pid = 0  # the process in which a timer is pending
 
     def send(self, send: Send) -> list[Any]:
         """See Send."""
@@ -73,18 +79,50 @@ class Connections:
         except BaseException as error:
             connection.disconnect()  # its unread replies and its watches must not reach the next caller
             if isinstance(error, redis.TimeoutError):
+                send.node.addresses.on_failure(connection.address)
                 close_all(idle)  # a firewall may have forgotten them too, and each would cost a timeout
             raise
+        connection.idle_since = time.monotonic()
         idle.append(connection)
         if self._is_closed:
             self.close()
+        elif self._timer_pid != connection.pid:
+            self._set_timer()
         return replies
 
     def close(self) -> None:
         """From now on, no connection stays open after its reply."""
         self._is_closed = True
+        if self._timer and self._timer_pid == os.getpid():
+            self._timer.cancel()
         for idle in list(self._idle.values()):
             close_all(idle)
+
+    def _set_timer(self) -> None:
+        self._timer_pid = os.getpid()
+        if self._idle_s < threading.TIMEOUT_MAX:
+            timer = threading.Timer(self._idle_s / SWEEPS_PER_IDLE_TIME, self._close_unused)
+            timer.name, timer.daemon, self._timer = "sierradb-idle", True, timer
+            with contextlib.suppress(RuntimeError):  # the interpreter is shutting down
+                timer.start()
+
+    def _close_unused(self) -> None:
+        oldest = time.monotonic() - self._idle_s
+        for idle in list(self._idle.values()):
+            for connection in [one for one in list(idle) if one.idle_since < oldest]:
+                with contextlib.suppress(ValueError):  # another thread has taken it
+                    idle.remove(connection)
+                    connection.disconnect()
+        self._timer_pid = 0
+        if any(list(self._idle.values())):
+            self._set_timer()
+
+
+def checked_idle_s(idle_s: float | None) -> float:
+    """None keeps idle connections open."""
+    if idle_s is not None and not idle_s > 0:
+        raise ValueError(f"the idle_timeout must be a number of seconds above 0, or None, not {idle_s!r}")
+    return idle_s or math.inf
 
 
 def close_all(idle: list[Any]) -> None:
@@ -114,25 +152,63 @@ def reuse(idle: list[Any], until: float) -> Any:
 
 
 def connect(node: Node, until: float) -> Any:
-    """A read must see every earlier append, also one that went through another node."""
+    """Tries the host's addresses in turn until one is reached, as for a localhost that is also ::1."""
+    try:
+        found = node.addresses.look_up(node.options["host"]).result(within(until, lookup_s_of(node)))
+    except OSError as error:
+        raise failure_of_lookup(node, error) from error
+    *others, last = node.addresses.in_order(found)
+    for address in others:
+        reached: list[bool] = []
+        try:
+            return connect_to(node, address, until, reached)
+        except redis.RedisError:
+            if reached:
+                raise
+    return connect_to(node, last, until, [])
+
+
+def lookup_s_of(node: Node) -> float | None:
+    """Returns how long a try waits for a name lookup."""
+    return node.options["socket_connect_timeout"] or node.options["socket_timeout"]  # type: ignore[no-any-return]
+
+
+def failure_of_lookup(node: Node, error: OSError) -> redis.ConnectionError:
+    """A timeout has no text of its own."""
+    return redis.ConnectionError(str(error) or f"the lookup of {node.options['host']} takes too long")
+
+
+def connect_to(node: Node, address: str, until: float, reached: list[bool]) -> Any:
+    """`reached` gets an item once the TCP connection stands."""
 
     def greet(connection: Any) -> None:
+        reached.append(True)
         connection.limited = connection._sock = DeadlineSocket(connection._sock, until)
         connection.socket_timeout = node.options["socket_timeout"]
         connection.on_connect()
+        # A read must see every earlier append, also one that went through another node.
         connection.send_command("ECONSISTENCY", "LINEARIZABLE")
         connection.read_response()
 
-    options = dict(node.options)
+    def begin_tls(sock: socket.socket) -> Any:
+        reached.append(True)
+        connection.host = node.options["host"]  # the certificate must have the name, not the address
+        return type(connection)._wrap_socket_with_ssl(connection, sock)
+
+    options: dict[str, Any] = node.options | {"host": address}
     for name in "socket_connect_timeout", "socket_timeout":
         options[name] = within(until, options[name])
     factory = redis.ConnectionPool(**options, redis_connect_func=greet)
-    connection = factory.connection_class(**factory.connection_kwargs)
+    connection: Any = factory.connection_class(**factory.connection_kwargs)
+    connection.address, connection._wrap_socket_with_ssl = address, begin_tls
     try:
         connection.connect()
     except BaseException:
+        node.addresses.on_failure(address)
         connection.disconnect()
         raise
+    finally:
+        del connection._wrap_socket_with_ssl  # a cycle would keep the socket of a dropped client open
     return connection
 
 

@@ -1,84 +1,47 @@
-"""Typed events: dataclasses as JSON payloads, with upcasting from their older forms."""
+"""Typed events: dataclasses as JSON payloads, with their older schema versions and names."""
 
-import dataclasses
 import functools
 import json
-import types
-import typing
 from collections.abc import Callable, Mapping, Sequence
-from datetime import date, datetime, timedelta
-from decimal import Decimal
-from enum import Enum
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
 from typing import Any, Generic, TypeVar
-from uuid import UUID
 
+from .errors import DecodingError
+from .keys import has_snapshots
 from .losses import find_loss
 from .model import Event, NewEvent, to_bytes
+from .plain import from_plain, to_plain
+from .reading import logger
 
 E = TypeVar("E")
+S = TypeVar("S")
 Upcaster = Callable[[Any], Any]
-hints_of: Callable[[Any], dict[str, Any]] = functools.cache(typing.get_type_hints)
+SYSTEM_TYPES = {"ScheduleCancelled", "CommandHandled"}
+WARNINGS_MAX = 1000
 
 
-def to_plain(value: Any) -> Any:
-    """What `json.dumps` takes. A Decimal becomes a string, so no reader rounds it."""
-    if dataclasses.is_dataclass(value):
-        return {field.name: to_plain(getattr(value, field.name)) for field in dataclasses.fields(value) if field.init}
-    if isinstance(value, Enum):
-        return to_plain(value.value)
-    if isinstance(value, Decimal | UUID):
-        return str(value)
-    if isinstance(value, date):
-        return value.isoformat()
-    if isinstance(value, Mapping):
-        return {to_plain(key): to_plain(item) for key, item in value.items()}
-    if isinstance(value, set | frozenset):
-        return sorted(map(to_plain, value))
-    return list(map(to_plain, value)) if isinstance(value, list | tuple) else value
+@dataclass(slots=True)
+class Schema:
+    """How the events of one class are read and written."""
 
+    kind: Any
+    written_name: str
+    upcasters: list[Upcaster] = field(default_factory=list)
+    written_version: int | None = None  # None: the application hasn't chosen, so it is the newest
+    downcast: Upcaster | None = None
 
-def from_plain(kind: Any, plain: Any) -> Any:
-    """The reverse, by type annotations. Names that a dataclass lacks are ignored: a newer writer has added them."""
-    origin, inner = typing.get_origin(kind) or kind, typing.get_args(kind) or (Any, Any)
-    if plain is None:
-        return None
-    if origin in (typing.Union, types.UnionType):
-        choices = [choice for choice in inner if choice is not types.NoneType]
-        if len(choices) > 1 and not set(choices) <= {str, int, float, bool}:
-            raise TypeError(f"JSON doesn't tell the alternatives of {kind} apart: pass your own dump and load")
-        return from_plain(choices[0], plain) if len(choices) == 1 else plain
-    if isinstance(origin, type) and dataclasses.is_dataclass(origin):
-        names = (field.name for field in dataclasses.fields(origin) if field.init and field.name in plain)
-        return origin(**{name: field_from_plain(origin, name, plain[name]) for name in names})
-    if origin in (dict, Mapping):
-        return {
-            int(key) if inner[0] is int else from_plain(inner[0], key): from_plain(inner[1], item)
-            for key, item in plain.items()
-        }
-    if origin is tuple and typing.get_args(kind) and inner[-1] is not ...:
-        return tuple(from_plain(one, item) for one, item in zip(inner, plain, strict=True))
-    if origin in (list, tuple, set, frozenset, Sequence):
-        return (list if origin is Sequence else origin)(from_plain(inner[0], item) for item in plain)
-    if origin in (date, datetime):
-        return origin.fromisoformat(plain)
-    if origin in (Decimal, UUID):
-        return origin(str(plain))
-    return origin(plain) if isinstance(origin, type) and issubclass(origin, Enum) else plain
-
-
-def field_from_plain(kind: type, name: str, plain: Any) -> Any:
-    """An error gets a note that names the field."""
-    try:
-        return from_plain(hints_of(kind)[name], plain)
-    except Exception as error:
-        error.add_note(f"in {kind.__name__}.{name}")
-        raise
+    @property
+    def newest(self) -> int:
+        """Returns the schema version that the class has."""
+        return len(self.upcasters) + 1
 
 
 class Codec(Generic[E]):
     """An event's type is its class's name. `dump` and `load` replace the rules for dataclasses, as for pydantic.
 
     `encode` reads each event back, and raises TypeError unless it is whole. `reads_back=False` turns that off.
+    An event that lacks a field and has an unknown one looks renamed. A `strict` codec refuses it; others only warn.
     """
 
     def __init__(
@@ -87,24 +50,50 @@ class Codec(Generic[E]):
         dump: Callable[[E], Any] = to_plain,
         load: Callable[[Any, Any], E] = from_plain,
         reads_back: bool = True,
+        strict: bool = False,
     ) -> None:
-        self._reads_back = reads_back
-        self._classes, self._dump, self._load = {kind.__name__: kind for kind in classes}, dump, load
-        self._upcasters: dict[str, list[Upcaster]] = {name: [] for name in self._classes}
-        if len(self._classes) < len(classes):
+        self._dump, self._load, self._reads_back, self._is_strict = dump, load, reads_back, strict
+        self._schemas = {kind.__name__: Schema(kind, kind.__name__) for kind in classes}  # by name and by alias
+        self._ignored = set(SYSTEM_TYPES)
+        self._warnings: set[str] = set()
+        if len(self._schemas) < len(classes):
             raise ValueError("two of the classes have the same name")
 
     def upcaster(self, kind: type[E], version: int) -> Callable[[Upcaster], Upcaster]:
         """Decorates a function that turns the JSON of this schema version into that of the next. The first is 1."""
 
         def register(function: Upcaster) -> Upcaster:
-            known = self._upcasters_of(kind)
-            if version != len(known) + 1:
-                raise ValueError(f"expected the upcaster of {kind.__name__} from version {len(known) + 1} first")
-            known.append(function)
+            schema = self._schema_of(kind)
+            if version != schema.newest:
+                raise ValueError(f"expected the upcaster of {kind.__name__} from version {schema.newest} first")
+            schema.upcasters.append(function)
             return function
 
         return register
+
+    def alias(self, kind: type[E], name: str) -> None:
+        """Reads the events of this other type as the class, too."""
+        schema = self._schema_of(kind)
+        if self._schemas.setdefault(name, schema) is not schema:
+            raise ValueError(f"{name} is already the type of {self._schemas[name].kind.__name__}")
+
+    def writes(self, kind: type[E], version: int, downcast: Upcaster | None = None, *, name: str | None = None) -> None:
+        """Chooses the schema version and the type of new events, which all running instances must be able to read.
+
+        `downcast` turns the JSON of the newest version into that of an older one. `name` also becomes an alias.
+        """
+        schema = self._schema_of(kind)
+        if version not in range(1, schema.newest + 1) or (downcast is None) != (version == schema.newest):
+            raise ValueError(
+                f"{kind.__name__} can be written in version {schema.newest}, or in an older one with a downcast. "
+                "Register its upcasters first"
+            )
+        schema.written_version, schema.downcast, schema.written_name = version, downcast, name or kind.__name__
+        self.alias(kind, schema.written_name)
+
+    def ignore(self, *types: str) -> None:
+        """Names the types that a fold may skip."""
+        self._ignored.update(types)
 
     def encode(
         self,
@@ -115,36 +104,106 @@ class Codec(Generic[E]):
         tags: Sequence[str] = (),
         due: timedelta | datetime | None = None,
     ) -> NewEvent:
-        """In the newest schema version."""
-        version = len(self._upcasters_of(type(value))) + 1
-        metadata = {**(metadata or {}), **({"schema_version": version} if version > 1 else {})}
-        plain = self._dump(value)
+        """Returns the event in the schema version that `writes` has chosen, or else in the newest."""
+        schema, plain = self._schema_of(type(value)), self._dump(value)
+        version = schema.written_version or schema.newest
+        if schema.written_version is None and version > 1:
+            self._warn_once(
+                f"{schema.written_name} is written in schema version {version}, which instances without its upcaster "
+                "can't read: choose the version with Codec.writes"
+            )
+        if schema.downcast:
+            plain = schema.downcast(plain)
         if self._reads_back:
-            self._read_back(value, plain)
-        return NewEvent(stream, type(value).__name__, plain, metadata=metadata or None, tags=tags, due=due)
+            self._read_back(value, plain, schema, version)
+        metadata = self._with_version(dict(metadata or {}), schema.written_name, version)
+        return NewEvent(stream, schema.written_name, plain, metadata=metadata or None, tags=tags, due=due)
 
-    def decode(self, event: Event) -> E | None:
-        """None for a type that it doesn't know, such as `$erased`."""
-        if event.type not in self._classes:
+    def decode(self, event: Event, *classes: type[E]) -> E | None:
+        """Returns None for a type that it doesn't know, such as `$erased`. With classes, also for all other types."""
+        schema = self._schema_for(event)
+        if schema is None and not classes and event.is_of_single_stream and self._is_unknown(event):
+            self._warn_once(f"the unknown type {event.type} is skipped: name it in Codec.alias or Codec.ignore")
+        if schema is None or (classes and not issubclass(schema.kind, classes)):
             return None
-        plain, version, upcasters = event.data, event.meta.get("schema_version", 1), self._upcasters[event.type]
-        if version not in range(1, len(upcasters) + 2):
-            raise ValueError(f"{event.type} in {event.stream} has the schema version {version!r}: upgrade this reader")
-        for upcast in upcasters[version - 1 :]:
-            plain = upcast(plain)
-        return self._load(self._classes[event.type], {} if plain is None else plain)
+        version = event.meta.get("schema_version", 1)
+        if version not in range(1, schema.newest + 1):
+            raise failure_of(event, f"it has the schema version {version!r}: upgrade this reader")
+        renamings: list[str] = []
+        try:
+            value = self._upcast_and_load(schema, event.data, version, renamings)
+        except Exception as error:
+            raise failure_of(event, " ".join([repr(error), *getattr(error, "__notes__", [])[:1]])) from error
+        if renamings and self._is_strict:
+            raise failure_of(event, f"{renamings[0]}: add an upcaster")
+        if renamings:
+            self._warn_once(f"{renamings[0]}, so a default is read: if a field was renamed, add an upcaster")
+        return value
 
-    def _read_back(self, value: E, plain: Any) -> None:
+    def evolver(self, evolve: Callable[[S, E], S]) -> Callable[[S, Event], S]:
+        """Makes a fold's function of one that takes decoded events. An unknown type raises DecodingError."""
+
+        @functools.wraps(evolve)
+        def evolve_stored(state: S, event: Event) -> S:
+            if self._schema_for(event) is None and self._is_unknown(event):
+                raise failure_of(event, "its type is unknown: name it in Codec.alias or Codec.ignore")
+            value = self.decode(event)
+            return state if value is None else evolve(state, value)
+
+        return evolve_stored
+
+    def _upcast_and_load(self, schema: Schema, plain: Any, version: int, renamings: list[str] | None = None) -> E:
+        for upcast in schema.upcasters[int(version) - 1 :]:
+            plain = upcast(plain)
+        load = functools.partial(from_plain, renamings=renamings) if self._load is from_plain else self._load
+        return load(schema.kind, {} if plain is None else plain)
+
+    def _read_back(self, value: E, plain: Any, schema: Schema, version: int) -> None:
         name = type(value).__name__
         try:
-            back = self._load(type(value), json.loads(to_bytes(plain) or "{}"))
+            back = self._upcast_and_load(schema, json.loads(to_bytes(plain) or "{}"), version)
         except Exception as error:
             where = getattr(error, "__notes__", [f"in {name}"])[0]
             raise TypeError(f"the value {where} couldn't be read again: {error!r}") from error
         if lost := find_loss(value, back, name, to_plain):
-            raise TypeError(f"{lost} would come back from JSON as another value: check its annotation")
+            advice = "check its downcast and upcasters" if schema.downcast else "check its annotation"
+            raise TypeError(f"{lost} would come back from JSON as another value: {advice}")
 
-    def _upcasters_of(self, kind: type[E]) -> list[Upcaster]:
-        if self._classes.get(kind.__name__) is not kind:
-            raise TypeError(f"{kind.__name__} is none of the codec's classes: {', '.join(self._classes)}")
-        return self._upcasters[kind.__name__]
+    def _with_version(self, metadata: dict[str, Any], name: str, version: int) -> dict[str, Any]:
+        """Metadata that is copied from another event loses that event's schema version. Any other would be lost."""
+        stated = metadata.get("schema_version", 1)
+        if stated != version and stated not in range(1, max(one.newest for one in self._schemas.values()) + 1):
+            if version == 1 and not self._reads_back:
+                return metadata
+            raise TypeError(
+                f"{name} is stored in schema version {version}, but its metadata.schema_version is {stated!r}: leave "
+                "that out, and give the codec an upcaster for each older version"
+            )
+        return metadata if stated == version else metadata | {"schema_version": version}
+
+    def _schema_for(self, event: Event) -> Schema | None:
+        return None if is_snapshot(event) else self._schemas.get(event.type)
+
+    def _is_unknown(self, event: Event) -> bool:
+        return not (event.type.startswith("$") or event.type in self._ignored or is_snapshot(event))
+
+    def _schema_of(self, kind: type[E]) -> Schema:
+        schema = self._schemas.get(kind.__name__)
+        if schema is None or schema.kind is not kind:
+            raise TypeError(f"{kind.__name__} is none of the codec's classes: {', '.join(self._schemas)}")
+        return schema
+
+    def _warn_once(self, text: str) -> None:
+        if text not in self._warnings and len(self._warnings) < WARNINGS_MAX:
+            self._warnings.add(text)
+            logger.warning("%s", text)
+
+
+def is_snapshot(event: Event) -> bool:
+    """An application may have a type `Snapshot` of its own."""
+    return event.type == "Snapshot" and has_snapshots(event.stream)
+
+
+def failure_of(event: Event, reason: str) -> DecodingError:
+    """Returns an error that names the event."""
+    return DecodingError(event.stream, event.version, event.type, reason)

@@ -13,6 +13,7 @@ from .errors import ConflictError, RefusedError, UnknownOutcomeError, Unsupporte
 from .hooks import with_metadata
 from .keys import beside, key_of
 from .model import NewEvent, Query, Versions, Word
+from .places import Traffic
 from .reading import Cursor
 from .session import Session
 
@@ -61,7 +62,8 @@ class Commit:
                 on_doubt=self._doubt,
                 feature="commits",
                 has_older_path=not self.command,
-                retries=self.retries,
+                retries=lambda: self.retries,
+                traffic=self._traffic(words),
             )
         except ConflictError as error:
             describe(error, [source for source, _ in guards])
@@ -102,6 +104,13 @@ class Commit:
         wanted = self.expected[conflict.source] if conflict.kind == "version" else None
         is_lasting = wanted is not None and conflict.version is not None and conflict.version > wanted
         return is_lasting or not (self.events and self.is_in_doubt)
+
+    def _traffic(self, words: Command) -> Traffic:
+        def streams() -> list[str]:
+            own = [event.stream for event in self.events] + [query.key for query, _, _ in self.conditions]
+            return [*own, *self.expected, *self.tokens, *(part[0] for part in (self.command, self.ack) if part)]
+
+        return Traffic("commits", streams, words)
 
     def _doubt(self) -> None:
         self.is_in_doubt = True
@@ -151,10 +160,16 @@ def append(
         raise TypeError(f"expected a NewEvent, not a {type(wrong[0]).__name__}: pass several as append(*events)")
     commit = Commit(events, expected, conditions=[Condition(unless, 0)] if unless else [])
     check_conditions(events, commit.conditions)
+    with session.hooks.calling("append", events[0].stream):
+        return (yield from send_append(session, commit, key))
+
+
+def send_append(session: Session, commit: Commit, key: str | UUID | None) -> Operation[Versions]:
+    """Its errors say how to repeat the append."""
     if key:
         commit.key, commit.is_callers_key = str(key) if isinstance(key, UUID) else key, True
     else:
-        commit.events = with_metadata(events, session.hooks.metadata())
+        commit.events = with_metadata(commit.events, session.hooks.metadata())
     try:
         return (yield from commit.send_by_any_path(session, session.deadline()))
     except ConflictError as conflict:

@@ -32,7 +32,7 @@ def marker_of(command_id: str, near: str | None) -> str:
 def decide(
     session: Session, function: Callable[..., Any], command_id: str | UUID | None, scope: str | None
 ) -> Operation[Outcome]:
-    """All its tries share one deadline."""
+    """See Client.decide."""
     if isinstance(command_id, UUID):
         command_id = str(command_id)
     elif command_id == "":
@@ -41,6 +41,14 @@ def decide(
         raise TypeError(f"a command's id must be a string or a UUID, not {command_id!r:.100}")
     if scope is not None and not (scope and command_id):
         raise ValueError("a scope is the stream within which a command_id is unique: pass both")
+    with session.hooks.calling("decide", scope):
+        return (yield from try_until_done(session, function, command_id, scope))
+
+
+def try_until_done(
+    session: Session, function: Callable[..., Any], command_id: str | None, scope: str | None
+) -> Operation[Outcome]:
+    """All tries share one deadline."""
     deadline = session.deadline()
     contention = Contention(session.queues(), deadline)
     decision = Decision(session, deadline, contention, has_older_path=scope is None)

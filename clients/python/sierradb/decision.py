@@ -1,6 +1,6 @@
 """What a function reads through its view, and the guards that follow from that."""
 
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from .committing import Commit, Condition, check_conditions
@@ -42,6 +42,7 @@ class Decision:
         self._has_older_path = has_older_path
         self.is_older = has_older_path and not session.offers("commits")
         self.conflicts = 0
+        self.goes_on: Callable[[], bool] = lambda: True  # a worker replaces it
         self._earlier: dict[Hashable, Read] = {}
         self._begin_try()
 

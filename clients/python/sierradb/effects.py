@@ -6,14 +6,15 @@ blocking.py and asynchronous.py carry them out. An effect that fails raises its 
 import math
 from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import Future
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
+from .addresses import Addresses
 from .model import Word
 
 T = TypeVar("T")
 Command: TypeAlias = Sequence[Word]
-Effect: TypeAlias = "Send | Sleep | Wait | Call | Repeat"
+Effect: TypeAlias = "Send | Sleep | Wait | Call"
 Operation: TypeAlias = Generator[Effect, Any, T]
 
 
@@ -23,19 +24,21 @@ class Node:
 
     address: str
     options: dict[str, Any]
+    addresses: Addresses = field(default_factory=Addresses)
 
 
 class Send(NamedTuple):
     """One pipeline. The result is the list of its replies, with errors among them as values.
 
     `then` gets these replies, and returns a second pipeline for the same connection, whose replies are the result.
-    It times out at `until`, by the monotonic clock.
+    It times out at `until`, by the monotonic clock. A single command may go on a `lane`, which calls share.
     """
 
     node: Node
     commands: Sequence[Command]
     then: Callable[[list[Any]], Sequence[Command]] | None = None
     until: float = math.inf
+    lane: Any = None
 
 
 class NotSentError(Exception):
@@ -51,24 +54,19 @@ class Sleep(NamedTuple):
 class Wait(NamedTuple):
     """Until the future is done, but at most so long."""
 
-    future: Future[None]
+    future: Future[Any]
     seconds: float
 
 
 class Call(NamedTuple):
     """A function of the application, with a view of this decision and these arguments. The result is its value.
 
-    A coroutine is cancelled after `seconds`.
+    A coroutine is cancelled after `seconds`. If the call `is_isolated`, whatever it raises becomes an Exception, except
+    for what a signal handler may raise, and the cancellation of its own task.
     """
 
     function: Callable[..., Any]
     decision: Any
     arguments: tuple[Any, ...] = ()
     seconds: float | None = None
-
-
-class Repeat(NamedTuple):
-    """Runs an operation again and again in the background. The result is a function that ends this."""
-
-    seconds: float
-    operation: Callable[[], "Operation[Any]"]
+    is_isolated: bool = False

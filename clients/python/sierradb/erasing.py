@@ -10,10 +10,11 @@ from . import older
 from .effects import Operation, Sleep
 from .errors import RefusedError, UnsupportedError
 from .folding import snapshots_of
+from .loops import Stop
 from .model import Erased
 from .nodes import as_map
 from .reading import BLOCK_MS, PAGE_EVENTS, Cursor, logger
-from .session import Session, Stop
+from .session import Session
 
 POLL_S_MIN, POLL_S_MAX = 0.05, 10.0
 

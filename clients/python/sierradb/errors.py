@@ -56,10 +56,23 @@ class UnsupportedError(RefusedError):
     """The request needs a newer server, or a command that the user may not run."""
 
 
+class DecodingError(Error, ValueError, TypeError):
+    """A codec can't read a stored event."""
+
+    def __init__(self, stream: str, version: int, event_type: str, reason: str) -> None:
+        super().__init__(stream, version, event_type, reason)
+        self.stream, self.version, self.type, self.reason = stream, version, event_type, reason
+
+    def __str__(self) -> str:
+        return f"can't decode {self.type} at version {self.version} of {self.stream}: {self.reason}"
+
+
 class RetryLater(Exception):
-    """A handler's event comes again after this time. That counts as no failure."""
+    """A handler's event comes again after this time, at most after 7 days. That counts as no failure."""
 
     def __init__(self, delay: timedelta) -> None:
+        if not isinstance(delay, timedelta):
+            raise TypeError(f"expected a timedelta as the delay, not {delay!r:.100}")
         super().__init__(delay)
         self.delay = delay
 

@@ -3,30 +3,76 @@
 import contextlib
 import copy
 import functools
+import hashlib
+import inspect
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
+from types import CodeType
 from typing import Any
 
-from .codec import from_plain, to_plain
 from .committing import Commit
 from .decision import Decision, Read
 from .effects import Operation, T
 from .errors import ConflictError, RefusedError, UnavailableError, UnknownOutcomeError, UnsupportedError
 from .keys import bare_name, is_too_long, key_of
 from .model import Event, NewEvent, Query
+from .plain import from_plain, to_plain
 from .reading import Cursor, logger
+
+LANGUAGE = "python:"
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshots:
-    """A snapshot is stored after `every` events, as JSON. Change `schema` whenever the state or `evolve` changes."""
+    """A snapshot is stored after `every` events, as JSON.
+
+    `schema` names the state, as in "balance 1". Change it whenever the state or `evolve` changes.
+    """
 
     state_type: Any
     every: int = 100
     schema: int | str = 1
     dump: Callable[[Any], Any] = to_plain
     load: Callable[[Any, Any], Any] = from_plain
+
+
+@dataclass(frozen=True, slots=True)
+class Cache:
+    """The snapshots of one fold. Two folds may have the same number as their schema, so a number alone isn't enough."""
+
+    options: Snapshots
+    initial: Any
+    evolve: Callable[..., Any]
+
+    def identity(self) -> str | None:
+        """Returns a hash of the state's type and of the code of `evolve`. A schema that is a name needs none."""
+        if isinstance(self.options.schema, str):
+            return None
+        evolve = inspect.unwrap(self.evolve.func if isinstance(self.evolve, functools.partial) else self.evolve)
+        code = getattr(evolve, "__code__", None)
+        parts = self.options.state_type, getattr(evolve, "__qualname__", type(evolve)), code and outline_of(code)
+        return LANGUAGE + hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
+
+    def is_of_other_fold(self, stated: object, stored: object) -> bool:
+        """Of a snapshot from another language, or from an older library, only the shape can be compared."""
+        if (own := self.identity()) is None:
+            return False
+        if isinstance(stated, str) and stated.startswith(LANGUAGE):
+            return stated != own
+        start = None if self.initial is None else json.loads(json.dumps(self.options.dump(self.initial)))
+        if isinstance(start, dict):
+            return not (isinstance(stored, dict) and start.keys() <= stored.keys())
+        return start is not None and isinstance(stored, dict | list) and type(stored) is not type(start)
+
+
+def outline_of(code: CodeType) -> tuple[object, ...]:
+    """Returns the parts of a function's code that are the same in each process."""
+    constants = [
+        outline_of(one) if isinstance(one, CodeType) else sorted(map(repr, one)) if isinstance(one, frozenset) else one
+        for one in code.co_consts
+    ]
+    return code.co_code, code.co_names, constants
 
 
 def snapshots_of(stream: str) -> str | None:
@@ -42,18 +88,20 @@ def fold(
     if snapshots and isinstance(source, Query):
         raise ValueError("only a stream can have snapshots: an erasure wouldn't find those of a query")
     home = snapshots_of(source) if snapshots and isinstance(source, str) and not decision.is_older else None
-    resumed = (yield from resume(decision, str(source), home, snapshots)) if home and snapshots else None
+    cache = Cache(snapshots, initial, evolve) if snapshots else None
+    resumed = (yield from resume(decision, str(source), home, cache)) if home and cache else None
     state, read = resumed or (copy.deepcopy(initial), (yield from decision.read_guarded(source, None)))
     if read.state.get(b"start") == b"trimmed":
         raise LookupError(f"{source} is trimmed, so its state can't be folded from its events")
     folded: T = functools.reduce(evolve, read.events, state)
-    if home and snapshots and read.events and len(read.events) >= snapshots.every:
-        yield from store(decision, home, snapshots, folded, read)
+    if home and cache and read.events and len(read.events) >= cache.options.every:
+        yield from store(decision, home, cache, folded, read)
     return folded
 
 
-def resume(decision: Decision, stream: str, home: str, snapshots: Snapshots) -> Operation[tuple[Any, Read] | None]:
+def resume(decision: Decision, stream: str, home: str, cache: Cache) -> Operation[tuple[Any, Read] | None]:
     """The newest snapshot's state, and the events behind it. A snapshot that can't be checked or loaded is ignored."""
+    snapshots = cache.options
     try:
         newest = yield from Cursor(home, backwards=True, limit=1, deadline=decision.deadline).rest(decision.session)
         made = newest[0].meta if newest else {}
@@ -66,7 +114,14 @@ def resume(decision: Decision, stream: str, home: str, snapshots: Snapshots) -> 
         logger.warning("the snapshot of %s is ignored, because it can't be checked: %s", stream, error)
         return None
     try:
-        return (snapshots.load(snapshots.state_type, json.loads(newest[0].payload)), read) if read else None
+        stored = json.loads(newest[0].payload)
+        if cache.is_of_other_fold(made.get("fold"), stored):
+            decision.session.warn_once(
+                "a snapshot is ignored, because another fold has stored it with the same schema number: give each "
+                'state a name as its schema, such as "balance 1"'
+            )
+            return None
+        return (snapshots.load(snapshots.state_type, stored), read) if read else None
     except Exception as error:
         logger.warning("the snapshot of %s is ignored, because it can't be loaded: %r", stream, error)
         return None
@@ -90,8 +145,9 @@ def read_behind(decision: Decision, stream: str, made: dict[str, Any]) -> Operat
     return read._replace(events=read.events[1:])
 
 
-def store(decision: Decision, home: str, snapshots: Snapshots, state: object, read: Read) -> Operation[None]:
+def store(decision: Decision, home: str, cache: Cache, state: object, read: Read) -> Operation[None]:
     """Unless something that it was made of is erased by now. It gets one try, so it holds up no command."""
+    snapshots = cache.options
     last, payload = read.events[-1], json.dumps(snapshots.dump(state), separators=(",", ":"), allow_nan=False)
     if snapshots.load(snapshots.state_type, json.loads(payload)) != state:
         raise TypeError(f"the state of {last.stream} would come back from JSON as another one: check its state_type")
@@ -105,6 +161,8 @@ def store(decision: Decision, home: str, snapshots: Snapshots, state: object, re
         "position": str(last.position),
         "token": read.token.decode(),
     }
+    if identity := cache.identity():
+        made["fold"] = identity
     snapshot = NewEvent(home, "Snapshot", payload, metadata=made)
     commit = Commit([snapshot], tokens={last.stream: read.token}, retries=False)
     try:

@@ -1,5 +1,6 @@
 """A group's settings, and the events that it delivers."""
 
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from . import older
@@ -58,18 +59,25 @@ def delivery_of(key: str, reply: list[Any]) -> Delivery:
     return Delivery(reply[0], DeliveredEvent(reply[2], None if key.startswith("$") else key, None, reply[1]))
 
 
-def create(session: Session, group: Group) -> Operation[float]:
-    """Or else applies its settings, and logs what differs. Returns the lease in seconds."""
+class Terms(NamedTuple):
+    """What a worker must know of its group as the server has it."""
+
+    lease_s: float
+    is_by_stream: bool
+
+
+def create(session: Session, group: Group, retries: Callable[[], bool]) -> Operation[Terms]:
+    """Creates the group, or else applies its settings and logs what differs."""
     place, settings = (group.key, group.name), group.settings()
     words = ("$" if group.skips_history else 0, "MKSTREAM", *(("ORDER", "STREAM") if group.order_by_stream else ()))
     try:
-        yield from session.ask("XGROUP", "CREATE", *place, *words, *settings, *group.filter_words())
+        yield from session.ask("XGROUP", "CREATE", *place, *words, *settings, *group.filter_words(), retries=retries)
     except RefusedError as error:
         if error.code != "BUSYGROUP":
             raise
     else:
-        return group.lease.total_seconds()
-    found = as_map((yield from session.ask("XGROUP", "CONFIG", *place)))
+        return Terms(group.lease.total_seconds(), group.order_by_stream)
+    found = as_map((yield from session.ask("XGROUP", "CONFIG", *place, retries=retries)))
     if (found[b"order"] == b"stream") != group.order_by_stream:
         logger.warning("%s on %s keeps its order: order_by_stream counts only for a new group", group.name, group.key)
     if sorted(found[b"filter"]) != sorted(map(to_bytes, group.filter_words())):
@@ -77,9 +85,8 @@ def create(session: Session, group: Group) -> Operation[float]:
     wanted = zip(SETTINGS, (word for word in settings if isinstance(word, int)), strict=True)
     changes = [f"{name.decode()} from {found[name]} to {value}" for name, value in wanted if found[name] != value]
     if group.applies_settings:  # also without changes: the reply is of one bucket only
-        yield from session.ask("XGROUP", "CONFIG", *place, *settings)
+        yield from session.ask("XGROUP", "CONFIG", *place, *settings, retries=retries)
     if group.applies_settings and changes:
         logger.warning("%s on %s changes %s", group.name, group.key, ", ".join(changes))
-    return float(
-        found[b"lease"] / 1000 if found[b"lease"] and not group.applies_settings else group.lease.total_seconds()
-    )
+    lease_s = found[b"lease"] / 1000 if found[b"lease"] and not group.applies_settings else group.lease.total_seconds()
+    return Terms(lease_s, found[b"order"] == b"stream")

@@ -16,6 +16,10 @@ class Hooks:
         """Is added to each new event, such as a `traceparent`. Not with the caller's `key`: a repeat would differ."""
         return {}
 
+    def calling(self, method: str, stream: str | None) -> AbstractContextManager[object]:
+        """Encloses a `decide` or an `append` with all its tries. The stream is the scope, or the first event's."""
+        return contextlib.nullcontext()
+
     def handling(self, event: Event) -> AbstractContextManager[object]:
         """Encloses a handler and its commit."""
         return contextlib.nullcontext()

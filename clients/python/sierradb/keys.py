@@ -79,6 +79,11 @@ def is_too_long(stream: str) -> bool:
     return len(encode(bare_name(stream))) > NAME_BYTES_MAX
 
 
+def has_snapshots(stream: str) -> bool:
+    """Tells whether the libraries store a fold's snapshots in this stream."""
+    return bare_name(stream).startswith("folded-")
+
+
 def beside(stream: str, name: str) -> str:
     """A stream with this name, which has no braces, and the other's partition key."""
     tag = hashed_part(stream)

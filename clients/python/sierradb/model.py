@@ -183,6 +183,11 @@ class Event:
         return 0
 
     @property
+    def is_of_single_stream(self) -> bool:
+        """Tells whether it was read from its stream, and not from a key or a query that spans streams."""
+        return self._stream is not None
+
+    @property
     def is_erased(self) -> bool:
         """It then has no payload, metadata or tags."""
         return bool(self._row[2] == b"$erased")

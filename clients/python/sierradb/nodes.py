@@ -2,7 +2,7 @@
 
 import ssl
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -72,6 +72,7 @@ class Nodes:
         self._routes = routes
         self._table: dict[bytes, Any] = {}
         self._table_until = 0.0
+        self.partitions = self.buckets = 0  # their numbers, once a node has told them
         self._announced: dict[tuple[str, int], Node] = {}
         self._by_boot: dict[int, Node] = {}
         self._shunned: dict[Node, tuple[float, float]] = {}  # until when, and for how long
@@ -94,6 +95,19 @@ class Nodes:
         if boot not in self._by_boot:
             yield from self._search(boot, host, port, until)
         return self._by_boot.get(boot, self.current)
+
+    def learn_layout(self, node: Node, until: float) -> Operation[None]:
+        """Asks for the numbers of partitions and buckets, if `choose` doesn't, as without `routes`."""
+        if not self._routes and time.monotonic() >= self._table_until:
+            self._table_until = time.monotonic() + TABLE_S
+            yield from self._ask(node, until)
+
+    def bucket_of(self, streams: Iterable[str]) -> int | None:
+        """Returns None unless all of these streams are known to be in one bucket."""
+        if not self.buckets:
+            return None
+        found = {None if one[:1] == "$" else partition_of(one, self.partitions) % self.buckets for one in streams}
+        return found.pop() if len(found) == 1 else None
 
     def on_failure(self, node: Node) -> None:
         """The next request goes to another one."""
@@ -138,4 +152,5 @@ class Nodes:
         table = as_map(reply) if isinstance(reply, list) else {}
         if (boot := boot_of(table)) and (node in self.listed or boot in self._table.get(b"boots", ())):
             self._by_boot[boot] = node
+            self.partitions, self.buckets = table[b"partitions"], len(table[b"leaders"])
         return table

@@ -1,16 +1,19 @@
-"""The batches of a projection."""
+"""The batches of a projection, and the events of a stream that is followed."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from . import older
 from .effects import Operation, Sleep
 from .errors import UnavailableError, UnsupportedError
+from .loops import Stop
 from .model import Batch, Erasure, Event, Word
 from .nodes import as_map
-from .reading import ALL_FIELDS, BLOCK_MS, PAGE_EVENTS, is_ordered, logger
-from .session import Session, Stop
+from .reading import ALL_FIELDS, BLOCK_MS, PAGE_EVENTS, STREAM_FIELDS, is_ordered, logger
+from .session import Session
+
+NOW = "now"
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +42,38 @@ def position_of(checkpoint: str) -> int:
     return int(checkpoint.partition("@")[0])
 
 
+def wait_out(error: Exception, who: str, goes_on: Callable[[], bool]) -> Operation[None]:
+    """Logs an outage and pauses, unless the loop has been stopped."""
+    if goes_on():
+        logger.warning("%s waits: %s", who, error)
+        yield Sleep(BLOCK_MS / 1000)
+
+
+class Subscription:
+    """Reads one stream's events as they come."""
+
+    def __init__(self, session: Session, stream: str, after: int | None, stop: Stop | None) -> None:
+        if stream.startswith("$"):
+            raise ValueError(f"only a stream can be followed: use `project` for {stream}")
+        self._session, self._stream, self._next = session, stream, 0 if after is None else after + 1
+        self.loop = session.loops.begin(stop, follows=True)
+
+    def next_page(self) -> Operation[list[Event]]:
+        """Waits through any outage. The page is empty only after a stop."""
+        stream, goes_on = self._stream, self.loop.goes_on
+        words = "ESCAN", stream, self._next, "+", "COUNT", PAGE_EVENTS, "BLOCK", BLOCK_MS, *STREAM_FIELDS
+        while goes_on():
+            try:
+                reply = yield from self._session.ask(*words, stream=stream, is_pooled=False, retries=goes_on)
+            except UnavailableError as error:
+                yield from wait_out(error, f"the subscription to {stream}", goes_on)
+                continue
+            if events := [Event(row, stream) for row in as_map(reply)[b"events"]]:
+                self._next = events[-1].version + 1
+                return events
+        return []
+
+
 class Projection:
     """It keeps the full checkpoint, also for a caller that stores only the position."""
 
@@ -46,21 +81,23 @@ class Projection:
         if not is_ordered(key):
             raise ValueError(f"a projection reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not {key!r}")
         self._key, self._after, self._checkpoint, self._options = key, after, str(after or 0), options
-        if not self._checkpoint.partition("@")[0].isdecimal():
-            raise ValueError(f'expected a batch\'s full_checkpoint, or "0" for the start, not {after!r:.100}')
-        self._session, self._goes_on = session, session.until_closed(options.stop, follows=options.follow)
+        if after != NOW and not self._checkpoint.partition("@")[0].isdecimal():
+            raise ValueError(f'expected a batch\'s full_checkpoint, "0" for the start, or "now", not {after!r:.100}')
+        self._session, self.loop = session, session.loops.begin(options.stop, follows=options.follow)
+        self._goes_on = self.loop.goes_on
         self._is_caught_up = False
 
     def next_batch(self) -> Operation[Batch | None]:
         """None at the end. While it follows, it outlasts any outage."""
         while self._goes_on() and (self._options.follow or not self._is_caught_up):
             try:
+                if self._checkpoint == NOW:
+                    self._checkpoint = (yield from self._session.ask("EPOSITION", retries=self._goes_on)).decode()
                 batch = yield from self._read(PAGE_EVENTS, *(("BLOCK", BLOCK_MS) if self._is_caught_up else ()))
             except UnavailableError as error:
-                if not self._options.follow:
+                if not self._options.follow and self._goes_on():
                     raise
-                logger.warning("the projection of %s waits: %s", self._key, error)
-                yield Sleep(BLOCK_MS / 1000)
+                yield from wait_out(error, f"the projection of {self._key}", self._goes_on)
                 continue
             is_news = (batch.checkpoint, batch.is_caught_up) != (position_of(self._checkpoint), self._is_caught_up)
             self._checkpoint, self._is_caught_up = batch.full_checkpoint, batch.is_caught_up
@@ -97,7 +134,12 @@ class Projection:
         try:
             deadline = None if block else session.deadline()
             [reply] = yield from session.request(
-                [words], deadline=deadline, is_pooled=not block, feature="checkpoints", has_older_path=has_older_path
+                [words],
+                deadline=deadline,
+                is_pooled=not block,
+                feature="checkpoints",
+                has_older_path=has_older_path,
+                retries=self._goes_on,
             )
         except UnsupportedError:
             if not has_older_path:

@@ -28,6 +28,11 @@ class Queues:
         self.lock = threading.RLock()  # a signal handler may use the client
         self.by_key: dict[Hashable, Queue] = {}
 
+    def holders(self, key: Hashable) -> int:
+        """Counts the places of this queue that are taken."""
+        queue = self.by_key.get(key)
+        return len(queue.holders) if queue else 0
+
 
 class Seat:
     """Joins a queue. Its owner must call `leave`, whether it got a place or not."""

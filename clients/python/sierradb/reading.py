@@ -8,6 +8,7 @@ from .effects import Command, Operation
 from .keys import key_of
 from .model import FIELDS, Event, Query, Word
 from .nodes import as_map
+from .places import Traffic
 from .session import Session
 
 PAGE_EVENTS = 1000
@@ -79,15 +80,23 @@ class Cursor:
         self, session: Session, command: Command, stream: str | None, *, blocks: bool = False
     ) -> Operation[dict[bytes, Any]]:
         deadline = None if blocks else self._deadline or session.deadline()
+        traffic = Traffic("reads", lambda: [stream], command) if stream else None
         if self._state_words:
             [reply] = yield from session.request(
-                [command], stream, deadline=deadline, feature="commits", has_older_path=self._has_older_path
+                [command],
+                stream,
+                deadline=deadline,
+                feature="commits",
+                has_older_path=self._has_older_path,
+                traffic=traffic,
             )
             page = as_map(reply)
             self.state = self.state or page
             return page
         if self._is_linearizable:
-            [reply] = yield from session.request([command], stream, deadline=deadline, is_pooled=not blocks)
+            [reply] = yield from session.request(
+                [command], stream, deadline=deadline, is_pooled=not blocks, traffic=traffic
+            )
         else:
             _, reply, _ = yield from session.request([AT_NODE, command, LINEARIZABLE], stream, deadline=deadline)
         return as_map(reply)

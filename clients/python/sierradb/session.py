@@ -1,13 +1,13 @@
 """One request until its outcome is known, on whichever node."""
 
+import logging
 import math
-import os
 import random
 import re
 import ssl
 import time
 from collections.abc import Callable, Sequence
-from typing import Any, Protocol
+from typing import Any
 
 from redis import exceptions
 
@@ -22,15 +22,15 @@ from .errors import (
     UnsupportedError,
 )
 from .hooks import Hooks
+from .loops import Loops
 from .model import to_bytes
 from .nodes import Nodes
-from .queues import Queues, Seat
+from .places import Places, Traffic
+from .queues import Queues
 
 PAUSE_S_MIN, PAUSE_S_MAX = 0.01, 0.5
 # No retry begins after a deadline. A try that is under way gets this share of the timeout more, to learn its outcome.
 GRACE, GRACE_S_MAX = 0.05, 1.0
-# A request whose tries have no deadline waits at least so long for a connection.
-QUEUE_S_MIN = 5.0
 # redis-py takes the codes of these out of the message. The first that fits counts.
 CODES = (
     (exceptions.AuthenticationError, "WRONGPASS"),
@@ -57,6 +57,7 @@ UNSUPPORTED = re.compile(
 # After that, the older path is taken for so long.
 OLDER_S = 60.0
 TLS_MISTAKES = ssl.SSLCertVerificationError, FileNotFoundError, IsADirectoryError
+logger = logging.getLogger("sierradb")
 
 
 def code_of(error: BaseException | None) -> str:
@@ -103,13 +104,6 @@ def pause(seconds: float, deadline: float) -> Sleep:
     return Sleep(max(min(seconds, deadline - time.monotonic()), 0))
 
 
-class Stop(Protocol):
-    """Ends one loop or wait, as a `threading.Event` or an `asyncio.Event` does."""
-
-    def is_set(self) -> bool:
-        """True: it is to end."""
-
-
 class Session:
     """What all operations of one client share."""
 
@@ -119,14 +113,18 @@ class Session:
         self.nodes, self.timeout_s = nodes, timeout_s
         self.hooks = hooks or Hooks()
         self._lacking: dict[str, float] = {}  # until when
-        self.closings = 0  # counts the calls of `close`
-        self._queues = Queues()
+        self._warnings: set[str] = set()
+        self.loops, self.places = Loops(), Places(nodes)
 
     def queues(self) -> Queues:
-        """A forked process has none of its parent's waiters and holders."""
-        if self._queues.pid != os.getpid():
-            self._queues = Queues()
-        return self._queues
+        """See Places.queues."""
+        return self.places.queues()
+
+    def warn_once(self, text: str) -> None:
+        """Logs advice that would otherwise come with each call."""
+        if text not in self._warnings:
+            self._warnings.add(text)
+            logger.warning("%s", text)
 
     def offers(self, feature: str) -> bool:
         """Unless the server has lately refused it."""
@@ -135,13 +133,6 @@ class Session:
     def note_lack(self, feature: str) -> None:
         """See `offers`."""
         self._lacking[feature] = time.monotonic() + OLDER_S
-
-    def until_closed(self, stop: Stop | None, *, follows: bool) -> Callable[[], bool]:
-        """Tells a loop that begins now whether to go on. After `close`, nothing would end one that follows."""
-        closings = self.closings
-        if closings and follows:
-            raise ValueError("the client is closed: use a new one, or pass follow=False")
-        return lambda: self.closings == closings and not (stop and stop.is_set())
 
     def deadline(self) -> float:
         """For an operation that begins now."""
@@ -161,28 +152,31 @@ class Session:
         on_doubt: Callable[[], None] | None = None,
         feature: str | None = None,
         has_older_path: bool = True,
-        retries: bool = True,
+        retries: Callable[[], bool] = lambda: True,
+        traffic: Traffic | None = None,
     ) -> Operation[list[Any]]:
         """After a temporary error, all commands are sent again. So each append needs an idempotency key.
 
         A `deadline` also ends a try that is under way. Without one, the timeout only ends the retries. A request that
         blocks isn't pooled: it counts for no limit of connections. `on_doubt` hears of each try without an outcome.
         `judge` turns the replies into the result, or raises one of their errors. Raw commands are the application's.
+        `retries` is asked before each retry. With `traffic`, the command may share a connection.
 
         If the server lacks the `feature` that the commands use, UnsupportedError is raised, but never once they may
         have taken effect. Unless the caller `has_older_path`, it waits for a cluster that is being upgraded.
         """
         until = deadline + min(GRACE * self.timeout_s, GRACE_S_MAX) if deadline and self.timeout_s else math.inf
         deadline = deadline or self.deadline()
-        pause_s, is_in_doubt, untrusted = PAUSE_S_MIN, False, set()
+        pause_s, is_in_doubt, untrusted, shutdowns = PAUSE_S_MIN, False, set(), self.loops.cutoffs_passed()
         while True:
-            node, seat = yield from self._find_place(stream, deadline, until, is_pooled=is_pooled)
+            place = yield from self.places.find(stream, traffic, deadline, until, is_pooled=is_pooled)
+            node = place.node
             begun, refusal = time.monotonic(), None
             try:
-                if (seat and seat.waits()) or time.monotonic() >= until:
-                    why = "all of max_connections are in use" if seat and seat.waits() else "no time was left"
+                if place.is_refused or time.monotonic() >= until:
+                    why = "all of max_connections are in use" if place.is_refused else "no time was left"
                     raise self._give_up(RefusedError("CONNECTION", why, node.address), is_in_doubt=is_in_doubt)
-                replies = judge((yield Send(node, commands, then, until)))
+                replies = judge((yield Send(node, commands, then, until, place.lane)))
             except NotSentError as error:
                 refusal = refusal_of_unsent(error, node)
             except exceptions.RedisError as error:
@@ -193,8 +187,7 @@ class Session:
             finally:
                 if refusal and refusal.code == "CONNECTION":
                     self.nodes.on_failure(node)  # before a waiting call gets its place
-                if seat:
-                    seat.leave()
+                place.leave()
             name = str(commands[0][0]) if commands else ""
             self.hooks.on_request(name, node.address, time.monotonic() - begun, refusal.code if refusal else None)
             if refusal is None:
@@ -214,30 +207,10 @@ class Session:
             self.nodes.on_failure(node)
             if is_temporary:
                 yield pause(random.uniform(pause_s / 2, pause_s), deadline)
-            if not is_temporary or not retries or time.monotonic() >= deadline:
+            is_late = time.monotonic() >= deadline or self.loops.cutoffs_passed() > shutdowns
+            if not is_temporary or not retries() or is_late:
                 raise self._give_up(refusal, is_in_doubt=is_in_doubt)
             pause_s = min(2 * pause_s, PAUSE_S_MAX)
-
-    def _find_place(
-        self, stream: str | None, deadline: float, until: float, *, is_pooled: bool
-    ) -> Operation[tuple[Node, Seat | None]]:
-        """A node, and a place among its connections. The seat still waits if the time has run out."""
-        node = yield from self.nodes.choose(stream, until)
-        while is_pooled:
-            seat = Seat(self.queues(), node, node.options["max_connections"] or math.inf)
-            if not seat.waits():
-                return node, seat
-            try:
-                yield from seat.wait(deadline if until < math.inf else max(deadline, time.monotonic() + QUEUE_S_MIN))
-                # Those before it may have found that the node is silent.
-                awaited, node = node, (yield from self.nodes.choose(stream, until))
-            except BaseException:
-                seat.leave()
-                raise
-            if node is awaited:
-                return node, seat
-            seat.leave()
-        return node, None
 
     def _unsupported(self, feature: str, refusal: RefusedError) -> UnsupportedError:
         self.note_lack(feature)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 from .asynchronous import AsyncClient
 from .blocking import Client
@@ -106,23 +107,46 @@ def temporary_node(program: str = "sierradb", **settings: object) -> Iterator[st
         raise FileNotFoundError(f"{program} isn't on the PATH: pass the path of the server's program")
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
-    defaults = {"bucket_count": 1, "deletion_streams": "*", "segment_size_bytes": 8 << 20, "http_address": ""}
     variables = {name: value for name, value in os.environ.items() if not name.startswith("SIERRADB_")}
-    variables |= {f"SIERRADB_{key.upper()}": str(value) for key, value in (defaults | settings).items()}
+    variables |= variables_of(settings)
     folder = Path(tempfile.mkdtemp(prefix="sierradb-"))
     command = ["/bin/sh", "-c", KEEPER, "keeper", program, str(folder), address]
     with subprocess.Popen(command, stdin=subprocess.PIPE, env=variables, start_new_session=True):
-        await_node(f"redis://{address}", folder)
+        await_node(f"redis://{address}", (folder / "ended").exists, (folder / "log").read_bytes)
         yield f"redis://{address}"
 
 
-def await_node(url: str, folder: Path) -> None:
+@contextlib.contextmanager
+def container_node(image: str = "sierradb", **settings: object) -> Iterator[str]:
+    """As `temporary_node`, but from an image of the server. It needs the package `testcontainers`, and Docker."""
+    from testcontainers.core.container import DockerContainer  # type: ignore[import-not-found, unused-ignore]
+
+    settings = {"network_password": os.urandom(12).hex()} | settings
+    with DockerContainer(image, env=variables_of(settings), ports=[9090]) as container:
+        address = f"{container.get_container_host_ip()}:{container.get_exposed_port(9090)}"
+        url = f"redis://:{quote(str(settings['network_password']), safe='')}@{address}"
+
+        def has_ended() -> bool:
+            container.reload()
+            return bool(container.status == "exited")
+
+        await_node(url, has_ended, lambda: b"".join(container.get_logs()))
+        yield url
+
+
+def variables_of(settings: dict[str, object]) -> dict[str, str]:
+    """Returns the environment of a node for tests."""
+    defaults = {"bucket_count": 1, "deletion_streams": "*", "segment_size_bytes": 8 << 20, "http_address": ""}
+    return {f"SIERRADB_{key.upper()}": str(value) for key, value in (defaults | settings).items()}
+
+
+def await_node(url: str, has_ended: Callable[[], bool], log: Callable[[], bytes]) -> None:
     """Raises with the node's log if it doesn't start."""
     until = time.monotonic() + START_S_MAX
     with Client(url) as db:
-        while time.monotonic() < until and not (folder / "ended").exists():
+        while time.monotonic() < until and not has_ended():
             with contextlib.suppress(UnavailableError):
                 db.ping()
                 return
             time.sleep(0.01)
-    raise UnavailableError(f"The node didn't start: {(folder / 'log').read_text(errors='replace')}")
+    raise UnavailableError(f"The node didn't start: {log().decode(errors='replace')}")

@@ -1,59 +1,63 @@
 """A worker of a consumer group. An event's acknowledgement is in the transaction that appends what follows from it.
 
-It holds an event only while it is about to handle it:
+A worker is one consumer. `serve` runs once for each concurrent handler, and whichever finds nothing to begin fetches
+for all. `keep` and `finish` run beside them. A worker holds an event only while it is about to handle it:
 
-* Behind a handler that fails or takes long, it gives the rest of its batch back, and so it does when it is stopped.
-* After a lost reply, it gives back what that reply has delivered.
-* Once its lease may have expired, it asks what is still its own before it begins another event.
+* It gives back the later events of a key whose handler has failed.
+* It gives back all waiting events when no handler has begun for a third of the lease, and when it is stopped.
+* Once an event's lease may have expired, it renews that before it begins the event.
 """
 
 import contextlib
 import math
-import os
-import socket
+import threading
 import time
-from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any
 
 from . import groups
+from .backlog import Backlog, Held
 from .committing import Commit
+from .consumer import Consumer
 from .decision import Decision, as_list
-from .effects import Call, Operation, Repeat, Sleep, T
+from .effects import Call, Operation, Sleep, Wait
 from .errors import (
     ConflictError,
     Error,
-    Park,
     RefusedError,
     RetryLater,
     UnavailableError,
     UnknownOutcomeError,
     UnsupportedError,
 )
-from .groups import Delivery
+from .groups import Delivery, Terms
 from .hooks import caused_by, with_metadata
-from .model import Group, Word, milliseconds
-from .queues import Seat
-from .reading import ALL_FIELDS, BLOCK_MS, PAGE_EVENTS, logger
-from .session import Session, Stop
+from .keys import key_of
+from .loops import Stop
+from .model import Group
+from .projecting import wait_out
+from .reading import BLOCK_MS, PAGE_EVENTS, logger
+from .session import Session
 
 RENEWALS_PER_LEASE = 3
-# Giving events back only saves the wait for their lease, so it gets little time.
-GIVE_BACK_S = 2.0
-REASON_MAX = 255
+# How often `keep` looks for a stop, and for handlers that are over their time.
+TICK_S = 0.05
+# Giving events back only saves the wait for their lease, so it gets little time when a worker is cut off.
+GIVE_BACK_S = 0.9
 
 
 @dataclass(frozen=True, slots=True)
 class WorkOptions:
     """As in Client.work."""
 
-    follow: bool
-    batch: int
-    concurrency: int
-    handler_timeout: float | None
-    correlate: bool
-    stop: Stop | None
+    follow: bool = True
+    batch: int = 20
+    concurrency: int = 1
+    handler_timeout: float | None = None
+    correlate: bool = False
+    stop: Stop | None = None
 
     def __post_init__(self) -> None:
         if not 1 <= self.batch <= PAGE_EVENTS or self.concurrency < 1:
@@ -63,183 +67,251 @@ class WorkOptions:
 
 
 class Worker:
-    """One consumer, which handles one event at a time. Its renewals run beside that."""
+    """Its lock is never held across an effect, so it serves threads and tasks alike."""
 
     def __init__(self, session: Session, group: Group, handler: Callable[..., Any], options: WorkOptions) -> None:
-        self.session, self.group, self.handler = session, group, handler
-        self.place = group.key, group.name
-        self.name = f"{socket.gethostname()[:100]}-{os.getpid()}-{os.urandom(3).hex()}"
-        self.is_dismissed = False  # another worker of the same call has failed
-        self._options, self._is_open = options, session.until_closed(options.stop, follows=options.follow)
-        self._lease_s, self._limit_s = 0.0, options.handler_timeout or math.inf
-        self._waiting: deque[Delivery] = deque()  # the events of its batch that it hasn't begun
-        self._current: Delivery | None = None
-        self._begun_at = self._leased_until = 0.0
+        self._session, self._group, self._handler, self.options = session, group, handler, options
+        self._title = f"the worker of {group.name} on {group.key}"
+        self.loop = session.loops.begin(options.stop, follows=options.follow)
+        self.done: Future[None] = Future()
+        self.done.set_running_or_notify_cancel()
+        self._consumer = Consumer(session, group, self.loop.goes_on)
+        self._terms: Terms | None = None
+        self._lock, self._backlog = threading.RLock(), Backlog()
+        self._changed: Future[None] = Future()  # is done when there may be something new to begin, or to fetch
+        self._leaving: set[Held] = set()  # the events whose release is under way
+        self._all_served: Future[None] = Future()
+        self._serving, self._handling = options.concurrency, 0
+        self._is_fetching = self._is_drained = False
+        self._renewed_at = 0.0
+        self._error: Exception | None = None
 
-    def run(self) -> Operation[None]:
-        """Until it is stopped; or else until no event is ready."""
-        end_renewals = None
+    def serve(self) -> Operation[None]:
+        """Handles one event at a time, until the worker is stopped. Without `follow`, until no event is ready."""
         try:
-            while self._goes_on():
-                try:
-                    if not end_renewals:
-                        self._lease_s = yield from groups.create(self.session, self.group)
-                        every_s = min(self._lease_s, self._limit_s) / RENEWALS_PER_LEASE
-                        end_renewals = yield Repeat(every_s, lambda: self._exclusively(self._renew()))
-                    if not (yield from self._exclusively(self._fetch())) and not self._options.follow:
-                        return
-                    yield from self._handle_batch()
-                except (UnavailableError, UnknownOutcomeError, RefusedError) as error:
-                    # A group at its limit of pending events goes on when other workers have acknowledged some.
-                    if not self._options.follow or (isinstance(error, RefusedError) and error.code != "MAXSIZE"):
-                        raise
-                    logger.warning("the worker of %s on %s waits: %s", self.group.name, self.group.key, error)
-                    self._waiting, self._current = deque(), None
-                    yield Sleep(BLOCK_MS / 1000)
+            while self.loop.goes_on() and not self._is_drained:
+                with self._lock:
+                    held, changed = self._backlog.begin(time.monotonic()), self._changed
+                    fetches = not held and not self._is_fetching
+                    self._is_fetching |= fetches
+                if held:
+                    yield from self._through_outage(self._settle(held))
+                elif fetches:
+                    yield from self._fetch_for_all(changed)
+                else:
+                    yield Wait(changed, BLOCK_MS / 1000)
+        except Exception as error:
+            logger.exception("%s has ended", self._title)
+            self._error, self.loop.is_stopped = self._error or error, True
+        except BaseException:
+            self.loop.is_stopped = True
+            raise
         finally:
-            if end_renewals:
-                end_renewals()
+            with self._lock:
+                self._serving -= 1
+                if not self._serving:
+                    self._all_served.set_result(None)
+                    self.loop.wake()
+            self._announce()
 
-    def resign(self) -> Operation[None]:
-        """After `run` was interrupted. The event that it was handling counts as failed."""
-        deadline, current = time.monotonic() + GIVE_BACK_S, self._current
-        with contextlib.suppress(Error):
-            own = yield from self._pending(deadline)
-            if current and current.entry in own:
-                own.remove(current.entry)
-                yield from self._release("FAIL", [current.ticket], deadline=deadline)
-            yield from self._release("SILENT", own, deadline=deadline)
-
-    def _goes_on(self) -> bool:
-        return self._is_open() and not self.is_dismissed
-
-    def _exclusively(self, operation: Operation[T]) -> Operation[T]:
-        """For all that changes which events it holds."""
-        seat = Seat(self.session.queues(), self)
-        try:
-            yield from seat.wait(math.inf)
-            return (yield from operation)
-        finally:
-            seat.leave()
-
-    def _fetch(self) -> Operation[bool]:
-        """False: no event is ready."""
-        asked_at, doubts, follows = time.monotonic(), [], self._options.follow
-        feature = "tickets" if self.session.offers("tickets") else None
-        words = ("GROUP", self.group.name, self.name, "COUNT", self._options.batch, *(("BLOCK", BLOCK_MS) * follows))
-        command = ("XREADGROUP", *words, *(ALL_FIELDS if feature else ()), "STREAMS", self.group.key, ">")
-        try:
-            reply = yield from self.session.ask(
-                *command, is_pooled=False, on_doubt=lambda: doubts.append(True), feature=feature
-            )
-        except UnsupportedError:
-            return True
-        entries, own = reply[0][1] if reply else [], []
-        if doubts and follows:
-            with contextlib.suppress(UnavailableError):  # a bucket that is down must not hold up the others
-                own = yield from self._pending(time.monotonic() + GIVE_BACK_S)
-        elif doubts:
-            own = yield from self._pending()
-        if len(own) > len(entries):  # all go back, so that they come again in order
-            yield from self._release("SILENT", own)
-            return True
-        self._waiting = deque(groups.delivery_of(self.group.key, entry) for entry in entries)
-        self._leased_until = asked_at + self._lease_s
-        return bool(entries)
-
-    def _handle_batch(self) -> Operation[None]:
-        """After a failure, the rest is given back: later events of that stream must wait for it."""
-        failure = None
-        while self._goes_on() and (delivery := (yield from self._exclusively(self._begin_next()))):
-            event = delivery.event
+    def keep(self) -> Operation[None]:
+        """Renews the leases, and enforces the handlers' time limit."""
+        while not self.loop.ended.done():
             try:
-                with self.session.hooks.handling(event):
-                    was_own = yield from self._handle(delivery)
-            except (UnavailableError, UnknownOutcomeError):
-                raise
+                yield from self._tend()
             except Exception as error:
-                if not isinstance(failure := error, RetryLater):
-                    logger.exception("%s has failed on version %d of %s", self.group.name, event.version, event.stream)
-                break
-            self._current = None
-            if not was_own:
-                self._leased_until = 0.0
-                break
-        yield from self._exclusively(self._end_batch(failure))
+                logger.warning("%s can't keep its leases: %s", self._title, error)
+            yield Sleep(TICK_S)
 
-    def _begin_next(self) -> Operation[Delivery | None]:
-        yield from self._drop_lost()
-        self._current, self._begun_at = self._waiting.popleft() if self._waiting else None, time.monotonic()
-        return self._current
+    def finish(self) -> Operation[None]:
+        """Ends the worker after its handlers, or at the cutoff of a shutdown."""
+        yield Wait(self.loop.may_end, threading.TIMEOUT_MAX)
+        yield Wait(self._all_served, min(max(self.loop.cutoff - time.monotonic(), 0), threading.TIMEOUT_MAX))
+        changed = self._changed
+        if self._is_fetching:
+            yield Wait(changed, BLOCK_MS / 1000 + TICK_S)
+        yield from self.resign(self.loop.cutoff)
 
-    def _end_batch(self, failure: Exception | None) -> Operation[None]:
-        yield from self._drop_lost()
-        current, self._current = self._current, None
-        if current and isinstance(failure, RetryLater):
-            yield from self._release("SILENT", [current.ticket], "DELAY", milliseconds(failure.delay))
-        elif current:
-            mode, text = (
-                ("FATAL", str(failure))
-                if isinstance(failure, Park)
-                else ("FAIL", f"{type(failure).__name__}: {failure}")
-            )
-            reason = () if current.is_older else ("REASON", text[:REASON_MAX].encode(errors="replace"))
-            yield from self._release(mode, [current.ticket], *reason)
-        yield from self._give_back_waiting()
+    def resign(self, cutoff: float) -> Operation[None]:
+        """Gives back all that it still holds, and ends the worker. An interrupted handler's event counts as failed."""
+        with self._lock:
+            unfinished = [one for one in self._backlog.running.values() if not one.is_interrupted]
+            left, self._backlog = [*self._backlog.all(), *self._leaving], Backlog()
+        if unfinished:
+            logger.warning("%s gives back the events of %d unfinished handlers", self._title, len(unfinished))
+        try:
+            with contextlib.suppress(Error):
+                yield from self._give_back_at_end(left, cutoff + GIVE_BACK_S if cutoff < math.inf else None)
+        finally:
+            if not self.done.done():
+                self.done.set_exception(self._error) if self._error else self.done.set_result(None)
+            self.loop.end(is_clean=not unfinished)
+
+    def _give_back_at_end(self, left: list[Held], deadline: float | None) -> Operation[None]:
+        for one in left:
+            if one.is_interrupted:
+                yield from self._consumer.fail(one.delivery, InterruptedError("the worker was interrupted"), deadline)
+        yield from self._give_back([one for one in left if not one.is_interrupted], deadline)
+        if self._consumer.may_have_strays:
+            deadline = min(deadline or math.inf, time.monotonic() + GIVE_BACK_S)
+            yield from self._consumer.give_back((yield from self._consumer.pending(deadline)), deadline)
+
+    def _announce(self) -> None:
+        with self._lock:
+            changed, self._changed = self._changed, Future()
+        changed.set_result(None)
+
+    def _through_outage(self, operation: Operation[None]) -> Operation[None]:
+        try:
+            yield from operation
+        except (UnavailableError, UnknownOutcomeError, RefusedError) as error:
+            # A group at its limit of pending events goes on when other workers have acknowledged some.
+            is_temporary = not isinstance(error, RefusedError) or error.code == "MAXSIZE"
+            if not is_temporary or (self.loop.goes_on() and not self.options.follow):
+                raise
+            yield from wait_out(error, self._title, self.loop.goes_on)
+
+    def _fetch_for_all(self, changed: Future[None]) -> Operation[None]:
+        try:
+            yield from self._through_outage(self._fetch(changed))
+        finally:
+            self._is_fetching = False
+            self._announce()
+
+    def _fetch(self, changed: Future[None]) -> Operation[None]:
+        options = self.options
+        terms = self._terms = self._terms or (yield from groups.create(self._session, self._group, self.loop.goes_on))
+        with self._lock:
+            held, handling = {one.delivery.entry for one in self._backlog.all()}, self._handling
+        asked_at, count = time.monotonic(), min(options.batch * (options.concurrency - handling), PAGE_EVENTS)
+        deliveries = yield from self._consumer.fetch(count, held, blocks=options.follow)
+        if deliveries:
+            with self._lock:
+                self._backlog.waiting += [Held(one, self._key_of(one), asked_at + terms.lease_s) for one in deliveries]
+                self._renewed_at = self._renewed_at if held else asked_at
+        elif deliveries is not None and not options.follow:
+            self._is_drained = not held and not handling
+            if not self._is_drained:
+                yield Wait(changed, BLOCK_MS / 1000)  # a running handler may make further events ready
+
+    def _key_of(self, delivery: Delivery) -> Hashable:
+        """A group on a single stream has no order."""
+        if not self._group.key.startswith("$"):
+            return delivery.entry
+        return delivery.event.stream if self._terms and self._terms.is_by_stream else key_of(delivery.event.stream)
+
+    def _tend(self) -> Operation[None]:
+        now, patience_s = time.monotonic(), self._terms.lease_s / RENEWALS_PER_LEASE if self._terms else math.inf
+        limit_s = self.options.handler_timeout or math.inf
+        with self._lock:
+            late = [one for one in self._backlog.running.values() if now - one.begun_at >= limit_s]
+            is_stuck = late or (self._backlog.running and now - self._backlog.moved_at >= patience_s)
+        for one in late:
+            logger.error("%s has taken over %g s for %r", self._group.name, limit_s, one.delivery.event)
+            yield from self._release(one, TimeoutError(f"the handler took more than {limit_s:g} s"))
+        if now - self._renewed_at >= patience_s:
+            self._renewed_at = now
+            yield from self._renew()
+        if is_stuck or not self.loop.goes_on():
+            with self._lock:
+                waiting = self._backlog.take_waiting(self._backlog.waiting)
+            yield from self._give_back(waiting)
 
     def _renew(self) -> Operation[None]:
-        with contextlib.suppress(Error):  # the events are then delivered again
-            if self._current and time.monotonic() - self._begun_at >= self._limit_s:
-                yield from self._end_batch(TimeoutError(f"the handler took more than {self._limit_s:g} s"))
-            yield from self._drop_lost()
-            asked_at = time.monotonic()
-            if held := [delivery.ticket for delivery in (self._current, *self._waiting) if delivery]:
-                yield from self.session.ask("XCLAIM", *self.place, self.name, 0, *held, "JUSTID", is_pooled=False)
-                if time.monotonic() < self._leased_until:
-                    self._leased_until = asked_at + self._lease_s
-            if self._current and asked_at - self._begun_at >= self._lease_s / RENEWALS_PER_LEASE:
-                yield from self._give_back_waiting()
+        """Renews all leases, and forgets the waiting events that have gone to other workers."""
+        with self._lock:
+            held, asked_at = self._backlog.all(), time.monotonic()
+        may_be_lost = any(one.leased_until <= asked_at for one in held)
+        own = yield from self._consumer.renew([one.delivery for one in held], may_be_lost=may_be_lost)
+        with self._lock:
+            for one in held:
+                one.is_lost = one.delivery.entry not in own
+                one.leased_until = 0.0 if one.is_lost or not self._terms else asked_at + self._terms.lease_s
+            self._backlog.take_waiting(one for one in held if one.is_lost)
 
-    def _drop_lost(self) -> Operation[None]:
-        """Forgets the events that have gone to other workers."""
-        if time.monotonic() >= self._leased_until and (self._current or self._waiting):
-            own = yield from self._pending()
-            self._waiting = deque(delivery for delivery in self._waiting if delivery.entry in own)
-            if (current := self._current) and current.entry not in own:
-                self._current = None
+    def _give_back(self, held: Sequence[Held], deadline: float | None = None) -> Operation[None]:
+        """Without a ticket, it would release another worker's delivery once its own lease is over."""
+        own = [one for one in held if not one.delivery.is_older or time.monotonic() < one.leased_until]
+        self._consumer.may_have_strays |= len(own) < len(held)
+        with self._lock:
+            self._leaving.update(own)
+        try:
+            yield from self._consumer.give_back([one.delivery.ticket for one in own], deadline)
+        finally:
+            with self._lock:
+                self._leaving.difference_update(own)
 
-    def _pending(self, deadline: float | None = None) -> Operation[list[bytes]]:
-        """The events that the server has under this worker's name."""
-        words = "XPENDING", *self.place, "-", "+", PAGE_EVENTS, self.name
-        return [row[0] for row in (yield from self.session.ask(*words, deadline=deadline, is_pooled=False))]
-
-    def _give_back_waiting(self) -> Operation[None]:
-        rest, self._waiting = self._waiting, deque()
-        yield from self._release("SILENT", [delivery.ticket for delivery in rest])
+    def _settle(self, held: Held) -> Operation[None]:
+        """Calls the handler, and acknowledges or releases its event."""
+        event = held.delivery.event
+        with self._lock:
+            self._handling += 1
+        try:
+            if time.monotonic() >= held.leased_until:
+                yield from self._renew()
+            with self._session.hooks.handling(event) if not held.is_lost else contextlib.nullcontext():
+                is_acknowledged = not held.is_lost and (yield from self._handle(held))
+        except Exception as error:
+            is_outage = isinstance(error, UnavailableError | UnknownOutcomeError)
+            if not is_outage and not isinstance(error, RetryLater):
+                logger.exception("%s has failed on version %d of %s", self._group.name, event.version, event.stream)
+            yield from self._release(held, error, deadline=time.monotonic() + GIVE_BACK_S if is_outage else None)
+            if is_outage:
+                raise
+        except BaseException:
+            held.is_interrupted = True
+            raise
+        else:
+            yield from self._release(held, None, is_acknowledged=is_acknowledged)
+        finally:
+            with self._lock:
+                self._handling -= 1
+            if not self.options.follow:
+                self._announce()
 
     def _release(
-        self, mode: str, tickets: Sequence[bytes], *options: Word, deadline: float | None = None
+        self, held: Held, failure: Exception | None, *, is_acknowledged: bool = False, deadline: float | None = None
     ) -> Operation[None]:
-        if tickets:
-            words = "XNACK", *self.place, mode, "IDS", len(tickets), *tickets, *options
-            yield from self.session.ask(*words, deadline=deadline, is_pooled=False)
+        """Removes a running event, unless that has been done, and gives back the events that must wait for it."""
+        with self._lock:
+            if not self._backlog.is_running(held):
+                return
+            later = self._backlog.remove(held, is_acknowledged=is_acknowledged)
+            if not is_acknowledged and not failure:
+                for one in held, *later, *self._backlog.waiting:
+                    one.leased_until = 0.0  # another worker may have got more than this event
+            self._leaving.update(() if is_acknowledged else (held, *later))
+        if is_acknowledged:
+            return
+        try:
+            if failure and (not held.delivery.is_older or (yield from self._consumer.has(held.delivery))):
+                yield from self._consumer.fail(held.delivery, failure, deadline)
+            yield from self._give_back(later, deadline)
+        except UnavailableError:
+            self._consumer.may_have_strays = True
+            raise
+        finally:
+            with self._lock:
+                self._leaving.difference_update((held, *later))
 
-    def _handle(self, delivery: Delivery) -> Operation[bool]:
+    def _handle(self, held: Held) -> Operation[bool]:
         """False: another worker may have taken it over. A conflict can hide that."""
-        session, entry, decision = self.session, delivery.entry, Decision(self.session)
-        deadline = session.deadline()
+        session, delivery, options = self._session, held.delivery, self.options
+        decision, deadline = Decision(session), session.deadline()
         decision.is_older |= delivery.is_older
+        decision.goes_on = self.loop.goes_on
         while True:
-            events = as_list((yield Call(self.handler, decision, (delivery.event,), self._options.handler_timeout)))
-            added = (caused_by(delivery.event) if self._options.correlate else {}) | dict(session.hooks.metadata())
+            call = Call(self._handler, decision, (delivery.event,), options.handler_timeout, is_isolated=True)
+            events = as_list((yield call))
+            if not self._backlog.is_running(held):
+                return False
+            added = (caused_by(delivery.event) if options.correlate else {}) | dict(session.hooks.metadata())
             commit = decision.commit_of(with_metadata(events, added))
-            commit.ack = *self.place, delivery.ticket
+            commit.ack = self._group.key, self._group.name, delivery.ticket
             try:
                 return (yield from self._commit(commit, delivery, is_older=decision.is_older))
             except ConflictError as conflict:
-                if conflict.kind == "ticket" or not (
-                    yield from session.ask("XPENDING", *self.place, entry, entry, 1, self.name)
-                ):
+                if conflict.kind == "ticket" or not (yield from self._consumer.has(delivery)):
                     return False
                 if events and time.monotonic() >= deadline:
                     raise
@@ -248,16 +320,10 @@ class Worker:
     def _commit(self, commit: Commit, delivery: Delivery, *, is_older: bool) -> Operation[bool]:
         """As `_handle`. Without events, a reply of ECOMMIT doesn't tell who has acknowledged."""
         if commit.events:
-            yield from commit.send_by_any_path(self.session, None, is_older=is_older)
+            yield from commit.send_by_any_path(self._session, None, is_older=is_older)
             return True
         if not is_older and (commit.expected or commit.conditions):
             with contextlib.suppress(UnsupportedError):
-                yield from commit.send(self.session, None)
+                yield from commit.send(self._session, None)
                 return True
-        return bool((yield from self.session.ask("XACK", *self.place, delivery.ticket)))
-
-
-def dismiss(workers: Sequence[Worker]) -> None:
-    """Each ends after the event that it is handling."""
-    for worker in workers:
-        worker.is_dismissed = True
+        return (yield from self._consumer.acknowledge(delivery))

@@ -1,0 +1,61 @@
+"""The events that a worker holds, and which of them may begin. It does no I/O, and its owner locks it.
+
+The server delivers an event only if the earlier ones of its ordering key are acknowledged, or in the same reply. So the
+backlog has to keep the order only among the events that it holds.
+"""
+
+import math
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass
+
+from .groups import Delivery
+
+
+@dataclass(slots=True, eq=False)
+class Held:
+    """One delivery. Events with the same key run one after the other."""
+
+    delivery: Delivery
+    key: Hashable
+    leased_until: float
+    begun_at: float = math.inf
+    is_lost: bool = False  # the server has given it to another worker
+    is_interrupted: bool = False  # its thread or task has ended in the handler
+
+
+class Backlog:
+    """An event waits, then runs, and is then removed."""
+
+    def __init__(self) -> None:
+        self.waiting: list[Held] = []
+        self.running: dict[Hashable, Held] = {}
+        self.moved_at = 0.0  # when an event last began
+
+    def all(self) -> list[Held]:
+        """Returns the running events and the waiting ones."""
+        return [*self.running.values(), *self.waiting]
+
+    def begin(self, now: float) -> Held | None:
+        """Begins the oldest event whose key has no running one."""
+        held = next((one for one in self.waiting if one.key not in self.running), None)
+        if held:
+            self.waiting.remove(held)
+            self.running[held.key] = held
+            held.begun_at = self.moved_at = now
+        return held
+
+    def is_running(self, held: Held) -> bool:
+        """Is False once the event has been removed, as after its handler's time limit."""
+        return self.running.get(held.key) is held
+
+    def remove(self, held: Held, *, is_acknowledged: bool) -> list[Held]:
+        """Unless it is acknowledged, the later events of its key must not run: they are removed too, and returned."""
+        del self.running[held.key]
+        return [] if is_acknowledged else self.take_waiting(one for one in self.waiting if one.key == held.key)
+
+    def take_waiting(self, chosen: Iterable[Held]) -> list[Held]:
+        """Removes these events, as far as they are waiting, and returns those."""
+        unwanted = set(chosen)
+        taken = [one for one in self.waiting if one in unwanted]
+        self.waiting = [one for one in self.waiting if one not in unwanted]
+        return taken

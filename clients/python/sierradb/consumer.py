@@ -1,0 +1,117 @@
+"""The requests by which a worker takes, renews and releases a group's events."""
+
+import contextlib
+import os
+import socket
+import time
+from collections.abc import Callable, Sequence
+from datetime import timedelta
+from typing import Any
+
+from . import groups
+from .effects import Operation
+from .errors import Park, RetryLater, UnavailableError, UnsupportedError
+from .groups import Delivery
+from .model import Group, Word, milliseconds
+from .reading import ALL_FIELDS, BLOCK_MS, PAGE_EVENTS
+from .session import Session
+
+# Finding lost events only saves the wait for their lease. A bucket that is down must not hold up the others.
+SEARCH_S = 2.0
+REASON_MAX = 255
+DELAY_MAX = timedelta(days=7)
+
+
+class Consumer:
+    """Once `goes_on` is False, each request gets one try."""
+
+    def __init__(self, session: Session, group: Group, goes_on: Callable[[], bool]) -> None:
+        self._session, self._group, self._goes_on = session, group, goes_on
+        self._place = group.key, group.name
+        self._name = f"{socket.gethostname()[:100]}-{os.getpid()}-{os.urandom(3).hex()}"
+        self.may_have_strays = False  # the server may have events under its name that the worker doesn't hold
+
+    def fetch(self, count: int, held: set[bytes], *, blocks: bool) -> Operation[list[Delivery] | None]:
+        """Returns None if the caller should fetch again, as after it has given back what a lost reply delivered."""
+        feature = "tickets" if self._session.offers("tickets") else None
+        words = ("GROUP", self._group.name, self._name, "COUNT", count, *(("BLOCK", BLOCK_MS) * blocks))
+        command = ("XREADGROUP", *words, *(ALL_FIELDS if feature else ()), "STREAMS", self._group.key, ">")
+        try:
+            reply = yield from self._ask(*command, on_doubt=self._doubt, feature=feature)
+        except UnsupportedError:
+            return None
+        except GeneratorExit:
+            self._doubt()
+            raise
+        deliveries = [groups.delivery_of(self._group.key, entry) for entry in (reply[0][1] if reply else [])]
+        own: list[bytes] = []
+        if self.may_have_strays and self._goes_on():
+            self.may_have_strays = False
+            with contextlib.suppress(*[UnavailableError] * blocks):
+                own = yield from self.pending(time.monotonic() + SEARCH_S if blocks else None)
+        if set(own) - held - {delivery.entry for delivery in deliveries}:
+            yield from self.give_back([entry for entry in own if entry not in held])  # all, so that they come in order
+            return None
+        return deliveries
+
+    def renew(self, deliveries: Sequence[Delivery], *, may_be_lost: bool) -> Operation[set[bytes]]:
+        """Returns the ids of the events that it still has. Without tickets, a claim would take another worker's."""
+        if may_be_lost and any(delivery.is_older for delivery in deliveries):
+            own = set((yield from self.pending()))
+            deliveries = [delivery for delivery in deliveries if delivery.entry in own]
+        if not deliveries:
+            return set()
+        tickets = (delivery.ticket for delivery in deliveries)
+        return set((yield from self._ask("XCLAIM", *self._place, self._name, 0, *tickets, "JUSTID")))
+
+    def has(self, delivery: Delivery) -> Operation[bool]:
+        """Asks whether the event is still pending under its name."""
+        return bool((yield from self._ask("XPENDING", *self._place, delivery.entry, delivery.entry, 1, self._name)))
+
+    def pending(self, deadline: float | None = None) -> Operation[list[bytes]]:
+        """Returns the ids of the events that the server has under its name."""
+        words = "XPENDING", *self._place, "-", "+", PAGE_EVENTS, self._name
+        return [row[0] for row in (yield from self._ask(*words, deadline=deadline))]
+
+    def acknowledge(self, delivery: Delivery) -> Operation[bool]:
+        """Returns False if this delivery no longer has the event. A stop doesn't end its retries: the work is done."""
+        return bool((yield from self._session.ask("XACK", *self._place, delivery.ticket)))
+
+    def fail(self, delivery: Delivery, failure: BaseException, deadline: float | None = None) -> Operation[None]:
+        """Releases an event as its handler's exception asks."""
+        if isinstance(failure, RetryLater):
+            if failure.delay > DELAY_MAX:
+                self._session.warn_once(f"{self._group.name} postpones events by 7 days, the longest delay there is")
+            delay_ms = milliseconds(min(max(failure.delay, timedelta()), DELAY_MAX))
+            return self._release("SILENT", [delivery.ticket], "DELAY", delay_ms, deadline=deadline)
+        reason = () if delivery.is_older else ("REASON", reason_of(failure)[:REASON_MAX].encode(errors="replace"))
+        mode = "FATAL" if isinstance(failure, Park) else "FAIL"
+        return self._release(mode, [delivery.ticket], *reason, deadline=deadline)
+
+    def give_back(self, tickets: Sequence[bytes], deadline: float | None = None) -> Operation[None]:
+        """Releases events without counting their delivery."""
+        return self._release("SILENT", tickets, deadline=deadline)
+
+    def _release(self, mode: str, tickets: Sequence[bytes], *options: Word, deadline: float | None) -> Operation[None]:
+        if not tickets:
+            return
+        words = "XNACK", *self._place, mode, "IDS", len(tickets), *tickets, *options
+        try:
+            yield from self._ask(*words, deadline=deadline)
+        except (UnavailableError, GeneratorExit):
+            self._doubt()
+            raise
+
+    def _doubt(self) -> None:
+        self.may_have_strays = True
+
+    def _ask(self, *words: Word, **options: Any) -> Operation[Any]:
+        return self._session.ask(*words, is_pooled=False, retries=self._goes_on, **options)
+
+
+def reason_of(failure: BaseException) -> str:
+    """An application's exception may fail to describe itself."""
+    try:
+        return str(failure) if isinstance(failure, Park) else f"{type(failure).__name__}: {failure}"
+    except Exception:
+        return type(failure).__name__

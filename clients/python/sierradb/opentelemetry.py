@@ -1,0 +1,72 @@
+"""Spans for decisions, appends and handlers: `Client(hooks=TracingHooks())`. It needs `opentelemetry-api`."""
+
+import contextlib
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from opentelemetry import trace
+from opentelemetry.context import Context
+from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+
+from .errors import RetryLater
+from .hooks import Hooks
+from .keys import bare_name
+from .model import Event
+from .nodes import VERSION
+
+
+class TracingHooks(Hooks):
+    """New events get the `traceparent` of the current span, and a handler's span is a child of its event's."""
+
+    def __init__(self, tracer_provider: trace.TracerProvider | None = None) -> None:
+        self._tracer = trace.get_tracer("sierradb", VERSION, tracer_provider)
+        self._propagator = TraceContextTextMapPropagator()
+
+    def metadata(self) -> Mapping[str, Any]:
+        """See Hooks."""
+        carrier: dict[str, str] = {}
+        self._propagator.inject(carrier)
+        return carrier
+
+    def calling(self, method: str, stream: str | None) -> contextlib.AbstractContextManager[object]:
+        """See Hooks."""
+        attributes = {"db.system.name": "sierradb", "db.operation.name": method}
+        if category := stream and category_of(stream):
+            attributes["db.collection.name"] = category
+        return self._span(f"{method} {category or 'sierradb'}", trace.SpanKind.CLIENT, attributes, None)
+
+    def handling(self, event: Event) -> contextlib.AbstractContextManager[object]:
+        """See Hooks."""
+        category = category_of(event.stream)
+        attributes = {
+            "messaging.system": "sierradb",
+            "messaging.operation.type": "process",
+            "messaging.operation.name": "process",
+            "messaging.destination.name": event.stream,
+            "messaging.destination.template": category,
+            "messaging.message.id": event.id,
+        }
+        parent = self._propagator.extract({name: text for name, text in event.meta.items() if isinstance(text, str)})
+        return self._span(f"process {category}", trace.SpanKind.CONSUMER, attributes, parent)
+
+    @contextlib.contextmanager
+    def _span(
+        self, name: str, kind: trace.SpanKind, attributes: dict[str, str], parent: Context | None
+    ) -> Iterator[None]:
+        with self._tracer.start_as_current_span(
+            name, parent, kind, attributes, record_exception=False, set_status_on_exception=False
+        ) as span:
+            try:
+                yield
+            except Exception as error:
+                if not isinstance(error, RetryLater):
+                    span.record_exception(error)
+                    span.set_attribute("error.type", type(error).__qualname__)
+                    span.set_status(trace.StatusCode.ERROR)
+                raise
+
+
+def category_of(stream: str) -> str:
+    """A span's name must not contain an id, so it has only the first part of the stream's name."""
+    return re.split(r"[-:{]", bare_name(stream), maxsplit=1)[0]

@@ -1,0 +1,132 @@
+"""Finds a request its node, and a place among that node's connections. No bucket's requests can take all places."""
+
+import math
+import os
+import time
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, Protocol
+
+from .effects import Command, Node, Operation
+from .nodes import Nodes
+from .queues import Queues, Seat
+
+# A request whose tries have no deadline waits at least so long for a connection.
+QUEUE_S_MIN = 5.0
+# Once this share of the places beside the lanes is taken, further requests count against their bucket's share. Requests
+# without a single bucket have such a share, too. So a stopped bucket and the requests that span it leave places free.
+BUSY_SHARE, BUCKET_SHARE = 1 / 8, 0.4
+# With more calls at a time, a client that doesn't route needs to know the buckets too.
+BUSY_PLACES_MIN = 3
+# A larger command gets a connection of its own, because its upload would hold up the others.
+SHARED_BYTES_MAX = 64 << 10
+
+
+class Traffic(NamedTuple):
+    """Says of a command whether it reads or commits, and which streams it involves."""
+
+    kind: str
+    streams: Callable[[], Sequence[str]]
+    command: Command
+
+
+class Lanes(Protocol):
+    """Connections that many calls share. A node has at most one for each key."""
+
+    def count(self, node: Node) -> int:
+        """Returns how many of the node's places are lanes."""
+
+    def find(self, node: Node, key: Hashable) -> Any:
+        """Returns the key's lane if it can take another call, and otherwise None."""
+
+    def open(self, node: Node, key: Hashable, seat: Seat) -> Any:
+        """Returns a new lane, which keeps the seat until it is closed. Returns None if there should be none."""
+
+
+@dataclass(slots=True)
+class Place:
+    """Where one try is sent. Its owner must call `leave`."""
+
+    node: Node
+    seats: list[Seat] = field(default_factory=list)
+    lane: Any = None
+    is_refused: bool = False  # the time ran out while it waited
+
+    def leave(self) -> None:
+        """Passes its seats on."""
+        while self.seats:
+            self.seats.pop().leave()
+
+
+class Places:
+    """The places of one client. Only the client for asyncio has `lanes`."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        self._nodes, self._queues = nodes, Queues()
+        self.lanes: Lanes | None = None
+
+    def queues(self) -> Queues:
+        """A forked process has none of its parent's waiters and holders."""
+        if self._queues.pid != os.getpid():
+            self._queues = Queues()
+        return self._queues
+
+    def find(
+        self, stream: str | None, traffic: Traffic | None, deadline: float, until: float, *, is_pooled: bool
+    ) -> Operation[Place]:
+        """A request that isn't pooled needs no seat."""
+        place = Place((yield from self._nodes.choose(stream, until)))
+        try:
+            while is_pooled and not self._join_lane(place, traffic):
+                has_waited = yield from self._take_seats(place, stream, traffic, deadline, until)
+                if place.is_refused:
+                    break
+                # The calls before it may have found that the node is silent.
+                node = (yield from self._nodes.choose(stream, until)) if has_waited else place.node
+                if node is place.node:
+                    self._join_lane(place, traffic)
+                    break
+                place.leave()
+                place.node = node
+        except BaseException:
+            place.leave()
+            raise
+        return place
+
+    def _take_seats(
+        self, place: Place, stream: str | None, traffic: Traffic | None, deadline: float, until: float
+    ) -> Operation[bool]:
+        """Returns True if it had to wait."""
+        node, queues, has_waited = place.node, self.queues(), False
+        count, taken = node.options["max_connections"] or math.inf, queues.holders(node)
+        wanted: list[tuple[Hashable, float]] = [(node, count)]
+        lanes = self.lanes.count(node) if self.lanes else 0
+        if self._nodes.buckets > 1 and taken - lanes >= BUSY_SHARE * (count - lanes):
+            bucket = self._nodes.bucket_of(traffic.streams() if traffic else [stream] if stream else [])
+            wanted.insert(0, ((node, bucket), math.ceil(BUCKET_SHARE * (count - lanes))))
+        for key, places in wanted:
+            place.seats.append(seat := Seat(queues, key, places))
+            if seat.waits():
+                has_waited = True
+                yield from seat.wait(deadline if until < math.inf else max(deadline, time.monotonic() + QUEUE_S_MIN))
+                if seat.waits():
+                    place.is_refused = True
+                    return True
+        if taken >= BUSY_PLACES_MIN:
+            yield from self._nodes.learn_layout(node, until)
+        return has_waited
+
+    def _join_lane(self, place: Place, traffic: Traffic | None) -> bool:
+        """A request that has a seat may turn it into a new lane."""
+        if not (self.lanes and traffic) or (bucket := self._nodes.bucket_of(traffic.streams())) is None:
+            return False
+        if sum(len(word) for word in traffic.command if isinstance(word, bytes)) > SHARED_BYTES_MAX:
+            return False
+        place.lane = self.lanes.find(place.node, (bucket, traffic.kind))
+        if not place.lane and place.seats:
+            place.lane = self.lanes.open(place.node, (bucket, traffic.kind), place.seats[-1])
+            if place.lane:
+                place.seats.pop()
+        if place.lane:
+            place.leave()
+        return bool(place.lane)

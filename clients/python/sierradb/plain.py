@@ -1,0 +1,78 @@
+"""Converts between dataclasses and the plain values that JSON holds."""
+
+import dataclasses
+import functools
+import types
+import typing
+from collections.abc import Callable, Mapping, Sequence
+from datetime import date, datetime
+from decimal import Decimal
+from enum import Enum
+from typing import Any
+from uuid import UUID
+
+hints_of: Callable[[Any], dict[str, Any]] = functools.cache(typing.get_type_hints)
+
+
+def to_plain(value: Any) -> Any:
+    """What `json.dumps` takes. A Decimal becomes a string, so no reader rounds it."""
+    if dataclasses.is_dataclass(value):
+        return {field.name: to_plain(getattr(value, field.name)) for field in dataclasses.fields(value) if field.init}
+    if isinstance(value, Enum):
+        return to_plain(value.value)
+    if isinstance(value, Decimal | UUID):
+        return str(value)
+    if isinstance(value, date):
+        return value.isoformat()
+    if isinstance(value, Mapping):
+        return {to_plain(key): to_plain(item) for key, item in value.items()}
+    if isinstance(value, set | frozenset):
+        return sorted(map(to_plain, value))
+    return list(map(to_plain, value)) if isinstance(value, list | tuple) else value
+
+
+def from_plain(kind: Any, plain: Any, renamings: list[str] | None = None) -> Any:
+    """Reverses `to_plain`, by type annotations. Names that a dataclass lacks are ignored: a newer writer has them.
+
+    `renamings` gets a text for each object that has such a name and also lacks a field.
+    """
+    origin, inner = typing.get_origin(kind) or kind, typing.get_args(kind) or (Any, Any)
+    if plain is None:
+        return None
+    if origin in (typing.Union, types.UnionType):
+        choices = [choice for choice in inner if choice is not types.NoneType]
+        if len(choices) > 1 and not set(choices) <= {str, int, float, bool}:
+            raise TypeError(f"JSON doesn't tell the alternatives of {kind} apart: pass your own dump and load")
+        return from_plain(choices[0], plain, renamings) if len(choices) == 1 else plain
+    if isinstance(origin, type) and dataclasses.is_dataclass(origin):
+        return dataclass_from_plain(origin, plain, renamings)
+    if origin in (dict, Mapping):
+        return {
+            int(key) if inner[0] is int else from_plain(inner[0], key): from_plain(inner[1], item, renamings)
+            for key, item in plain.items()
+        }
+    if origin is tuple and typing.get_args(kind) and inner[-1] is not ...:
+        return tuple(from_plain(one, item, renamings) for one, item in zip(inner, plain, strict=True))
+    if origin in (list, tuple, set, frozenset, Sequence):
+        return (list if origin is Sequence else origin)(from_plain(inner[0], item, renamings) for item in plain)
+    if origin in (date, datetime):
+        return origin.fromisoformat(plain)
+    if origin in (Decimal, UUID):
+        return origin(str(plain))
+    return origin(plain) if isinstance(origin, type) and issubclass(origin, Enum) else plain
+
+
+def dataclass_from_plain(kind: type, plain: Any, renamings: list[str] | None) -> Any:
+    """An error gets a note that names the field."""
+    names, values = [field.name for field in dataclasses.fields(kind) if field.init], {}
+    for name in names:
+        if name in plain:
+            try:
+                values[name] = from_plain(hints_of(kind)[name], plain[name], renamings)
+            except Exception as error:
+                error.add_note(f"in {kind.__name__}.{name}")
+                raise
+    if renamings is not None and len(values) < min(len(names), len(plain)):
+        absent, unknown = sorted(set(names) - set(values)), sorted(set(plain) - set(values))
+        renamings.append(f"{kind.__name__} lacks {absent}, and has the unknown {unknown}")
+    return kind(**values)
