@@ -5,13 +5,16 @@ import { type DecideOptions, type Decider, decide, type Outcome } from "./decidi
 import { type Erased, type EraseOptions, erase, eraseTag, type WaitOptions, waitUntilGone } from "./erasing.js";
 import { asEvents, type EventType, type NewEvent, type RecordedEvent } from "./events.js";
 import type { Group } from "./groups.js";
-import type { CallOptions, ClientOptions } from "./options.js";
-import { type Batch, type ProjectOptions, project } from "./projecting.js";
+import type { Handler } from "./handling.js";
+import { endable } from "./loops.js";
+import type { CallInfo, CallOptions, ClientOptions } from "./options.js";
+import { type Batch, type FollowOptions, follow, type ProjectOptions, project } from "./projecting.js";
 import type { Source } from "./query.js";
 import { type ReadOptions, read } from "./reading.js";
+import { eventsOf } from "./recalling.js";
 import { type Command, checkStateless } from "./resp.js";
 import { Session } from "./session.js";
-import { type Handler, type WorkOptions, work } from "./working.js";
+import { type WorkOptions, work } from "./working.js";
 
 /**
  * A client of one store, whose events are the union `E`. That type isn't checked at run time.
@@ -24,7 +27,7 @@ export class Client<E extends EventType = EventType> {
 
   /** Takes `redis://user:password@host:9090`, or `rediss://…` for TLS. A string may have several, with spaces. */
   constructor(urls: string | readonly string[] = "redis://localhost:9090", options: ClientOptions<E> = {}) {
-    this.#session = new Session([urls].flat(), options);
+    this.#session = new Session([urls].flat(), options as ClientOptions);
     this.#turns = { queues: new Map(), timeoutMs: atLeast(0, "turnTimeoutMs", options.turnTimeoutMs ?? 1000) };
   }
 
@@ -35,21 +38,30 @@ export class Client<E extends EventType = EventType> {
 
   /** Stores all events or none, whatever their streams. */
   async append(events: NewEvent<E> | readonly NewEvent<E>[], options: AppendOptions = {}): Promise<Appended> {
-    return append(
-      this.#session,
-      asEvents(events),
-      known("options", options, ["expected", "unless", "key", "metadata", "signal"]),
-    );
+    const all = asEvents(events);
+    known("options", options, ["expected", "unless", "key", "metadata", "signal"]);
+    return this.#calling({ method: "append", stream: all[0]?.stream }, () => append(this.#session, all, options));
   }
 
   /** Appends what the function returns. After a conflict it is called again, but never after a lost reply. */
   async decide(decider: Decider<E>, options: DecideOptions = {}): Promise<Outcome<E>> {
-    return (await decide(
-      this.#session,
-      this.#turns,
-      decider as Decider,
-      known("options", options, ["command", "signal"]),
-    )) as Outcome<E>;
+    const { command } = known("options", options, ["command", "signal"]);
+    const next = () => decide(this.#session, this.#turns, decider as Decider, options);
+    return (await this.#calling({ method: "decide", stream: command?.scope }, next)) as Outcome<E>;
+  }
+
+  /**
+   * Reads the events that a command has stored; for a repeat, those of its first try. Unless all are in the stream
+   * `scope`, it searches `$all`. Throws a MissingEventsError if some are no longer stored.
+   */
+  eventsOf(outcome: Appended, scope: string, options: CallOptions = {}): Promise<RecordedEvent<E>[]> {
+    return eventsOf(this.#session, outcome.position, scope, options.signal) as Promise<RecordedEvent<E>[]>;
+  }
+
+  /** Yields a stream's events, and then each new one, until the iteration or the client is ended. */
+  follow(stream: string, options: FollowOptions = {}): AsyncIterableIterator<RecordedEvent<E>> {
+    known("options", options, ["after", "signal"]);
+    return endable((ended) => follow(this.#session, stream, options, ended)) as AsyncIterableIterator<RecordedEvent<E>>;
   }
 
   /**
@@ -58,7 +70,7 @@ export class Client<E extends EventType = EventType> {
    */
   project(key: string, options: ProjectOptions = {}): AsyncIterableIterator<Batch<E>> {
     known("options", options, ["after", "follow", "erasures", "name", "wholeTransactions", "signal"]);
-    return project(this.#session, key, options) as AsyncIterableIterator<Batch<E>>;
+    return endable((ended) => project(this.#session, key, options, ended)) as AsyncIterableIterator<Batch<E>>;
   }
 
   /** Calls the handler for the group's events, as `decide` does. If it throws, its event is retried later. */
@@ -102,12 +114,26 @@ export class Client<E extends EventType = EventType> {
     return this.#session.ping(options.signal);
   }
 
-  /** Also ends projections and workers. A connection that is in use is closed after its reply. */
+  /**
+   * Stops all workers and projections, waits for them, and closes the client. Running handlers get `timeoutMs`, 10 s.
+   * Their events are then given back, which takes at most 2 s more. Resolves to false if something hasn't finished.
+   */
+  async shutdown(options: { timeoutMs?: number } = {}): Promise<boolean> {
+    const { timeoutMs = 10_000 } = known("options", options, ["timeoutMs"]);
+    return this.#session.shutDown(atLeast(0, "timeoutMs", timeoutMs));
+  }
+
+  /** Tells workers and projections to end, without waiting. A connection that is in use is closed after its reply. */
   close(): void {
     this.#session.close();
   }
 
   [Symbol.dispose](): void {
     this.close();
+  }
+
+  #calling<T>(call: CallInfo, next: () => Promise<T>): Promise<T> {
+    const { hooks } = this.#session;
+    return hooks.calling ? hooks.calling(call, next) : next();
   }
 }

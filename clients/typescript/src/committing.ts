@@ -4,8 +4,10 @@ import { randomUUID } from "node:crypto";
 import { isRecord } from "./checks.js";
 import { ConflictError, UnknownOutcomeError } from "./errors.js";
 import type { Metadata, NewEvent } from "./events.js";
+import { withJson } from "./json.js";
 import { keyOf } from "./keys.js";
 import type { CallOptions } from "./options.js";
+import type { Traffic } from "./places.js";
 import { type Query, queryWords, type Source } from "./query.js";
 import { lastEvent } from "./reading.js";
 import { asPosition, type Word } from "./resp.js";
@@ -13,6 +15,7 @@ import type { RequestOptions, Session } from "./session.js";
 
 // Beyond this, the server closes the connection, which would look like a lost reply.
 const WORDS_MAX = 2 ** 20;
+const SHARED_BYTES_MAX = 64 << 10;
 
 export interface AppendOptions extends CallOptions {
   /** The last version of each stream. */
@@ -76,13 +79,24 @@ export async function commit(
     isInDoubt = writes;
   };
   try {
-    const [reply] = await session.request([words], { stream, writes, onDoubt, ...options });
+    const traffic = trafficOf(request, words);
+    const [reply] = await session.request([words], { stream, writes, traffic, onDoubt, ...options });
     const [, outcome, , versions, , position] = reply as [Buffer, Buffer, Buffer, number[], Buffer, Buffer | null];
     return { versions, position: asPosition(position), isRepeat: outcome.toString() === "repeat" };
   } catch (error) {
     if (error instanceof ConflictError) describe(error, guards, isInDoubt);
     throw error;
   }
+}
+
+/** A large commit gets a connection of its own, because its upload would hold up the others. */
+function trafficOf({ events = [], guards, command }: Commit, words: readonly Word[]): Traffic {
+  let bytes = 0;
+  for (const word of words) bytes += typeof word === "string" || typeof word === "object" ? word?.length : 0;
+  const streams = events.map(({ stream }) => stream);
+  for (const { source } of guards) streams.push(typeof source === "string" ? source : source.key);
+  if (command) streams.push(command.scope);
+  return { kind: bytes <= SHARED_BYTES_MAX ? "commits" : "alone", streams };
 }
 
 /** A query sees one partition key, so a forgotten hash tag would switch its rule off. */
@@ -124,7 +138,7 @@ export async function append(session: Session, events: NewEvent[], options: Appe
   try {
     const request = { events, guards: all, key, isCallersKey, metadata };
     const { versions, position } = await commit(session, request, { deadline: session.deadline(), signal });
-    return { versions, position };
+    return withJson({ versions, position });
   } catch (error) {
     if (error instanceof UnknownOutcomeError) error.retry = { key, metadata };
     throw error;

@@ -4,13 +4,26 @@ import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
 import { Redis } from "ioredis";
+import type { Addresses } from "./addresses.js";
 import type { Endpoint } from "./endpoint.js";
 import type { Command } from "./resp.js";
 import { alarm, now } from "./waiting.js";
 
-const VERSION = "0.1.0";
+export const VERSION = "0.1.0";
 // A socket doesn't tell how far a large write has come, so it gets the time of a slow link.
 const UPLOAD_BYTES_PER_MS = 1000;
+const FULL_NODE = /^ERR max number of clients/;
+const REDIS_OPTIONS = {
+  protocol: 2,
+  lazyConnect: true,
+  retryStrategy: null,
+  enableOfflineQueue: false,
+  enableReadyCheck: false,
+  disableClientInfo: true,
+  maintNotifications: "disabled",
+  connectTimeout: 0,
+  disconnectTimeout: 0,
+} as const;
 
 /** A try that has failed: with the server's code, or CONNECTION, or TLS. */
 export class Failure extends Error {
@@ -30,42 +43,37 @@ export function checkRedisClient(): void {
   }
 }
 
-/** Serves one caller at a time. After a timeout or an abort it is closed, so nobody gets another's reply. */
+/** `send` serves one caller at a time. After a timeout or an abort it is closed, so nobody gets another's reply. */
 export class Connection {
+  /** The IP address that it has tried last. */
+  address?: string;
   readonly #endpoint: Endpoint;
-  readonly #redis: Redis;
+  readonly #addresses: Addresses;
+  #redis?: Redis;
   #socketError?: Error;
   #isGreeted = false;
+  #giveUp?: () => void;
 
-  constructor(endpoint: Endpoint) {
+  constructor(endpoint: Endpoint, addresses: Addresses) {
     this.#endpoint = endpoint;
-    this.#redis = new Redis({
-      host: endpoint.host,
-      port: endpoint.port,
-      tls: endpoint.tls && tlsOptionsOf(endpoint),
-      protocol: 2,
-      lazyConnect: true,
-      retryStrategy: null,
-      enableOfflineQueue: false,
-      enableReadyCheck: false,
-      disableClientInfo: true,
-      maintNotifications: "disabled",
-      connectTimeout: 0,
-      disconnectTimeout: 0,
-    });
-    this.#redis.on("error", (error) => {
-      this.#socketError = error;
-    });
+    this.#addresses = addresses;
   }
 
   get isOpen(): boolean {
-    return this.#isGreeted && this.#redis.stream.readable && this.#redis.stream.writable;
+    const socket = this.#redis?.stream;
+    return Boolean(this.#isGreeted && socket?.readable && socket.writable);
+  }
+
+  get bytesRead(): number {
+    return this.#redis?.stream?.bytesRead ?? 0;
   }
 
   async open(until: number, signal?: AbortSignal): Promise<void> {
-    const { login, clientName, connectTimeoutMs, socketTimeoutMs } = this.#endpoint;
-    await this.#bounded(this.#redis.connect(), until, connectTimeoutMs, signal);
-    this.#redis.stream.unref(); // only a request's timer keeps the process alive
+    const { login, clientName, socketTimeoutMs } = this.#endpoint;
+    const { stream } = await this.#connect(until, signal);
+    // TLS reports a damaged record and leaves the socket open, and ioredis listens only for a socket's first error.
+    stream.on("error", () => stream.destroy());
+    stream.unref(); // only a request's timer keeps the process alive
     const greetings = [
       login.length && this.#call(["AUTH", ...login]),
       // A read must see every earlier append, also one that went through another node.
@@ -83,17 +91,54 @@ export class Connection {
   /** Rejects with a Failure for the first error. */
   send(commands: readonly Command[], until: number, signal?: AbortSignal): Promise<unknown[]> {
     const replies = Promise.all(commands.map((command) => this.#call(command)));
-    const uploadMs = this.#redis.stream.writableLength / UPLOAD_BYTES_PER_MS;
+    const uploadMs = (this.#redis?.stream.writableLength ?? 0) / UPLOAD_BYTES_PER_MS;
     return this.#bounded(replies, until, this.#endpoint.socketTimeoutMs + uploadMs, signal);
   }
 
+  /** Sends a command of a lane, in one write with the others of this turn of the event loop. See `failureOf`. */
+  share(command: Command): Promise<unknown> {
+    const socket = this.#redis?.stream;
+    if (socket && !socket.writableCorked) {
+      socket.cork();
+      setImmediate(() => socket.uncork());
+    }
+    return this.#call(command);
+  }
+
   close(): void {
-    if (this.#redis.stream) this.#redis.stream.destroy();
-    else this.#redis.disconnect();
+    if (this.#redis?.stream) this.#redis.stream.destroy();
+    else this.#redis?.disconnect();
+  }
+
+  /** Fails the try that is under way, also during a name lookup. */
+  abandon(): void {
+    this.#giveUp?.();
+  }
+
+  /** Tries the host's addresses in turn until one is reached, as for a localhost that is also ::1. */
+  async #connect(until: number, signal?: AbortSignal): Promise<Redis> {
+    const endpoint = this.#endpoint;
+    const tls = endpoint.tls && tlsOptionsOf(endpoint);
+    const addresses = await this.#bounded(this.#addresses.inOrder(), until, endpoint.connectTimeoutMs, signal);
+    for (;;) {
+      this.address = addresses.shift();
+      this.#socketError = undefined;
+      this.#redis = new Redis({ ...REDIS_OPTIONS, host: this.address, port: endpoint.port, tls });
+      this.#redis.on("error", (error) => {
+        this.#socketError = error;
+      });
+      try {
+        await this.#bounded(this.#redis.connect(), until, endpoint.connectTimeoutMs, signal);
+        return this.#redis;
+      } catch (error) {
+        if (!addresses.length || (error as Failure).code === "TLS" || signal?.aborted || now() >= until) throw error;
+        this.#addresses.onFailure(`${this.address}`);
+      }
+    }
   }
 
   #call(command: Command): Promise<unknown> {
-    return this.#redis.callBuffer(command[0], command.slice(1) as string[]);
+    return (this.#redis as Redis).callBuffer(command[0], command.slice(1) as string[]);
   }
 
   /** A reply that keeps arriving isn't silence, but it must be complete by `until`. */
@@ -101,12 +146,17 @@ export class Connection {
     let bytes = -1;
     let heardAt = 0;
     const end = () => {
-      const read = this.#redis.stream?.bytesRead ?? 0;
+      const read = this.bytesRead;
       if (read !== bytes) [bytes, heardAt] = [read, now()];
       return Math.min(until, heardAt + silenceMs);
     };
     return new Promise((resolve, reject) => {
-      const cancel = alarm(end, signal, () => reject(this.#fail(new Error("no reply in time"))));
+      const giveUp = () => {
+        cancel();
+        reject(this.failureOf(new Error("no reply in time")));
+      };
+      const cancel = alarm(end, signal, giveUp);
+      this.#giveUp = giveUp;
       work.then(
         (result) => {
           cancel();
@@ -114,19 +164,20 @@ export class Connection {
         },
         (error) => {
           cancel();
-          reject(this.#fail(error));
+          if (this.#giveUp === giveUp) reject(this.failureOf(error)); // otherwise it would close a newer socket
         },
       );
     });
   }
 
-  #fail(error: Error): Failure {
-    if (error.name === "ReplyError") {
+  /** Closes the connection unless the error is a reply. A full node refuses the connection before any request. */
+  failureOf(error: Error): Failure {
+    if (error.name === "ReplyError" && !FULL_NODE.test(error.message)) {
       const [code = "ERR"] = error.message.split(" ", 1);
       return new Failure(code, error.message.slice(code.length + 1), this.#isGreeted);
     }
     const cause: NodeJS.ErrnoException = this.#socketError ?? error;
-    const socket = this.#redis.stream as TLSSocket | undefined;
+    const socket = this.#redis?.stream as TLSSocket | undefined;
     this.close();
     if (!this.#isGreeted && socket?.authorizationError && this.#endpoint.tls?.rejectUnauthorized !== false) {
       return tlsFailure(cause);

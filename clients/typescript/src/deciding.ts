@@ -5,6 +5,7 @@ import { type Appended, type Commit, commit } from "./committing.js";
 import { Contention, type Turns } from "./contention.js";
 import { ConflictError, SierraError, UnavailableError, UnknownOutcomeError } from "./errors.js";
 import { asEvents, type EventType, type NewEvent } from "./events.js";
+import { withJson } from "./json.js";
 import { Loader } from "./loading.js";
 import type { CallOptions } from "./options.js";
 import type { Limits, Session } from "./session.js";
@@ -55,9 +56,9 @@ export async function decide(
       if (!(result instanceof ConflictError)) {
         // The function may have refused only because it has seen the events of its own delayed copy.
         const late = !writes && !command && doubtful && (await send(session, doubtful, limits));
-        if (late && !(late instanceof ConflictError)) return late;
+        if (late && !(late instanceof ConflictError)) return withJson(late);
         if (refusal && !result.isRepeat) throw refusal.error;
-        return result;
+        return withJson(result);
       }
       if (!result.isFinal) doubtful = request;
       await sleepUntil(Math.min(now() + Math.random() * pauseMs, limits.deadline), signal);

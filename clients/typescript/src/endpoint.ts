@@ -13,6 +13,7 @@ export interface Endpoint {
   clientName?: string;
   socketTimeoutMs: number;
   connectTimeoutMs: number;
+  idleTimeoutMs: number;
   maxConnections: number;
 }
 
@@ -36,6 +37,7 @@ export function parseEndpoint(text: string, options: ClientOptions): Endpoint {
     clientName: query.client_name ?? options.clientName,
     socketTimeoutMs: number("socket_timeout", 1000, options.socketTimeoutMs ?? 5000),
     connectTimeoutMs: number("socket_connect_timeout", 1000, options.connectTimeoutMs ?? 2000),
+    idleTimeoutMs: atLeast(1, "idleTimeoutMs", options.idleTimeoutMs ?? 30_000),
     maxConnections: number("max_connections", 1, options.maxConnections ?? 64),
   };
 }

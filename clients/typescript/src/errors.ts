@@ -1,8 +1,13 @@
 import type { Metadata } from "./events.js";
+import { toJSON } from "./json.js";
 import type { Source } from "./query.js";
 
 /** Each subclass says what has become of an append. */
-export class SierraError extends Error {}
+export class SierraError extends Error {
+  toJSON(): object {
+    return toJSON.call(this);
+  }
+}
 
 /** A stream isn't at the expected version, or a condition has a match. Nothing was stored. */
 export class ConflictError extends SierraError {
@@ -54,7 +59,22 @@ export class MissingEventsError extends SierraError {
   override name = "MissingEventsError";
 }
 
-/** A handler throws this to get its event again after a delay. That counts as no failure. */
+/** A stored event can't be read. Using its `data` throws this. */
+export class DecodingError extends SierraError {
+  override name = "DecodingError";
+  readonly stream: string;
+  readonly version: number;
+  readonly type: string;
+
+  constructor(event: { stream: string; version: number; type: string }, reason: string, options?: ErrorOptions) {
+    super(`can't decode ${event.type} at version ${event.version} of ${event.stream}: ${reason}`, options);
+    this.stream = event.stream;
+    this.version = event.version;
+    this.type = event.type;
+  }
+}
+
+/** A handler throws this to get its event again after a delay of at most 7 days. That counts as no failure. */
 export class RetryLater extends Error {
   override name = "RetryLater";
 

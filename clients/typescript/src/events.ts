@@ -1,10 +1,7 @@
 // Events as applications see them, and as the server takes and returns them.
 
-import { isRecord, known } from "./checks.js";
-import { bareName } from "./keys.js";
-import { refuseLosses } from "./losses.js";
-import { joinTags } from "./query.js";
-import { asPosition, type Word } from "./resp.js";
+import { known } from "./checks.js";
+import { asPosition } from "./resp.js";
 
 /** An application's events are a union of such types. `data` is stored as JSON, unless it is a Uint8Array. */
 export interface EventType {
@@ -50,7 +47,7 @@ export type RecordedEvent<E extends EventType = EventType> = (E | SystemEvent) &
   fields?: Record<string, Buffer>;
 };
 
-/** For each type, the functions that turn the data of schema version 1 into that of 2, of 2 into 3, and so on. */
+/** For each type, the upcasters of a Schema. New events get the newest version at once, so prefer a codec. */
 export type Upcasters<E extends EventType = EventType> = { [T in E["type"]]?: readonly ((data: Json) => unknown)[] };
 
 export type Row = [
@@ -83,107 +80,49 @@ const NEW_FIELDS = ["stream", "type", "data", "metadata", "tags", "due"];
 // A failed JSON.parse is slow, so most other payloads are told by their beginning.
 const JSON_START = /^\s*(?:[-[{"\d]|true|false|null)/;
 
-export class Codec {
-  readonly #upcasters: Map<string, Upcasters[string]>;
-  /** The schema versions that events have stated. Metadata with one of them may be a copy. */
-  readonly #versionsRead = new Set<unknown>();
-
-  constructor(upcasters: Upcasters = {}) {
-    this.#upcasters = new Map(Object.entries(upcasters));
-  }
-
-  /** Returns the event's clause of ECOMMIT. */
-  encode(event: NewEvent, added?: Metadata): Word[] {
-    const { stream, type, data, tags, due } = event;
-    const words: Word[] = ["EVENT", stream, type, serialize(data)];
-    const metadata = this.metadataOf(event, added);
-    if (metadata.length) words.push("METADATA", metadata);
-    if (tags?.length) words.push("TAGS", joinTags(tags));
-    if (due === undefined) return words;
-    const [unit, time] =
-      typeof due === "object" && "getTime" in due ? ["DUE", +due] : ["DELAY", Math.ceil(due.afterMs)];
-    if (Number.isNaN(time)) throw new TypeError(`due of ${type} must be a valid Date, or { afterMs }`);
-    return [...words, unit, time];
-  }
-
-  /** The event's own names win over added ones. */
-  metadataOf(event: NewEvent, added?: Metadata): string | Buffer {
-    const { type, data, metadata } = event;
-    const upcasts = this.#upcasters.get(type)?.length;
-    if (ArrayBuffer.isView(metadata)) {
-      if (upcasts) throw new TypeError(`${type} has a schema version, so its metadata must be an object`);
-      return serialize(metadata);
-    }
-    if (metadata && !isRecord(metadata)) throw new TypeError(`the metadata of ${type} must be an object or bytes`);
-    const merged = { ...added, ...metadata };
-    // The schema version of bytes is the caller's.
-    if (upcasts || !ArrayBuffer.isView(data)) {
-      this.#refuseOwnVersion(event, merged.schema_version, (upcasts ?? 0) + 1);
-      if (upcasts) merged.schema_version = upcasts + 1;
-      else delete merged.schema_version;
-    }
-    return Object.keys(merged).length ? serialize(merged) : "";
-  }
-
-  /** Metadata that is copied from another event loses that event's schema version. One of the caller's would be lost. */
-  #refuseOwnVersion(event: NewEvent, stated: unknown, written: number): void {
-    if (stated === undefined || Number(stated) === written) return;
-    if ("rawMetadata" in event || this.#versionsRead.has(stated)) return;
-    throw new TypeError(
-      `${event.type} is stored in schema version ${written}, but its metadata.schema_version is ${stated}: ` +
-        "leave that out, and give the client an upcaster for each older version",
-    );
-  }
+/** A RecordedEvent whose `data` is yet to be filled in. */
+export class StoredEvent {
+  readonly kind = "event";
+  stream: string;
+  version: number;
+  position: bigint;
+  type: string;
+  data: unknown;
+  metadata: Metadata;
+  tags: string[];
+  id: string;
+  timestamp: Date;
+  payload: Buffer;
+  rawMetadata: Buffer;
+  declare due?: Date;
+  declare fields?: Record<string, Buffer>;
 
   /** The rows of a single stream don't name it. */
-  decode(row: Row, source: unknown): RecordedEvent {
+  constructor(row: Row, source: unknown) {
     const metadata = parse(row[4]);
     const isObject = metadata && typeof metadata === "object" && metadata !== row[4] && !Array.isArray(metadata);
-    const event: RecordedEvent = {
-      kind: "event",
-      stream: row[9]?.toString() ?? String(source),
-      version: row[0],
-      position: asPosition(row[1]),
-      type: row[2].toString(),
-      data: parse(row[3]),
-      metadata: isObject ? (metadata as Metadata) : {},
-      tags: row[5]?.length ? row[5].toString().split(",") : [],
-      id: row[6].toString(),
-      timestamp: new Date(row[7]),
-      payload: row[3],
-      rawMetadata: row[4],
-    };
-    if (row[8] !== null) event.due = new Date(row[8]);
-    if (event.type === "$entry") event.fields = fieldsOf(row[3]);
-    if (isObject || this.#upcasters.size) this.#upcast(event);
-    return event;
+    this.stream = row[9]?.toString() ?? String(source);
+    this.version = row[0];
+    this.position = asPosition(row[1]);
+    this.type = row[2].toString();
+    this.metadata = isObject ? (metadata as Metadata) : {};
+    this.tags = row[5]?.length ? row[5].toString().split(",") : [];
+    this.id = row[6].toString("latin1");
+    this.timestamp = new Date(row[7]);
+    this.payload = row[3];
+    this.rawMetadata = row[4];
+    if (row[8] !== null) this.due = new Date(row[8]);
+    if (this.type === "$entry") this.fields = fieldsOf(row[3]);
   }
 
-  /** A failure is thrown when `data` is used, so that it stops no reader that ignores this type. */
-  #upcast(event: RecordedEvent): void {
-    const upcasters = this.#upcasters.get(event.type) ?? [];
-    const stated = event.metadata.schema_version ?? 1;
-    const version = Number(stated);
-    if (Number.isInteger(version) && "schema_version" in event.metadata) this.#versionsRead.add(stated);
-    if (version === upcasters.length + 1 || event.type.startsWith("$") || isSnapshot(event)) return;
-    try {
-      if (!upcasters[version - 1]) {
-        throw new RangeError(`${event.type} in ${event.stream} has the schema version ${stated}: upgrade this reader`);
-      }
-      for (const upcast of upcasters.slice(version - 1)) event.data = upcast(event.data);
-    } catch (error) {
-      Object.defineProperty(event, "data", {
-        get() {
-          throw error;
-        },
-      });
-    }
+  /** The position becomes a string. The stored bytes are left out, unless they can't be decoded. */
+  toJSON(): object {
+    const { kind, stream, version, type, metadata, tags, id, timestamp, due, fields } = this;
+    const decodes = "value" in (Object.getOwnPropertyDescriptor(this, "data") ?? {});
+    const content = decodes ? { data: this.data } : { payload: this.payload };
+    const position = `${this.position}`;
+    return { kind, stream, version, position, type, ...content, metadata, tags, id, timestamp, due, fields };
   }
-}
-
-/** A snapshot's schema version is that of its fold. */
-function isSnapshot({ type, stream }: RecordedEvent): boolean {
-  return type === "Snapshot" && bareName(stream).startsWith("folded-");
 }
 
 /** Takes one event, several, or none. */
@@ -198,15 +137,8 @@ export function asEvents(given: unknown): NewEvent[] {
   return events;
 }
 
-export function serialize(value: unknown): string | Buffer {
-  if (value === undefined) return "";
-  if (ArrayBuffer.isView(value)) return Buffer.copyBytesFrom(value as Uint8Array);
-  const json = JSON.stringify(value) ?? "null";
-  refuseLosses(value, "data");
-  return json;
-}
-
-function parse(bytes: Buffer): unknown {
+/** Returns the bytes themselves unless they are JSON. */
+export function parse(bytes: Buffer): unknown {
   if (!bytes.length) return undefined;
   const text = bytes.toString();
   try {

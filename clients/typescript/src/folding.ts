@@ -1,12 +1,16 @@
+import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
+import { isRecord } from "./checks.js";
 import { commit, guards } from "./committing.js";
 import { ConflictError, RefusedError } from "./errors.js";
-import { type EventType, type Json, type RecordedEvent, serialize } from "./events.js";
+import type { EventType, Json, RecordedEvent } from "./events.js";
 import { snapshotStreamOf } from "./keys.js";
 import type { Loader } from "./loading.js";
 import { lastEvent } from "./reading.js";
 import { isOutage } from "./session.js";
 import type { Read } from "./view.js";
+
+const LANGUAGE = "typescript:";
 
 /** How a state follows from events. */
 export interface Fold<S, E extends EventType = EventType> {
@@ -16,7 +20,7 @@ export interface Fold<S, E extends EventType = EventType> {
 }
 
 export interface Snapshots<S> {
-  /** Change it whenever the state or `evolve` changes. */
+  /** Names the state, as in "balance 1". Change it whenever the state or `evolve` changes. */
   schema: number | string;
   /** A snapshot is stored after so many events: 100. */
   every?: number;
@@ -33,6 +37,7 @@ type Origin = {
   event_id: string;
   position?: string;
   token: string;
+  fold?: string;
 };
 
 type ReadFrom = (version: number) => Promise<Read>;
@@ -44,6 +49,7 @@ export class SnapshotCache<S> {
   constructor(
     private readonly loader: Loader,
     private readonly stream: string,
+    private readonly fold: Fold<S>,
     private readonly options: Snapshots<S>,
   ) {
     if (options.schema === undefined) throw new TypeError("snapshots need a schema, such as 1");
@@ -57,9 +63,9 @@ export class SnapshotCache<S> {
       const newest = this.#home ? await lastEvent(session, this.#home, limits) : undefined;
       if (newest?.metadata.schema_version !== this.options.schema) return undefined;
       const read = await this.#readBehind(newest.metadata as Origin, readFrom);
-      return read && this.#start(newest.payload, read);
+      return read && this.#start(newest, read);
     } catch (error) {
-      if (error instanceof RefusedError) this.#warn(`is ignored, because it can't be checked: ${error.message}`);
+      if (error instanceof RefusedError) this.#warn(`is ignored, because it can't be checked: ${error.message}`, error);
       else if (!(error instanceof ConflictError)) throw error;
       return undefined;
     }
@@ -70,7 +76,7 @@ export class SnapshotCache<S> {
     const { schema, every = 100, dump = (same) => same } = this.options;
     const last = events.at(-1);
     if (!this.#home || !last || !token || events.length < every || folded === undefined) return;
-    const data = Buffer.from(serialize(dump(folded)));
+    const data = Buffer.from(this.loader.session.codec.serialize(dump(folded)));
     if (!isSame(this.#load(data), folded)) {
       throw new TypeError(`the state of ${this.stream} would come back from JSON as another one: pass dump and load`);
     }
@@ -81,6 +87,7 @@ export class SnapshotCache<S> {
       event_id: last.id,
       position: `${last.position}`,
       token,
+      fold: this.#identity(),
     };
     const snapshot = { stream: this.#home, type: "Snapshot", data, metadata };
     const { session, limits } = this.loader;
@@ -88,7 +95,7 @@ export class SnapshotCache<S> {
     try {
       await commit(session, { events: [snapshot], guards: [guards.intact(this.stream, token)] }, oneTry);
     } catch (error) {
-      if (error instanceof RefusedError) this.#warn(`isn't stored: ${error.message}`);
+      if (error instanceof RefusedError) this.#warn(`isn't stored: ${error.message}`, error);
       else if (!(error instanceof ConflictError || isOutage(error))) throw error;
     }
   }
@@ -109,17 +116,42 @@ export class SnapshotCache<S> {
     return { ...read, events: read.events.slice(1) };
   }
 
-  #start(payload: Buffer, read: Read): [S, Read] | undefined {
+  #start({ payload, metadata }: RecordedEvent, read: Read): [S, Read] | undefined {
     try {
-      return [this.#load(payload), read];
+      if (!this.#isOfOtherFold(metadata.fold, payload)) return [this.#load(payload), read];
+      this.loader.session.warnOnce(
+        "a snapshot is ignored, because another fold has stored it with the same schema number: give each state a " +
+          'name as its schema, such as "balance 1"',
+      );
     } catch (error) {
-      this.#warn(`is ignored, because it can't be loaded: ${error}`);
-      return undefined;
+      this.#warn(`is ignored, because it can't be loaded: ${error}`, error);
     }
+    return undefined;
   }
 
-  #warn(text: string): void {
-    this.loader.session.logger.warn(`the snapshot of ${this.stream} ${text}`);
+  /** Two folds may have the same number as their schema, so their code tells them apart. A name needs nothing more. */
+  #identity(): string | undefined {
+    if (typeof this.options.schema === "string") return undefined;
+    const { initialState, evolve } = this.fold;
+    const code = `${initialState} ${evolve.name} ${evolve}`;
+    return LANGUAGE + createHash("sha256").update(code).digest("hex").slice(0, 16);
+  }
+
+  /** Of a snapshot from another language, or from an older library, only the shape can be compared. */
+  #isOfOtherFold(stated: unknown, payload: Buffer): boolean {
+    const own = this.#identity();
+    if (!own) return false;
+    if (typeof stated === "string" && stated.startsWith(LANGUAGE)) return stated !== own;
+    const initial = this.fold.initialState();
+    if (initial === undefined || initial === null) return false;
+    const start = JSON.parse(JSON.stringify(this.options.dump?.(initial) ?? initial));
+    const stored = JSON.parse(payload.toString());
+    if (isRecord(start)) return !isRecord(stored) || Object.keys(start).some((name) => !(name in stored));
+    return isRecord(stored) || Array.isArray(stored) !== Array.isArray(start);
+  }
+
+  #warn(text: string, error: unknown): void {
+    this.loader.session.logger.warn(`the snapshot of ${this.stream} ${text}`, error);
   }
 
   #load(payload: Buffer): S {

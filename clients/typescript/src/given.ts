@@ -1,6 +1,8 @@
+import type { Codec } from "./codec.js";
 import { checkQueries } from "./committing.js";
+import { Converter } from "./converting.js";
 import type { Decider } from "./deciding.js";
-import { asEvents, Codec, type EventType, type NewEvent, type RecordedEvent, type Row, serialize } from "./events.js";
+import { asEvents, type EventType, type NewEvent, type RecordedEvent, type Row } from "./events.js";
 import { bareName, keyOf } from "./keys.js";
 import { filtersOf, joinTags, type Query, type Source } from "./query.js";
 import { GuardedView } from "./view.js";
@@ -14,7 +16,15 @@ export interface Given<E extends EventType = EventType> {
 
 /** Tests a decision without a server: `deepEqual(await given(placed).when(ship), [shipped])`. */
 export function given<E extends EventType = EventType>(...history: NoInfer<NewEvent<E>>[]): Given<E> {
-  const codec = new Codec();
+  return givenTo(new Converter(), history);
+}
+
+/** Returns a `given` whose events pass through this codec. */
+export function givenWith<E extends EventType>(codec: Codec<E>): (...history: NewEvent<E>[]) => Given<E> {
+  return (...history) => givenTo(new Converter({ codec: codec as Codec }), history);
+}
+
+function givenTo<E extends EventType>(codec: Converter, history: NewEvent<E>[]): Given<E> {
   const lengths = new Map<string, number>();
   const stored = asEvents(history).map((event, index) => {
     const version = lengths.get(event.stream) ?? 0;
@@ -42,14 +52,15 @@ export function given<E extends EventType = EventType>(...history: NoInfer<NewEv
   };
 }
 
-function rowOf(event: NewEvent, codec: Codec, version: number, position: number): Row {
-  const { stream, type, data, tags = [], due } = event;
+function rowOf(event: NewEvent, codec: Converter, version: number, position: number): Row {
+  const { stream, tags = [], due } = event;
+  const content = codec.contentOf(event);
   return [
     version,
     Buffer.from(`${position}`),
-    Buffer.from(due ? "$scheduled" : type),
-    Buffer.from(serialize(data)),
-    Buffer.from(codec.metadataOf(event)),
+    Buffer.from(due ? "$scheduled" : content.type),
+    Buffer.from(content.bytes),
+    Buffer.from(codec.metadataOf(event, content)),
     Buffer.from(joinTags(tags)),
     Buffer.from(keyOf(`${position}`)),
     0,

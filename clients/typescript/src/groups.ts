@@ -23,8 +23,14 @@ export interface Group extends Filter {
   match?: readonly string[];
 }
 
-/** Creates the group, or else applies its settings and logs what differs. Returns its lease. */
-export async function setUp(session: Session, group: Group, stop: AbortSignal): Promise<number> {
+/** What a worker must know of its group as the server has it. */
+export interface Terms {
+  leaseMs: number;
+  isByStream: boolean;
+}
+
+/** Creates the group, or else applies its settings and logs what differs. */
+export async function setUp(session: Session, group: Group, stop: AbortSignal): Promise<Terms> {
   const { key, name, leaseMs = 30_000, backoffMs = 1000, maxDeliveries = 20, orderByStream = false } = group;
   const backoffMaxMs = Math.max(backoffMs, group.backoffMaxMs ?? 300_000);
   const settings = ["LEASE", leaseMs, "MAXDELIVERIES", maxDeliveries, "BACKOFF", backoffMs, backoffMaxMs];
@@ -32,16 +38,17 @@ export async function setUp(session: Session, group: Group, stop: AbortSignal): 
   const filter = queryWords({ key, types: group.types, tags: group.tags, match: group.match });
   try {
     await session.ask(["XGROUP", "CREATE", key, name, ...start, ...settings, ...filter], { stop });
-    return leaseMs;
+    return { leaseMs, isByStream: orderByStream };
   } catch (error) {
     if (!hasCode(error, "BUSYGROUP")) throw error;
   }
   const found = asMap<Record<string, unknown>>(await session.ask(["XGROUP", "CONFIG", key, name], { stop }));
   const warn = (text: string) => session.logger.warn(`${name} on ${key} ${text}`);
   const sorted = (words: unknown) => (words as unknown[]).map(String).sort().join();
-  if ((`${found.order}` === "stream") !== orderByStream) warn("keeps its order: another one needs a new group");
+  const isByStream = `${found.order}` === "stream";
+  if (isByStream !== orderByStream) warn("keeps its order: another one needs a new group");
   if (sorted(found.filter) !== sorted(filter)) warn("keeps its filter: another one needs a new group");
-  if (group.appliesSettings === false) return Number(found.lease) || leaseMs;
+  if (group.appliesSettings === false) return { leaseMs: Number(found.lease) || leaseMs, isByStream };
   // Also if nothing differs, because that reply is of one bucket only.
   await session.ask(["XGROUP", "CONFIG", key, name, ...settings], { stop });
   const wanted = {
@@ -53,5 +60,5 @@ export async function setUp(session: Session, group: Group, stop: AbortSignal): 
   for (const [setting, value] of Object.entries(wanted)) {
     if (found[setting] !== value) warn(`changes ${setting} from ${found[setting]} to ${value}`);
   }
-  return leaseMs;
+  return { leaseMs, isByStream };
 }

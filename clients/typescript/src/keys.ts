@@ -17,8 +17,10 @@ export function keyOf(stream: string): string {
   return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-5${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20, 32)}`;
 }
 
-export function partitionOf(stream: string, partitionCount: number): number {
-  return Number((BigInt(`0x${keyOf(stream).replaceAll("-", "")}`) >> 46n) & 0xffffn) % partitionCount;
+/** Returns bits 46 to 61 of the stream's key. Its partition is this number modulo that of the partitions. */
+export function partitionNumberOf(stream: string): number {
+  const key = keyOf(stream);
+  return (Number.parseInt(key.slice(19, 23) + key.charAt(24), 16) >> 2) & 0xffff;
 }
 
 /** Removes an explicit partition key. */

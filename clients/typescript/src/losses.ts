@@ -1,13 +1,27 @@
-// What JSON.stringify would silently leave out of a value, or store as null.
+// The parts of a value that wouldn't be read back.
 
-import { types } from "node:util";
+import { isDeepStrictEqual, types } from "node:util";
 import { isRecord } from "./checks.js";
 
 // A private field's declaration, or what a compiler makes of it for an older target.
 const PRIVATE_FIELD = /(?:^|[\s;{}])#(\w+)\s*[;=}\n]|\b_\w+\.set\(this\b|\b_*(?:privateAdd|classPrivateFieldInit\w*)\(/;
 const privateFields = new WeakMap<object, string | undefined>();
 
-/** Throws for the first such part, with its name. The value must have no cycle. */
+/** Returns the path of the first part of `given` that `back` lacks, or has changed. An undefined one may be absent. */
+export function findLoss(given: unknown, back: unknown, path: string): string | undefined {
+  if (given === back || isDeepStrictEqual(given, back)) return undefined;
+  const [ours, theirs] = [given, back].map((one) => (isRecord(one) || Array.isArray(one) ? one : undefined));
+  // A test runner's sandbox has an Object of its own, so the names of the classes are compared.
+  const classOf = (one: object) => Object.getPrototypeOf(one)?.constructor?.name ?? "Object";
+  if (!ours || !theirs || classOf(ours) !== classOf(theirs)) return path;
+  for (const key of Reflect.ownKeys(ours)) {
+    const lost = findLoss(Reflect.get(ours, key), Reflect.get(theirs, key), `${path}.${String(key)}`);
+    if (lost) return lost;
+  }
+  return undefined;
+}
+
+/** Throws for the first part that JSON.stringify would leave out, or store as null. The value must have no cycle. */
 export function refuseLosses(value: unknown, name: string): void {
   const isObject = typeof value === "object" && value !== null;
   if (isObject && !types.isDate(value) && "toJSON" in value && typeof value.toJSON === "function") {

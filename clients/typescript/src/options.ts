@@ -1,4 +1,5 @@
 import type { ConnectionOptions } from "node:tls";
+import type { Codec } from "./codec.js";
 import type { EventType, Metadata, RecordedEvent, Upcasters } from "./events.js";
 
 export interface ClientOptions<E extends EventType = EventType> {
@@ -8,6 +9,8 @@ export interface ClientOptions<E extends EventType = EventType> {
   socketTimeoutMs?: number;
   /** 2 s. */
   connectTimeoutMs?: number;
+  /** A connection is closed after so long without use. 30 s. */
+  idleTimeoutMs?: number;
   /** Commands that conflict take turns. They stop waiting if their queue stands still for this long. 1 s. */
   turnTimeoutMs?: number;
   /** For each node: 64. Projections and workers add their own. */
@@ -18,6 +21,10 @@ export interface ClientOptions<E extends EventType = EventType> {
   clientName?: string;
   /** For `rediss://` URLs. */
   tls?: ConnectionOptions;
+  /** Without one, `data` is stored as JSON or as bytes, and any type is accepted. */
+  codec?: Codec<E>;
+  /** False: new events aren't checked, so they may be stored incomplete. */
+  checks?: boolean;
   upcasters?: Upcasters<E>;
   hooks?: Hooks;
   /** Hears of outages and failed handlers. `console` by default. */
@@ -33,10 +40,18 @@ export interface CallOptions {
 export interface Hooks {
   /** Added to each new event, such as a `traceparent`. Not called with the caller's `key`: a repeat would differ. */
   metadata?(): Metadata;
+  /** Encloses a `decide` or an `append` with all its tries. It must return what `next` returns. */
+  calling?<T>(call: CallInfo, next: () => Promise<T>): Promise<T>;
   /** Encloses a handler and its commit. It must return what `next` returns. */
   handling?<T>(event: RecordedEvent, next: () => Promise<T>): Promise<T>;
   /** Called after each try. */
   onRequest?(request: RequestInfo): void;
+}
+
+export interface CallInfo {
+  method: "decide" | "append";
+  /** The command's scope, or the stream of the first event. */
+  stream?: string;
 }
 
 export interface RequestInfo {
@@ -47,7 +62,8 @@ export interface RequestInfo {
   error?: string;
 }
 
+/** The message describes the error too, so a logger may ignore the second argument. */
 export interface Logger {
-  warn(message: string): void;
-  error(message: string): void;
+  warn(message: string, error?: unknown): void;
+  error(message: string, error?: unknown): void;
 }

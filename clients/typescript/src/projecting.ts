@@ -1,14 +1,15 @@
 import { UnavailableError } from "./errors.js";
-import { ALL_FIELDS, type EventType, type RecordedEvent } from "./events.js";
+import { ALL_FIELDS, type EventType, type RecordedEvent, STREAM_FIELDS } from "./events.js";
+import { withJson } from "./json.js";
 import { bareName } from "./keys.js";
 import { isOrdered } from "./query.js";
-import { BLOCK_MS, PAGE_EVENTS, type Page } from "./reading.js";
+import { BLOCK_MS, exactly, PAGE_EVENTS, type Page } from "./reading.js";
 import { asMap, type Word } from "./resp.js";
 import type { Session } from "./session.js";
 import { now, sleepUntil } from "./waiting.js";
 
 export interface ProjectOptions {
-  /** The stored checkpoint. "0" is the start. */
+  /** The stored checkpoint. "0" is the start, and "now" the newest event. */
   after?: string;
   /** False: it ends once it has caught up, and throws in an outage. */
   follow?: boolean;
@@ -18,6 +19,13 @@ export interface ProjectOptions {
   name?: string;
   /** Ends batches between transactions. */
   wholeTransactions?: boolean;
+  /** Ends the iteration, without an error. */
+  signal?: AbortSignal;
+}
+
+export interface FollowOptions {
+  /** The version after which it begins. */
+  after?: number;
   /** Ends the iteration, without an error. */
   signal?: AbortSignal;
 }
@@ -45,33 +53,73 @@ export interface Erasure {
   position: bigint;
 }
 
-export async function* project(session: Session, key: string, options: ProjectOptions): AsyncGenerator<Batch, void> {
+/** Yields a stream's events as they come, through any outage. */
+export async function* follow(
+  session: Session,
+  stream: string,
+  options: FollowOptions,
+  ended: AbortSignal,
+): AsyncGenerator<RecordedEvent, void> {
+  if (stream.startsWith("$")) throw new TypeError(`only a stream can be followed: use project for ${stream}`);
+  let next = options.after === undefined ? 0 : Number(exactly(options.after)) + 1;
+  const loop = session.loops.begin(true, options.signal, ended);
+  const { signal } = loop.stop;
+  try {
+    while (!signal.aborted) {
+      const command = ["ESCAN", stream, next, "+", "COUNT", PAGE_EVENTS, "BLOCK", BLOCK_MS, ...STREAM_FIELDS] as const;
+      const reply = await session
+        .ask(command, { stream, signal, isUnpooled: true })
+        .catch((error) => waitOut(session, `the subscription to ${stream}`, error, signal));
+      for (const row of reply ? asMap<Page>(reply).events : []) {
+        if (signal.aborted) return;
+        next = row[0] + 1;
+        yield session.codec.decode(row, stream);
+      }
+    }
+  } finally {
+    loop.end();
+  }
+}
+
+/** Logs an outage and pauses, unless the loop has been stopped. Throws any other error. */
+async function waitOut(session: Session, who: string, error: unknown, signal: AbortSignal): Promise<undefined> {
+  if (signal.aborted) return;
+  if (!(error instanceof UnavailableError)) throw error;
+  session.logger.warn(`${who} waits: ${error.message}`, error);
+  await sleepUntil(now() + BLOCK_MS, signal);
+}
+
+export async function* project(
+  session: Session,
+  key: string,
+  options: ProjectOptions,
+  ended: AbortSignal,
+): AsyncGenerator<Batch, void> {
   const { follow = true, erasures = true, name, wholeTransactions } = options;
   let { after = "0" } = options;
   if (!isOrdered(key)) throw new TypeError(`a projection reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not '${key}'`);
-  if (typeof after !== "string" || !/^\d+(@|$)/.test(after)) {
-    throw new TypeError(`expected a batch's checkpoint, which is a string, or "0" for the start, not ${after}`);
+  if (typeof after !== "string" || !/^(now$|\d+(@|$))/.test(after)) {
+    throw new TypeError(`expected a batch's checkpoint, which is a string, "0" for the start, or "now", not ${after}`);
   }
   const words: Word[] = [...ALL_FIELDS];
   if (erasures) words.push("DELETIONS");
   if (wholeTransactions) words.push("WHOLE");
   if (name) words.push("READER", name);
-  const loop = session.beginLoop(follow, options.signal);
-  const { signal } = loop;
+  const loop = session.loops.begin(follow, options.signal, ended);
+  const { signal } = loop.stop;
   let checkpoint = after;
   let isCaughtUp = false;
 
   /** Returns nothing after an abort, or after a pause in an outage. */
   async function scan(count: number, blocks: boolean): Promise<Page | undefined> {
-    const range = ["AFTER", checkpoint, "COUNT", count, ...(blocks ? ["BLOCK", BLOCK_MS] : [])];
     const limits = blocks ? { signal, isUnpooled: true } : { signal, deadline: session.deadline() };
     try {
+      if (checkpoint === "now") checkpoint = `${await session.ask(["EPOSITION"], limits)}`;
+      const range = ["AFTER", checkpoint, "COUNT", count, ...(blocks ? ["BLOCK", BLOCK_MS] : [])];
       return asMap(await session.ask(["ESCAN", key, "-", "+", ...range, ...words], limits));
     } catch (error) {
-      if (signal.aborted) return undefined;
-      if (!follow || !(error instanceof UnavailableError)) throw error;
-      session.logger.warn(`the projection of ${key} waits: ${error.message}`);
-      await sleepUntil(now() + BLOCK_MS, signal);
+      if (!follow && !signal.aborted) throw error;
+      return waitOut(session, `the projection of ${key}`, error, signal);
     }
   }
 
@@ -81,7 +129,7 @@ export async function* project(session: Session, key: string, options: ProjectOp
       if (!page) continue;
       checkpoint = String(page.checkpoint);
       const position = positionOf(checkpoint);
-      if (position === positionOf(after) && isCaughtUp === !page.has_more) continue;
+      if (after !== "now" && position === positionOf(after) && isCaughtUp === !page.has_more) continue;
       isCaughtUp = !page.has_more;
       const items: Batch["items"] = [];
       for (const row of page.events) {
@@ -89,12 +137,12 @@ export async function* project(session: Session, key: string, options: ProjectOp
         if (event.stream !== "$deletions") items.push(event);
         else if (erasures) items.push(...erasuresIn(event).filter(({ stream }) => mayHave(key, stream)));
       }
-      yield { items, after, checkpoint, position, isCaughtUp };
+      yield withJson({ items, after, checkpoint, position, isCaughtUp });
       after = checkpoint;
     }
     if (name) await scan(0, false); // tells the server that the last batch is done
   } finally {
-    loop.abort();
+    loop.end();
   }
 }
 
@@ -106,13 +154,9 @@ function positionOf(checkpoint: string): bigint {
 function erasuresIn({ type, metadata, position }: RecordedEvent): Erasure[] {
   if (type !== "Erased" && type !== "Deleted") return [];
   return (metadata.streams as { stream: string; erased_below?: number; erased?: number[] }[])
-    .map(({ stream, erased_below: below = 0, erased: versions = [] }) => ({
-      kind: "erasure" as const,
-      stream,
-      below,
-      versions,
-      position,
-    }))
+    .map(({ stream, erased_below: below = 0, erased: versions = [] }) =>
+      withJson({ kind: "erasure" as const, stream, below, versions, position }),
+    )
     .filter(({ below, versions }) => below || versions.length);
 }
 

@@ -68,7 +68,8 @@ export class Cursor {
         ? [this.#command()]
         : [["ECONSISTENCY", "NODE"], this.#command(), ["ECONSISTENCY", "LINEARIZABLE"]];
     const stream = typeof source === "string" ? source : source.key;
-    const replies = await session.request(commands, { stream, deadline, signal, ...limits });
+    const traffic = commands.length === 1 ? { kind: "reads" as const, streams: [stream] } : undefined;
+    const replies = await session.request(commands, { stream, traffic, deadline, signal, ...limits });
     const page = asMap<Page>(replies[1] ?? replies[0]);
     const lastRow = page.events.at(-1);
     if (typeof source !== "string") this.last = asPosition(page.position);

@@ -5,7 +5,7 @@
 
 import type { Failure } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
-import { partitionOf } from "./keys.js";
+import { partitionNumberOf } from "./keys.js";
 import { Node } from "./node.js";
 import { asMap } from "./resp.js";
 import { now } from "./waiting.js";
@@ -13,6 +13,7 @@ import { now } from "./waiting.js";
 const TABLE_MS = 5000;
 const AVOID_MS_MIN = 5000;
 const AVOID_MS_MAX = 600_000;
+const NUMBERS_MAX = 4096;
 
 /** The reply to ELEADER. */
 interface Table {
@@ -34,8 +35,11 @@ export class Router {
   readonly #announced = new Map<string, Node>();
   readonly #byBoot = new Map<number, Node>();
   readonly #avoided = new Map<Node, { until: number; ms: number }>();
+  readonly #numbers = new Map<string, number>();
   #table?: Table;
   #tableUntil = 0;
+  /** The newest table that a node has given, of which only the numbers of partitions and buckets count. */
+  #layout?: Table;
 
   constructor(
     endpoints: Endpoint[],
@@ -46,8 +50,40 @@ export class Router {
     if (!this.listed[0]) throw new TypeError("expected the URL of at least one node, such as redis://localhost:9090");
     this.current = this.listed[0];
     closed.addEventListener("abort", () => {
-      for (const node of [...this.listed, ...this.#announced.values()]) node.closeIdle();
+      for (const node of this.nodes()) node.closeIdle();
     });
+  }
+
+  get isClosed(): boolean {
+    return this.closed.aborted;
+  }
+
+  get hasSeveralBuckets(): boolean {
+    return (this.#layout?.leaders.length ?? 0) > 1;
+  }
+
+  nodes(): Node[] {
+    return [...this.listed, ...this.#announced.values()];
+  }
+
+  /** Returns nothing unless all of these streams are known to be in one bucket. */
+  bucketOf(streams: readonly string[]): number | undefined {
+    if (!this.#layout) return undefined;
+    const { partitions, leaders } = this.#layout;
+    let bucket: number | undefined;
+    for (const stream of streams) {
+      const own = stream.startsWith("$") ? undefined : (this.#numberOf(stream) % partitions) % leaders.length;
+      if (own === undefined || own !== (bucket ?? own)) return undefined;
+      bucket = own;
+    }
+    return bucket;
+  }
+
+  /** Asks for the numbers of partitions and buckets, if `choose` doesn't, as without `routes`. */
+  async learnLayout(node: Node, until: number, signal?: AbortSignal): Promise<void> {
+    if (this.routes || now() < this.#tableUntil) return;
+    this.#tableUntil = now() + TABLE_MS;
+    await this.#ask(node, until, signal);
   }
 
   async choose(stream: string | undefined, until: number, signal?: AbortSignal): Promise<Node> {
@@ -58,7 +94,7 @@ export class Router {
     }
     const table = this.#table;
     if (!table || table.boots.length < 2) return this.current;
-    const leader = table.leaders[partitionOf(stream, table.partitions) % table.leaders.length];
+    const leader = table.leaders[(this.#numberOf(stream) % table.partitions) % table.leaders.length];
     const boot = table.boots[leader?.node ?? -1];
     if (!leader || !boot) return this.current;
     if (!this.#byBoot.has(boot)) await this.#search(table, leader, boot, until, signal);
@@ -70,6 +106,17 @@ export class Router {
     if (node === this.current) this.current = this.listed[(this.listed.indexOf(node) + 1) % this.listed.length] ?? node;
     for (const [boot, known] of this.#byBoot) if (known === node) this.#byBoot.delete(boot);
     this.#avoid(node);
+  }
+
+  /** A command's commit follows its read, so the hash of its stream's name is kept for a while. */
+  #numberOf(stream: string): number {
+    let number = this.#numbers.get(stream);
+    if (number === undefined) {
+      if (this.#numbers.size >= NUMBERS_MAX) this.#numbers.clear();
+      number = partitionNumberOf(stream);
+      this.#numbers.set(stream, number);
+    }
+    return number;
   }
 
   /** Returns false if the node is avoided already. */
@@ -107,7 +154,10 @@ export class Router {
       const table = asMap<Table>((await node.send([["ELEADER"]], (now() + until) / 2, signal))[0]);
       const boot = table.boots?.[table.node];
       if (!boot) return undefined;
-      if (this.listed.includes(node) || this.#table?.boots.includes(boot)) this.#byBoot.set(boot, node);
+      if (this.listed.includes(node) || this.#table?.boots.includes(boot)) {
+        this.#byBoot.set(boot, node);
+        this.#layout = table;
+      }
       return { ...table, leaders: table.leaders.map(asMap<Leader>) };
     } catch (error) {
       if ((error as Failure).code === "CONNECTION" && !signal?.aborted) this.onFailure(node);

@@ -3,22 +3,23 @@
 import { inspect } from "node:util";
 import { atLeast } from "./checks.js";
 import { checkRedisClient, Failure } from "./connection.js";
+import { Converter } from "./converting.js";
 import { parseEndpoint } from "./endpoint.js";
 import { ConflictError, RefusedError, RestoredError, UnavailableError, UnknownOutcomeError } from "./errors.js";
-import { Codec } from "./events.js";
+import { Loops } from "./loops.js";
 import type { Node } from "./node.js";
 import type { CallOptions, ClientOptions, Hooks, Logger } from "./options.js";
+import { Place, type Traffic } from "./places.js";
 import type { Command } from "./resp.js";
 import { Router } from "./router.js";
-import { now, onAbort, sleepUntil } from "./waiting.js";
+import { now, sleepUntil } from "./waiting.js";
 
 const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 500;
 // No retry begins after a deadline. A try that is under way gets this share of the timeout more, to learn its outcome.
 const GRACE = 0.05;
 const GRACE_MS_MAX = 1000;
-// A request whose tries have no deadline waits at least so long for a connection.
-const QUEUE_MS_MIN = 5000;
+const CONSOLE: Logger = { warn: (message) => console.warn(message), error: (message) => console.error(message) };
 const NOT_DONE = ["LOADING", "READONLY", "TRYAGAIN", "CLUSTERDOWN", "UPGRADE"];
 const PERHAPS_DONE = ["TIMEOUT", "WRITEERR", "CONNECTION"];
 const TEMPORARY = [...NOT_DONE, ...PERHAPS_DONE];
@@ -35,6 +36,8 @@ export interface RequestOptions extends Limits {
   /** Selects the leader. */
   stream?: string;
   writes?: boolean;
+  /** Lets a single command share a connection. */
+  traffic?: Traffic;
   /** It takes none of `maxConnections`, because it blocks or renews a lease. */
   isUnpooled?: boolean;
   /** The application has written the commands, so an unknown one is no sign of an older server. */
@@ -47,9 +50,13 @@ export interface RequestOptions extends Limits {
 
 /** What all calls of one client share. */
 export class Session {
-  readonly codec: Codec;
+  readonly codec: Converter;
   readonly hooks: Hooks;
   readonly logger: Logger;
+  readonly loops = new Loops();
+  readonly #warnings = new Set<string>();
+  /** Counts the shutdowns whose time ran out. Each ends the requests that began before. */
+  #cutoffs = 0;
   readonly #timeoutMs: number;
   readonly #router: Router;
   readonly #closed = new AbortController();
@@ -59,9 +66,9 @@ export class Session {
     const endpoints = urls.flatMap((text) => text.match(/\S+/g) ?? []).map((url) => parseEndpoint(url, options));
     this.#router = new Router(endpoints, options.routes ?? true, this.#closed.signal);
     this.#timeoutMs = atLeast(0, "timeoutMs", options.timeoutMs ?? 30_000);
-    this.codec = new Codec(options.upcasters);
+    this.codec = new Converter(options, (text) => this.warnOnce(text));
     this.hooks = options.hooks ?? {};
-    this.logger = options.logger ?? console;
+    this.logger = options.logger ?? CONSOLE;
   }
 
   /** Returns the deadline of a call that begins now. */
@@ -69,20 +76,25 @@ export class Session {
     return now() + this.#timeoutMs;
   }
 
+  /** Logs advice that would otherwise come with each call. */
+  warnOnce(text: string): void {
+    if (!this.#warnings.has(text)) this.logger.warn(text);
+    this.#warnings.add(text);
+  }
+
   close(): void {
+    this.loops.close();
     this.#closed.abort();
   }
 
-  /** The result is aborted by the caller's signal and by `close`. The loop must abort it when it ends. */
-  beginLoop(follows: boolean, signal?: AbortSignal): AbortController {
-    const closed = this.#closed.signal;
-    if (closed.aborted && follows) throw new TypeError("the client is closed: use a new one, or pass follow: false");
-    const loop = new AbortController();
-    for (const cause of closed.aborted ? [signal] : [signal, closed]) {
-      const stopListening = onAbort(cause, () => loop.abort());
-      onAbort(loop.signal, stopListening);
+  async shutDown(timeoutMs: number): Promise<boolean> {
+    const isClean = await this.loops.shutDown(timeoutMs);
+    this.#closed.abort();
+    if (!isClean) {
+      this.#cutoffs++;
+      for (const node of this.#router.nodes()) node.closeAll();
     }
-    return loop;
+    return isClean;
   }
 
   async ask<T>(command: Command, options: RequestOptions): Promise<T> {
@@ -95,6 +107,7 @@ export class Session {
     const until =
       options.deadline && this.#timeoutMs ? deadline + Math.min(GRACE * this.#timeoutMs, GRACE_MS_MAX) : Infinity;
     const untrusted: Node[] = [];
+    const cutoffs = this.#cutoffs;
     let isInDoubt = false;
     signal?.throwIfAborted();
     for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
@@ -116,9 +129,9 @@ export class Session {
       }
       if (!isTemporary && (!isInDoubt || FINAL.includes(refusal.code))) throw refusal;
       if (!signal?.aborted) this.#router.onFailure(node);
-      if (isTemporary)
+      if (isTemporary && cutoffs === this.#cutoffs)
         await sleepUntil(Math.min(now() + (pauseMs * (1 + Math.random())) / 2, deadline), signal ?? stop);
-      if (!isTemporary || signal?.aborted || stop?.aborted || now() >= deadline)
+      if (!isTemporary || signal?.aborted || stop?.aborted || now() >= deadline || cutoffs < this.#cutoffs)
         this.#giveUp(refusal, isInDoubt, signal);
     }
   }
@@ -146,34 +159,28 @@ export class Session {
 
   async #tryOnce(
     commands: readonly Command[],
-    { stream, signal, isUnpooled }: RequestOptions,
+    options: RequestOptions,
     deadline: number,
     until: number,
   ): Promise<[Node, unknown[] | Failure]> {
-    let node = await this.#router.choose(stream, until, signal);
-    while (!isUnpooled && !node.places.tryAcquire()) {
-      const awaited = node;
-      const end = until < Infinity ? deadline : Math.max(deadline, now() + QUEUE_MS_MIN);
-      if (!(await awaited.places.acquire(() => end, signal))) {
-        return [node, new Failure("CONNECTION", "all of maxConnections are in use")];
-      }
-      node = await this.#router.choose(stream, until, signal); // the calls before it may have found that node silent
-      if (node === awaited) break;
-      awaited.places.release();
-    }
+    const { stream, signal } = options;
+    const place = new Place(this.#router, options, await this.#router.choose(stream, until, signal));
+    if (!place.joinLane()) await place.takeSeats(deadline, until);
+    const { node, lane } = place;
     const begun = now();
-    let result: unknown[] | Failure;
+    let result: unknown[] | Failure | undefined;
     try {
+      if (place.isRefused) return [node, new Failure("CONNECTION", "all of maxConnections are in use")];
       if (begun >= until || signal?.aborted)
         return [node, new Failure("CONNECTION", "the call had used up its time before this request")];
-      result = await node.send(commands, until, signal);
+      result = await (lane ? lane.send(commands[0] as Command, until, signal) : node.send(commands, until, signal));
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
       result = error;
       // Before a waiting call gets its place.
       if (error.code === "CONNECTION" && !signal?.aborted) this.#router.onFailure(node);
     } finally {
-      if (!isUnpooled) node.places.release();
+      place.leave(Array.isArray(result));
     }
     if (this.hooks.onRequest)
       void this.#report(commands[0]?.[0] ?? "", node, begun, result instanceof Failure ? result.code : undefined);
@@ -185,7 +192,7 @@ export class Session {
     try {
       await this.hooks.onRequest?.({ command, address, durationMs: now() - begun, error });
     } catch (thrown) {
-      this.logger.error(`the hook onRequest has failed: ${inspect(thrown)}`);
+      this.logger.error(`the hook onRequest has failed: ${describe(thrown)}`, thrown);
     }
   }
 
@@ -200,6 +207,15 @@ export class Session {
 
 export function isOutage(error: unknown): error is UnavailableError | UnknownOutcomeError {
   return error instanceof UnavailableError || error instanceof UnknownOutcomeError;
+}
+
+/** An application can throw anything, also a value that fails to describe itself. */
+export function describe(error: unknown): string {
+  try {
+    return inspect(error);
+  } catch {
+    return "an error without a description";
+  }
 }
 
 export function hasCode(error: unknown, code: string): boolean {

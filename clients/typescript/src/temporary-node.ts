@@ -40,9 +40,7 @@ export async function temporaryNode({
   signal,
 }: NodeOptions = {}): Promise<TemporaryNode> {
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("SIERRADB_")));
-  for (const [key, value] of Object.entries({ ...DEFAULTS, ...settings })) {
-    env[`SIERRADB_${key.replaceAll(".", "_").toUpperCase()}`] = `${value}`;
-  }
+  Object.assign(env, variablesOf(settings));
   const address = `127.0.0.1:${await freePort()}`;
   const folder = mkdtempSync(join(tmpdir(), "sierradb-"));
   const words = ["-c", KEEPER, "keeper", program, folder, address];
@@ -55,32 +53,48 @@ export async function temporaryNode({
     keeper.stdin.destroy();
     await ended;
   };
-  const url = `redis://${address}`;
-  const db = new Client(url);
+  const logIfEnded = () => (existsSync(join(folder, "ended")) ? `${readFileSync(join(folder, "log"))}` : undefined);
+  return awaitStart({ url: `redis://${address}`, stop, [Symbol.asyncDispose]: stop }, logIfEnded, signal);
+}
+
+/** Returns the environment of a node for tests. */
+export function variablesOf(settings: NodeOptions["settings"]): Record<string, string> {
+  const entries = Object.entries({ ...DEFAULTS, ...settings });
+  return Object.fromEntries(
+    entries.map(([key, value]) => [`SIERRADB_${key.replaceAll(".", "_").toUpperCase()}`, `${value}`]),
+  );
+}
+
+/** Stops the node and throws if it doesn't start. */
+export async function awaitStart(
+  node: TemporaryNode,
+  logIfEnded: () => string | undefined,
+  signal?: AbortSignal,
+): Promise<TemporaryNode> {
+  const db = new Client(node.url);
   try {
-    await awaitStart(db, folder, signal);
+    for (const until = now() + START_MS_MAX; !(await answers(db, signal)); await sleepUntil(now() + 10)) {
+      const log = logIfEnded() ?? (now() >= until ? "it doesn't answer" : undefined);
+      if (log !== undefined)
+        throw new UnavailableError(`The node didn't start. Check its program and settings: ${log}`);
+    }
+    return node;
   } catch (error) {
-    await stop();
+    await node.stop();
     throw error;
   } finally {
     db.close();
   }
-  return { url, stop, [Symbol.asyncDispose]: stop };
 }
 
-async function awaitStart(db: Client, folder: string, signal?: AbortSignal): Promise<void> {
-  for (const until = now() + START_MS_MAX; now() < until && !existsSync(join(folder, "ended")); ) {
-    try {
-      return await db.ping({ signal });
-    } catch (error) {
-      if (hasCode(error, "NOAUTH")) return;
-      if (!(error instanceof UnavailableError)) throw error;
-    }
-    await sleepUntil(now() + 10);
+async function answers(db: Client, signal?: AbortSignal): Promise<boolean> {
+  try {
+    await db.ping({ signal });
+  } catch (error) {
+    if (error instanceof UnavailableError) return false;
+    if (!hasCode(error, "NOAUTH")) throw error;
   }
-  throw new UnavailableError(
-    `The node didn't start. Check its program and settings: ${readFileSync(join(folder, "log"))}`,
-  );
+  return true;
 }
 
 async function freePort(): Promise<number> {

@@ -1,4 +1,5 @@
 // For an application's tests, with any test runner.
 
-export { type Given, given } from "./given.js";
+export { type ContainerOptions, containerNode } from "./container-node.js";
+export { type Given, given, givenWith } from "./given.js";
 export { type NodeOptions, type TemporaryNode, temporaryNode } from "./temporary-node.js";

@@ -1,6 +1,7 @@
 import { type Guard, guards } from "./committing.js";
+import type { Converter } from "./converting.js";
 import { MissingEventsError } from "./errors.js";
-import type { Codec, EventType, NewEvent, RecordedEvent } from "./events.js";
+import type { EventType, NewEvent, RecordedEvent } from "./events.js";
 import { type Fold, SnapshotCache } from "./folding.js";
 import type { Loaded, Loader } from "./loading.js";
 import type { Source } from "./query.js";
@@ -32,7 +33,7 @@ export class GuardedView implements View {
   /** A test's loader has no session, and so no snapshots. */
   constructor(
     private readonly loader: Loader | Pick<Loader, "load">,
-    private readonly codec: Codec,
+    private readonly codec: Converter,
   ) {}
 
   guards(): Guard[] {
@@ -53,17 +54,19 @@ export class GuardedView implements View {
     throw new MissingEventsError(`${source} has no version ${after}: read all of it, or after a newer version`);
   }
 
-  async fold<S>(source: Source, { initialState, evolve, snapshots }: Fold<S>): Promise<S> {
+  async fold<S>(source: Source, fold: Fold<S>): Promise<S> {
+    const { initialState, evolve, snapshots } = fold;
     if (snapshots && typeof source !== "string") {
       throw new TypeError("only a stream can have snapshots: an erasure wouldn't find those of a query");
     }
     const cache =
-      snapshots && "session" in this.loader ? new SnapshotCache(this.loader, `${source}`, snapshots) : undefined;
+      snapshots && "session" in this.loader ? new SnapshotCache(this.loader, `${source}`, fold, snapshots) : undefined;
     const resumed = await cache?.resume((version) => this.#readFrom(source, version));
     const [start, read] = resumed ?? [initialState(), await this.#read(source)];
     if (String(read.state.start) === "trimmed") {
       throw new MissingEventsError(`${source} is trimmed, so its state can't be folded from its events`);
     }
+    this.codec.refuseUnknown(read.events);
     const folded = read.events.reduce((state, event) => evolve(state, event), start);
     await cache?.offer(folded, read);
     return folded;

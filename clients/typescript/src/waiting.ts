@@ -57,17 +57,15 @@ export function onAbort(signal: AbortSignal | undefined, listener: () => void): 
 /** A fair semaphore: a place goes straight to the first waiter. */
 export class Semaphore {
   readonly #waiters = new Set<() => void>();
-  #free: number;
+  taken = 0;
   /** When a waiter last got a place. */
   movedAt = 0;
 
-  constructor(places: number) {
-    this.#free = places;
-  }
+  constructor(public places: number) {}
 
   tryAcquire(): boolean {
-    if (this.#free < 1) return false;
-    this.#free--;
+    if (this.taken + 1 > this.places) return false;
+    this.taken++;
     return true;
   }
 
@@ -90,6 +88,6 @@ export class Semaphore {
     if (admit) {
       this.movedAt = now();
       admit();
-    } else this.#free++;
+    } else this.taken--;
   }
 }

@@ -1,39 +1,32 @@
-// The workers of a consumer group. An event is acknowledged in the commit that appends what follows from it.
+// The worker of a consumer group. An event is acknowledged in the commit that appends what follows from it.
+//
+// A worker is one consumer, and holds an event only while it is about to handle it:
+//
+// * It gives back the later events of a key whose handler has failed.
+// * It gives back all waiting events when no handler has begun for a third of the lease, and when it is stopped.
+// * Once an event's lease may have expired, it renews that before it begins the event.
 
-import { inspect } from "node:util";
+import { Backlog, type Held } from "./backlog.js";
 import { atLeast } from "./checks.js";
-import { commit } from "./committing.js";
-import { Consumer, type Entry } from "./consumer.js";
-import { ConflictError, Park, RetryLater } from "./errors.js";
-import { asEvents, type EventType, type Metadata, type RecordedEvent } from "./events.js";
-import { type Group, setUp } from "./groups.js";
-import { Loader } from "./loading.js";
+import { Consumer, type Entry, idOf } from "./consumer.js";
+import { RetryLater } from "./errors.js";
+import { type Group, setUp, type Terms } from "./groups.js";
+import { type Handler, Handling } from "./handling.js";
+import { keyOf } from "./keys.js";
+import type { Loop } from "./loops.js";
 import { BLOCK_MS, PAGE_EVENTS } from "./reading.js";
-import { hasCode, isOutage, type Session } from "./session.js";
-import { type Decided, GuardedView, type View } from "./view.js";
-import { alarm, now, sleepUntil, unlessAborted } from "./waiting.js";
+import { describe, hasCode, isOutage, type Session } from "./session.js";
+import { now, onAbort, sleepUntil, unlessAborted } from "./waiting.js";
 
-const REASON_MAX = 255;
-
-export type Handler<E extends EventType = EventType> = (
-  view: View<E>,
-  event: RecordedEvent<E>,
-  delivery: Delivery,
-) => Decided<E> | Promise<Decided<E>>;
-
-export interface Delivery {
-  /** How often the group has delivered the event, this time included. */
-  count: number;
-  /** Exists with `handlerTimeoutMs`, and is aborted after that time. */
-  signal?: AbortSignal;
-}
+const RENEWALS_PER_LEASE = 3;
+const RENEWAL_MS_MAX = 3_600_000;
 
 export interface WorkOptions {
   /** False: it ends when no event is ready, and throws in an outage. */
   follow?: boolean;
   /** How many handlers run at a time: 1. */
   concurrency?: number;
-  /** How many events each of them takes at a time: 20. */
+  /** How many events a fetch takes for each idle handler: 20. */
   batch?: number;
   /** After this time, the event fails, and the handler's result is ignored. */
   handlerTimeoutMs?: number;
@@ -50,126 +43,168 @@ export async function work(session: Session, group: Group, handler: Handler, opt
   atLeast(1, "concurrency", concurrency);
   atLeast(1, "handlerTimeoutMs", handlerTimeoutMs);
   atLeast(1, "leaseMs", group.leaseMs ?? 1);
-  const loop = session.beginLoop(follow, options.signal);
-  const worker = new Worker(session, group, handler, {
-    follow,
-    concurrency,
-    batch,
-    handlerTimeoutMs,
-    correlate,
-    signal: loop.signal,
-  });
-  const runs = Array.from({ length: concurrency }, () => worker.run());
+  const loop = session.loops.begin(follow, options.signal);
+  const consumer = new Consumer(session, group, loop);
+  const handling = new Handling(session, group, consumer, loop, { handler, handlerTimeoutMs, correlate });
   try {
-    await Promise.all(runs);
+    await new Worker(session, group, consumer, loop, handling, { follow, concurrency, batch }).run();
   } finally {
-    loop.abort();
-    await Promise.allSettled(runs);
+    loop.end();
   }
 }
 
 class Worker {
+  readonly #backlog = new Backlog();
+  /** The handlers, releases and renewals that are under way. */
+  readonly #tasks = new Set<Promise<void>>();
+  #terms?: Terms;
+  #timer?: NodeJS.Timeout;
+  #isRenewing = false;
+  #failure?: { error: unknown };
+  /** Tells `run` that a task has ended. */
+  #wake = () => {};
+
   constructor(
     private readonly session: Session,
     private readonly group: Group,
-    private readonly handler: Handler,
-    private readonly options: Required<WorkOptions>,
+    private readonly consumer: Consumer,
+    private readonly loop: Loop,
+    private readonly handling: Handling,
+    private readonly options: Required<Pick<WorkOptions, "follow" | "concurrency" | "batch">>,
   ) {}
 
-  /** Handles one event at a time, as a consumer of its own. */
   async run(): Promise<void> {
-    const { session, group } = this;
-    const { follow, batch, signal } = this.options;
-    let consumer: Consumer | undefined;
-    while (!signal.aborted) {
-      try {
-        consumer ??= new Consumer(session, group, await setUp(session, group, signal), signal);
-        if (await consumer.fetch(batch, follow)) await this.#handleBatch(consumer);
-        else if (!follow) return;
-      } catch (error) {
-        // A group at its limit of pending events goes on when other workers have acknowledged some.
-        if (!isOutage(error) && !hasCode(error, "MAXSIZE")) throw error;
-        if (signal.aborted) return;
-        if (!follow) throw error;
-        session.logger.warn(`the worker of ${group.name} on ${group.key} waits: ${error}`);
-        await sleepUntil(now() + BLOCK_MS, signal);
-      }
+    const { signal } = this.loop.stop;
+    const stopListening = onAbort(signal, () => this.#start(this.#giveBack(this.#backlog.takeWaiting())));
+    for (let goesOn = true; goesOn && !signal.aborted; ) {
+      const changed = new Promise<void>((resolve) => {
+        this.#wake = resolve;
+      });
+      if (this.#backlog.running.size >= this.options.concurrency) await changed;
+      else goesOn = await this.#fetch(changed).catch((error) => this.#waitOut(error));
+    }
+    stopListening();
+    this.#start(this.#giveBack(this.#backlog.takeWaiting()));
+    while (this.#tasks.size) await Promise.all(this.#tasks);
+    clearInterval(this.#timer);
+    await this.consumer.resign().catch(() => {}); // the leases then expire
+    if (this.#failure) throw this.#failure.error;
+  }
+
+  /** Resolves to false if a worker that doesn't follow has nothing left. */
+  async #fetch(changed: Promise<void>): Promise<boolean> {
+    const { follow, batch, concurrency } = this.options;
+    const terms = this.#terms ?? (await this.#setUp());
+    const held = new Set(this.#backlog.all().map(({ ticket }) => idOf(ticket)));
+    const [askedAt, wasIdle] = [now(), this.#tasks.size === 0];
+    const count = Math.min(Math.ceil(batch * (concurrency - this.#backlog.running.size)), PAGE_EVENTS);
+    const entries = await this.consumer.fetch(count, held, follow);
+    for (const entry of entries ?? []) this.#backlog.waiting.push(this.#hold(entry, terms, askedAt));
+    this.#beginAll();
+    if (follow || entries?.length !== 0) return true;
+    if (!wasIdle) await changed; // a running handler may make further events ready
+    return !wasIdle;
+  }
+
+  async #setUp(): Promise<Terms> {
+    this.#terms = await setUp(this.session, this.group, this.loop.stop.signal);
+    const everyMs = Math.min(this.#terms.leaseMs / RENEWALS_PER_LEASE, RENEWAL_MS_MAX);
+    this.#timer = setInterval(() => {
+      if (!this.#isRenewing && this.#backlog.running.size) this.#start(this.#keep(everyMs));
+    }, everyMs);
+    return this.#terms;
+  }
+
+  /** A group on a single stream has no order. */
+  #hold([id, count, row]: Entry, { leaseMs, isByStream }: Terms, askedAt: number): Held {
+    const [ticket, stream] = [`${id}`, `${row[9]}`];
+    const key = !this.group.key.startsWith("$") ? ticket : isByStream ? stream : keyOf(stream);
+    return { ticket, count, row, key, leasedUntil: askedAt + leaseMs, isLost: false };
+  }
+
+  #beginAll(): void {
+    while (!this.loop.stop.signal.aborted && this.#backlog.running.size < this.options.concurrency) {
+      const held = this.#backlog.begin(now());
+      if (!held) return;
+      this.#start(this.#settle(held));
     }
   }
 
-  /** After a failure, the rest is given back: later events of that stream must wait for it. */
-  async #handleBatch(consumer: Consumer): Promise<void> {
-    try {
-      while (!this.options.signal.aborted) {
-        const entry = await consumer.next();
-        if (!entry || !(await this.#settle(consumer, entry))) break;
-      }
-    } finally {
-      await consumer.endBatch();
-    }
+  #start(work: Promise<void>): void {
+    const task: Promise<void> = work
+      .catch((error) => this.#waitOut(error))
+      .then(() => {
+        this.#tasks.delete(task);
+        this.#beginAll();
+        this.#wake();
+      });
+    this.#tasks.add(task);
   }
 
-  /** Acknowledges or releases the event. Resolves to true if this delivery has acknowledged it. */
-  async #settle(consumer: Consumer, entry: Entry): Promise<boolean> {
-    const { hooks, codec, logger } = this.session;
-    const [ticket, , row] = entry;
-    const event = codec.decode(row, this.group.key);
-    const handle = () => this.#handle(consumer, entry);
+  /** Pauses after an outage. Any other error ends the worker. */
+  async #waitOut(error: unknown): Promise<true> {
+    const { stop } = this.loop;
+    const title = `the worker of ${this.group.name} on ${this.group.key}`;
+    // A group at its limit of pending events goes on when other workers have acknowledged some.
+    const isTemporary = isOutage(error) || hasCode(error, "MAXSIZE");
+    if (isTemporary && stop.signal.aborted) return true;
+    if (isTemporary && this.options.follow) {
+      this.session.logger.warn(`${title} waits: ${error}`, error);
+      await sleepUntil(now() + BLOCK_MS, stop.signal);
+    } else {
+      this.session.logger.error(`${title} has ended: ${describe(error)}`, error);
+      this.#failure ??= { error };
+      stop.abort();
+    }
+    return true;
+  }
+
+  /** Calls the handler, and acknowledges or releases its event. */
+  async #settle(held: Held): Promise<void> {
+    const { consumer, group, session } = this;
+    const cutoff = this.loop.cutoff.signal;
+    let isAcknowledged = false;
     try {
-      return await (hooks.handling ? hooks.handling(event, handle) : handle());
+      if (now() >= held.leasedUntil) await this.#renew();
+      isAcknowledged = !held.isLost && (await unlessAborted(this.handling.run(held), cutoff));
+      if (!isAcknowledged) for (const other of this.#backlog.waiting) other.leasedUntil = 0; // it may have lost more
     } catch (error) {
+      const event = `version ${held.row[0]} of ${held.row[9] ?? group.key}`;
+      if (cutoff.aborted) {
+        session.logger.warn(`${group.name} gives ${event} back, because its handler hasn't finished`);
+        return await consumer.giveBack([held.ticket]);
+      }
+      if (!isOutage(error) && !(error instanceof RetryLater)) {
+        session.logger.error(`${group.name} has failed on ${event}: ${describe(error)}`, error);
+      }
+      await consumer.fail(held.ticket, error);
       if (isOutage(error)) throw error;
-      if (error instanceof RetryLater) {
-        await consumer.release("SILENT", [ticket], "DELAY", Math.max(Math.ceil(error.delayMs), 0));
-        return false;
-      }
-      logger.error(`${this.group.name} has failed on version ${event.version} of ${event.stream}: ${inspect(error)}`);
-      const reason = error instanceof Park ? error.message : error instanceof Error ? `${error}` : inspect(error);
-      await consumer.release(error instanceof Park ? "FATAL" : "FAIL", [ticket], "REASON", reason.slice(0, REASON_MAX));
-      return false;
-    }
-  }
-
-  async #handle(consumer: Consumer, [ticket, count, row]: Entry): Promise<boolean> {
-    const { session, group, options } = this;
-    const deadline = session.deadline();
-    const loader = new Loader(session, {});
-    for (;;) {
-      const view = new GuardedView(loader, session.codec);
-      const event = session.codec.decode(row, group.key); // the last try may have changed its own
-      const events = asEvents(await this.#call(view, event, count));
-      const guards = events.length || loader.confirms ? view.guards() : [];
-      if (!events.length && !guards.length) return consumer.acknowledge(ticket);
-      guards.push({ source: group.key, clause: ["ACK", group.key, group.name, ticket] });
-      const metadata = { ...(options.correlate && causedBy(event)), ...session.hooks.metadata?.() };
-      try {
-        await commit(session, { events, guards, metadata }, {});
-        return true;
-      } catch (error) {
-        if (!(error instanceof ConflictError)) throw error;
-        // Another guard's conflict can hide that the event has gone to another worker.
-        if (error.kind === "ticket" || !(await consumer.claim([ticket]))) return false;
-        if (events.length && now() >= deadline) throw error;
-        loader.retry(error);
-      }
-    }
-  }
-
-  async #call(view: View, event: RecordedEvent, count: number): Promise<Decided> {
-    const { handlerTimeoutMs } = this.options;
-    if (handlerTimeoutMs === Infinity) return this.handler(view, event, { count });
-    const [timeout, until] = [new AbortController(), now() + handlerTimeoutMs];
-    const expire = () =>
-      timeout.abort(new DOMException(`the handler took over ${handlerTimeoutMs} ms`, "TimeoutError"));
-    const cancel = alarm(() => until, undefined, expire);
-    try {
-      return await unlessAborted(this.handler(view, event, { count, signal: timeout.signal }), timeout.signal);
     } finally {
-      cancel();
+      await this.#giveBack(this.#backlog.remove(held, isAcknowledged));
     }
   }
-}
 
-function causedBy({ id, metadata: { correlation_id = id, traceparent, tracestate } }: RecordedEvent): Metadata {
-  return { correlation_id, causation_id: id, traceparent, tracestate };
+  async #keep(patienceMs: number): Promise<void> {
+    this.#isRenewing = true;
+    try {
+      await this.#renew();
+      if (now() - this.#backlog.movedAt >= patienceMs) await this.#giveBack(this.#backlog.takeWaiting());
+    } catch (error) {
+      this.session.logger.warn(`a lease of ${this.group.name} on ${this.group.key} wasn't renewed: ${error}`, error);
+    } finally {
+      this.#isRenewing = false;
+    }
+  }
+
+  /** Renews all leases, and forgets the waiting events that have gone to other workers. */
+  async #renew(): Promise<void> {
+    const [all, until] = [this.#backlog.all(), now() + (this.#terms?.leaseMs ?? 0)];
+    const own = await this.consumer.claim(all.map(({ ticket }) => ticket));
+    for (const held of all) Object.assign(held, { leasedUntil: until, isLost: !own.has(idOf(held.ticket)) });
+    this.#backlog.takeWaiting(({ isLost }) => isLost);
+  }
+
+  #giveBack(held: Held[]): Promise<void> {
+    return this.consumer.giveBack(held.map(({ ticket }) => ticket));
+  }
 }

@@ -1,10 +1,11 @@
-// For tests/bench/library. Reads lines of "library|plain|apart cycles|replay|memory NUMBER", and prints figures.
+// For tests/bench/library. Reads lines of "library|plain|apart cycles|replay|memory|encode NUMBER", and prints figures.
 
 import { randomInt, randomUUID } from "node:crypto";
 import { createInterface } from "node:readline";
 import { Redis } from "ioredis";
+import { Converter } from "../src/converting.js";
 import { ALL_FIELDS, type Row, STREAM_FIELDS } from "../src/events.js";
-import { Client } from "../src/index.js";
+import { Client, jsonCodec } from "../src/index.js";
 
 const [url = "", streams, cycles] = process.argv.slice(2);
 const data = { text: "x".repeat(189) };
@@ -69,8 +70,17 @@ async function liveBytesAfter(events: number) {
   }
 }
 
+/** Returns the microseconds for one event. */
+function encode(checks: boolean, count: number) {
+  const converter = new Converter({ codec: jsonCodec({ Added: {} }), checks });
+  const begun = performance.now();
+  for (let done = 0; done < count; done++) converter.encode({ stream: "order-1", type: "Added", data });
+  return (1000 * (performance.now() - begun)) / count;
+}
+
 async function measure(name: string, work: string, number: number) {
   const side: typeof plain = name === "library" ? library : plain;
+  if (work === "encode") return encode(side === library, number);
   if (work === "memory") return liveBytesAfter(number);
   const begun = performance.now();
   let count = 0;

@@ -3,6 +3,7 @@
 import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
 import { getEventListeners, once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
+import { Readable } from "node:stream";
 import { after, before, describe, it } from "node:test";
 import { Client, type Fold, type NewEvent, type Query, UnknownOutcomeError, type View } from "../src/index.js";
 import { given, type TemporaryNode, temporaryNode } from "../src/testing.js";
@@ -258,9 +259,68 @@ describe("a client", () => {
     }
   });
 
+  it("ends a projection and a subscription with their iterators", async () => {
+    using own = new Client(node.url, options);
+    for (const iterator of [own.project("$ce-none"), own.follow("none")]) {
+      const stream = Readable.from(iterator).resume();
+      await own.ping();
+      await once(stream.destroy(), "close");
+    }
+    equal(await own.shutdown({ timeoutMs: 0 }), true);
+  });
+
+  it("waits for a projection's batch when it is shut down", async () => {
+    const own = new Client(node.url, options);
+    let shutdown: Promise<unknown> | undefined;
+    const steps: string[] = [];
+    for await (const _ of own.project("$ce-none")) {
+      shutdown = own.shutdown({ timeoutMs: options.timeoutMs }).then((isClean) => steps.push(`shut down: ${isClean}`));
+      await db.ping();
+      steps.push("applied");
+    }
+    await shutdown;
+    deepEqual(steps, ["applied", "shut down: true"]);
+  });
+
+  it("gives each concurrent call its own reply, also beside aborted ones", async () => {
+    using shared = new Client<Account>(node.url, options);
+    await shared.append(Array.from({ length: 20 }, (_, number) => paid(`lane-${number}`, number)));
+    for (let round = 0; round < 30; round++) {
+      const stop = new AbortController();
+      const calls = Array.from({ length: 20 }, async (_, number) => {
+        const signal = number % 2 ? stop.signal : undefined;
+        const events = await all(shared.read(`lane-${number}`, { signal })).catch((error) => equal(error, "stop"));
+        if (events || !signal) equal(events?.reduce(balance.evolve, 0), number);
+      });
+      await new Promise(setImmediate);
+      stop.abort("stop");
+      await Promise.all(calls);
+    }
+  });
+
+  it("has results that JSON.stringify takes", async () => {
+    const outcome = await db.decide(() => paid("json"), { command: { scope: "json", id: "1" } });
+    await untyped.append({ stream: "json", type: "Paid", data: Buffer.from("{}"), metadata: { schema_version: 2 } });
+    await db.erase("json", { versions: [0] });
+    const conflict = await db.append(paid("json"), { unless: { key: "json" } }).catch((error) => error);
+    const results = [outcome, conflict, await all(db.read("json")), await all(db.project("$all", { follow: false }))];
+    const [first, second, events, batches] = JSON.parse(JSON.stringify(results));
+    deepEqual([first.position, events[0].position], [`${outcome.position}`, `${outcome.position}`]);
+    deepEqual([second.kind, typeof second.position, batches.at(-1).isCaughtUp], ["position", "string", true]);
+    deepEqual(outcome, { events: [paid("json")], versions: [0], position: outcome.position, isRepeat: false });
+  });
+
+  it("warns once of upcasters without a codec, and can store unchecked", async () => {
+    const seen: unknown[] = [];
+    const logger = { warn: (text: string) => void seen.push(text), error: () => {} };
+    using own = new Client(node.url, { ...options, logger, checks: false, upcasters: { Paid: [(json) => json] } });
+    for (const cents of [1, Number.NaN]) await own.append(paid("unchecked", cents));
+    match(seen.join("|"), /^Paid is written in schema version 2[^|]*$/);
+  });
+
   it("calls its hooks and its logger", async () => {
     const seen: string[] = [];
-    const note = (text: string) => void seen.push(text);
+    const note = (text: string, error?: unknown) => void seen.push(text, `[${(error as Error)?.name}]`);
     using hooked = new Client(node.url, {
       ...options,
       logger: { warn: note, error: note },
@@ -281,7 +341,10 @@ describe("a client", () => {
       follow: false,
       handlerTimeoutMs: 10,
     });
-    match(seen.join(), /a broken hook.*handled 0.*failed on version 0 of hooked.*took over 10 ms.*handled 2/s);
+    match(
+      seen.join(),
+      /a broken hook.*handled 0.*failed on version 0 of hooked.*took over 10 ms.*\[TimeoutError\].*handled 2/s,
+    );
   });
 
   it("guards a query of many streams against erasures", async () => {

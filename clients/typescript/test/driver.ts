@@ -1,7 +1,12 @@
 // The library's driver for the conformance suite (clients/SCENARIOS.md). It asserts nothing.
 
 import { createInterface } from "node:readline";
+import { inspect } from "node:util";
+import { SpanKind } from "@opentelemetry/api";
+import type { InMemorySpanExporter } from "@opentelemetry/sdk-trace-node";
 import * as sierradb from "../src/index.js";
+import { tracingHooks } from "../src/opentelemetry.js";
+import { codecOf, Payments } from "./payments.js";
 
 // biome-ignore lint/suspicious/noExplicitAny: the suite's lines are untyped JSON
 type Json = any;
@@ -12,11 +17,14 @@ const ERRORS = [
   ["unknown", sierradb.UnknownOutcomeError],
   ["restored", sierradb.RestoredError],
   ["refused", sierradb.RefusedError],
+  ["undecodable", sierradb.DecodingError],
   ["missing", sierradb.MissingEventsError],
   ["invalid", TypeError],
   ["invalid", RangeError],
 ] as const;
 const clients = new Map<number, sierradb.Client>();
+const services = new Map<number, Payments>();
+const exporters = new Map<number, InMemorySpanExporter>();
 const calls = new Map<unknown, Call>();
 let numbers = 0;
 
@@ -46,9 +54,9 @@ class Call {
   }
 
   fail(thrown: Json) {
-    const { code, text, kind, source, version, position, isFinal, retry } = thrown;
+    const { code, text, kind, source, version, position, isFinal, retry, stream, type } = thrown;
     const [error = "own"] = ERRORS.find(([, known]) => thrown instanceof known) ?? [];
-    const fields = { code, text, kind, source, version, position, is_final: isFinal, key: retry?.key };
+    const fields = { code, text, kind, source, version, position, is_final: isFinal, key: retry?.key, stream, type };
     this.say({ error, message: thrown.stack, ...(thrown instanceof sierradb.SierraError && fields) });
   }
 
@@ -66,14 +74,16 @@ class Call {
     }
   }
 
-  async callBack(view: sierradb.View, ...args: unknown[]) {
+  async callBack(view: sierradb.View, stopping?: AbortSignal, ...args: unknown[]) {
     const own = new Call(`${this.id}.${numbers++}`);
     this.say({ call: own.id, args });
     let line = await own.hear();
     let lastError: unknown;
-    for (; line.read || line.fold; line = await own.hear()) {
+    for (; line.read || line.fold || line.stopping; line = await own.hear()) {
       try {
-        own.say({ ok: await (line.read ? read(view, line.read) : fold(view, line.fold)) });
+        own.say({
+          ok: line.stopping ? stopping?.aborted : await (line.read ? read(view, line.read) : fold(view, line.fold)),
+        });
       } catch (error) {
         lastError = error;
         own.fail(error);
@@ -82,6 +92,8 @@ class Call {
     calls.delete(own.id);
     if (line.decided) return line.decided;
     if (line.fail === "later") throw new sierradb.RetryLater(line.with.afterMs);
+    if (line.fail === "unavailable") throw new sierradb.UnavailableError(line.with);
+    if (line.fail === "strange") throw Object.assign(Object.create(null), { [inspect.custom]: () => line.no.such });
     throw line.fail === "again" ? lastError : new (line.fail === "park" ? sierradb.Park : Error)(line.with);
   }
 }
@@ -90,13 +102,42 @@ async function read(view: sierradb.View, [source, after]: Json) {
   return (await view.read(source, { after: after ?? undefined })).map((event) => eventOf(event));
 }
 
-async function fold(view: sierradb.View, [source, every, schema]: Json) {
+async function fold(view: sierradb.View, [source, every, schema, isReversed]: Json) {
   let count = 0;
   const evolve = (state: string[], event: sierradb.RecordedEvent) => {
     count++;
     return [...state, `${event.payload}`];
   };
-  return [await view.fold(source, { initialState: () => [], evolve, snapshots: { every, schema } }), count];
+  const reversed = (state: string[], event: sierradb.RecordedEvent) => [...evolve([], event), ...state];
+  const snapshots = { every, schema };
+  return [
+    await view.fold(source, { initialState: () => [], evolve: isReversed ? reversed : evolve, snapshots }),
+    count,
+  ];
+}
+
+function connect(name: number, urls: string[], { release, tracing, ...options }: Json) {
+  if (release !== undefined) options.codec = codecOf(release);
+  if (tracing) {
+    const sdk = require("@opentelemetry/sdk-trace-node") as typeof import("@opentelemetry/sdk-trace-node");
+    const exporter = new sdk.InMemorySpanExporter();
+    const provider = new sdk.NodeTracerProvider({ spanProcessors: [new sdk.SimpleSpanProcessor(exporter)] });
+    provider.register();
+    exporters.set(name, exporter);
+    options.hooks = tracingHooks(provider);
+  }
+  clients.set(name, new sierradb.Client(urls, options));
+  services.set(name, new Payments(clients.get(name) as Json, release));
+}
+
+function spansOf(name: number) {
+  return exporters
+    .get(name)
+    ?.getFinishedSpans()
+    .map((span) => {
+      const { traceId, spanId } = span.spanContext();
+      return [span.name, SpanKind[span.kind], traceId, spanId, span.parentSpanContext?.spanId, span.attributes];
+    });
 }
 
 function encode(this: Json, name: string, value: unknown) {
@@ -177,7 +218,24 @@ async function run(call: Call, request: Json): Promise<unknown> {
   const db = clients.get(request.client) as sierradb.Client;
   switch (request.do) {
     case "connect":
-      return void clients.set(request.client, new sierradb.Client(args, options));
+      return connect(request.client, args, options);
+    case "pay":
+    case "tally":
+    case "store_incomplete":
+      return (services.get(request.client) as Json)[request.do](...args);
+    case "spans":
+      return spansOf(request.client);
+    case "shutdown":
+      return db.shutdown({ timeoutMs: options.timeoutMs });
+    case "shut_down_on_sigterm":
+      // Without its input, the process exits only if the library has left nothing running.
+      return void process.once("SIGTERM", () =>
+        db.shutdown({ timeoutMs: options.timeoutMs }).then(() => process.stdin.unref()),
+      );
+    case "events_of":
+      return (await db.eventsOf({ versions: [], position: BigInt(args[0]) }, args[1])).map((event) => eventOf(event));
+    case "follow":
+      return call.iterate(db.follow(args[0], { after: args[1] ?? undefined, signal: options.signal }), eventOf);
     case "read":
       return call.iterate(db.read(args[0], { after: args[1] ?? undefined, ...options }), eventOf);
     case "append":
@@ -199,7 +257,11 @@ async function run(call: Call, request: Json): Promise<unknown> {
         is_caught_up: batch.isCaughtUp,
       }));
     case "work":
-      return db.work(args[0], (view, event, { count }) => call.callBack(view, eventOf(event, count)), options);
+      return db.work(
+        args[0],
+        (view, event, { count, stopping }) => call.callBack(view, stopping, eventOf(event, count)),
+        options,
+      );
     case "erase":
       return { $: "Erased", ...(await db.erase(args[0], args[1] && { versions: args[1].value ?? args[1] })) };
     case "erase_tag":

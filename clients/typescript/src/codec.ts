@@ -1,0 +1,108 @@
+// How an application's events become stored bytes, in all their schema versions and under all their names.
+
+import { known } from "./checks.js";
+import type { EventType, Json } from "./events.js";
+
+/** An event's content as it is stored. The first schema version is 1. */
+export interface Payload {
+  type: string;
+  schemaVersion: number;
+  bytes: Buffer;
+}
+
+/** Converts an application's events. The client reads each new event back, and refuses it unless it is equal. */
+export interface Codec<E extends EventType = EventType> {
+  encode(event: E): Payload;
+  /** Returns the application's name for a stored type, or nothing if it doesn't know that type. */
+  typeOf(storedType: string): E["type"] | undefined;
+  /** Returns the `data` of an event whose type it knows. */
+  decode(payload: Payload): unknown;
+  /** A fold fails on an unknown type, unless this returns true. */
+  ignores?(storedType: string): boolean;
+}
+
+/** How the events of one type are read and written. */
+export interface Schema<D = unknown> {
+  /** The functions that turn the JSON of schema version 1 into that of 2, of 2 into 3, and so on. */
+  upcasters?: readonly ((json: Json) => unknown)[];
+  /** Other stored types that are read as this one. */
+  aliases?: readonly string[];
+  /**
+   * What new events are stored as, which all running instances must be able to read. It is required with upcasters.
+   * `downcast` turns the newest version into an older one. `type` also becomes an alias.
+   */
+  writes?: { version: number; downcast?: (data: D) => unknown; type?: string };
+  /** Checks the JSON of the newest version, and restores what JSON lacks, such as a Date. A validator's `parse` fits. */
+  parse?: (json: Json) => D;
+}
+
+type DataOf<E, T> = E extends { type: infer U; data?: infer D } ? (T extends U ? D : never) : never;
+export type Schemas<E extends EventType> = { [T in E["type"]]: Schema<DataOf<E, T>> };
+
+/** Stores `data` as JSON. It needs an entry for each type: `jsonCodec<Order>({ Placed: {}, Shipped: {} })`. */
+export function jsonCodec<E extends EventType = EventType>(
+  schemas: NoInfer<Schemas<E>>,
+  options: { ignores?: readonly string[] } = {},
+): Codec<E> {
+  return new JsonCodec(schemas as Record<string, Schema>, known("options", options, ["ignores"]).ignores ?? []);
+}
+
+export class JsonCodec implements Codec {
+  /** The application's names and their schemas, by each stored type. */
+  readonly #byType = new Map<string, { name: string; schema: Schema }>();
+  readonly #ignored: Set<string>;
+
+  constructor(schemas: Record<string, Schema>, ignored: readonly string[]) {
+    this.#ignored = new Set(ignored);
+    for (const [name, schema] of Object.entries(schemas)) {
+      checkSchema(name, schema);
+      for (const type of new Set([name, ...(schema.aliases ?? []), schema.writes?.type ?? name])) {
+        if (this.#byType.has(type)) throw new TypeError(`${type} is already the type of ${this.typeOf(type)}`);
+        this.#byType.set(type, { name, schema });
+      }
+    }
+  }
+
+  encode({ type, data }: EventType): Payload {
+    const { name, schema } = this.#byType.get(type) ?? {};
+    if (name !== type) throw new TypeError(`${type} is none of the codec's types: ${[...this.#byType.keys()]}`);
+    const { version = 1, downcast, type: storedType = type } = schema?.writes ?? {};
+    const json = JSON.stringify(downcast ? downcast(data) : data);
+    return { type: storedType, schemaVersion: version, bytes: Buffer.from(json ?? "") };
+  }
+
+  typeOf(storedType: string): string | undefined {
+    return this.#byType.get(storedType)?.name;
+  }
+
+  decode({ type, schemaVersion, bytes }: Payload): unknown {
+    const { upcasters = [], parse } = this.#byType.get(type)?.schema ?? {};
+    const json = upcast(bytes.length ? JSON.parse(bytes.toString()) : undefined, schemaVersion, upcasters);
+    return parse ? parse(json) : json;
+  }
+
+  ignores(storedType: string): boolean {
+    return this.#ignored.has(storedType);
+  }
+}
+
+/** Returns the JSON of the newest schema version. */
+export function upcast(json: unknown, version: number, upcasters: readonly ((json: Json) => unknown)[]): unknown {
+  if (version !== upcasters.length + 1 && !upcasters[version - 1]) {
+    throw new RangeError(`it has the schema version ${version}: upgrade this reader`);
+  }
+  return upcasters.slice(version - 1).reduce((older, step) => step(older), json);
+}
+
+function checkSchema(name: string, schema: Schema): void {
+  const { upcasters = [], aliases = [] } = known(`the schema of ${name}`, schema, SCHEMA_FIELDS);
+  if (!Array.isArray(aliases)) throw new TypeError(`the aliases of ${name} must be an array of strings`);
+  const newest = upcasters.length + 1;
+  const writes = schema.writes ?? { version: upcasters.length ? 0 : 1 };
+  const { version, downcast } = known("writes", writes, ["version", "downcast", "type"]);
+  if (downcast ? !upcasters[version - 1] : version !== newest) {
+    throw new TypeError(`${name} needs writes: { version: ${newest} }, or an older version with a downcast`);
+  }
+}
+
+const SCHEMA_FIELDS = ["upcasters", "aliases", "writes", "parse"];

@@ -1,0 +1,90 @@
+// Calls a worker's handler for one event, and commits what it returns together with the acknowledgement.
+
+import type { Held } from "./backlog.js";
+import { commit } from "./committing.js";
+import type { Consumer } from "./consumer.js";
+import { ConflictError } from "./errors.js";
+import { asEvents, type EventType, type Metadata, type RecordedEvent } from "./events.js";
+import type { Group } from "./groups.js";
+import { Loader } from "./loading.js";
+import type { Loop } from "./loops.js";
+import type { Session } from "./session.js";
+import { type Decided, GuardedView, type View } from "./view.js";
+import { alarm, now, unlessAborted } from "./waiting.js";
+
+export type Handler<E extends EventType = EventType> = (
+  view: View<E>,
+  event: RecordedEvent<E>,
+  delivery: Delivery,
+) => Decided<E> | Promise<Decided<E>>;
+
+export interface Delivery {
+  /** How often the group has delivered the event, this time included. */
+  count: number;
+  /** Is aborted when the handler's result no longer counts: after `handlerTimeoutMs`, or at the end of a shutdown. */
+  signal?: AbortSignal;
+  /** Is aborted when the worker begins to stop, so that a handler can end long work early. */
+  stopping?: AbortSignal;
+}
+
+export class Handling {
+  constructor(
+    private readonly session: Session,
+    private readonly group: Group,
+    private readonly consumer: Consumer,
+    private readonly loop: Loop,
+    private readonly options: { handler: Handler; handlerTimeoutMs: number; correlate: boolean },
+  ) {}
+
+  /** Resolves to true if this delivery has acknowledged the event. */
+  run(held: Held): Promise<boolean> {
+    const { hooks, codec } = this.session;
+    const handle = () => this.#handle(held);
+    return hooks.handling ? hooks.handling(codec.decode(held.row, this.group.key), handle) : handle();
+  }
+
+  async #handle({ ticket, count, row }: Held): Promise<boolean> {
+    const { session, group, consumer, options } = this;
+    const deadline = session.deadline();
+    const loader = new Loader(session, {});
+    for (;;) {
+      const view = new GuardedView(loader, session.codec);
+      const event = session.codec.decode(row, group.key); // the last try may have changed its own
+      const events = asEvents(await this.#call(view, event, count));
+      const guards = events.length || loader.confirms ? view.guards() : [];
+      if (!events.length && !guards.length) return consumer.acknowledge(ticket);
+      guards.push({ source: group.key, clause: ["ACK", group.key, group.name, ticket] });
+      const metadata = { ...(options.correlate && causedBy(event)), ...session.hooks.metadata?.() };
+      try {
+        await commit(session, { events, guards, metadata }, {});
+        return true;
+      } catch (error) {
+        if (!(error instanceof ConflictError)) throw error;
+        // Another guard's conflict can hide that the event has gone to another worker.
+        if (error.kind === "ticket" || !(await consumer.claim([ticket])).size) return false;
+        if (events.length && now() >= deadline) throw error;
+        loader.retry(error);
+      }
+    }
+  }
+
+  async #call(view: View, event: RecordedEvent, count: number): Promise<Decided> {
+    const { handler, handlerTimeoutMs } = this.options;
+    const [stopping, cutoff] = [this.loop.stop.signal, this.loop.cutoff.signal];
+    const call = (signal: AbortSignal) => unlessAborted(handler(view, event, { count, signal, stopping }), signal);
+    if (handlerTimeoutMs === Infinity) return call(cutoff);
+    const [timeout, until] = [new AbortController(), now() + handlerTimeoutMs];
+    const expire = () =>
+      timeout.abort(cutoff.reason ?? new DOMException(`the handler took over ${handlerTimeoutMs} ms`, "TimeoutError"));
+    const cancel = alarm(() => until, cutoff, expire);
+    try {
+      return await call(timeout.signal);
+    } finally {
+      cancel();
+    }
+  }
+}
+
+function causedBy({ id, metadata: { correlation_id = id, traceparent, tracestate } }: RecordedEvent): Metadata {
+  return { correlation_id, causation_id: id, traceparent, tracestate };
+}

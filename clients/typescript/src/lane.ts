@@ -1,0 +1,111 @@
+// A pipelined connection that the reads or the commits of one bucket share.
+
+import { type Connection, Failure } from "./connection.js";
+import type { Command } from "./resp.js";
+import { alarm, now, onAbort } from "./waiting.js";
+
+const CALLS_MAX = 256;
+// Replies come in order. If the next one is so late, new calls use other connections.
+const STALL_MS = 250;
+// One timer looks at the deadlines of all calls.
+const CHECK_MS = 20;
+
+interface Call {
+  until: number;
+  reject(failure: Failure): void;
+}
+
+/** A call that ends early only drops its reply. Silence, or an error of the connection, ends the lane. */
+export class Lane {
+  /** When a reply last came, or the first of the outstanding calls began. */
+  heardAt = now();
+  readonly #calls = new Set<Call>();
+  #unanswered = 0;
+  #bytesRead = 0;
+  #isWatched = false;
+
+  constructor(
+    readonly connection: Connection,
+    private readonly silenceMs: number,
+    private readonly onFailure: (failure: Failure) => void,
+  ) {}
+
+  get isIdle(): boolean {
+    return this.#calls.size === 0;
+  }
+
+  /** Tells whether a new call can expect a prompt reply. */
+  get admits(): boolean {
+    return this.#unanswered === 0 || (this.#unanswered < CALLS_MAX && now() - this.heardAt < STALL_MS);
+  }
+
+  send(command: Command, until: number, signal?: AbortSignal): Promise<unknown[]> {
+    if (this.#unanswered++ === 0) this.heardAt = now();
+    if (!this.#isWatched) this.#watch();
+    return new Promise((resolve, reject) => {
+      const leave = () => {
+        this.#calls.delete(call);
+        stopListening?.();
+      };
+      const call = {
+        until,
+        reject(failure: Failure) {
+          leave();
+          reject(failure);
+        },
+      };
+      const stopListening = signal && onAbort(signal, () => call.reject(lateness()));
+      this.#calls.add(call);
+      this.connection.share(command).then(
+        (reply) => {
+          this.#onReply();
+          leave();
+          resolve([reply]);
+        },
+        (error) => {
+          const failure = this.connection.failureOf(error);
+          this.#onReply();
+          if (failure.code === "CONNECTION") this.#fail(failure);
+          else call.reject(failure);
+        },
+      );
+    });
+  }
+
+  #onReply(): void {
+    this.#unanswered--;
+    this.heardAt = now();
+  }
+
+  #fail(failure: Failure): void {
+    for (const call of this.#calls) call.reject(failure);
+    this.onFailure(failure);
+  }
+
+  /** The timer also keeps the process alive while a call waits. */
+  #watch(): void {
+    const until = now() + CHECK_MS;
+    this.#isWatched = true;
+    alarm(
+      () => until,
+      undefined,
+      () => this.#check(),
+    );
+  }
+
+  /** A reply that keeps arriving isn't silence. A stalled lane that nobody waits for is of no use. */
+  #check(): void {
+    const { bytesRead } = this.connection;
+    if (bytesRead !== this.#bytesRead && this.#unanswered) this.heardAt = now();
+    this.#bytesRead = bytesRead;
+    for (const call of this.#calls) if (now() >= call.until) call.reject(lateness());
+    this.#isWatched = false;
+    if (!this.#unanswered) return;
+    if (now() - this.heardAt >= (this.isIdle ? STALL_MS : this.silenceMs)) this.#fail(lateness());
+    else this.#watch();
+  }
+}
+
+function lateness(): Failure {
+  return new Failure("CONNECTION", "no reply in time", true);
+}

@@ -1,0 +1,77 @@
+// Finds a request its node, and a place among that node's connections. No bucket's requests can take all places.
+
+import type { Lane } from "./lane.js";
+import type { Node } from "./node.js";
+import type { Router } from "./router.js";
+import type { RequestOptions } from "./session.js";
+import { now, type Semaphore } from "./waiting.js";
+
+// A request whose tries have no deadline waits at least so long for a connection.
+const QUEUE_MS_MIN = 5000;
+// With more calls at a time, a client that doesn't route needs to know the buckets too.
+const BUSY_PLACES_MIN = 3;
+
+/** Says of a single command whether it reads or commits, and which streams it involves. */
+export interface Traffic {
+  kind: "reads" | "commits" | "alone";
+  streams: readonly string[];
+}
+
+/** Where one try is sent. Its owner must call `leave`. */
+export class Place {
+  lane?: Lane;
+  /** The time ran out while it waited. */
+  isRefused = false;
+  #laneKey?: number;
+  #seats: Semaphore[] = [];
+
+  constructor(
+    private readonly router: Router,
+    private readonly options: RequestOptions,
+    public node: Node,
+  ) {}
+
+  /** Returns true if the request needs no seat, so that `takeSeats` can be skipped. */
+  joinLane(): boolean {
+    const { traffic, isUnpooled } = this.options;
+    const bucket = traffic && traffic.kind !== "alone" ? this.router.bucketOf(traffic.streams) : undefined;
+    if (bucket !== undefined) {
+      this.#laneKey = 2 * bucket + Number(traffic?.kind === "commits");
+      this.lane = this.node.laneOf(this.#laneKey);
+    }
+    return Boolean(this.lane || isUnpooled);
+  }
+
+  async takeSeats(deadline: number, until: number): Promise<void> {
+    const { router, node } = this;
+    const { stream, traffic, signal } = this.options;
+    const isLimited = router.hasSeveralBuckets && node.isBusy;
+    const share = isLimited && node.shareOf(router.bucketOf(traffic?.streams ?? (stream ? [stream] : [])));
+    const end = until < Infinity ? deadline : Math.max(deadline, now() + QUEUE_MS_MIN);
+    let hasWaited = false;
+    for (const seats of share ? [share, node.places] : [node.places]) {
+      if (!seats.tryAcquire()) {
+        hasWaited = true;
+        this.isRefused = !(await seats.acquire(() => end, signal));
+        if (this.isRefused) return;
+      }
+      this.#seats.push(seats);
+    }
+    if (node.places.taken > BUSY_PLACES_MIN) await router.learnLayout(node, until, signal);
+    if (!hasWaited) return;
+    this.node = await router.choose(stream, until, signal); // the calls before it may have found that node silent
+    if (this.joinLane()) return this.leave();
+    if (this.node === node) return;
+    this.leave();
+    return this.takeSeats(deadline, until);
+  }
+
+  /** After a reply, the request's connection and its seat may become the lane that it has missed. */
+  leave(hasReply = false): void {
+    if (hasReply && this.#seats.length && this.#laneKey !== undefined && this.node.openLane(this.#laneKey)) {
+      this.#seats.pop();
+    }
+    for (const seats of this.#seats.splice(0)) seats.release();
+    if (this.lane && this.router.isClosed) this.node.closeIdle();
+  }
+}
