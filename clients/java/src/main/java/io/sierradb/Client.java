@@ -4,6 +4,7 @@ import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
+import java.util.concurrent.Callable;
 import java.util.stream.Stream;
 
 /**
@@ -56,7 +57,9 @@ public final class Client<E> implements AutoCloseable {
   }
 
   public Outcome<E> append(List<? extends NewEvent<? extends E>> events, AppendOptions options) {
-    return Commit.append(session, codec, events, options);
+    String stream = events.isEmpty() ? null : events.get(0).stream();
+    return this.<RuntimeException>calling(
+        "append", stream, () -> Commit.append(session, codec, events, options));
   }
 
   /**
@@ -73,7 +76,29 @@ public final class Client<E> implements AutoCloseable {
     return submit(Objects.requireNonNull(command, "command"), decider);
   }
 
-  /** Follows {@code $all} or a key like it from a stored checkpoint. "0" is the start. */
+  /**
+   * Reads the events that a command has stored; for a repeat, those of its first try. Unless all
+   * are in the stream {@code scope}, it searches {@code $all}. Throws a {@link
+   * MissingEventsException} if some are no longer stored.
+   */
+  public List<Event<E>> eventsOf(Outcome<?> outcome, String scope) {
+    return Recall.eventsOf(session, codec, outcome.position(), scope);
+  }
+
+  /** Returns a stream's events, and then each new one. */
+  public Subscription<E> follow(String stream) {
+    return new Subscription<>(session, codec, stream, 0);
+  }
+
+  public Subscription<E> follow(String stream, long afterVersion) {
+    long first = Checks.atLeast(0, "a version", afterVersion) + 1;
+    return new Subscription<>(session, codec, stream, first);
+  }
+
+  /**
+   * Follows {@code $all} or a key like it from a stored checkpoint. "0" is the start, and "now" the
+   * newest event.
+   */
   public Projection<E> project(String key, String checkpoint) {
     return new Projection<>(session, codec, key, checkpoint);
   }
@@ -131,16 +156,54 @@ public final class Client<E> implements AutoCloseable {
     session.ping();
   }
 
-  /** Also ends projections and workers. A connection that is in use is closed after its reply. */
+  /** Calls {@link #shutdown(Duration)} with 10 s. It suits a bean's {@code destroyMethod}. */
+  public boolean shutdown() {
+    return shutdown(Loops.TIMEOUT);
+  }
+
+  /**
+   * Stops all workers and projections, waits for those that have threads of their own, and closes
+   * the client. Running handlers get this time. They are then interrupted, and their events are
+   * given back, which takes at most 2 s more. Returns false if something hasn't finished.
+   */
+  public boolean shutdown(Duration timeout) {
+    try {
+      return session.loops.shutDown(timeout);
+    } finally {
+      session.router.close();
+    }
+  }
+
+  /**
+   * As {@link #shutdown()}, but handlers that outlast its 10 s go on. A connection that is in use
+   * is closed after its reply.
+   */
   @Override
   public void close() {
+    session.loops.close();
     session.router.close();
   }
 
   private <X extends Exception> Outcome<E> submit(CommandId command, Decider<E, X> decider)
       throws X {
-    try (var contention = new Contention(turns)) {
-      return new Decision<>(session, codec, command, contention).run(decider);
+    return this.<X>calling(
+        "decide",
+        command == null ? null : command.scope(),
+        () -> {
+          try (var contention = new Contention(turns)) {
+            return new Decision<>(session, codec, command, contention).run(decider);
+          }
+        });
+  }
+
+  /** The only checked exception that the call throws is an X, and the hook passes it on. */
+  @SuppressWarnings("unchecked")
+  private <X extends Exception> Outcome<E> calling(
+      String method, String stream, Callable<Outcome<E>> call) throws X {
+    try {
+      return session.hooks.calling(method, stream, call);
+    } catch (Exception e) {
+      throw (X) e;
     }
   }
 }

@@ -11,6 +11,7 @@ public final class ClientBuilder {
   long timeoutMs = 30_000;
   long socketTimeoutMs = 5000;
   long connectTimeoutMs = 2000;
+  long idleTimeoutMs = 30_000;
   long maxConnections = 64;
   boolean routes = true;
   String clientName;
@@ -40,6 +41,12 @@ public final class ClientBuilder {
   /** The default is 2 s. */
   public ClientBuilder connectTimeout(Duration time) {
     connectTimeoutMs = Checks.millis(1, "connectTimeout", time);
+    return this;
+  }
+
+  /** A connection is closed after so long without use. The default is 30 s. */
+  public ClientBuilder idleTimeout(Duration time) {
+    idleTimeoutMs = Checks.millis(1, "idleTimeout", time);
     return this;
   }
 

@@ -2,7 +2,7 @@ package io.sierradb;
 
 import java.util.Optional;
 
-/** Converts an application's events. {@link io.sierradb.jackson.JacksonCodec} does it by JSON. */
+/** Converts an application's events. {@link io.sierradb.jackson.JsonCodec} does it by JSON. */
 public interface Codec<E> {
   /** Passes types and bytes through. */
   Codec<Payload> RAW =
@@ -26,5 +26,16 @@ public interface Codec<E> {
   /** Is false if no event of this type is of this class. Such an event isn't decoded for it. */
   default boolean mayDecodeAs(String type, Class<?> kind) {
     return true;
+  }
+
+  /** Is called when {@link Fold#of} skips an event of this unknown type. It may throw. */
+  default void onSkipped(String type) {}
+
+  /**
+   * Returns the highest schema version among its types. Metadata with a higher one can't be a copy
+   * of an event's, so it is refused instead of replaced.
+   */
+  default int newestSchemaVersion() {
+    return Integer.MAX_VALUE;
   }
 }

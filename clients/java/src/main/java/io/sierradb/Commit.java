@@ -7,6 +7,7 @@ import java.util.Map;
 import java.util.UUID;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /**
  * One ECOMMIT: events with all their guards. Without events, it only checks. Any copy of it is
@@ -40,6 +41,7 @@ final class Commit<E> {
     }
     for (NewEvent<? extends E> event : events) {
       Payload payload = codec.encode(event.data());
+      event.metadata().refuseOwnVersion(payload, codec);
       Metadata metadata = event.metadata().withDefaults(added);
       // The user of raw payloads may state the schema version in the metadata.
       if (!(event.data() instanceof Payload) || payload.schemaVersion() > 1) {
@@ -116,6 +118,7 @@ final class Commit<E> {
         session
             .request(head, clauses)
             .about(near)
+            .involves(this::streams)
             .writes(writes)
             .by(deadline)
             .unless(() -> !retries);
@@ -129,6 +132,11 @@ final class Commit<E> {
       e.throwUnless("WRONGVER");
       throw conflictOf(e.text(), writes && request.hasLostReply());
     }
+  }
+
+  private Stream<String> streams() {
+    return Stream.concat(
+        events.stream().map(NewEvent::stream), guards.stream().map(guard -> guard.source().key()));
   }
 
   private ConflictException conflictOf(String text, boolean isInDoubt) {

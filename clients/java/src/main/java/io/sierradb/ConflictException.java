@@ -21,6 +21,11 @@ public final class ConflictException extends SierraException {
   private final long number;
   private final boolean isFinal;
 
+  /** For an application's tests: the stream is at this version, or empty if that is -1. */
+  public ConflictException(String stream, long version) {
+    this("version " + version, Kind.VERSION, Source.of(stream), version, true);
+  }
+
   ConflictException(String text, Kind kind, Source source, long number, boolean isFinal) {
     super(source == null ? text : source + ", " + text, null);
     this.kind = kind;

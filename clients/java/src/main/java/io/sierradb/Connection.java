@@ -1,64 +1,36 @@
 package io.sierradb;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
-import java.io.ByteArrayOutputStream;
 import java.io.IOException;
-import java.io.InputStream;
-import java.io.UncheckedIOException;
 import java.net.Socket;
 import java.security.GeneralSecurityException;
 import java.security.cert.CertificateException;
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.List;
 import java.util.Objects;
-import java.util.Properties;
-import java.util.stream.Stream;
-import redis.clients.jedis.Protocol;
-import redis.clients.jedis.exceptions.JedisException;
 
 /**
- * The only class that knows Jedis, of which it uses neither the pool nor the reconnects. It serves
- * one caller at a time. After a timeout or an interrupt it is closed, so nobody gets another's
- * reply.
+ * A connection that serves one caller at a time. After a timeout or an interrupt it is closed, so
+ * nobody gets another's reply.
  */
 final class Connection {
   private static final String VERSION = "0.1.0";
-  private static final int[] JEDIS_MIN = {7, 5};
   // A connection that has just answered isn't checked, which saves a system call.
   private static final long FRESH_NS = 500_000;
 
   private final Endpoint endpoint;
+  private final Addresses addresses;
   private DeadlineSocket socket;
-  private redis.clients.jedis.Connection jedis;
+  private Resp resp;
   private boolean isOpen;
-  private long answeredAt;
+  private volatile long answeredAt;
 
-  Connection(Endpoint endpoint) {
+  Connection(Endpoint endpoint, Addresses addresses) {
     this.endpoint = endpoint;
+    this.addresses = addresses;
   }
 
-  /** A shaded Jedis may not tell its version. */
-  static void checkJedis() {
-    var properties = new Properties();
-    try (InputStream file =
-        Protocol.class.getResourceAsStream("/META-INF/maven/redis.clients/jedis/pom.properties")) {
-      if (file == null) {
-        return;
-      }
-      properties.load(file);
-    } catch (IOException e) {
-      throw new UncheckedIOException(e);
-    }
-    String version = properties.getProperty("version");
-    int[] numbers = Stream.of(version.split("\\D+")).limit(2).mapToInt(Integer::parseInt).toArray();
-    if (Arrays.compare(numbers, JEDIS_MIN) < 0) {
-      throw new IllegalStateException(
-          "SierraDB's client needs Jedis 7.5 or newer, but has got "
-              + version
-              + ". With Spring Boot, set the property jedis.version");
-    }
+  boolean isUnusedFor(long ms) {
+    return (System.nanoTime() - answeredAt) / 1_000_000 >= ms;
   }
 
   boolean isOpen() {
@@ -85,7 +57,10 @@ final class Connection {
       check(replies, true);
       isOpen = true;
       return replies;
-    } catch (IOException | GeneralSecurityException | JedisException e) {
+    } catch (IOException | GeneralSecurityException e) {
+      if (socket.getInetAddress() != null && !Time.isInterrupted()) {
+        addresses.onFailure(socket.getInetAddress());
+      }
       if (!wasSent
           && (e instanceof GeneralSecurityException
               || e.getCause() instanceof CertificateException)) {
@@ -108,13 +83,13 @@ final class Connection {
   private void open(long until) throws IOException, GeneralSecurityException, Failure {
     socket = new DeadlineSocket();
     socket.limit(until, endpoint.connectTimeoutMs());
-    socket.open(endpoint.host(), endpoint.port());
+    socket.open(addresses, endpoint.port());
     socket.limit(until, endpoint.socketTimeoutMs());
     Socket top =
         endpoint.tls() == null
             ? socket
             : endpoint.tls().handshake(socket, endpoint.host(), endpoint.port());
-    jedis = new redis.clients.jedis.Connection(() -> top);
+    resp = new Resp(top.getInputStream(), top.getOutputStream(), endpoint.toString());
     var greetings = new ArrayList<Words>();
     if (!endpoint.login().isEmpty()) {
       greetings.add(new Words("AUTH", endpoint.login()));
@@ -130,27 +105,17 @@ final class Connection {
     check(exchange(greetings, until).subList(0, required), false);
   }
 
-  private List<Object> exchange(List<Words> commands, long until) {
+  private List<Object> exchange(List<Words> commands, long until) throws IOException {
     socket.limit(until, endpoint.socketTimeoutMs());
-    for (Words command : commands) {
-      List<byte[]> words = command.bytes;
-      jedis.sendCommand(() -> words.get(0), words.subList(1, words.size()).toArray(new byte[0][]));
-    }
-    return jedis.getMany(commands.size());
+    return resp.exchange(commands);
   }
 
-  /** Jedis makes a character of each byte of an error, which the server sends in UTF-8. */
-  private static String textOf(JedisException error) {
-    var bytes = new ByteArrayOutputStream();
-    error.getMessage().chars().forEach(bytes::write);
-    return bytes.toString(UTF_8);
-  }
-
+  /** A full node refuses a new connection with the code ERR, although that is temporary. */
   private static void check(List<Object> replies, boolean wasSent) throws Failure {
     for (Object reply : replies) {
-      if (reply instanceof JedisException error) {
-        String[] parts = textOf(error).split(" ", 2);
-        throw new Failure(parts[0], parts[parts.length - 1], wasSent);
+      if (reply instanceof RefusedException error) {
+        boolean isFull = !wasSent && error.text().startsWith("max number of clients");
+        throw new Failure(isFull ? "CONNECTION" : error.code(), error.text(), wasSent);
       }
     }
   }

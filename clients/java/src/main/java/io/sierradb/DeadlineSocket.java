@@ -16,11 +16,10 @@ import java.nio.channels.SocketChannel;
 import java.nio.channels.UnsupportedAddressTypeException;
 import java.util.Arrays;
 import java.util.Iterator;
-import java.util.List;
 
 /**
  * A socket whose reads and writes end at a deadline, after a silence, and on an interrupt. A plain
- * one has only a timeout for each read. It implements what Jedis and TLS use.
+ * one has only a timeout for each read. It implements what a connection and TLS use.
  */
 final class DeadlineSocket extends Socket {
   // A channel copies all that it is offered into a buffer, which it keeps for the thread.
@@ -45,14 +44,15 @@ final class DeadlineSocket extends Socket {
   }
 
   /** Tries the host's addresses in turn, as for a localhost that is also ::1. */
-  void open(String host, int port) throws IOException {
-    Iterator<InetAddress> addresses = List.of(InetAddress.getAllByName(host)).iterator();
-    while (true) {
+  void open(Addresses host, int port) throws IOException {
+    long lookupEnd = Math.min(until, Time.now() + silenceMs);
+    for (Iterator<InetAddress> addresses = host.inOrder(lookupEnd).iterator(); ; ) {
       try {
         open(new InetSocketAddress(addresses.next(), port));
         return;
       } catch (IOException e) {
         close();
+        host.onFailure(getInetAddress());
         if (!addresses.hasNext()) {
           throw e;
         }
@@ -172,7 +172,7 @@ final class DeadlineSocket extends Socket {
 
   @Override
   public InetAddress getInetAddress() {
-    return address.getAddress();
+    return address == null ? null : address.getAddress();
   }
 
   @Override

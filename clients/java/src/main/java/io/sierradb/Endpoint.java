@@ -17,6 +17,7 @@ record Endpoint(
     List<String> login,
     long socketTimeoutMs,
     long connectTimeoutMs,
+    long idleTimeoutMs,
     long maxConnections,
     String clientName,
     Tls tls) {
@@ -54,6 +55,7 @@ record Endpoint(
             : password.isEmpty() ? List.of() : List.of(password),
         number(query, "socket_timeout", 1000, defaults.socketTimeoutMs),
         number(query, "socket_connect_timeout", 1000, defaults.connectTimeoutMs),
+        defaults.idleTimeoutMs,
         number(query, "max_connections", 1, defaults.maxConnections),
         query.getOrDefault("client_name", defaults.clientName),
         url.group("tls") == null ? null : tls);
@@ -61,7 +63,15 @@ record Endpoint(
 
   Endpoint at(String host, int port) {
     return new Endpoint(
-        host, port, login, socketTimeoutMs, connectTimeoutMs, maxConnections, clientName, tls);
+        host,
+        port,
+        login,
+        socketTimeoutMs,
+        connectTimeoutMs,
+        idleTimeoutMs,
+        maxConnections,
+        clientName,
+        tls);
   }
 
   @Override

@@ -8,16 +8,19 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.UUID;
 
 /** A stored event. Its fields are decoded when they are asked for. */
 public final class Event<E> implements Batch.Item<E> {
-  private static final List<String> FIELDS =
+  static final List<String> FIELDS =
       List.of(
           "stream_version position event_name payload metadata tags event_id timestamp due"
               .split(" "));
   static final Words STREAM_FIELDS = new Words("FIELDS", FIELDS.size(), FIELDS);
   static final Words ALL_FIELDS = new Words("FIELDS", FIELDS.size() + 1, FIELDS, "stream_name");
+
+  private static final Set<String> LIBRARY_TYPES = Set.of("ScheduleCancelled", "CommandHandled");
 
   private final Reply row;
   private final String source;
@@ -52,9 +55,16 @@ public final class Event<E> implements Batch.Item<E> {
     return row.at(2).text();
   }
 
-  /** Is empty if the codec doesn't know the type. */
+  /** Is empty if the codec doesn't know the type. Throws a {@link DecodingException}. */
   public Optional<E> data() {
-    return codec.decode(payload());
+    if (isSnapshot() && !codec.mayDecodeAs(type(), Payload.class)) {
+      return Optional.empty(); // the application may have a type of that name
+    }
+    try {
+      return codec.decode(payload());
+    } catch (RuntimeException e) {
+      throw new DecodingException(stream(), version(), type(), e);
+    }
   }
 
   /** Is empty unless the data is of this class. */
@@ -69,7 +79,7 @@ public final class Event<E> implements Batch.Item<E> {
   }
 
   public Metadata metadata() {
-    return new Metadata(row.at(4).bytes(), true);
+    return Metadata.ofEvent(row.at(4).bytes());
   }
 
   public List<String> tags() {
@@ -110,6 +120,21 @@ public final class Event<E> implements Batch.Item<E> {
       }
     }
     return fields;
+  }
+
+  /** Tells the codec that a fold skips this event, unless it is one of the store's own. */
+  void skip() {
+    try {
+      if (!type().startsWith("$") && !LIBRARY_TYPES.contains(type()) && !isSnapshot()) {
+        codec.onSkipped(type());
+      }
+    } catch (RuntimeException e) {
+      throw new DecodingException(stream(), version(), type(), e);
+    }
+  }
+
+  private boolean isSnapshot() {
+    return type().equals("Snapshot") && Keys.bareName(stream()).startsWith("folded-");
   }
 
   private static byte[] nextString(ByteBuffer resp) {

@@ -41,7 +41,9 @@ public final class Fixture<E> {
     var view = new View<>(this::load);
     List<NewEvent<? extends E>> decided = List.copyOf(decider.decide(view));
     view.guards().forEach(guard -> guard.checkSees(decided));
-    decided.forEach(event -> codec.encode(event.data())); // throws for what couldn't be stored
+    for (NewEvent<? extends E> event : decided) {
+      event.metadata().refuseOwnVersion(codec.encode(event.data()), codec); // as an append does
+    }
     return decided;
   }
 

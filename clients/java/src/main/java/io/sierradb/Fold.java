@@ -3,18 +3,36 @@ package io.sierradb;
 import java.util.Optional;
 import java.util.function.BiFunction;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 
 /** How a state follows from events. */
 public record Fold<S, E>(Supplier<S> initial, BiFunction<S, Event<E>, S> evolve) {
-  /**
-   * Evolves by each event's data. It skips erased events, and types that the codec doesn't know.
-   */
+  /** An {@code evolve} with the place in the application's code that has made its fold. */
+  private record Placed<S, E>(BiFunction<S, Event<E>, S> evolve, String place)
+      implements BiFunction<S, Event<E>, S> {
+    @Override
+    public S apply(S state, Event<E> event) {
+      return evolve.apply(state, event);
+    }
+  }
+
+  public Fold {
+    if (!(evolve instanceof Placed)) {
+      evolve = new Placed<>(evolve, StackWalker.getInstance().walk(Fold::callerIn));
+    }
+  }
+
+  /** Evolves by each event's data. It skips erased events. The codec judges unknown types. */
   public static <S, E> Fold<S, E> of(Supplier<S> initial, BiFunction<S, E, S> evolve) {
     return new Fold<>(
         initial,
         (state, event) -> {
           Optional<E> data = event.isErased() ? Optional.empty() : event.data();
-          return data.isPresent() ? evolve.apply(state, data.get()) : state;
+          if (data.isEmpty()) {
+            event.skip();
+            return state;
+          }
+          return evolve.apply(state, data.get());
         });
   }
 
@@ -24,5 +42,19 @@ public record Fold<S, E>(Supplier<S> initial, BiFunction<S, Event<E>, S> evolve)
       state = evolve.apply(state, event);
     }
     return state;
+  }
+
+  /** Returns a text that tells this fold from others, and is the same in each run of a build. */
+  String identity() {
+    S start = initial.get();
+    return ((Placed<S, E>) evolve).place + " " + (start == null ? "" : start.getClass().getName());
+  }
+
+  private static String callerIn(Stream<StackWalker.StackFrame> frames) {
+    return frames
+        .filter(frame -> !frame.getClassName().equals(Fold.class.getName()))
+        .map(frame -> frame.getClassName() + frame.getMethodName() + frame.getByteCodeIndex())
+        .findFirst()
+        .orElse("");
   }
 }

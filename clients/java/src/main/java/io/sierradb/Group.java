@@ -77,20 +77,24 @@ public final class Group {
     return name + " on " + key;
   }
 
-  /** Creates it, or else applies its settings and logs what differs. Returns its lease. */
-  long setUp(Function<Words, Reply> ask) {
+  /** What a worker must know of its group as the server has it. */
+  record Terms(long leaseMs, boolean isByStream) {}
+
+  /** Creates it, or else applies its settings and logs what differs. */
+  Terms setUp(Function<Words, Reply> ask) {
     var settings =
         new Words(
             "LEASE", leaseMs, "MAXDELIVERIES", maxDeliveries, "BACKOFF", backoffMs, backoffMaxMs);
     try {
       var create = new Words("XGROUP", "CREATE", key, name, skipsHistory ? "$" : 0, "MKSTREAM");
       ask.apply(create.addIf(ordersByStream, "ORDER", "STREAM").add(settings, filter));
-      return leaseMs;
+      return new Terms(leaseMs, ordersByStream);
     } catch (RefusedException e) {
       e.throwUnless("BUSYGROUP");
     }
     Reply found = ask.apply(new Words("XGROUP", "CONFIG", key, name));
-    if (found.get("order").text().equals("stream") != ordersByStream) {
+    boolean isByStream = found.get("order").text().equals("stream");
+    if (isByStream != ordersByStream) {
       Session.LOG.warn("{} keeps its order: another one needs a new group", this);
     }
     if (!Set.copyOf(found.get("filter").list(Reply::text))
@@ -98,7 +102,8 @@ public final class Group {
       Session.LOG.warn("{} keeps its filter: another one needs a new group", this);
     }
     if (!appliesSettings) {
-      return found.get("lease").number() > 0 ? found.get("lease").number() : leaseMs;
+      long ownMs = found.get("lease").number();
+      return new Terms(ownMs > 0 ? ownMs : leaseMs, isByStream);
     }
     // Also if nothing differs, because that reply is of one bucket only.
     ask.apply(new Words("XGROUP", "CONFIG", key, name, settings));
@@ -106,7 +111,7 @@ public final class Group {
     logChange(found, "max-deliveries", maxDeliveries);
     logChange(found, "backoff-first", backoffMs);
     logChange(found, "backoff-max", backoffMaxMs);
-    return leaseMs;
+    return new Terms(leaseMs, isByStream);
   }
 
   private void logChange(Reply found, String setting, long value) {

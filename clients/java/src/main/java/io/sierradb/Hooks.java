@@ -14,6 +14,14 @@ public interface Hooks {
     return Map.of();
   }
 
+  /**
+   * Encloses a {@code decide} or an {@code append} with all its tries. The stream is the command's
+   * scope, or the first event's, or null. It must pass on what {@code next} throws.
+   */
+  default <T> T calling(String method, String stream, Callable<T> next) throws Exception {
+    return next.call();
+  }
+
   /** Encloses a handler and its commit. */
   default <T> T handling(Event<?> event, Callable<T> next) throws Exception {
     return next.call();

@@ -28,7 +28,8 @@ interface Loader<E> {
 
   Read<E> load(Source source, long after);
 
-  default <S> Optional<SnapshotCache<S, E>> cacheOf(String stream, Snapshots<S> snapshots) {
+  default <S> Optional<SnapshotCache<S, E>> cacheOf(
+      String stream, Fold<S, E> fold, Snapshots<S> snapshots) {
     return Optional.empty();
   }
 }

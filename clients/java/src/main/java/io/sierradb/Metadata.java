@@ -5,9 +5,12 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import com.google.gson.Gson;
 import com.google.gson.GsonBuilder;
 import com.google.gson.JsonParseException;
-import com.google.gson.Strictness;
 import com.google.gson.ToNumberPolicy;
 import com.google.gson.reflect.TypeToken;
+import com.google.gson.stream.JsonReader;
+import com.google.gson.stream.JsonToken;
+import java.io.IOException;
+import java.io.StringReader;
 import java.math.BigDecimal;
 import java.time.temporal.TemporalAccessor;
 import java.util.Arrays;
@@ -22,14 +25,19 @@ import java.util.TreeMap;
 
 /** An event's metadata: usually a JSON object, but any bytes can be stored. It is immutable. */
 public final class Metadata {
-  public static final Metadata NONE = new Metadata(new byte[0], true);
+  private enum Origin {
+    VALUES,
+    BYTES,
+    EVENT
+  }
+
+  public static final Metadata NONE = new Metadata(new byte[0], Origin.VALUES);
 
   private static final TypeToken<Map<String, Object>> OBJECT = new TypeToken<>() {};
   private static final Gson JSON =
       new GsonBuilder()
           .serializeNulls()
           .disableHtmlEscaping()
-          .setStrictness(Strictness.STRICT)
           .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
           .create();
   // Keeps the digits of numbers that are written again.
@@ -37,21 +45,27 @@ public final class Metadata {
       JSON.newBuilder().setObjectToNumberStrategy(ToNumberPolicy.LAZILY_PARSED_NUMBER).create();
 
   private final byte[] bytes;
-  private final boolean isExtensible;
+  private final Origin origin;
 
-  Metadata(byte[] bytes, boolean isExtensible) {
+  private Metadata(byte[] bytes, Origin origin) {
     this.bytes = bytes;
-    this.isExtensible = isExtensible;
+    this.origin = origin;
+  }
+
+  static Metadata ofEvent(byte[] bytes) {
+    return new Metadata(bytes, Origin.EVENT);
   }
 
   /** Takes strings, numbers, booleans, UUIDs, times, enums, and lists and maps of them. */
   public static Metadata of(Map<String, ?> values) {
-    return values.isEmpty() ? NONE : new Metadata(JSON.toJson(plain(values)).getBytes(UTF_8), true);
+    return values.isEmpty()
+        ? NONE
+        : new Metadata(JSON.toJson(plain(values)).getBytes(UTF_8), Origin.VALUES);
   }
 
   /** Hooks add nothing to these bytes. */
   public static Metadata ofBytes(byte[] bytes) {
-    return new Metadata(bytes.clone(), false);
+    return new Metadata(bytes.clone(), Origin.BYTES);
   }
 
   public byte[] bytes() {
@@ -65,7 +79,7 @@ public final class Metadata {
 
   /** Its own names win. */
   Metadata withDefaults(Map<String, ?> added) {
-    if (added.isEmpty() || !isExtensible) {
+    if (added.isEmpty() || origin == Origin.BYTES) {
       return this;
     }
     var merged = new HashMap<String, Object>(added);
@@ -81,7 +95,20 @@ public final class Metadata {
         : 0;
   }
 
-  /** Metadata that is copied from another event must not bring that event's schema version. */
+  /**
+   * Metadata that is copied from another event loses that event's schema version. Any other would
+   * be lost, so it is refused.
+   */
+  void refuseOwnVersion(Payload payload, Codec<?> codec) {
+    int stated = origin == Origin.EVENT ? 1 : schemaVersion();
+    if (stated > 1 && stated != payload.schemaVersion() && stated > codec.newestSchemaVersion()) {
+      throw new IllegalArgumentException(
+          "%s is stored in schema version %s, but its metadata's schema_version is %s"
+                  .formatted(payload.type(), payload.schemaVersion(), stated)
+              + ": leave that out, and give the codec an upcaster for each older version");
+    }
+  }
+
   Metadata withSchemaVersion(int version) {
     if (version == schemaVersion()) {
       return this;
@@ -103,8 +130,13 @@ public final class Metadata {
     }
     try {
       String text = toString().strip();
-      return text.startsWith("{") ? Optional.of(parser.fromJson(text, OBJECT)) : Optional.empty();
-    } catch (JsonParseException e) {
+      if (!text.startsWith("{")) {
+        return Optional.empty();
+      }
+      var reader = new JsonReader(new StringReader(text)); // unlike fromJson, it isn't lenient
+      Map<String, Object> values = parser.getAdapter(OBJECT).read(reader);
+      return reader.peek() == JsonToken.END_DOCUMENT ? Optional.of(values) : Optional.empty();
+    } catch (IOException | JsonParseException e) {
       return Optional.empty();
     }
   }

@@ -4,7 +4,7 @@ package io.sierradb;
 public final class MissingEventsException extends SierraException {
   private static final long serialVersionUID = 1;
 
-  MissingEventsException(String message) {
+  public MissingEventsException(String message) {
     super(message, null);
   }
 }

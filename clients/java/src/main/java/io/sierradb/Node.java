@@ -2,11 +2,23 @@ package io.sierradb;
 
 import java.util.Deque;
 import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BooleanSupplier;
 
 /** One server, and the pool of connections to it. */
 final class Node {
+  // Once this share of the places is taken, further requests count against their bucket's share.
+  // Requests without a single bucket have such a share, too. So a stopped bucket and the requests
+  // that span it leave some places free.
+  private static final double BUSY_SHARE = 1 / 8.0;
+  private static final double BUCKET_SHARE = 0.4;
+  private static final int SWEEPS_PER_IDLE_TIME = 4;
+
   final Endpoint endpoint;
   final String address;
 
@@ -14,6 +26,9 @@ final class Node {
   final Places places;
 
   private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
+  private final Map<Integer, Places> shares = new ConcurrentHashMap<>();
+  private final AtomicBoolean hasTimer = new AtomicBoolean();
+  private final Addresses addresses;
   private final BooleanSupplier isClosed;
 
   Node(Endpoint endpoint, BooleanSupplier isClosed) {
@@ -21,6 +36,17 @@ final class Node {
     this.isClosed = isClosed;
     address = endpoint.toString();
     places = new Places(endpoint.maxConnections());
+    addresses = new Addresses(endpoint.host());
+  }
+
+  boolean isBusy() {
+    return places.taken() >= BUSY_SHARE * endpoint.maxConnections();
+  }
+
+  /** Returns the semaphore that a request of this bucket must pass while the node is busy. */
+  Places shareOf(int bucket) {
+    long count = (long) Math.ceil(BUCKET_SHARE * endpoint.maxConnections());
+    return shares.computeIfAbsent(bucket, key -> new Places(count));
   }
 
   /** Makes one try, which ends by that time. */
@@ -42,6 +68,8 @@ final class Node {
       }
       if (isClosed.getAsBoolean()) {
         closeIdle();
+      } else {
+        setTimer();
       }
     }
   }
@@ -52,6 +80,26 @@ final class Node {
     }
   }
 
+  private void setTimer() {
+    if (!hasTimer.get() && hasTimer.compareAndSet(false, true)) {
+      long ms = endpoint.idleTimeoutMs() / SWEEPS_PER_IDLE_TIME + 1;
+      CompletableFuture.delayedExecutor(ms, TimeUnit.MILLISECONDS, Runnable::run)
+          .execute(this::closeUnused);
+    }
+  }
+
+  private void closeUnused() {
+    for (Connection connection : idle) {
+      if (connection.isUnusedFor(endpoint.idleTimeoutMs()) && idle.remove(connection)) {
+        connection.close();
+      }
+    }
+    hasTimer.set(false);
+    if (!idle.isEmpty()) {
+      setTimer();
+    }
+  }
+
   private Connection take() {
     for (Connection connection = idle.poll(); connection != null; connection = idle.poll()) {
       if (connection.isQuiet()) {
@@ -59,6 +107,6 @@ final class Node {
       }
       connection.close();
     }
-    return new Connection(endpoint);
+    return new Connection(endpoint, addresses);
   }
 }

@@ -8,11 +8,17 @@ import java.util.function.LongSupplier;
 /** A fair semaphore whose waiters can extend their time without losing their place in the queue. */
 final class Places {
   private final Set<Thread> waiters = new LinkedHashSet<>();
+  private final long count;
   private long free;
   private long movedAt;
 
   Places(long count) {
+    this.count = count;
     free = count;
+  }
+
+  synchronized long taken() {
+    return count - free;
   }
 
   synchronized boolean tryAcquire() {

@@ -1,10 +1,12 @@
 package io.sierradb;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.BooleanSupplier;
 
 /**
@@ -13,6 +15,14 @@ import java.util.function.BooleanSupplier;
  * setter changes this object, and returns it.
  */
 public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
+  /** Applies one batch to a read model. */
+  @FunctionalInterface
+  public interface BatchHandler<E> {
+    void handle(Batch<E> batch) throws Exception;
+  }
+
+  private static final String NOW = "now";
+
   private final Session session;
   private final Codec<E> codec;
   private final String key;
@@ -21,16 +31,17 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
   private boolean hasErasures = true;
   private boolean isWhole;
   private String name;
-  private volatile boolean isClosed;
+  private final Loops runs = new Loops();
+  private final CompletableFuture<Void> ended = new CompletableFuture<>();
 
   Projection(Session session, Codec<E> codec, String key, String checkpoint) {
     if (!Source.of(key).isOrdered()) {
       throw new IllegalArgumentException(
           "a projection reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not " + key);
     }
-    if (checkpoint == null || !checkpoint.matches("\\d+(@.+)?")) {
+    if (checkpoint == null || !checkpoint.matches("now|\\d+(@.+)?")) {
       throw new IllegalArgumentException(
-          "expected a batch's checkpoint, or \"0\" for the start, not " + checkpoint);
+          "expected a batch's checkpoint, \"0\" for the start, or \"now\", not " + checkpoint);
     }
     this.session = session;
     this.codec = codec;
@@ -67,14 +78,56 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
     return new Pages<>(new Run()::next);
   }
 
-  /** Ends the iteration, from any thread. */
+  /**
+   * Passes each batch to the handler, in the background, which keeps the JVM alive. If the handler
+   * throws, the projection ends: start it again from its stored checkpoint.
+   */
+  public Projection<E> start(BatchHandler<E> handler) {
+    Iterator<Batch<E>> batches = iterator();
+    Loop loop = session.beginLoop(runs, follows);
+    var applied = new CompletableFuture<Void>();
+    Thread thread = Loop.daemon("sierradb-" + key, () -> apply(batches, handler, loop, applied));
+    loop.threads.add(thread);
+    loop.cutoff.thenRun(thread::interrupt);
+    thread.start();
+    Runnable untilOver = () -> CompletableFuture.anyOf(applied, loop.cutoff).join();
+    Loop.start("sierradb-projection", () -> loop.run(untilOver, ended));
+    return this;
+  }
+
+  /** Returns a future that completes when a started projection has ended, and has its exception. */
+  public CompletableFuture<Void> ended() {
+    return ended.copy();
+  }
+
+  /** As {@link Client#shutdown(Duration)}, for this projection alone. */
+  public boolean shutdown(Duration timeout) {
+    return runs.shutDown(timeout);
+  }
+
+  /** Ends the iteration, from any thread. It waits for a started projection's current batch. */
   @Override
   public void close() {
-    isClosed = true;
+    runs.close();
+  }
+
+  private void apply(
+      Iterator<Batch<E>> batches, BatchHandler<E> handler, Loop loop, CompletableFuture<Void> end) {
+    try {
+      while (batches.hasNext()) {
+        handler.handle(batches.next());
+      }
+      end.complete(null);
+    } catch (Throwable e) {
+      if (!loop.cutoff.isDone()) {
+        end.completeExceptionally(e);
+        Session.LOG.error("the projection of {} has ended", key, e);
+      }
+    }
   }
 
   private final class Run {
-    private final BooleanSupplier isClientClosed = session.beginLoop(follows);
+    private final BooleanSupplier isClientClosed = session.beginIteration(follows);
     private Batch<E> last = new Batch<>(List.of(), start, start, false);
     private String checkpoint = start;
 
@@ -94,17 +147,20 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
     }
 
     private boolean isStopped() {
-      return isClosed || isClientClosed.getAsBoolean();
+      return runs.isClosed() || isClientClosed.getAsBoolean();
     }
 
     /** Returns nothing in an outage. */
     private Optional<Reply> scan(int count, boolean blocks) {
-      var words = new Words("ESCAN", key, "-", "+", "AFTER", checkpoint, "COUNT", count);
-      words.addIf(blocks, "BLOCK", Cursor.BLOCK_MS).add(Event.ALL_FIELDS);
-      words.addIf(hasErasures, "DELETIONS").addIf(isWhole, "WHOLE");
-      words.addIf(name != null, "READER", name);
-      Request request = session.request(words).pooled(!blocks).unless(this::isStopped);
       try {
+        if (checkpoint.equals(NOW)) {
+          checkpoint = session.request("EPOSITION").unless(this::isStopped).send().text();
+        }
+        var words = new Words("ESCAN", key, "-", "+", "AFTER", checkpoint, "COUNT", count);
+        words.addIf(blocks, "BLOCK", Cursor.BLOCK_MS).add(Event.ALL_FIELDS);
+        words.addIf(hasErasures, "DELETIONS").addIf(isWhole, "WHOLE");
+        words.addIf(name != null, "READER", name);
+        Request request = session.request(words).pooled(!blocks).unless(this::isStopped);
         return Optional.of(request.by(blocks ? Time.NEVER : session.deadline()).send());
       } catch (UnavailableException e) {
         if (!isStopped()) {
@@ -130,7 +186,9 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
       checkpoint = page.get("checkpoint").text();
       var batch =
           new Batch<>(items, last.checkpoint(), checkpoint, page.get("has_more").number() == 0);
-      if (batch.position() == last.position() && batch.isCaughtUp() == last.isCaughtUp()) {
+      if (!last.checkpoint().equals(NOW)
+          && batch.position() == last.position()
+          && batch.isCaughtUp() == last.isCaughtUp()) {
         return List.of();
       }
       last = batch;

@@ -7,7 +7,7 @@ public sealed class RefusedException extends SierraException permits RestoredExc
   private final String code;
   private final String address;
 
-  RefusedException(String code, String text, String address) {
+  public RefusedException(String code, String text, String address) {
     super(code + " " + text, null);
     this.code = code;
     this.address = address;

@@ -5,6 +5,8 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.BooleanSupplier;
+import java.util.function.Supplier;
+import java.util.stream.Stream;
 
 /** Commands that are sent, to whichever node, until their outcome is known. */
 final class Request {
@@ -16,12 +18,15 @@ final class Request {
   private static final long GRACE_MS_MAX = 1000;
   // A request whose tries have no deadline waits at least so long for a connection.
   private static final long QUEUE_MS_MIN = 5000;
+  // With more calls at a time, a client that doesn't route needs to know the buckets too.
+  private static final long BUSY_PLACES_MIN = 3;
 
   private final Session session;
   private final Router router;
   private final List<Words> commands;
   private final List<Node> untrusted = new ArrayList<>();
   private String stream;
+  private Supplier<Stream<String>> streams = () -> Stream.ofNullable(stream);
   private boolean writes;
   private boolean isPooled = true;
   private boolean isRaw;
@@ -29,6 +34,7 @@ final class Request {
   private long deadline;
   private long until = Time.NEVER;
   private Node node;
+  private final List<Places> taken = new ArrayList<>(2);
   private boolean hasLostReply;
 
   Request(Session session, List<Words> commands) {
@@ -41,6 +47,12 @@ final class Request {
   /** Selects the leader. */
   Request about(String stream) {
     this.stream = stream;
+    return this;
+  }
+
+  /** Names all streams of a request that has several. They are asked for only on a busy node. */
+  Request involves(Supplier<Stream<String>> streams) {
+    this.streams = streams;
     return this;
   }
 
@@ -119,27 +131,51 @@ final class Request {
       }
       throw failure;
     } finally {
-      if (isPooled) {
-        node.places.release();
-      }
+      leave();
       report(Duration.ofNanos(System.nanoTime() - begun), error);
     }
   }
 
   private void takePlace() throws Failure {
     node = router.choose(stream, until);
-    while (isPooled && !node.places.tryAcquire()) {
+    while (isPooled && takePlacesOf(node)) {
       Node awaited = node;
-      long end = until < Time.NEVER ? deadline : Math.max(deadline, Time.now() + QUEUE_MS_MIN);
-      if (!awaited.places.acquire(() -> end)) {
-        throw new Failure("CONNECTION", "all of maxConnections are in use", false);
-      }
       node = router.choose(stream, until); // the calls before it may have found that node silent
       if (node == awaited) {
         return;
       }
-      awaited.places.release();
+      leave();
     }
+  }
+
+  /** Returns true if it had to wait. */
+  private boolean takePlacesOf(Node target) throws Failure {
+    boolean isShared = router.hasSeveralBuckets() && target.isBusy();
+    boolean hasWaited = isShared && take(target.shareOf(router.bucketOf(streams.get())));
+    hasWaited |= take(target.places);
+    if (target.places.taken() > BUSY_PLACES_MIN) {
+      router.learnLayout(target, until);
+    }
+    return hasWaited;
+  }
+
+  /** Returns true if it had to wait. */
+  private boolean take(Places places) throws Failure {
+    boolean waits = !places.tryAcquire();
+    if (waits) {
+      long end = until < Time.NEVER ? deadline : Math.max(deadline, Time.now() + QUEUE_MS_MIN);
+      if (!places.acquire(() -> end)) {
+        leave();
+        throw new Failure("CONNECTION", "all of maxConnections are in use", false);
+      }
+    }
+    taken.add(places);
+    return waits;
+  }
+
+  private void leave() {
+    taken.forEach(Places::release);
+    taken.clear();
   }
 
   /** An exception of the hook must not hide that the request is stored. */

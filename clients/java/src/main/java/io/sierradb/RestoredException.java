@@ -4,7 +4,7 @@ package io.sierradb;
 public final class RestoredException extends RefusedException {
   private static final long serialVersionUID = 1;
 
-  RestoredException(String text, String address) {
+  public RestoredException(String text, String address) {
     super("RESTORED", text, address);
   }
 

@@ -2,7 +2,10 @@ package io.sierradb;
 
 import java.time.Duration;
 
-/** A handler throws this to get its event again after a delay. That counts as no failure. */
+/**
+ * A handler throws this to get its event again after a delay, at most after 7 days. That counts as
+ * no failure.
+ */
 public final class RetryLaterException extends RuntimeException {
   private static final long serialVersionUID = 1;
 
@@ -10,6 +13,6 @@ public final class RetryLaterException extends RuntimeException {
 
   public RetryLaterException(Duration delay) {
     super("in " + delay);
-    delayMs = Math.max(delay.toMillis(), 0);
+    delayMs = delay.isNegative() ? 0 : Checks.millis(0, "the delay", delay);
   }
 }

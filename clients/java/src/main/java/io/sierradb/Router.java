@@ -4,6 +4,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
 
 /**
  * Chooses the node for a request: a listed one, or its bucket's leader. Any node is correct, so
@@ -42,6 +43,8 @@ final class Router {
   private final Map<Long, Node> byBoot = new ConcurrentHashMap<>();
   private final Map<Node, Avoidance> avoided = new ConcurrentHashMap<>();
   private volatile Table table = Table.of(Reply.NULL);
+  // The newest table that a node has given. Only its numbers of partitions and buckets count.
+  private volatile Table layout = table;
   private volatile long tableUntil;
   private volatile boolean isClosed;
 
@@ -78,6 +81,31 @@ final class Router {
       search(known, leader, boot, until);
     }
     return byBoot.getOrDefault(boot, current);
+  }
+
+  boolean hasSeveralBuckets() {
+    return layout.leaders.size() > 1;
+  }
+
+  /** Returns -1 unless all of these streams are in one bucket. */
+  int bucketOf(Stream<String> streams) {
+    Table known = layout;
+    int count = known.leaders.size();
+    var buckets =
+        streams
+            .distinct()
+            .map(one -> one.startsWith("$") ? -1 : Keys.partitionOf(one, known.partitions) % count)
+            .distinct()
+            .toList();
+    return buckets.size() == 1 ? buckets.get(0) : -1;
+  }
+
+  /** Asks for the numbers of partitions and buckets, if {@link #choose} doesn't. */
+  void learnLayout(Node node, long until) {
+    if (!routes && Time.now() >= tableUntil) {
+      tableUntil = Time.now() + TABLE_MS;
+      ask(node, until);
+    }
   }
 
   /** Sends the next request to another node, unless the failure is the caller's interrupt. */
@@ -141,6 +169,7 @@ final class Router {
               new Reply(node.send(List.of(new Words("ELEADER")), (Time.now() + until) / 2).get(0)));
       if ((listed.contains(node) ? told : table).has(told.ownBoot)) {
         byBoot.put(told.ownBoot, node);
+        layout = told;
       }
       return told;
     } catch (Failure e) {

@@ -2,6 +2,8 @@ package io.sierradb;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.BooleanSupplier;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -13,9 +15,10 @@ final class Session {
   final Router router;
   final Hooks hooks;
   final long timeoutMs;
+  final Loops loops = new Loops();
+  private final Set<String> warnings = ConcurrentHashMap.newKeySet();
 
   Session(ClientBuilder options) {
-    Connection.checkJedis();
     router = new Router(options);
     hooks = options.hooks;
     timeoutMs = options.timeoutMs;
@@ -30,13 +33,36 @@ final class Session {
     return new Request(this, List.of(new Words(words)));
   }
 
+  static boolean isOutage(Throwable thrown) {
+    return thrown instanceof UnavailableException || thrown instanceof UnknownOutcomeException;
+  }
+
+  /** Logs advice that would otherwise come with each call. */
+  void warnOnce(String text) {
+    if (warnings.add(text)) {
+      LOG.warn("{}", text);
+    }
+  }
+
   /** The result tells whether the client has been closed since. */
-  BooleanSupplier beginLoop(boolean follows) {
-    boolean wasClosed = router.isClosed();
+  BooleanSupplier beginIteration(boolean follows) {
+    boolean wasClosed = loops.isClosed();
     if (wasClosed && follows) {
       throw new IllegalStateException("the client is closed: use a new one, or follow(false)");
     }
-    return () -> !wasClosed && router.isClosed();
+    return () -> !wasClosed && loops.isClosed();
+  }
+
+  /** Returns a loop that both the client and its owner can stop. */
+  Loop beginLoop(Loops owner, boolean follows) {
+    BooleanSupplier isClientClosed = beginIteration(follows);
+    var loop = new Loop();
+    loops.add(loop);
+    owner.add(loop);
+    if (owner.isClosed() || isClientClosed.getAsBoolean()) {
+      loop.stop.complete(null);
+    }
+    return loop;
   }
 
   /** The first listed node that replies gets the next requests. */

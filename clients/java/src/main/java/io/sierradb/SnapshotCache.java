@@ -1,15 +1,28 @@
 package io.sierradb;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.google.gson.JsonElement;
+import com.google.gson.JsonParser;
 import io.sierradb.Loader.Read;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.UUID;
 import java.util.function.LongFunction;
 
 /** A stream's snapshots. One is used only if nothing that it was made of has changed. */
 record SnapshotCache<S, E>(
-    Session session, long deadline, String stream, String home, Snapshots<S> options) {
+    Session session,
+    long deadline,
+    String stream,
+    String home,
+    Fold<S, E> fold,
+    Snapshots<S> options) {
+  private static final String LANGUAGE = "java:";
+
   /** A state, and the events behind it. */
   record Start<S, E>(S state, Read<E> rest) {}
 
@@ -20,7 +33,7 @@ record SnapshotCache<S, E>(
           .flatMap(
               newest ->
                   readBehind(newest.metadata().asMap(), readFrom)
-                      .flatMap(rest -> start(newest.payload(), rest)));
+                      .flatMap(rest -> start(newest, rest)));
     } catch (RefusedException e) {
       warn("is ignored, because it can't be checked", e);
       return Optional.empty();
@@ -34,20 +47,14 @@ record SnapshotCache<S, E>(
     }
     byte[] json = options.dumpChecked(stream, state);
     Event<E> last = read.lastEvent().orElseThrow();
-    var origin =
-        Map.of(
-            "schema_version",
-            options.schema(),
-            "first",
-            read.firstVersion(),
-            "version",
-            last.version(),
-            "event_id",
-            last.id(),
-            "position",
-            Long.toString(last.position()),
-            "token",
-            read.token());
+    var origin = new HashMap<String, Object>();
+    origin.put("schema_version", options.schema());
+    origin.put("first", read.firstVersion());
+    origin.put("version", last.version());
+    origin.put("event_id", last.id());
+    origin.put("position", Long.toString(last.position()));
+    origin.put("token", read.token());
+    identity().ifPresent(own -> origin.put("fold", own));
     var snapshot = NewEvent.of(home, new Payload("Snapshot", json));
     try {
       commitIfIntact(read.token(), List.of(snapshot.withMetadata(Metadata.of(origin))));
@@ -83,9 +90,40 @@ record SnapshotCache<S, E>(
     return holds ? Optional.of(read.withoutFirstEvent()) : Optional.empty();
   }
 
-  private Optional<Start<S, E>> start(Payload snapshot, Read<E> rest) {
+  /** Two folds may have the same number as their schema. A name needs nothing more. */
+  private Optional<String> identity() {
+    return options.schema() instanceof String
+        ? Optional.empty()
+        : Optional.of(LANGUAGE + UUID.nameUUIDFromBytes(fold.identity().getBytes(UTF_8)));
+  }
+
+  /** Of a snapshot from another language, or an older library, only the shape can be compared. */
+  private boolean isOfOtherFold(Event<Payload> snapshot, String own) {
+    if (snapshot.metadata().asMap().get("fold") instanceof String stated
+        && stated.startsWith(LANGUAGE)) {
+      return !stated.equals(own);
+    }
+    S initial = fold.initial().get();
+    if (initial == null) {
+      return false;
+    }
+    JsonElement start = JsonParser.parseString(new String(options.dump().apply(initial), UTF_8));
+    JsonElement stored = JsonParser.parseString(snapshot.payload().text());
+    if (start.isJsonObject() && stored.isJsonObject()) {
+      return !stored.getAsJsonObject().keySet().containsAll(start.getAsJsonObject().keySet());
+    }
+    return !start.isJsonNull() && start.getClass() != stored.getClass();
+  }
+
+  private Optional<Start<S, E>> start(Event<Payload> snapshot, Read<E> rest) {
     try {
-      return Optional.of(new Start<>(options.load().apply(snapshot.bytes()), rest));
+      if (identity().filter(own -> isOfOtherFold(snapshot, own)).isPresent()) {
+        session.warnOnce(
+            "a snapshot is ignored, because another fold has stored it with the same schema number:"
+                + " give each state a name as its schema, such as \"balance 1\"");
+        return Optional.empty();
+      }
+      return Optional.of(new Start<>(options.load().apply(snapshot.payload().bytes()), rest));
     } catch (RuntimeException e) {
       warn("is ignored, because it can't be loaded", e);
       return Optional.empty();
@@ -93,7 +131,7 @@ record SnapshotCache<S, E>(
   }
 
   private void warn(String what, RuntimeException why) {
-    Session.LOG.warn("the snapshot of {} {}: {}", stream, what, why.getMessage());
+    Session.LOG.warn("the snapshot of {} {}: {}", stream, what, why.getMessage(), why);
   }
 
   private boolean commitIfIntact(String token, List<NewEvent<Payload>> events) {

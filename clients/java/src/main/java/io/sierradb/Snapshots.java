@@ -6,7 +6,7 @@ import java.util.function.Function;
 /**
  * How a fold's state is cached. The state needs {@code equals}, as a record has.
  *
- * @param schema a number or a name, which must change whenever the state or its fold changes
+ * @param schema names the state, as in "balance 1". It must change with the state or its fold
  * @param every after how many events a snapshot is stored
  * @param dump turns the state into JSON
  */

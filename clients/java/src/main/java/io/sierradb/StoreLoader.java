@@ -62,9 +62,10 @@ final class StoreLoader<E> implements Loader<E> {
   }
 
   @Override
-  public <S> Optional<SnapshotCache<S, E>> cacheOf(String stream, Snapshots<S> snapshots) {
+  public <S> Optional<SnapshotCache<S, E>> cacheOf(
+      String stream, Fold<S, E> fold, Snapshots<S> snapshots) {
     return Keys.snapshotStreamOf(stream)
-        .map(home -> new SnapshotCache<>(session, deadline, stream, home, snapshots));
+        .map(home -> new SnapshotCache<>(session, deadline, stream, home, fold, snapshots));
   }
 
   private Read<E> read(Source source, long after) {

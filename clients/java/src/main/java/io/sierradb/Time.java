@@ -1,7 +1,10 @@
 package io.sierradb;
 
 import java.util.concurrent.CancellationException;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.LockSupport;
 
 /** Monotonic milliseconds. An interrupt ends any wait, and stays set for the caller to see. */
@@ -23,6 +26,18 @@ final class Time {
     }
     LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(left));
     return true;
+  }
+
+  /** Returns false if the future isn't done by that time, or after an interrupt. */
+  static boolean await(Future<?> future, long until) {
+    try {
+      future.get(until - now(), TimeUnit.MILLISECONDS);
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+    } catch (ExecutionException | TimeoutException e) {
+      return future.isDone();
+    }
+    return future.isDone();
   }
 
   static void sleep(long ms, long deadline) {

@@ -4,7 +4,7 @@ package io.sierradb;
 public final class UnavailableException extends SierraException {
   private static final long serialVersionUID = 1;
 
-  UnavailableException(String message, Throwable cause) {
+  public UnavailableException(String message, Throwable cause) {
     super(message, cause);
   }
 }

@@ -8,7 +8,12 @@ public final class UnknownOutcomeException extends SierraException {
 
   private final transient AppendOptions retry;
 
-  UnknownOutcomeException(String message, Throwable cause, AppendOptions retry) {
+  public UnknownOutcomeException(String message, Throwable cause) {
+    this(message, cause, null);
+  }
+
+  /** The options that repeat the append may be null. */
+  public UnknownOutcomeException(String message, Throwable cause, AppendOptions retry) {
     super(message, cause);
     this.retry = retry;
   }

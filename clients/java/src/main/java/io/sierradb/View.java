@@ -8,6 +8,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.BooleanSupplier;
 
 /** What a decision reads through. Its events are appended only if none of that has changed. */
 public final class View<E> {
@@ -20,9 +21,20 @@ public final class View<E> {
   private final Map<String, Long> versions = new LinkedHashMap<>();
   private final Map<String, String> tokens = new LinkedHashMap<>();
   private final List<Guard> conditions = new ArrayList<>();
+  private final BooleanSupplier isStopping;
 
   View(Loader<E> loader) {
+    this(loader, () -> false);
+  }
+
+  View(Loader<E> loader, BooleanSupplier isStopping) {
     this.loader = loader;
+    this.isStopping = isStopping;
+  }
+
+  /** Tells a handler that its worker has begun to stop, so that it can end long work early. */
+  public boolean isStopping() {
+    return isStopping.getAsBoolean();
   }
 
   public List<Event<E>> read(String stream) {
@@ -57,7 +69,7 @@ public final class View<E> {
   /** Begins at the newest snapshot that still holds, and stores a new one if that is due. */
   public <S> S fold(String stream, Fold<S, E> fold, Snapshots<S> snapshots) {
     var source = Source.of(stream);
-    Optional<SnapshotCache<S, E>> cache = loader.cacheOf(stream, snapshots);
+    Optional<SnapshotCache<S, E>> cache = loader.cacheOf(stream, fold, snapshots);
     var start =
         cache
             .flatMap(found -> found.resume(version -> load(source, version - 1)))

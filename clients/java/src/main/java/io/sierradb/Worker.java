@@ -1,12 +1,9 @@
 package io.sierradb;
 
 import java.time.Duration;
-import java.util.List;
 import java.util.Objects;
-import java.util.concurrent.atomic.AtomicReference;
-import java.util.function.BooleanSupplier;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
-import java.util.stream.Stream;
 
 /**
  * Handles a group's events on threads of its own, through any outage. An event is acknowledged in
@@ -20,6 +17,7 @@ public final class Worker<E> implements Runnable, AutoCloseable {
       Group group,
       Handler<E> handler,
       boolean follows,
+      int concurrency,
       int batch,
       long handlerTimeoutMs,
       boolean correlates) {}
@@ -30,14 +28,23 @@ public final class Worker<E> implements Runnable, AutoCloseable {
   private int batch = 20;
   private long handlerTimeoutMs = Time.NEVER;
   private boolean correlates;
-  private volatile boolean isClosed;
+  private final Loops runs = new Loops();
+  private final CompletableFuture<Void> ended = new CompletableFuture<>();
 
   Worker(Session session, Codec<E> codec, Group group, Handler<E> handler) {
     Objects.requireNonNull(handler, "handler");
     settings =
         () ->
             new Settings<>(
-                session, codec, group, handler, follows, batch, handlerTimeoutMs, correlates);
+                session,
+                codec,
+                group,
+                handler,
+                follows,
+                concurrency,
+                batch,
+                handlerTimeoutMs,
+                correlates);
   }
 
   /** If false, it ends when no event is ready, and throws in an outage. */
@@ -46,13 +53,13 @@ public final class Worker<E> implements Runnable, AutoCloseable {
     return this;
   }
 
-  /** The default is one thread. */
+  /** So many handlers run at a time. The default is one. */
   public Worker<E> concurrency(int threads) {
     concurrency = (int) Checks.atLeast(1, "concurrency", threads);
     return this;
   }
 
-  /** Each thread takes so many events at a time. The default is 20. */
+  /** A fetch takes so many events for each idle handler. The default is 20. */
   public Worker<E> batch(int events) {
     if (events < 1 || events > Cursor.PAGE_EVENTS) {
       throw new IllegalArgumentException("expected a batch of 1 to " + Cursor.PAGE_EVENTS);
@@ -82,42 +89,34 @@ public final class Worker<E> implements Runnable, AutoCloseable {
    */
   @Override
   public void run() {
-    Settings<E> own = settings.get();
-    BooleanSupplier isClientClosed = own.session.beginLoop(own.follows);
-    var failure = new AtomicReference<Throwable>();
-    BooleanSupplier isStopped =
-        () -> isClosed || isClientClosed.getAsBoolean() || failure.get() != null;
-    var threads =
-        Stream.generate(() -> new WorkerThread<>(own, isStopped)).limit(concurrency).toList();
-    for (Thread thread : threads) {
-      thread.setUncaughtExceptionHandler((ended, thrown) -> failure.compareAndSet(null, thrown));
-      thread.start();
-    }
-    join(threads);
-    if (failure.get() instanceof Error error) {
-      throw error;
-    }
-    if (failure.get() != null) {
-      throw (RuntimeException) failure.get();
-    }
+    begin().run();
   }
 
-  /** Ends {@link #run}, from any thread, without waiting for it. */
+  /** Runs it in the background, which keeps the JVM alive. */
+  public Worker<E> start() {
+    Loop.start("sierradb-worker", begin());
+    return this;
+  }
+
+  /** Returns a future that completes when the worker has ended, and has its exception. */
+  public CompletableFuture<Void> ended() {
+    return ended.copy();
+  }
+
+  /** As {@link Client#shutdown(Duration)}, for this worker alone. */
+  public boolean shutdown(Duration timeout) {
+    return runs.shutDown(timeout);
+  }
+
+  /** As {@link Client#close}, for this worker alone. From a handler, it doesn't wait. */
   @Override
   public void close() {
-    isClosed = true;
+    runs.close();
   }
 
-  private void join(List<WorkerThread<E>> threads) {
-    try {
-      for (Thread thread : threads) {
-        thread.join();
-      }
-    } catch (InterruptedException e) {
-      close();
-      threads.forEach(WorkerThread::interruptHandler);
-      join(threads);
-      Thread.currentThread().interrupt();
-    }
+  private Runnable begin() {
+    Settings<E> own = settings.get();
+    Loop loop = own.session.beginLoop(runs, own.follows);
+    return () -> loop.run(new WorkerRun<>(own, loop)::run, ended);
   }
 }

@@ -1,82 +1,71 @@
 package io.sierradb;
 
+import io.sierradb.Backlog.Held;
 import io.sierradb.Consumer.Delivery;
-import io.sierradb.Consumer.Lease;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.Callable;
-import java.util.concurrent.CancellationException;
-import java.util.concurrent.ExecutionException;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
-import java.util.concurrent.FutureTask;
-import java.util.concurrent.ScheduledThreadPoolExecutor;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
-import java.util.function.BooleanSupplier;
-import java.util.function.Supplier;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
- * Handles one event at a time, as a consumer of its own. Only its handler is ever interrupted, so
- * it can always commit finished work, and give the other events back.
+ * Handles one of a worker's events at a time. Before a shutdown's time is over, only its handler is
+ * ever interrupted, so it can always commit finished work.
  */
 final class WorkerThread<E> extends Thread {
   private static final Set<String> INHERITED =
       Set.of("correlation_id", "traceparent", "tracestate");
 
+  final CompletableFuture<Void> ended = new CompletableFuture<>();
+  private final WorkerRun<E> worker;
   private final Worker.Settings<E> settings;
   private final Session session;
-  private final BooleanSupplier isStopped;
-  // One thread for renewals, and one for the handler's timeout.
-  private final ScheduledThreadPoolExecutor timers =
-      new ScheduledThreadPoolExecutor(2, task -> new Thread(task, getName() + "-timer"));
   private final Object interrupts = new Object();
-  private boolean isHandling;
+  // The call of the handler that is under way, or null.
+  private Object call;
   private boolean isCancelled;
-  private Consumer consumer;
 
-  WorkerThread(Worker.Settings<E> settings, BooleanSupplier isStopped) {
-    super("sierradb-" + settings.group().name);
-    this.settings = settings;
-    this.isStopped = isStopped;
+  WorkerThread(WorkerRun<E> worker) {
+    super("sierradb-" + worker.settings.group().name);
+    setDaemon(true); // a handler that ignores its interrupt must not keep the JVM alive
+    this.worker = worker;
+    settings = worker.settings;
     session = settings.session();
-    timers.setRemoveOnCancelPolicy(true);
   }
 
   @Override
   public void run() {
     try {
-      for (boolean goesOn = true; goesOn && !isStopped.getAsBoolean(); ) {
-        try {
-          goesOn = handleBatch() || settings.follows();
-        } catch (UnavailableException | UnknownOutcomeException e) {
-          waitOut(e);
-        } catch (RefusedException e) {
-          // A group at its limit of pending events goes on when others have acknowledged some.
-          e.throwUnless("MAXSIZE");
-          waitOut(e);
-        }
+      for (Optional<Held> next = worker.next(); next.isPresent(); next = worker.next()) {
+        Held held = next.get();
+        worker.throughOutage(() -> settle(held));
+        worker.onHandled();
       }
     } finally {
-      timers.shutdown();
+      ended.complete(null);
     }
   }
 
-  void interruptHandler() {
+  /** Interrupts the running handler, and any later one. */
+  void cancelHandlers() {
     synchronized (interrupts) {
       isCancelled = true;
-      if (isHandling) {
+      if (call != null) {
         interrupt();
       }
     }
   }
 
-  private void setHandling(boolean begins) {
+  private void setCall(Object begun) {
     synchronized (interrupts) {
-      isHandling = begins;
-      if (!begins) {
+      call = begun;
+      if (begun == null) {
         Thread.interrupted(); // clears it
       } else if (isCancelled) {
         interrupt();
@@ -84,64 +73,56 @@ final class WorkerThread<E> extends Thread {
     }
   }
 
-  private void waitOut(SierraException outage) {
-    if (!isStopped.getAsBoolean()) {
-      if (!settings.follows()) {
-        throw outage;
-      }
-      Session.LOG.warn("the worker of {} waits: {}", settings.group(), outage.getMessage());
-      Time.sleep(Cursor.BLOCK_MS, Time.NEVER);
-    }
-  }
-
-  /** After a failure, the rest is given back: later events of that stream must wait for it. */
-  private boolean handleBatch() {
-    if (consumer == null) {
-      consumer = new Consumer(session, settings.group(), isStopped, timers);
-    }
-    try (var lease = consumer.fetch(settings.batch(), settings.follows()).orElse(null)) {
-      for (boolean goesOn = lease != null; goesOn; ) {
-        goesOn = lease.next().map(delivery -> settle(lease, delivery)).orElse(false);
-      }
-      return lease != null;
-    }
-  }
-
-  /** Acknowledges or releases the event. Returns true if this delivery has acknowledged it. */
-  private boolean settle(Lease lease, Delivery delivery) {
+  /** Calls the handler, and acknowledges or releases its event. */
+  private void settle(Held held) {
     var event =
-        new Event<>(delivery.row(), settings.group().key, settings.codec(), delivery.count());
-    Throwable failure;
+        new Event<>(
+            held.delivery.row(), settings.group().key, settings.codec(), held.delivery.count());
+    boolean isAcknowledged;
     try {
-      return session.hooks.handling(event, () -> handle(lease, delivery, event));
-    } catch (UnavailableException | UnknownOutcomeException e) {
-      throw e;
-    } catch (Exception | AssertionError | LinkageError | StackOverflowError e) {
-      failure = e;
+      if (Time.now() >= held.leasedUntil) {
+        worker.renew();
+      }
+      isAcknowledged = !held.isLost && session.hooks.handling(event, () -> handle(held, event));
+    } catch (Throwable failure) {
+      boolean isOutage = Session.isOutage(failure);
+      if (!isOutage && !(failure instanceof RetryLaterException) && !worker.loop.cutoff.isDone()) {
+        log(event, failure);
+      }
+      worker.release(held, false, failure);
+      if (isOutage) {
+        throw (SierraException) failure;
+      }
+      return;
     }
-    if (!(failure instanceof RetryLaterException)) {
-      Session.LOG.error("{} has failed on {}", settings.group().name, event, failure);
-    }
-    consumer.fail(delivery.ticket(), failure);
-    return false;
+    worker.release(held, isAcknowledged, null);
   }
 
-  private boolean handle(Lease lease, Delivery delivery, Event<E> event) throws Exception {
+  /** An application's exception may fail to describe itself. */
+  private void log(Event<E> event, Throwable failure) {
+    try {
+      Session.LOG.error("{} has failed on {}", settings.group().name, event, failure);
+    } catch (RuntimeException e) {
+      Session.LOG.error("{} has failed on {}: {}", settings.group(), event, failure.getClass());
+    }
+  }
+
+  /** Returns true if this delivery has acknowledged the event. */
+  private boolean handle(Held held, Event<E> event) throws Exception {
+    Delivery delivery = held.delivery;
     long deadline = session.deadline();
     var loader = new StoreLoader<>(session, settings.codec(), Time.NEVER, null);
     while (true) {
-      var view = new View<>(loader);
-      List<? extends NewEvent<? extends E>> events;
-      try {
-        setHandling(true);
-        events = inTime(lease, delivery, () -> settings.handler().handle(view, event));
-      } finally {
-        setHandling(false);
+      var view = new View<>(loader, worker.loop::isStopped);
+      List<? extends NewEvent<? extends E>> events =
+          inTime(held, () -> settings.handler().handle(view, event));
+      if (!worker.backlog.isRunning(held)) {
+        return false;
       }
       boolean writes = !Objects.requireNonNull(events, "for no events, return List.of()").isEmpty();
       List<Guard> guards = view.guards();
       if (!writes && (guards.isEmpty() || !loader.confirms())) {
-        return consumer.acknowledge(delivery.ticket());
+        return worker.consumer.acknowledge(delivery.ticket());
       }
       guards.add(Guard.ack(settings.group(), delivery.ticket()));
       try {
@@ -151,7 +132,7 @@ final class WorkerThread<E> extends Thread {
       } catch (ConflictException conflict) {
         // Another guard's conflict can hide that the event has gone to another worker.
         if (conflict.kind() == ConflictException.Kind.TICKET
-            || !consumer.claim(List.of(delivery.ticket()))) {
+            || worker.consumer.claim(List.of(delivery.ticket())).isEmpty()) {
           return false;
         }
         if (writes && Time.now() >= deadline) {
@@ -162,32 +143,52 @@ final class WorkerThread<E> extends Thread {
     }
   }
 
-  /** The timer releases the batch by itself, since the handler may ignore its interrupt. */
-  private <T> T inTime(Lease lease, Delivery delivery, Callable<T> handler) throws Exception {
-    long limitMs = settings.handlerTimeoutMs();
-    if (limitMs == Time.NEVER) {
-      return handler.call();
-    }
-    var call = new FutureTask<>(handler);
-    Supplier<Exception> late =
-        () -> new TimeoutException("the handler took over " + limitMs + " ms");
-    Runnable expire =
-        () -> {
-          if (call.cancel(true)) {
-            consumer.fail(delivery.ticket(), late.get());
-            lease.close();
-          }
-        };
-    Future<?> timer = timers.schedule(expire, limitMs, TimeUnit.MILLISECONDS);
-    call.run();
-    timer.cancel(false);
+  /** The timer releases the event by itself, since the handler may ignore its interrupt. */
+  private <T> T inTime(Held held, Callable<T> handler) throws Exception {
+    var isLate = new AtomicBoolean();
+    setCall(isLate);
+    Future<?> timer =
+        settings.handlerTimeoutMs() == Time.NEVER
+            ? null
+            : worker.after(
+                settings.handlerTimeoutMs(), () -> expire(isLate), () -> failIfLate(held, isLate));
+    T result = null;
     try {
-      return call.get();
-    } catch (CancellationException e) {
-      throw late.get();
-    } catch (ExecutionException e) {
-      throw e.getCause() instanceof Exception own ? own : e;
+      result = handler.call();
+    } catch (Exception e) {
+      if (!isLate.get()) {
+        throw e;
+      }
+    } finally {
+      setCall(null);
+      if (timer != null) {
+        timer.cancel(false);
+      }
     }
+    if (isLate.get()) {
+      throw lateness();
+    }
+    return result;
+  }
+
+  private void expire(AtomicBoolean isLate) {
+    synchronized (interrupts) {
+      if (call == isLate) {
+        isLate.set(true);
+        interrupt();
+      }
+    }
+  }
+
+  private void failIfLate(Held held, AtomicBoolean isLate) {
+    if (isLate.get()) {
+      worker.release(held, false, lateness());
+      worker.giveBackWaiting();
+    }
+  }
+
+  private TimeoutException lateness() {
+    return new TimeoutException("the handler took over " + settings.handlerTimeoutMs() + " ms");
   }
 
   private Map<String, Object> metadataAfter(Event<E> cause) {

@@ -8,32 +8,40 @@ import java.math.BigDecimal;
 import java.time.OffsetDateTime;
 import java.time.ZonedDateTime;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
-import java.util.stream.Collectors;
 import java.util.stream.IntStream;
-import tools.jackson.core.JacksonException;
-import tools.jackson.databind.ObjectMapper;
 
 /**
  * Reads an event's JSON back, so that an incomplete event is refused before it is sent. Equal
  * objects pass at once. Others are compared part by part, since not every class has an {@code
  * equals}.
  */
-record RoundTrip(ObjectMapper mapper) {
-  void check(String type, Object event, byte[] json) {
+record RoundTrip(Json json) {
+  byte[] write(String type, Object event) {
     try {
-      compare(type, event, mapper.readValue(json, event.getClass()));
-    } catch (JacksonException e) {
-      String path =
-          e.getPath().stream()
-              .map(at -> "." + Objects.toString(at.getPropertyName(), "" + at.getIndex()))
-              .collect(Collectors.joining());
-      throw refusal(type + path, "couldn't be read again (" + e.getOriginalMessage() + ")", e);
+      return json.write(event);
+    } catch (RuntimeException e) {
+      Json.Problem problem = json.problemOf(e);
+      throw refusal(type + problem.path(), "can't be written (" + problem.text() + ")", e);
+    }
+  }
+
+  void check(String type, Object event, byte[] bytes) {
+    compare(type, event, readAgain(type, bytes, event.getClass()));
+  }
+
+  private Object readAgain(String path, byte[] bytes, Class<?> kind) {
+    try {
+      return json.read(bytes, kind);
+    } catch (RuntimeException e) {
+      Json.Problem problem = json.problemOf(e);
+      throw refusal(path + problem.path(), "couldn't be read again (" + problem.text() + ")", e);
     }
   }
 
@@ -80,9 +88,8 @@ record RoundTrip(ObjectMapper mapper) {
         compare(path + "." + i, item, theirs.get(i));
       } else if (!set.contains(item)) {
         // A set's order says nothing, so the item is compared with one that has the same JSON.
-        var json = mapper.valueToTree(item);
-        var twin =
-            theirs.stream().filter(other -> json.equals(mapper.valueToTree(other))).findAny();
+        byte[] bytes = json.write(item);
+        var twin = theirs.stream().filter(one -> Arrays.equals(bytes, json.write(one))).findAny();
         compare(path + "." + i, item, twin.orElse(null));
       }
     }
@@ -94,12 +101,7 @@ record RoundTrip(ObjectMapper mapper) {
    */
   private void compareUntyped(String path, Object given, Object back) {
     refuseUnless(isOfJdk(back), path);
-    Object again;
-    try {
-      again = mapper.readValue(mapper.writeValueAsBytes(given), given.getClass());
-    } catch (JacksonException e) {
-      throw refusal(path, "couldn't be read again (" + e.getOriginalMessage() + ")", e);
-    }
+    Object again = readAgain(path, json.write(given), given.getClass());
     refuseUnless(given.getClass().isInstance(again), path);
     compare(path, given, again);
     if (given instanceof Number ours && back instanceof Number theirs) {

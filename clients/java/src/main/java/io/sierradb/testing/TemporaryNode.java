@@ -10,9 +10,11 @@ import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.function.BooleanSupplier;
 
 /**
  * An empty node with one bucket, which allows erasure. Its program is the system property {@code
@@ -60,12 +62,7 @@ public final class TemporaryNode implements AutoCloseable {
         new ProcessBuilder("/bin/sh", "-c", KEEPER, "keeper", program, folder.toString(), address);
     Map<String, String> variables = builder.environment();
     variables.keySet().removeIf(name -> name.startsWith("SIERRADB_"));
-    for (Map<String, ?> layer : List.of(DEFAULTS, settings)) {
-      layer.forEach(
-          (key, value) ->
-              variables.put(
-                  "SIERRADB_" + key.replace('.', '_').toUpperCase(Locale.ROOT), value.toString()));
-    }
+    variables.putAll(variablesOf(settings));
     var node = new TemporaryNode(builder.start(), "redis://" + address);
     try {
       node.awaitStart(folder);
@@ -87,23 +84,41 @@ public final class TemporaryNode implements AutoCloseable {
     keeper.onExit().join();
   }
 
-  private void awaitStart(Path folder) throws IOException, InterruptedException {
+  /** Returns the environment of a node for tests. */
+  static Map<String, String> variablesOf(Map<String, ?> settings) {
+    var variables = new HashMap<String, String>();
+    for (Map<String, ?> layer : List.of(DEFAULTS, settings)) {
+      layer.forEach(
+          (key, value) ->
+              variables.put(
+                  "SIERRADB_" + key.replace('.', '_').toUpperCase(Locale.ROOT), value.toString()));
+    }
+    return variables;
+  }
+
+  /** Returns false if the node doesn't start. */
+  static boolean awaitAnswer(String url, BooleanSupplier hasEnded) throws InterruptedException {
     long begun = System.nanoTime();
     try (var db = Client.builder(url).build(Codec.RAW)) {
-      while (System.nanoTime() - begun < START_MAX.toNanos()
-          && !Files.exists(folder.resolve("ended"))) {
+      while (System.nanoTime() - begun < START_MAX.toNanos() && !hasEnded.getAsBoolean()) {
         try {
           db.ping();
-          return;
+          return true;
         } catch (RefusedException e) {
-          return; // the settings ask for a login
+          return true; // the settings ask for a login
         } catch (UnavailableException e) {
           Thread.sleep(10);
         }
       }
     }
-    throw new IOException(
-        "The node didn't start. Check sierradb.program and the settings: "
-            + Files.readString(folder.resolve("log")));
+    return false;
+  }
+
+  private void awaitStart(Path folder) throws IOException, InterruptedException {
+    if (!awaitAnswer(url, () -> Files.exists(folder.resolve("ended")))) {
+      throw new IOException(
+          "The node didn't start. Check sierradb.program and the settings: "
+              + Files.readString(folder.resolve("log")));
+    }
   }
 }

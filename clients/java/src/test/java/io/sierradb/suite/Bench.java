@@ -5,7 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import io.sierradb.Client;
 import io.sierradb.Event;
 import io.sierradb.NewEvent;
-import io.sierradb.jackson.JacksonCodec;
+import io.sierradb.jackson.JsonCodec;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
@@ -26,13 +26,14 @@ import redis.clients.jedis.exceptions.JedisDataException;
 import tools.jackson.databind.json.JsonMapper;
 
 /**
- * For tests/bench/library. Reads lines of "library|plain cycles|replay|memory NUMBER", and prints a
- * figure for each.
+ * For tests/bench/library. Reads lines of "library|plain cycles|replay|memory|encode NUMBER", and
+ * prints a figure for each.
  */
 public final class Bench {
   record Added(String text) {}
 
   private static final Added ADDED = new Added("x".repeat(189));
+  private static final JsonCodec<Added> CODEC = JsonCodec.of(Added.class);
   private static final List<String> FIELDS =
       List.of(
           "stream_version position event_name payload metadata tags event_id timestamp due"
@@ -48,7 +49,7 @@ public final class Bench {
 
   private Bench(String[] arguments) {
     var url = URI.create(arguments[0]);
-    db = Client.builder(arguments[0]).build(JacksonCodec.of(Added.class));
+    db = Client.builder(arguments[0]).build(CODEC);
     connections =
         Stream.generate(() -> new Connection(url.getHost(), url.getPort())).limit(64).toList();
     streams = Integer.parseInt(arguments[1]);
@@ -75,6 +76,11 @@ public final class Bench {
           .orElseThrow();
     }
     long begun = System.nanoTime();
+    if (words[1].equals("encode")) {
+      var codec = isPlain ? CODEC.unchecked() : CODEC;
+      long count = Stream.generate(() -> codec.encode(ADDED)).limit(number).toList().size();
+      return (System.nanoTime() - begun) / 1e3 / count;
+    }
     if (words[1].equals("replay")) {
       long size = isPlain ? plainReplay(connections.get(0)) : sizeOf(db.read("$all"));
       return 1e9 * size / ADDED.text.length() / (System.nanoTime() - begun);

@@ -1,6 +1,7 @@
 package io.sierradb.suite;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -11,6 +12,7 @@ import io.sierradb.Client;
 import io.sierradb.ClientBuilder;
 import io.sierradb.Codec;
 import io.sierradb.CommandId;
+import io.sierradb.ConflictException;
 import io.sierradb.Decider;
 import io.sierradb.Event;
 import io.sierradb.Filter;
@@ -23,6 +25,7 @@ import io.sierradb.Metadata;
 import io.sierradb.NewEvent;
 import io.sierradb.Payload;
 import io.sierradb.Query;
+import io.sierradb.RefusedException;
 import io.sierradb.UnknownOutcomeException;
 import io.sierradb.jackson.JacksonCodec;
 import io.sierradb.testing.SierraExtension;
@@ -38,6 +41,7 @@ import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
+import java.util.Random;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
@@ -260,6 +264,87 @@ final class ClientTest {
         };
     db.worker(new Group("risky", "g").maxDeliveries(1), handler).follow(false).run();
     assertEquals(1, BALANCE.apply(0, db.read("kept")));
+  }
+
+  @Test
+  void closeWaitsForARunningHandlerButNotWithinOne() throws Exception {
+    db.append(List.of(paid("closing", 0), paid("closing", 1)));
+    var begun = new CountDownLatch(1);
+    var own = new CompletableFuture<AutoCloseable>();
+    Handler<Account> handler =
+        (view, event) -> {
+          begun.countDown();
+          while (!view.isStopping()) {
+            Thread.sleep(1);
+          }
+          own.get().close();
+          return List.of(paid("closed", 1));
+        };
+    var worker = db.worker(new Group("closing", "g").lease(LONG), handler).start();
+    own.complete(worker);
+    begun.await();
+    worker.close();
+    assertTrue(worker.ended().isDone());
+    assertEquals(1, BALANCE.apply(0, db.read("closed")));
+  }
+
+  @Test
+  void aShutdownLeavesAHandlerThatIgnoresItsInterrupt() throws Exception {
+    db.append(paid("deaf", 0));
+    var begun = new CountDownLatch(1);
+    var mayEnd = new CompletableFuture<List<NewEvent<Account>>>();
+    Handler<Account> handler =
+        (view, event) -> {
+          begun.countDown();
+          return mayEnd.join();
+        };
+    var group = new Group("deaf", "g").lease(LONG);
+    var worker = db.worker(group, handler).start();
+    begun.await();
+    assertEquals(false, worker.shutdown(Duration.ZERO));
+    worker.ended().get();
+    db.worker(group, (view, event) -> List.of(paid("heard", 1))).start();
+    assertEquals("Paid", db.follow("heard").iterator().next().type());
+    mayEnd.complete(List.of());
+  }
+
+  @Test
+  void aStartedProjectionFinishesItsBatchOrTellsItsFailure() throws Exception {
+    var steps = new CopyOnWriteArrayList<String>();
+    var begun = new CountDownLatch(1);
+    var other = db.project("$ce-none", "0").start(batch -> {});
+    db.project("$ce-none", "now")
+        .start(
+            batch -> {
+              begun.countDown();
+              other.ended().get();
+              steps.add("applied");
+            });
+    var failing = db.project("$ce-none", "0").start(batch -> Integer.parseInt("no number"));
+    fails("no number", failing.ended()::join);
+    begun.await();
+    steps.add("shut down: " + db.shutdown(LONG));
+    assertEquals(List.of("applied", "shut down: true"), steps);
+  }
+
+  @Test
+  void repliesOfAnySizeAndDepthArrive() {
+    for (int size : new int[] {0, 1, 16_360, 16_370, 16_384, 16_385, 3 << 20}) {
+      var bytes = new byte[size];
+      new Random(size).nextBytes(bytes);
+      var replies = db.execute(List.of("ECHO", bytes), List.of("PING"), List.of("ECHO", bytes));
+      assertArrayEquals(bytes, (byte[]) replies.get(0));
+      assertArrayEquals(bytes, (byte[]) replies.get(2));
+    }
+    var replies = db.execute(List.of("MULTI"), List.of("XLEN", "none"), List.of("EXEC"));
+    assertEquals(List.of(0L), replies.get(2));
+  }
+
+  @Test
+  void anApplicationCanMakeTheExceptions() {
+    assertEquals(3, new ConflictException("order-1", 3).version().orElseThrow());
+    assertEquals("full", new RefusedException("MAXSIZE", "full", "here").text());
+    assertTrue(new UnknownOutcomeException("lost", null).retry().isEmpty());
   }
 
   @Test

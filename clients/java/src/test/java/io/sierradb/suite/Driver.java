@@ -9,6 +9,10 @@ import static io.sierradb.suite.Values.query;
 import static io.sierradb.suite.Values.versionsOf;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import io.opentelemetry.sdk.OpenTelemetrySdk;
+import io.opentelemetry.sdk.testing.exporter.InMemorySpanExporter;
+import io.opentelemetry.sdk.trace.SdkTracerProvider;
+import io.opentelemetry.sdk.trace.export.SimpleSpanProcessor;
 import io.sierradb.AppendOptions;
 import io.sierradb.Client;
 import io.sierradb.Codec;
@@ -17,11 +21,14 @@ import io.sierradb.Decider;
 import io.sierradb.Erased;
 import io.sierradb.Fold;
 import io.sierradb.NewEvent;
+import io.sierradb.Outcome;
 import io.sierradb.ParkException;
 import io.sierradb.Payload;
 import io.sierradb.RetryLaterException;
 import io.sierradb.Snapshots;
+import io.sierradb.UnavailableException;
 import io.sierradb.View;
+import io.sierradb.opentelemetry.TracingHooks;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
@@ -50,6 +57,18 @@ import tools.jackson.databind.JsonNode;
 public final class Driver {
   private final Map<JsonNode, Client<Payload>> clients = new ConcurrentHashMap<>();
   private final Map<JsonNode, Call> calls = new ConcurrentHashMap<>();
+  private final Map<JsonNode, Payments> services = new ConcurrentHashMap<>();
+  private final Map<JsonNode, InMemorySpanExporter> exporters = new ConcurrentHashMap<>();
+
+  /** No ordinary exception, and one that can't describe itself. */
+  private static final class StrangeError extends Error {
+    private static final long serialVersionUID = 1;
+
+    @Override
+    public String getMessage() {
+      throw new UnsupportedOperationException();
+    }
+  }
 
   private Driver() {}
 
@@ -133,6 +152,9 @@ public final class Driver {
         case "read" -> read(db);
         case "project" -> project(db);
         case "work" -> work(db);
+        case "follow" -> follow(db);
+        case "shut_down_on_sigterm" ->
+            Runtime.getRuntime().addShutdownHook(new Thread(() -> shutDown(db)));
         case "ping" -> db.ping();
         case "close" -> db.close();
         default -> {
@@ -146,6 +168,18 @@ public final class Driver {
       return switch (method) {
         case "append" -> append(db);
         case "decide" -> decide(db);
+        case "shutdown" -> shutDown(db);
+        case "events_of" ->
+            db.eventsOf(
+                new Outcome<>(List.of(), List.of(), number(args.get(0)), true),
+                args.get(1).asString());
+        case "pay" -> service().pay(first(), number(args.get(1)));
+        case "tally" -> service().tally(first(), args.get(1).asString());
+        case "store_incomplete" -> service().storeIncomplete(first(), args.get(1).asString());
+        case "spans" ->
+            exporters.get(request.get("client")).getFinishedSpanItems().stream()
+                .map(Values::spanOf)
+                .toList();
         case "cancel" -> db.cancel(first());
         case "erase" ->
             second()
@@ -167,7 +201,36 @@ public final class Driver {
       option("max_connections").map(JsonNode::asInt).ifPresent(builder::maxConnections);
       option("client_name").map(JsonNode::asString).ifPresent(builder::clientName);
       flag("routes").ifPresent(builder::routes);
-      clients.put(request.get("client"), builder.build(Codec.RAW));
+      option("idle_timeout").map(Values::duration).ifPresent(builder::idleTimeout);
+      flag("tracing").ifPresent(traces -> builder.hooks(tracing()));
+      var db = builder.build(Codec.RAW);
+      clients.put(request.get("client"), db);
+      option("release")
+          .ifPresent(
+              release -> services.put(request.get("client"), Payments.of(db, release.asInt())));
+    }
+
+    Payments service() {
+      return services.get(request.get("client"));
+    }
+
+    TracingHooks tracing() {
+      var exporter = InMemorySpanExporter.create();
+      exporters.put(request.get("client"), exporter);
+      var spans =
+          SdkTracerProvider.builder().addSpanProcessor(SimpleSpanProcessor.create(exporter));
+      return new TracingHooks(OpenTelemetrySdk.builder().setTracerProvider(spans.build()).build());
+    }
+
+    boolean shutDown(Client<Payload> db) {
+      return db.shutdown(duration(request.at("/options/timeout")));
+    }
+
+    void follow(Client<Payload> db) throws InterruptedException {
+      var events =
+          second().map(after -> db.follow(first(), number(after))).orElse(db.follow(first()));
+      aborted.thenRun(events::close);
+      iterate(events.iterator(), event -> event);
     }
 
     void read(Client<Payload> db) throws InterruptedException {
@@ -240,7 +303,7 @@ public final class Driver {
       option("batch").map(JsonNode::asInt).ifPresent(worker::batch);
       option("concurrency").map(JsonNode::asInt).ifPresent(worker::concurrency);
       option("handler_timeout").map(Values::duration).ifPresent(worker::handlerTimeout);
-      aborted.thenRun(worker::close);
+      aborted.thenRunAsync(worker::close, task -> new Thread(task).start()); // it waits
       worker.run();
     }
 
@@ -271,22 +334,30 @@ public final class Driver {
       say(object("call args", own.request.get("id"), arguments));
       Exception lastError = null;
       JsonNode line = own.inbox.take();
-      for (; line.has("read") || line.has("fold"); line = own.inbox.take()) {
+      for (;
+          line.has("read") || line.has("fold") || line.has("stopping");
+          line = own.inbox.take()) {
         JsonNode asked = line;
         lastError =
             own.answer(
                 () ->
-                    asked.has("read")
-                        ? readView(view, asked.get("read"))
-                        : fold(view, asked.get("fold")));
+                    asked.has("stopping")
+                        ? view.isStopping()
+                        : asked.has("read")
+                            ? readView(view, asked.get("read"))
+                            : fold(view, asked.get("fold")));
       }
       calls.remove(own.request.get("id"));
       if (line.has("decided")) {
         return list(line.get("decided"), Values::newEvent);
       }
+      if (line.get("fail").asString().equals("strange")) {
+        throw new StrangeError();
+      }
       throw switch (line.get("fail").asString()) {
         case "again" -> Objects.requireNonNull(lastError);
         case "later" -> new RetryLaterException(duration(line.get("with")));
+        case "unavailable" -> new UnavailableException(line.get("with").asString(), null);
         case "park" -> new ParkException(line.get("with").asString());
         default -> new IOException(line.get("with").asString());
       };
@@ -313,12 +384,20 @@ public final class Driver {
               count.incrementAndGet();
               return Stream.concat(state.stream(), Stream.of(event.payload().text())).toList();
             });
+    var reversed =
+        new Fold<List<String>, Payload>(
+            List::of,
+            (state, event) ->
+                Stream.concat(fold.evolve().apply(List.of(), event).stream(), state.stream())
+                    .toList());
     var snapshots =
         new Snapshots<List<String>>(
             JSON.treeToValue(args.get(2), Object.class),
             args.get(1).asInt(),
             JSON::writeValueAsBytes,
             json -> List.of(JSON.readValue(json, String[].class)));
-    return List.of(view.fold(args.get(0).asString(), fold, snapshots), count.get());
+    return List.of(
+        view.fold(args.get(0).asString(), args.get(3).asBoolean() ? reversed : fold, snapshots),
+        count.get());
   }
 }

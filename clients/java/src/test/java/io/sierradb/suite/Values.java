@@ -2,9 +2,11 @@ package io.sierradb.suite;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import io.opentelemetry.sdk.trace.data.SpanData;
 import io.sierradb.AppendOptions;
 import io.sierradb.Batch;
 import io.sierradb.ConflictException;
+import io.sierradb.DecodingException;
 import io.sierradb.Erased;
 import io.sierradb.Event;
 import io.sierradb.Filter;
@@ -21,6 +23,7 @@ import io.sierradb.UnavailableException;
 import io.sierradb.UnknownOutcomeException;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Arrays;
 import java.util.HexFormat;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -102,6 +105,18 @@ final class Values {
     return object("$ value position", "Versions", outcome.versions(), outcome.position());
   }
 
+  static List<Object> spanOf(SpanData span) {
+    var attributes = new LinkedHashMap<String, Object>();
+    span.getAttributes().forEach((key, value) -> attributes.put(key.getKey(), value));
+    return Arrays.asList(
+        span.getName(),
+        span.getKind().name(),
+        span.getTraceId(),
+        span.getSpanId(),
+        span.getParentSpanContext().isValid() ? span.getParentSpanId() : null,
+        attributes);
+  }
+
   static Map<String, Object> errorOf(Exception thrown) {
     if (thrown instanceof ConflictException it) {
       return object(
@@ -121,6 +136,10 @@ final class Values {
     }
     if (thrown instanceof UnknownOutcomeException it) {
       return object("error key", "unknown", it.retry().flatMap(AppendOptions::key));
+    }
+    if (thrown instanceof DecodingException it) {
+      return object(
+          "error stream version type", "undecodable", it.stream(), it.version(), it.type());
     }
     var kinds =
         Map.of(

@@ -1,0 +1,50 @@
+package io.sierradb;
+
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+
+/** The life cycle of one running worker or projection. */
+final class Loop {
+  /** Completes when the loop should begin nothing new. */
+  final CompletableFuture<Void> stop = new CompletableFuture<>();
+
+  /** Completes when a shutdown stops waiting for the loop's handlers. */
+  final CompletableFuture<Void> cutoff = new CompletableFuture<>();
+
+  final CompletableFuture<Void> ended = new CompletableFuture<>();
+
+  /** The threads that call the application, which therefore can't wait for the loop. */
+  final Set<Thread> threads = ConcurrentHashMap.newKeySet();
+
+  static Thread daemon(String name, Runnable task) {
+    var thread = new Thread(task, name);
+    thread.setDaemon(true);
+    return thread;
+  }
+
+  /** Starts a thread that keeps the JVM alive. The loop has logged its exception by itself. */
+  static void start(String name, Runnable task) {
+    var thread = new Thread(task, name);
+    thread.setDaemon(false);
+    thread.setUncaughtExceptionHandler((ended, e) -> Session.LOG.debug("{} has ended", name, e));
+    thread.start();
+  }
+
+  boolean isStopped() {
+    return stop.isDone();
+  }
+
+  /** Runs the loop's work, and tells its owner how that has ended. */
+  void run(Runnable work, CompletableFuture<Void> result) {
+    try {
+      work.run();
+      result.complete(null);
+    } catch (RuntimeException | Error e) {
+      result.completeExceptionally(e);
+      throw e;
+    } finally {
+      ended.complete(null);
+    }
+  }
+}

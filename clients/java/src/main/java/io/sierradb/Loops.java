@@ -1,0 +1,66 @@
+package io.sierradb;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+
+/** The running loops of a client, or of one worker or projection. */
+final class Loops {
+  static final Duration TIMEOUT = Duration.ofSeconds(10);
+
+  /** A shutdown waits so much longer, while the events of unfinished handlers are given back. */
+  static final long GIVE_BACK_MS = 2000;
+
+  private final Set<Loop> running = ConcurrentHashMap.newKeySet();
+  private volatile boolean isClosed;
+
+  boolean isClosed() {
+    return isClosed;
+  }
+
+  void add(Loop loop) {
+    running.add(loop);
+    loop.ended.thenRun(() -> running.remove(loop));
+  }
+
+  /** Stops the loops, and waits for them for a while. Their handlers then go on. */
+  void close() {
+    long until = Time.now() + TIMEOUT.toMillis();
+    List<Loop> loops = stop();
+    if (loops.stream().noneMatch(Loops::isOwn) && !haveEnded(loops, until)) {
+      Session.LOG.warn(
+          "close() stops waiting for running handlers: shutdown(timeout) gives their events back");
+    }
+  }
+
+  /** Returns false if a loop has been cut off, or can't be waited for. */
+  boolean shutDown(Duration timeout) {
+    long cutoff = Time.now() + Checks.millis(0, "timeout", timeout);
+    List<Loop> loops = stop();
+    List<Loop> others = loops.stream().filter(loop -> !isOwn(loop)).toList();
+    if (haveEnded(others, cutoff)) {
+      return others.size() == loops.size();
+    }
+    if (!Time.isInterrupted()) {
+      others.forEach(loop -> loop.cutoff.complete(null));
+      haveEnded(others, cutoff + GIVE_BACK_MS);
+    }
+    return false;
+  }
+
+  private List<Loop> stop() {
+    isClosed = true;
+    List<Loop> loops = List.copyOf(running);
+    loops.forEach(loop -> loop.stop.complete(null));
+    return loops;
+  }
+
+  private static boolean isOwn(Loop loop) {
+    return loop.threads.contains(Thread.currentThread());
+  }
+
+  private static boolean haveEnded(List<Loop> loops, long until) {
+    return loops.stream().allMatch(loop -> Time.await(loop.ended, until));
+  }
+}

@@ -1,0 +1,314 @@
+package io.sierradb;
+
+import io.sierradb.Backlog.Held;
+import java.util.List;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+
+/**
+ * One run of a worker. It is one consumer, whose threads share a backlog: whichever finds nothing
+ * to begin fetches for all. It holds an event only while it is about to handle it.
+ *
+ * <ul>
+ *   <li>It gives back the later events of a key whose handler has failed.
+ *   <li>It gives back all waiting events when no handler has begun for a third of the lease, and
+ *       when it is stopped.
+ *   <li>Once an event's lease may have expired, it renews that before it begins the event.
+ * </ul>
+ */
+final class WorkerRun<E> {
+  private static final int RENEWALS_PER_LEASE = 3;
+
+  final Worker.Settings<E> settings;
+  final Loop loop;
+  final Consumer consumer;
+  final Backlog backlog = new Backlog();
+
+  // The timer only starts tasks, so a request that hangs delays no time limit.
+  private final ScheduledThreadPoolExecutor timer;
+  private final ExecutorService tasks;
+  private final List<WorkerThread<E>> threads;
+  private final AtomicReference<Throwable> failure = new AtomicReference<>();
+  private final AtomicInteger handling = new AtomicInteger();
+  private final AtomicBoolean isRenewing = new AtomicBoolean();
+  private volatile Group.Terms terms;
+
+  // The monitor guards these. `changes` counts what may give a thread something to begin or fetch.
+  private long changes;
+  private boolean isFetching;
+  private boolean isDrained;
+
+  WorkerRun(Worker.Settings<E> settings, Loop loop) {
+    this.settings = settings;
+    this.loop = loop;
+    consumer = new Consumer(settings.session(), settings.group(), loop);
+    String name = "sierradb-" + settings.group().name;
+    timer = new ScheduledThreadPoolExecutor(1, task -> Loop.daemon(name + "-timer", task));
+    timer.setRemoveOnCancelPolicy(true);
+    tasks = Executors.newCachedThreadPool(task -> Loop.daemon(name + "-leases", task));
+    threads =
+        Stream.generate(() -> new WorkerThread<>(this)).limit(settings.concurrency()).toList();
+    loop.threads.addAll(threads);
+  }
+
+  /** Returns when the threads have ended or are cut off, and the events are given back. */
+  void run() {
+    threads.forEach(Thread::start);
+    loop.stop.thenRunAsync(this::onStop, tasks);
+    var served =
+        CompletableFuture.allOf(
+            threads.stream().map(thread -> thread.ended).toArray(CompletableFuture<?>[]::new));
+    var over = CompletableFuture.anyOf(served, loop.cutoff);
+    boolean wasInterrupted = !Time.await(over, Time.NEVER) && Thread.interrupted();
+    if (wasInterrupted) {
+      loop.stop.complete(null);
+      threads.forEach(WorkerThread::cancelHandlers);
+      over.join();
+    }
+    loop.stop.complete(null);
+    finish();
+    if (wasInterrupted) {
+      Thread.currentThread().interrupt();
+    }
+    if (failure.get() instanceof Error error) {
+      throw error;
+    }
+    if (failure.get() != null) {
+      throw (RuntimeException) failure.get();
+    }
+  }
+
+  /** Returns the next event for a thread, which must pass it to {@link #release}, or nothing. */
+  Optional<Held> next() {
+    while (true) {
+      long seen;
+      synchronized (this) {
+        Optional<Held> held = Optional.empty();
+        while (goesOn() && (held = backlog.begin()).isEmpty() && isFetching) {
+          awaitChange(changes);
+        }
+        if (held.isPresent() || !goesOn()) {
+          held.ifPresent(begun -> handling.incrementAndGet());
+          return held;
+        }
+        isFetching = true;
+        seen = changes;
+      }
+      try {
+        throughOutage(() -> fetch(seen));
+      } finally {
+        synchronized (this) {
+          isFetching = false;
+          announce();
+        }
+      }
+    }
+  }
+
+  /** A thread calls this when it has done all for the event that {@link #next} gave it. */
+  void onHandled() {
+    handling.decrementAndGet();
+    if (!settings.follows()) {
+      announce();
+    }
+  }
+
+  /**
+   * Removes a running event, unless that has been done, and gives back the events that must wait
+   * for it. The failure is null if the handler hasn't failed.
+   */
+  void release(Held held, boolean isAcknowledged, Throwable failure) {
+    Optional<List<Held>> later = backlog.remove(held, isAcknowledged);
+    if (later.isEmpty() || isAcknowledged) {
+      return;
+    }
+    if (failure != null) {
+      consumer.fail(held.delivery.ticket(), failure);
+    } else {
+      backlog.all().forEach(other -> other.leasedUntil = 0); // it may have lost more
+    }
+    consumer.giveBack(ticketsOf(later.get()));
+  }
+
+  /** Renews all leases, and forgets the waiting events that have gone to other workers. */
+  void renew() {
+    List<Held> all = backlog.all();
+    long until = Time.now() + terms.leaseMs();
+    Set<String> own = consumer.claim(ticketsOf(all));
+    for (Held held : all) {
+      held.leasedUntil = until;
+      held.isLost = !own.contains(held.delivery.id());
+    }
+    backlog.takeWaiting(held -> held.isLost);
+  }
+
+  void giveBackWaiting() {
+    consumer.giveBack(ticketsOf(backlog.takeWaiting(held -> true)));
+  }
+
+  /** Runs the first task on time, and then the second, which may take long. */
+  Future<?> after(long ms, Runnable prompt, Runnable slow) {
+    Runnable both =
+        () -> {
+          prompt.run();
+          tasks.execute(() -> logFailure(slow));
+        };
+    return timer.schedule(both, ms, TimeUnit.MILLISECONDS);
+  }
+
+  /** Pauses after an outage. Any other exception ends the worker. */
+  void throughOutage(Runnable work) {
+    try {
+      work.run();
+    } catch (RuntimeException | Error e) {
+      // A group at its limit of pending events goes on when others have acknowledged some.
+      boolean isTemporary =
+          Session.isOutage(e)
+              || (e instanceof RefusedException refusal && refusal.code().equals("MAXSIZE"));
+      if (loop.cutoff.isDone() || (isTemporary && loop.isStopped())) {
+        return;
+      }
+      if (isTemporary && settings.follows()) {
+        Session.LOG.warn("the worker of {} waits: {}", settings.group(), e.getMessage());
+        Time.await(loop.stop, Time.now() + Cursor.BLOCK_MS);
+        return;
+      }
+      Session.LOG.error("the worker of {} has ended", settings.group(), e);
+      failure.compareAndSet(null, e);
+      loop.stop.complete(null);
+    }
+  }
+
+  private void fetch(long seenChanges) {
+    if (terms == null) {
+      terms = consumer.setUp();
+      long everyMs = Math.max(terms.leaseMs() / RENEWALS_PER_LEASE, 1);
+      Runnable keep = () -> tasks.execute(() -> logFailure(() -> keep(everyMs)));
+      timer.scheduleWithFixedDelay(keep, everyMs, everyMs, TimeUnit.MILLISECONDS);
+    }
+    int busy = handling.get();
+    Set<String> held =
+        backlog.all().stream().map(one -> one.delivery.id()).collect(Collectors.toSet());
+    long until = Time.now() + terms.leaseMs();
+    long count = (long) settings.batch() * (settings.concurrency() - busy);
+    var fetched =
+        consumer.fetch((int) Math.min(count, Cursor.PAGE_EVENTS), held, settings.follows());
+    backlog.add(
+        fetched.orElse(List.of()).stream().map(one -> new Held(one, keyOf(one), until)).toList());
+    if (!settings.follows() && fetched.filter(List::isEmpty).isPresent()) {
+      synchronized (this) {
+        isDrained = busy == 0 && held.isEmpty();
+        if (!isDrained) {
+          awaitChange(seenChanges); // a running handler may make further events ready
+        }
+      }
+    }
+  }
+
+  /** A group on a single stream has no order. */
+  private String keyOf(Consumer.Delivery delivery) {
+    String key = settings.group().key;
+    if (!key.startsWith("$")) {
+      return delivery.ticket();
+    }
+    String stream = new Event<>(delivery.row(), key, Codec.RAW, 0).stream();
+    return terms.isByStream() ? stream : Keys.keyOf(stream).toString();
+  }
+
+  private void keep(long patienceMs) {
+    if (isRenewing.compareAndSet(false, true)) {
+      try {
+        renew();
+        if (backlog.standsStillFor(patienceMs)) {
+          giveBackWaiting();
+        }
+      } finally {
+        isRenewing.set(false);
+      }
+    }
+  }
+
+  private void onStop() {
+    announce();
+    logFailure(this::giveBackWaiting);
+  }
+
+  /** After a cutoff, a thread may still be in a handler, in a fetch or in a request that hangs. */
+  private void finish() {
+    synchronized (this) {
+      if (isFetching) {
+        awaitChange(changes);
+      }
+    }
+    List<String> left = ticketsOf(backlog.takeAll());
+    if (handling.get() > 0) {
+      Session.LOG.warn("{} gives back the events of unfinished handlers", settings.group());
+    }
+    timer.shutdownNow();
+    tasks.shutdown();
+    threads.forEach(Thread::interrupt);
+    var givenBack = new CompletableFuture<Void>();
+    Loop.daemon("sierradb-shutdown", () -> resign(left, givenBack)).start();
+    if (Time.await(CompletableFuture.anyOf(givenBack, loop.cutoff), Time.NEVER)) {
+      Time.await(givenBack, Time.now() + Loops.GIVE_BACK_MS / 2);
+    }
+  }
+
+  /** Also waits for the releases that other tasks have begun. */
+  private void resign(List<String> tickets, CompletableFuture<Void> done) {
+    try {
+      logFailure(() -> consumer.resign(tickets));
+      if (!tasks.awaitTermination(Loops.GIVE_BACK_MS, TimeUnit.MILLISECONDS)) {
+        tasks.shutdownNow();
+      }
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+    } finally {
+      done.complete(null);
+    }
+  }
+
+  private void logFailure(Runnable request) {
+    try {
+      request.run();
+    } catch (SierraException e) {
+      Session.LOG.warn("{} can't keep its leases: {}", settings.group(), e.getMessage());
+    }
+  }
+
+  private boolean goesOn() {
+    return !loop.isStopped() && !isDrained;
+  }
+
+  private synchronized void announce() {
+    changes++;
+    notifyAll();
+  }
+
+  /** Waits a little longer than a fetch blocks, at most. */
+  private synchronized void awaitChange(long seen) {
+    long until = Time.now() + Cursor.BLOCK_MS + Cursor.BLOCK_MS / 5;
+    try {
+      for (long left = until - Time.now(); changes == seen && left > 0; left = until - Time.now()) {
+        wait(left);
+      }
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+    }
+  }
+
+  private static List<String> ticketsOf(List<Held> held) {
+    return held.stream().map(one -> one.delivery.ticket()).toList();
+  }
+}

@@ -1,0 +1,128 @@
+package io.sierradb.jackson;
+
+import com.fasterxml.jackson.annotation.JsonFormat;
+import java.math.BigDecimal;
+import java.util.Objects;
+import java.util.stream.Collectors;
+import tools.jackson.core.JacksonException;
+import tools.jackson.databind.BeanDescription;
+import tools.jackson.databind.DeserializationConfig;
+import tools.jackson.databind.DeserializationContext;
+import tools.jackson.databind.DeserializationFeature;
+import tools.jackson.databind.ObjectMapper;
+import tools.jackson.databind.ObjectReader;
+import tools.jackson.databind.SerializationFeature;
+import tools.jackson.databind.ValueDeserializer;
+import tools.jackson.databind.cfg.DateTimeFeature;
+import tools.jackson.databind.cfg.EnumFeature;
+import tools.jackson.databind.deser.ValueDeserializerModifier;
+import tools.jackson.databind.deser.std.DelegatingDeserializer;
+import tools.jackson.databind.exc.UnrecognizedPropertyException;
+import tools.jackson.databind.json.JsonMapper;
+import tools.jackson.databind.module.SimpleModule;
+
+/** JSON by Jackson 3. Its default mapper states each feature, as that of {@link Jackson2} does. */
+final class Jackson3 implements Json {
+  final ObjectMapper mapper;
+  private final ObjectReader exact;
+
+  Jackson3() {
+    this(defaultMapper());
+  }
+
+  Jackson3(Object mapper) {
+    this.mapper = (ObjectMapper) mapper;
+    exact = this.mapper.reader(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES);
+  }
+
+  private static ObjectMapper defaultMapper() {
+    var asString = JsonFormat.Value.forShape(JsonFormat.Shape.STRING);
+    return JsonMapper.builder()
+        .addModule(new SimpleModule().setDeserializerModifier(new Primitives()))
+        .enable(SerializationFeature.ORDER_MAP_ENTRIES_BY_KEYS)
+        .disable(SerializationFeature.FAIL_ON_EMPTY_BEANS)
+        .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
+        .enable(DeserializationFeature.FAIL_ON_TRAILING_TOKENS)
+        .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
+        .disable(DeserializationFeature.ACCEPT_FLOAT_AS_INT)
+        .enable(EnumFeature.READ_ENUMS_USING_TO_STRING, EnumFeature.WRITE_ENUMS_USING_TO_STRING)
+        .disable(DateTimeFeature.WRITE_DATES_AS_TIMESTAMPS)
+        .disable(DateTimeFeature.WRITE_DURATIONS_AS_TIMESTAMPS)
+        .disable(DateTimeFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE)
+        .withConfigOverride(BigDecimal.class, override -> override.setFormat(asString))
+        .build();
+  }
+
+  @Override
+  public byte[] write(Object value) {
+    return mapper.writeValueAsBytes(value);
+  }
+
+  @Override
+  public byte[] writePlain(Object value) {
+    return JsonMapper.shared().writeValueAsBytes(value);
+  }
+
+  @Override
+  public <T> T read(byte[] json, Class<T> kind) {
+    return mapper.readValue(json, kind);
+  }
+
+  @Override
+  public <T> T readIfKnown(byte[] json, Class<T> kind) {
+    try {
+      return exact.forType(kind).readValue(json);
+    } catch (UnrecognizedPropertyException e) {
+      return null;
+    }
+  }
+
+  @Override
+  public Object readPlain(byte[] json) {
+    return mapper
+        .readerFor(Object.class)
+        .with(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
+        .readValue(json);
+  }
+
+  @Override
+  public Problem problemOf(RuntimeException thrown) {
+    if (!(thrown instanceof JacksonException known)) {
+      return new Problem("", thrown.toString());
+    }
+    return new Problem(
+        known.getPath().stream()
+            .map(at -> "." + Objects.toString(at.getPropertyName(), "" + at.getIndex()))
+            .collect(Collectors.joining()),
+        known.getOriginalMessage());
+  }
+
+  /**
+   * An absent primitive is 0 or false, though a null is refused. Jackson's versions differ here.
+   */
+  private static final class Primitives extends ValueDeserializerModifier {
+    private static final long serialVersionUID = 1;
+
+    @Override
+    public ValueDeserializer<?> modifyDeserializer(
+        DeserializationConfig config, BeanDescription.Supplier bean, ValueDeserializer<?> plain) {
+      return bean.getBeanClass().isPrimitive() ? new AbsentAsEmpty(plain) : plain;
+    }
+  }
+
+  private static final class AbsentAsEmpty extends DelegatingDeserializer {
+    AbsentAsEmpty(ValueDeserializer<?> plain) {
+      super(plain);
+    }
+
+    @Override
+    protected ValueDeserializer<?> newDelegatingInstance(ValueDeserializer<?> plain) {
+      return new AbsentAsEmpty(plain);
+    }
+
+    @Override
+    public Object getAbsentValue(DeserializationContext context) {
+      return getEmptyValue(context);
+    }
+  }
+}

@@ -1,0 +1,230 @@
+package io.sierradb.jackson;
+
+import com.fasterxml.jackson.annotation.JsonTypeName;
+import io.sierradb.Codec;
+import io.sierradb.Payload;
+import io.sierradb.Snapshots;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.UnaryOperator;
+import org.slf4j.LoggerFactory;
+
+/**
+ * Stores the records of a sealed interface as JSON, by Jackson 3 if the application has it, and
+ * otherwise by Jackson 2. An event's type is its record's simple name, or its {@link JsonTypeName}.
+ *
+ * <p>It refuses an event that wouldn't be read back whole, with an IllegalArgumentException. It
+ * fails on a field that looks renamed, and in a fold on an unknown type. A codec is immutable.
+ */
+public final class JsonCodec<E> implements Codec<E> {
+  private static final byte[] NO_FIELDS = {'{', '}'};
+  private static final int WARNINGS_MAX = 1000;
+
+  private final Json json;
+  private final boolean isStrict;
+  private final boolean readsBack;
+  private final Map<Class<?>, Schema<E>> schemas = new HashMap<>();
+  // The classes by their names and their aliases.
+  private final Map<String, Class<?>> classes = new HashMap<>();
+  private final Set<String> ignored = new HashSet<>();
+  private final Set<String> warnings = ConcurrentHashMap.newKeySet();
+
+  /** A codec that isn't strict only warns of what may be a mistake. */
+  JsonCodec(Class<E> sealed, Json json, boolean isStrict) {
+    this.json = json;
+    this.isStrict = isStrict;
+    readsBack = true;
+    collect(sealed);
+  }
+
+  private JsonCodec(JsonCodec<E> other, boolean readsBack) {
+    json = other.json;
+    isStrict = other.isStrict;
+    this.readsBack = readsBack;
+    schemas.putAll(other.schemas);
+    classes.putAll(other.classes);
+    ignored.addAll(other.ignored);
+  }
+
+  /**
+   * Stores a BigDecimal as a string, so that no reader rounds it. Maps are sorted, so that a
+   * repeated append has the same bytes. Sets aren't, and the order of {@code Set.of} differs
+   * between JVMs.
+   */
+  public static <E> JsonCodec<E> of(Class<E> sealed) {
+    return new JsonCodec<>(sealed, Json.ofClasspath(), true);
+  }
+
+  /** Takes the application's ObjectMapper, of Jackson 2 or 3. */
+  public static <E> JsonCodec<E> of(Class<E> sealed, Object mapper) {
+    return new JsonCodec<>(sealed, Json.of(mapper), true);
+  }
+
+  /**
+   * Returns a codec that also turns the JSON of this schema version, from 1, into the next. The
+   * upcaster may change its argument. Before the codec can write such events, it needs {@link
+   * #writing}.
+   */
+  public JsonCodec<E> withUpcaster(
+      Class<? extends E> kind, int from, UnaryOperator<Map<String, Object>> upcaster) {
+    return withJsonUpcaster(kind, from, onJson(upcaster));
+  }
+
+  /** Returns a codec that writes the newest schema version, which all instances must know. */
+  public JsonCodec<E> writing(Class<? extends E> kind, int version) {
+    return with(schemaOf(kind).writing(version, null));
+  }
+
+  /** Returns a codec that writes an older schema version, which it makes of the newest. */
+  public JsonCodec<E> writing(
+      Class<? extends E> kind, int version, UnaryOperator<Map<String, Object>> downcaster) {
+    return with(schemaOf(kind).writing(version, onJson(downcaster)));
+  }
+
+  /** Returns a codec that reads the events of this other type as the class, too. */
+  public JsonCodec<E> withAlias(Class<? extends E> kind, String type) {
+    JsonCodec<E> changed = with(schemaOf(kind));
+    changed.name(kind, type);
+    return changed;
+  }
+
+  /** Returns a codec that has this alias, and stores the class's events under it. */
+  public JsonCodec<E> writingAs(Class<? extends E> kind, String type) {
+    return withAlias(kind, type).with(schemaOf(kind).writingAs(type));
+  }
+
+  /** Returns a codec whose folds skip these types. */
+  public JsonCodec<E> ignoring(String... types) {
+    var changed = new JsonCodec<>(this, readsBack);
+    changed.ignored.addAll(List.of(types));
+    return changed;
+  }
+
+  /** Returns a codec that doesn't read each new event back, and so may store incomplete ones. */
+  public JsonCodec<E> unchecked() {
+    return new JsonCodec<>(this, false);
+  }
+
+  /** Caches a state after every 100 events. See {@link Snapshots} for the schema. */
+  public <S> Snapshots<S> snapshots(Class<S> state, Object schema) {
+    return new Snapshots<>(schema, 100, json::write, bytes -> json.read(bytes, state));
+  }
+
+  @Override
+  public Payload encode(E event) {
+    Schema<E> schema = schemaOf(event.getClass());
+    String type = schema.writtenType();
+    int version = schema.writtenVersion() == 0 ? schema.newest() : schema.writtenVersion();
+    if (schema.writtenVersion() == 0 && version > 1) {
+      doubt(
+          "instances without its upcaster can't read %s in schema version %s"
+                  .formatted(type, version)
+              + ": choose the version with JsonCodec.writing");
+    }
+    var trip = new RoundTrip(json);
+    byte[] newest = trip.write(type, event);
+    byte[] bytes = schema.downcaster() == null ? newest : schema.downcaster().apply(newest);
+    if (readsBack) {
+      trip.check(type, event, schema.upcast(bytes, version));
+    }
+    return new Payload(type, version, bytes);
+  }
+
+  @Override
+  public Optional<E> decode(Payload payload) {
+    Schema<E> schema = schemas.get(classes.get(payload.type()));
+    if (schema == null) {
+      return Optional.empty();
+    }
+    byte[] stored = payload.bytes().length == 0 ? NO_FIELDS : payload.bytes();
+    byte[] bytes = schema.upcast(stored, payload.schemaVersion());
+    E event = json.readIfKnown(bytes, schema.kind());
+    if (event == null) {
+      event = json.read(bytes, schema.kind());
+      Renamings.find(payload.type(), json.readPlain(bytes), json.readPlain(json.write(event)))
+          .ifPresent(found -> doubt(found + ": add an upcaster, or @JsonIgnoreProperties"));
+    }
+    return Optional.of(event);
+  }
+
+  @Override
+  public boolean mayDecodeAs(String type, Class<?> kind) {
+    return classes.containsKey(type) && kind.isAssignableFrom(classes.get(type));
+  }
+
+  @Override
+  public void onSkipped(String type) {
+    if (!ignored.contains(type)) {
+      doubt("a fold meets the unknown type " + type + ": use JsonCodec.withAlias or ignoring");
+    }
+  }
+
+  @Override
+  public int newestSchemaVersion() {
+    return schemas.values().stream().mapToInt(Schema::newest).max().orElse(1);
+  }
+
+  JsonCodec<E> withJsonUpcaster(Class<? extends E> kind, int from, UnaryOperator<byte[]> upcaster) {
+    return with(schemaOf(kind).withUpcaster(from, upcaster));
+  }
+
+  private JsonCodec<E> with(Schema<E> schema) {
+    var changed = new JsonCodec<>(this, readsBack);
+    changed.schemas.put(schema.kind(), schema);
+    return changed;
+  }
+
+  private UnaryOperator<byte[]> onJson(UnaryOperator<Map<String, Object>> convert) {
+    return bytes -> {
+      var fields = new LinkedHashMap<String, Object>();
+      ((Map<?, ?>) json.readPlain(bytes)).forEach((name, item) -> fields.put("" + name, item));
+      return json.writePlain(convert.apply(fields));
+    };
+  }
+
+  private void doubt(String text) {
+    if (isStrict) {
+      throw new IllegalStateException(text);
+    }
+    if (warnings.size() < WARNINGS_MAX && warnings.add(text)) {
+      LoggerFactory.getLogger("io.sierradb").warn("{}", text);
+    }
+  }
+
+  private Schema<E> schemaOf(Class<?> kind) {
+    if (!schemas.containsKey(kind)) {
+      throw new IllegalArgumentException(kind + " is none of the codec's: " + classes.keySet());
+    }
+    return schemas.get(kind);
+  }
+
+  private void collect(Class<? extends E> kind) {
+    if (kind.isSealed()) {
+      for (Class<?> permitted : kind.getPermittedSubclasses()) {
+        collect(permitted.asSubclass(kind));
+      }
+      return;
+    }
+    if (kind.isInterface() || kind == Object.class) {
+      throw new IllegalArgumentException(kind + " must be sealed, so that its events are known");
+    }
+    JsonTypeName annotation = kind.getAnnotation(JsonTypeName.class);
+    String type = annotation == null ? kind.getSimpleName() : annotation.value();
+    name(kind, type);
+    schemas.put(kind, new Schema<>(kind, List.of(), type, 0, null));
+  }
+
+  private void name(Class<?> kind, String type) {
+    Class<?> other = classes.put(type, kind);
+    if (other != null && other != kind) {
+      throw new IllegalArgumentException(
+          kind + " and " + other + " have the same name: give one a @JsonTypeName");
+    }
+  }
+}

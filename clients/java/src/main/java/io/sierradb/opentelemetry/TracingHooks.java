@@ -1,0 +1,108 @@
+package io.sierradb.opentelemetry;
+
+import io.opentelemetry.api.OpenTelemetry;
+import io.opentelemetry.api.trace.Span;
+import io.opentelemetry.api.trace.SpanBuilder;
+import io.opentelemetry.api.trace.SpanKind;
+import io.opentelemetry.api.trace.StatusCode;
+import io.opentelemetry.api.trace.Tracer;
+import io.opentelemetry.api.trace.propagation.W3CTraceContextPropagator;
+import io.opentelemetry.context.Context;
+import io.opentelemetry.context.Scope;
+import io.opentelemetry.context.propagation.TextMapGetter;
+import io.sierradb.Event;
+import io.sierradb.Hooks;
+import io.sierradb.RetryLaterException;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/**
+ * Spans for decisions, appends and handlers. New events get the {@code traceparent} of the current
+ * span, and a handler's span is a child of its event's. It needs {@code opentelemetry-api}.
+ */
+public class TracingHooks implements Hooks {
+  private static final Pattern CATEGORY = Pattern.compile("(?:\\{[-\\p{XDigit}]{36}})?([^-:{]*)");
+
+  private final Tracer tracer;
+
+  public TracingHooks(OpenTelemetry openTelemetry) {
+    tracer = openTelemetry.getTracer("sierradb");
+  }
+
+  @Override
+  public Map<String, ?> metadata() {
+    var carrier = new HashMap<String, String>();
+    W3CTraceContextPropagator.getInstance().inject(Context.current(), carrier, Map::put);
+    return carrier;
+  }
+
+  @Override
+  public <T> T calling(String method, String stream, Callable<T> next) throws Exception {
+    String category = stream == null ? "" : categoryOf(stream);
+    SpanBuilder span =
+        tracer
+            .spanBuilder(method + " " + (category.isEmpty() ? "sierradb" : category))
+            .setSpanKind(SpanKind.CLIENT)
+            .setAttribute("db.system.name", "sierradb")
+            .setAttribute("db.operation.name", method);
+    return in(category.isEmpty() ? span : span.setAttribute("db.collection.name", category), next);
+  }
+
+  @Override
+  public <T> T handling(Event<?> event, Callable<T> next) throws Exception {
+    Context parent =
+        W3CTraceContextPropagator.getInstance()
+            .extract(Context.root(), event.metadata().asMap(), new Texts());
+    return in(
+        tracer
+            .spanBuilder("process " + categoryOf(event.stream()))
+            .setParent(parent)
+            .setSpanKind(SpanKind.CONSUMER)
+            .setAttribute("messaging.system", "sierradb")
+            .setAttribute("messaging.operation.type", "process")
+            .setAttribute("messaging.operation.name", "process")
+            .setAttribute("messaging.destination.name", event.stream())
+            .setAttribute("messaging.destination.template", categoryOf(event.stream()))
+            .setAttribute("messaging.message.id", event.id().toString()),
+        next);
+  }
+
+  private static <T> T in(SpanBuilder builder, Callable<T> next) throws Exception {
+    Span span = builder.startSpan();
+    Scope scope = span.makeCurrent();
+    try (scope) {
+      return next.call();
+    } catch (Exception | Error e) {
+      if (!(e instanceof RetryLaterException)) {
+        span.recordException(e).setAttribute("error.type", e.getClass().getName());
+        span.setStatus(StatusCode.ERROR);
+      }
+      throw e;
+    } finally {
+      span.end();
+    }
+  }
+
+  /** A span's name must not contain an id, so it has only the first part of the stream's name. */
+  private static String categoryOf(String stream) {
+    Matcher name = CATEGORY.matcher(stream);
+    return name.lookingAt() ? name.group(1) : "";
+  }
+
+  /** Gives the propagator the strings of an event's metadata. */
+  private static final class Texts implements TextMapGetter<Map<String, Object>> {
+    @Override
+    @SuppressWarnings("deprecation") // older versions of the API require it
+    public Iterable<String> keys(Map<String, Object> metadata) {
+      return metadata.keySet();
+    }
+
+    @Override
+    public String get(Map<String, Object> metadata, String name) {
+      return metadata != null && metadata.get(name) instanceof String text ? text : null;
+    }
+  }
+}
