@@ -31,6 +31,7 @@ class Driven:
             def __init__(view, inner):
                 view.read = lambda *args, **options: self.wait(inner.read(*args, **options))
                 view.fold = lambda *args, **options: self.wait(inner.fold(*args, **options))
+                view.is_stopping = inner.is_stopping
 
         return lambda inner, *args: asyncio.to_thread(function, View(inner), *args)
 

@@ -1,5 +1,6 @@
 """A library in another process, behind the interface of Python's blocking client."""
 
+import contextlib
 import functools
 import itertools
 import json
@@ -11,7 +12,7 @@ import threading
 from pathlib import Path
 
 from driver_values import decode, decode_error, encode
-from sierradb import NewEvent, Park, RetryLater
+from sierradb import NewEvent, Park, RetryLater, UnavailableError
 from support.node import ROOT
 from support.timing import DEADLINE_S
 
@@ -28,15 +29,22 @@ DRIVERS = {
 TESTED = os.environ.get("SIERRADB_TEST_LIBRARIES", "blocking asyncio").split()
 
 
+class Strange(Exception):
+    """The driver throws what a library expects least: no ordinary exception, and one that can't describe itself."""
+
+
+THROWN = {Park: "park", RetryLater: "later", Strange: "strange", UnavailableError: "unavailable"}
+
+
 def environment():
     return os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
 
 
 class Driver:
-    def __init__(self, name):
+    def __init__(self, name, **variables):
         self.name = name
         self.process = subprocess.Popen(DRIVERS[name], stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8",
-                                        env=environment())
+                                        env=environment() | variables)
         self.inboxes, self.numbers, self.writing = {}, itertools.count(), threading.Lock()
         threading.Thread(target=self.listen, daemon=True).start()
 
@@ -76,8 +84,11 @@ class RemoteView:
     def read(self, source, after=None):
         return self.ask(read=[source, after])
 
-    def fold(self, source, every, schema=1):
-        return self.ask(fold=[source, every, schema])
+    def fold(self, source, every, schema=1, is_reversed=False):
+        return self.ask(fold=[source, every, schema, is_reversed])
+
+    def is_stopping(self):
+        return self.ask(stopping=True)
 
     def run(self, function, arguments, raised):
         try:
@@ -85,8 +96,9 @@ class RemoteView:
             self.driver.say(self.id, decided=[decided] if isinstance(decided, NewEvent) else list(decided or ()))
         except BaseException as error:
             raised.append(error)
-            how = "again" if error is self.last_error else {Park: "park", RetryLater: "later"}.get(type(error), "own")
-            self.driver.say(self.id, fail=how, **{"with": getattr(error, "delay", str(error))})
+            how = "again" if error is self.last_error else THROWN.get(type(error), "own")
+            with contextlib.suppress(BrokenPipeError):  # the driver has ended in the function
+                self.driver.say(self.id, fail=how, **{"with": getattr(error, "delay", str(error))})
 
 
 class RemoteClient:
@@ -97,7 +109,7 @@ class RemoteClient:
     def begin(self, method, args, options):
         id = next(self.driver.numbers)
         self.driver.say(id, client=self.name, do=method, args=args, options=options)
-        self.loops += [id] * (method in ("project", "work"))
+        self.loops += [id] * (method in ("project", "follow", "work"))
         return id
 
     def call(self, method, *args, **options):
@@ -112,7 +124,7 @@ class RemoteClient:
     def iterate(self, method, *args, **options):
         id = self.begin(method, args, options)
         while True:
-            self.driver.say(id, next=1 if method == "project" else 1000)
+            self.driver.say(id, next=1000 if method == "read" else 1)
             if "error" in (line := self.driver.hear(id)):
                 raise decode_error(line)
             if "ok" in line:
@@ -123,4 +135,4 @@ class RemoteClient:
         self.driver.say(self.loops.pop(), abort=True)
 
     def __getattr__(self, method):
-        return functools.partial(self.iterate if method in ("read", "project") else self.call, method)
+        return functools.partial(self.iterate if method in ("read", "project", "follow") else self.call, method)

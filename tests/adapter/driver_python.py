@@ -3,17 +3,25 @@
 import collections
 import itertools
 import json
+import os
 import queue
+import signal
 import sys
 import threading
 
 from driven import Driven
 from driver_values import decode, encode, encode_error
-from sierradb import Client, Park, RetryLater, Snapshots, contention
+from payments import Payments
+from sierradb import Client, Outcome, Park, RetryLater, Snapshots, UnavailableError, Versions, contention
 from sierradb.contention import STALL_S
 
 inboxes, clients, stops, numbers = {}, {}, collections.defaultdict(threading.Event), itertools.count()
-writing = threading.Lock()
+writing, services, exporters, shutdowns = threading.Lock(), {}, {}, []
+
+
+class Strange(BaseException):
+    def __str__(self):
+        raise self
 
 
 def say(id, **line):
@@ -21,12 +29,18 @@ def say(id, **line):
         print(json.dumps(encode({"id": id, **line})), flush=True)
 
 
-def fold(view, source, every, schema):
+def fold(view, source, every, schema, is_reversed):
     """The state is the list of the payloads. Beside it, how many events were folded."""
     folded = []
-    state = view.fold(source, [], lambda state, event: folded.append(1) or [*state, event.text],
-                      Snapshots(list[str], every, schema))
-    return state, len(folded)
+    evolve = (lambda state, event: folded.append(1) or [event.text, *state]) if is_reversed else \
+        (lambda state, event: folded.append(1) or [*state, event.text])
+    return view.fold(source, [], evolve, Snapshots(list[str], every, schema)), len(folded)
+
+
+def answer(view, line):
+    if "stopping" in line:
+        return view.is_stopping()
+    return view.read(*line["read"]) if "read" in line else fold(view, *line["fold"])
 
 
 def call_back(id, view, *arguments):
@@ -34,37 +48,77 @@ def call_back(id, view, *arguments):
     own, last_error = f"{id}.{next(numbers)}", None
     inbox = inboxes[own] = queue.SimpleQueue()
     say(id, call=own, args=arguments)
-    while {"read", "fold"} & (line := inbox.get()).keys():
+    while {"read", "fold", "stopping"} & (line := inbox.get()).keys():
         try:
-            say(own, ok=view.read(*line["read"]) if "read" in line else fold(view, *line["fold"]))
+            say(own, ok=answer(view, line))
         except Exception as error:
             say(own, **encode_error(last_error := error))
     del inboxes[own]
     if "decided" in line:
         return line["decided"]
     raise last_error if line["fail"] == "again" else \
-        {"own": RuntimeError, "park": Park, "later": RetryLater}[line["fail"]](line["with"])
+        {"own": RuntimeError, "park": Park, "later": RetryLater, "strange": Strange,
+         "unavailable": UnavailableError}[line["fail"]](line["with"])
+
+
+def connect(client, urls, options):
+    contention.STALL_S, release = options.pop("turn_timeout", STALL_S), options.pop("release", None)
+    if options.pop("tracing", False):
+        options["hooks"] = tracing(client)
+    clients[client] = {"blocking": Client, "asyncio": Driven}[sys.argv[1]](*urls, **options)
+    if release is not None:
+        services[client] = Payments(clients[client], release)
+
+
+def tracing(client):
+    """Only these tests pay for the imports."""
+    from opentelemetry.sdk.trace import TracerProvider
+    from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+    from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+    from sierradb.opentelemetry import TracingHooks
+
+    provider = TracerProvider()
+    provider.add_span_processor(SimpleSpanProcessor(exporters.setdefault(client, InMemorySpanExporter())))
+    return TracingHooks(provider)
+
+
+def result_of(client, do, args, options):
+    db = clients[client]
+    match do:
+        case "pay" | "tally" | "store_incomplete":
+            return getattr(services[client], do)(*args)
+        case "spans":
+            return [[span.name, span.kind.name, f"{span.context.trace_id:032x}", f"{span.context.span_id:016x}",
+                     span.parent and f"{span.parent.span_id:016x}", dict(span.attributes)]
+                    for span in exporters[client].get_finished_spans()]
+        case "shut_down_on_sigterm":
+            shutdowns.append(lambda: db.shutdown(**options))
+            return None
+        case "events_of":
+            versions = Versions()
+            versions.position = args[0]
+            return db.events_of(Outcome([], versions), args[1])
+    return getattr(db, do)(*args, **options)
 
 
 def run(id, client, do, args, options):
     args = [(lambda *given: call_back(id, *given)) if arg is callable else arg for arg in args]
-    options |= {"stop": stops[id]} if do in ("project", "work") else {}
+    options |= {"stop": stops[id]} if do in ("project", "follow", "work") else {}
     try:
         if do == "connect":
-            contention.STALL_S = options.pop("turn_timeout", STALL_S)
-            clients[client], result = {"blocking": Client, "asyncio": Driven}[sys.argv[1]](*args, **options), None
-        elif do in ("read", "project"):
+            result = connect(client, args, options)
+        elif do in ("read", "project", "follow"):
             items, result = getattr(clients[client], do)(*args, **options), None
             while page := list(itertools.islice(items, inboxes[id].get().get("next", 0))):
                 say(id, items=page)
         else:
-            result = getattr(clients[client], do)(*args, **options)
+            result = result_of(client, do, args, options)
         say(id, ok=result)
     except Exception as error:
         say(id, **encode_error(error))
 
 
-if __name__ == "__main__":
+def listen():
     for text in sys.stdin:
         request = json.loads(text, object_hook=decode)
         if "do" in request:
@@ -74,3 +128,10 @@ if __name__ == "__main__":
         if "abort" in request:
             stops[request["id"]].set()
         inboxes[request["id"]].put(request)
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(not [shut_down() for shut_down in shutdowns]))
+    listener = threading.Thread(target=listen, daemon=True)
+    listener.start()
+    listener.join()

@@ -10,9 +10,9 @@ from sierradb.model import milliseconds, to_bytes
 RECORDS = {kind.__name__: kind for kind in (NewEvent, Query, Group, Erased)}
 ERRORS = {"conflict": errors.ConflictError, "unavailable": errors.UnavailableError,
           "unknown": errors.UnknownOutcomeError, "restored": errors.RestoredError, "refused": errors.RefusedError,
-          "invalid": ValueError, "missing": LookupError}
+          "undecodable": errors.DecodingError, "invalid": ValueError, "incomplete": TypeError, "missing": LookupError}
 EVENT_FIELDS = "version", "position", "type", "payload", "metadata", "tags", "id", "timestamp", "due"
-ERROR_FIELDS = "code", "text", "key", "kind", "source", "version", "position", "is_final"
+ERROR_FIELDS = "code", "text", "key", "kind", "source", "version", "position", "is_final", "stream", "type"
 
 
 def tagged(kind, value, *names):
@@ -90,6 +90,8 @@ def encode_error(error):
 
 def decode_error(line):
     kind = ERRORS.get(line["error"], RuntimeError)
+    if kind is errors.DecodingError:
+        return kind(line["stream"], line["version"], line["type"], line["message"])
     error = kind(line["code"], line["text"], "") if "code" in line else kind(line["message"])
     vars(error).update((name, line[name]) for name in ERROR_FIELDS if name in line)
     return error

@@ -52,8 +52,12 @@ def test_a_handler_that_hangs_holds_only_its_own_event(db, other, name):
 
 def test_a_worker_that_is_stopped_ends_its_event_and_gives_the_others_back(db, other, key):
     """17."""
+    def stop(view, event):
+        db.abort_last_loop()
+        wait_for("the handler sees the stop", view.is_stopping)
+
     group = Group(key, "g", lease=HOUR)
-    db.work(group, lambda view, event: db.abort_last_loop())
+    db.work(group, stop)
     assert handle_all(other, group, []) == JOBS[1:] and reasons(other, key) == []
 
 

@@ -1,28 +1,33 @@
 """The packages as a new user gets them: built by their READMEs from the source alone, and put into empty projects."""
 
+import http.server
 import json
 import os
 import re
-import shutil
+import signal
 import subprocess
+import threading
 from pathlib import Path
 
 import doc_tables
 import pytest
 import tidy
+from sierradb import Client, NewEvent
 from sierradb.testing import temporary_node
-from support.node import build_dir, wait_for
+from support.node import ROOT, build_dir, wait_for
 from support.timing import RUN_DEADLINE_S
 
 PROGRAMS = Path(build_dir(), "supervisor")
 GUIDE = "docs/guides/libraries.md"
 TSC = "npx tsc --strict --module node16 --target es2022 "
+PNPM = "pnpm@12.31.0"
 CLASSPATH = "mvn -B -q compile org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
 JAVA = "java -cp 'target/classes:target/dependency/*' "
 POM = """<project><modelVersion>4.0.0</modelVersion>{parent}
 <groupId>org.example</groupId><artifactId>shop</artifactId><version>1</version>
 <properties><maven.compiler.source>17</maven.compiler.source><maven.compiler.target>17</maven.compiler.target>
 </properties><dependencies>{dependencies}</dependencies><build><plugins>{plugins}</plugins></build></project>"""
+CODEC_TEST = "src/test/java/io/sierradb/suite/JsonCodecTest.java"
 BOOT = "org.springframework.boot"
 APPLICATION = """package shop;
 import io.sierradb.*;
@@ -109,6 +114,24 @@ def test_typescript_s_readme(node_project, url, kind):
         assert "error TS2" in run(f"{TSC} wrong.{kind}ts", node_project, fails=True)
 
 
+@pytest.mark.parametrize("source", ["git", "folder"])
+def test_typescript_from_its_source(url, tmp_path, source):
+    """Neither has been built before."""
+    origin, project = tmp_path / "origin", tmp_path / "project"
+    for name in tidy.files():
+        if name.startswith("clients/typescript/"):
+            write(origin / name, doc_tables.read(name))
+    run("git init -q; git add .; git -c user.name=test -c user.email=test@example.org commit -qm test", origin)
+    from_git = [one.body for one in doc_tables.snippets("clients/typescript/README.md") if one.language == "sh"][1]
+    install = f"npx --yes {from_git.replace('URL', origin.as_uri()).replace('pnpm', PNPM)}" if source == "git" else \
+        f"npm install {origin}/clients/typescript\n"
+    example = printed("clients/typescript/README.md", "ts")
+    write(project / "shop.mts", example.body.replace("redis://localhost:9090", url))
+    compiler = ROOT + "/clients/typescript/node_modules"
+    said = run(f"npm init -y\n{install}{compiler}/.bin/tsc --noCheck --module node16 shop.mts; node shop.mjs", project)
+    assert said.endswith(example.output)
+
+
 def test_typescript_s_guide(node_project):
     write(node_project / "guide.mts", printed(GUIDE, "ts").body)
     run(f"{TSC} guide.mts; node guide.mjs", node_project)
@@ -145,35 +168,69 @@ def test_java_s_readme_and_guide(dependencies, url, tmp_path):
         assert "incompatible" in run("javac -cp 'target/dependency/*' Shop.java", tmp_path, fails=True)
 
 
-def test_spring_boot_4(dependencies, url, tmp_path):
+@pytest.mark.parametrize("version, starter", [
+    ("3.3.13", "starter"), ("3.5.16", "starter-json"), ("4.0.11", "starter-jackson"), ("4.2.1", "starter")])
+def test_spring_boot(dependencies, url, tmp_path, version, starter):
+    """Only the third has Jackson 3. The test of the codec shows that each version reads and writes alike."""
     example = printed("clients/java/README.md", "java")
     write(tmp_path / "pom.xml", POM.format(
-        parent=element("parent", BOOT, "spring-boot-starter-parent", "4.2.0"),
-        dependencies=re.sub(".*Spring Boot 4.*", "", dependencies) + element("dependency", BOOT, "spring-boot-starter"),
+        parent=element("parent", BOOT, "spring-boot-starter-parent", version),
+        dependencies=dependencies + element("dependency", BOOT, f"spring-boot-{starter}")
+        + element("dependency", "org.junit.jupiter", "junit-jupiter").replace("</dep", "<scope>test</scope></dep"),
         plugins=element("plugin", BOOT, "spring-boot-maven-plugin")))
     write(tmp_path / "src/main/java/shop/Application.java", APPLICATION)
     write(tmp_path / "src/main/java/shop/Shop.java",
           "package shop;" + example.body.replace("redis://localhost:9090", url))
-    assert run(f"mvn -B -q package; java -jar target/shop-1.jar {url}", tmp_path).endswith(example.output)
+    write(tmp_path / CODEC_TEST, doc_tables.read(f"clients/java/{CODEC_TEST}"))
+    said = run(f"mvn -B package; java -jar target/shop-1.jar {url}", tmp_path)
+    assert said.endswith(example.output) and re.search(r"Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0", said)
 
 
-def test_spring_boot_3_needs_a_newer_jedis_but_no_jackson(dependencies, tmp_path, tmp_path_factory):
-    """The program closes neither its client nor its node."""
+def test_a_jvm_exits_without_close_and_leaves_nothing(dependencies, tmp_path, tmp_path_factory):
     scratch = tmp_path_factory.mktemp("s")
-    write(tmp_path / "pom.xml", POM.format(parent=element("parent", BOOT, "spring-boot-starter-parent", "3.5.16"),
-                                           dependencies=dependencies.rpartition("<dependency>")[0], plugins=""))
+    write(tmp_path / "pom.xml", POM.format(parent=element("parent", BOOT, "spring-boot-starter-parent", "3.3.13"),
+                                           dependencies=dependencies, plugins=""))
     write(tmp_path / "src/main/java/Raw.java", RAW)
-    program = f"{JAVA} -Djava.io.tmpdir={scratch} Raw"
-    assert "Jedis 7.5 or newer, but has got 6.0.0" in run(f"{CLASSPATH}; {program}", tmp_path, fails=True)
-    shutil.rmtree(tmp_path / "target")
-    assert run(f"{CLASSPATH} -Djedis.version=7.5.3; {program}", tmp_path) == "{n=1}\n"
+    assert run(f"{CLASSPATH}; {JAVA} -Djava.io.tmpdir={scratch} Raw", tmp_path) == "{n=1}\n"
     wait_for("its nodes are gone", lambda: not list(scratch.iterdir()))
 
 
+@pytest.fixture
+def collector():
+    """Yields the URL of a collector of traces, and the bodies that it has got."""
+    bodies = []
+
+    class Collector(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.connection.settimeout(RUN_DEADLINE_S)
+            length = self.headers["Content-Length"]
+            chunks = iter(lambda: self.rfile.read(int(self.rfile.readline(), 16) + 2), b"\r\n")
+            bodies.append(self.rfile.read(int(length)) if length else b"".join(chunks))
+            self.send_response(200)
+            self.end_headers()
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Collector) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}", bodies
+        server.shutdown()
+
+
 @pytest.mark.parametrize("first", [0, 1], ids=["typescript", "java"])
-def test_the_school_and_the_other_one_s_report(checkout, url, first):
+def test_the_school_and_the_other_one_s_report(checkout, url, collector, first):
     folder, blocks = checkout / "examples/school", doc_tables.snippets("examples/school/README.md")
-    other = blocks[1 - first].body.strip() + (" report" if first else " -Dexec.args=report")
-    run("rm -f */report.json", folder)
-    assert run(blocks[first].body, folder, SIERRADB_URL=url).endswith(blocks[1].output)
-    assert run(other, folder, SIERRADB_URL=url).splitlines()[-1] == blocks[1].output.splitlines()[-1]
+    other, report = blocks[1 - first].body.strip(), blocks[1].output.splitlines()[-1]
+    run("rm -rf */report", folder)
+    assert run(blocks[first].body, folder, SIERRADB_URL=url, OTEL_EXPORTER_OTLP_ENDPOINT=collector[0]) \
+        .endswith(blocks[1].output)
+    assert all(name in b"".join(collector[1]) for name in (b"decide wallet", b"process deadline", b"append student"))
+    assert run(f"{other} report", folder, SIERRADB_URL=url).splitlines()[-1] == report
+    language, command = [("java", "java -jar target/school.jar"), ("typescript", "node dist/main.js")][first]
+    with subprocess.Popen([*command.split(), "serve"], cwd=folder / language, env=os.environ | {"SIERRADB_URL": url},
+                          stdout=subprocess.PIPE, text=True) as service, Client(url) as db:
+        try:
+            assert service.stdout.readline() == "serving\n"
+            db.append(NewEvent("deadline-eve-art", "FeeOverdue", {"student": "eve", "course": "art"}))
+            assert next(db.follow("place-eve-art{school}")).type == "Expired"
+        finally:
+            service.terminate()
+        assert service.wait(RUN_DEADLINE_S) in (0, 128 + signal.SIGTERM)

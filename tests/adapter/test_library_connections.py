@@ -1,0 +1,156 @@
+"""A library's connections: names, full nodes and slow buckets. The numbers are those of clients/SCENARIOS.md."""
+
+import contextlib
+import itertools
+import os
+import signal
+import socket
+import subprocess
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from driver import Driver, RemoteClient
+from sierradb import NewEvent, UnavailableError
+from sierradb.keys import partition_of
+from support.node import freeze, wait_for
+from support.proxy import Proxy
+from support.timing import DEADLINE_S, Goal
+
+FULL = b"-ERR max number of clients reached\r\n"
+
+
+@pytest.fixture
+def with_names(library, tmp_path):
+    """A driver whose resolver is names.c."""
+    subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", tmp_path / "names.so",
+                    Path(__file__).with_name("names.c")], check=True)
+    driver = Driver(library.args[0].name, LD_PRELOAD=str(tmp_path / "names.so"))
+    yield driver
+    driver.end()
+
+
+@pytest.mark.slow
+def test_a_name_lookup_ends_at_the_deadline(with_names):
+    """38."""
+    db, began = RemoteClient(with_names, "redis://silent.test", timeout=1), time.monotonic()
+    with pytest.raises(UnavailableError):
+        db.append(NewEvent("a", "E"))
+    print(goal := Goal("a call with a timeout of 1 s", time.monotonic() - began, 1.1))
+    assert not goal.fails
+
+
+@pytest.mark.slow
+def test_a_name_s_other_address_follows_a_frozen_one(with_names, own_store):
+    """38. A frozen node's machine accepts connections."""
+    with own_store(1, tls=False) as store:
+        node = store.nodes[0]
+        store.start()
+        with socket.create_server(("127.0.0.21", node.port)):
+            db = RemoteClient(with_names, store.url("several.test", node.port), socket_timeout=1)
+            assert db.append(NewEvent("a", "E")) == [0]
+
+
+def test_a_full_node_is_a_temporary_error(connect, lossy, name):
+    """39."""
+    proxy, url = lossy
+    proxy.replies["AUTH"] = [FULL] * 3
+    assert connect(url, routes=False).append(NewEvent(name, "E")) == [0] and not proxy.replies["AUTH"]
+
+
+@pytest.mark.slow
+def test_idle_connections_are_closed(connect, store, name):
+    """39."""
+    db = connect(store.urls()[0], client_name=name, idle_timeout=0.3)
+    with ThreadPoolExecutor(20) as threads:
+        list(threads.map(db.append, [NewEvent(name, "E")] * 100))
+    wait_for("they are closed", lambda: f"name={name}" not in str(store.admin("CLIENT", "LIST")), every=0.1)
+    assert db.append(NewEvent(name, "E")) == [100]
+
+
+def streams_in(bucket, count):
+    """The suite's stores have 256 partitions in 2 buckets."""
+    names = (f"order-{number}" for number in itertools.count())
+    return list(itertools.islice((name for name in names if partition_of(name, 256) % 2 == bucket), count))
+
+
+def stopped_bucket(store, bucket):
+    """Stops the process of the bucket's leader."""
+    return stopped(store.nodes[store.admin("ELEADER", streams_in(bucket, 1)[0])["node"]].child(bucket))
+
+
+@contextlib.contextmanager
+def stopped(pid):
+    freeze(pid)
+    try:
+        yield
+    finally:
+        with contextlib.suppress(ProcessLookupError):  # the supervisor has replaced it
+            os.kill(pid, signal.SIGCONT)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("routes", [True, False])
+def test_a_stopped_bucket_holds_up_only_its_own_calls(connect, own_store, routes):
+    """40. Nothing but the bucket's return ends the waiting calls, of which some span both buckets."""
+    with own_store(1) as store, ThreadPoolExecutor(500) as threads:
+        store.start()
+        db = connect(*store.urls(), socket_timeout=None, routes=routes)
+        slow, sound = streams_in(0, 300), streams_in(1, 300)
+        list(threads.map(db.append, (NewEvent(stream, "E") for stream in slow + sound)))
+        with stopped(store.nodes[0].pid), stopped_bucket(store, 0):  # the supervisor would replace the bucket
+            waiting = [threads.submit(db.append, NewEvent(stream, "E")) for stream in slow]
+            waiting += [threads.submit(db.append, NewEvent(sound[n], "E"), NewEvent(slow[n], "E")) for n in range(80)]
+            for stream in sound[100:200]:
+                assert db.decide(lambda view, s=stream: NewEvent(s, "E", len(view.read(s)))).versions == [1]
+            assert not any(call.done() for call in waiting)
+        assert all(call.result() for call in waiting)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("node_count", [1, 3])
+def test_faults_a_bucket_stands_still_for_8_s(connect, own_store, node_count):
+    """40. Calls arrive at a steady rate, as in a web server, with the default settings."""
+    def timed(stream):
+        began = time.monotonic()
+        db.append(NewEvent(stream, "E"))
+        return time.monotonic() - began
+
+    with own_store(node_count) as store, ThreadPoolExecutor(1000) as threads:
+        store.start()
+        db, slow, sound, calls = connect(*store.urls(), timeout=30), streams_in(0, 400), streams_in(1, 400), []
+        list(threads.map(timed, slow[:20] + sound[:20]))
+        with stopped_bucket(store, 0):
+            began = time.monotonic()
+            for number, pair in enumerate(zip(slow, sound, strict=True)):
+                time.sleep(max(began + 8 * number / len(slow) - time.monotonic(), 0))
+                calls.append([threads.submit(timed, stream) for stream in pair])
+        times = sorted(own.result() for other, own in calls if other.result())
+    print(sum(seconds > 1 for seconds in times), "of", len(times), "calls to the other bucket took over 1 s")
+    print(goal := Goal("p99 of the other bucket's calls", times[len(times) * 99 // 100 - 1], 1))
+    assert not goal.fails
+
+
+@pytest.mark.slow
+def test_concurrent_calls_that_lose_replies_take_effect_once(connect, db, store, library, name):
+    """40. TypeScript and asyncio pipeline such calls."""
+    node = store.nodes[0]
+    with Proxy(node.port, target_host=node.listen, certificate=store.certificate) as proxy:
+        client, together = connect(store.url("127.0.0.1", proxy.port), routes=False), threading.Barrier(16)
+
+        def count(number):
+            stream = f"{name}-{number}"
+            for round in range(20):
+                proxy.appends_to_lose += number == 0 and round % 5 == 4
+                together.wait(DEADLINE_S)
+                assert client.decide(lambda view: NewEvent(stream, "E", len(view.read(stream)))).versions == [round]
+
+        with ThreadPoolExecutor(16) as threads:
+            list(threads.map(count, range(16)))
+    assert proxy.lost and Counter(event.data for event in db.read(f"$ce-{name}")) == dict.fromkeys(range(20), 16)
+    of_one_kind = [session for session in proxy.sessions
+                   if len(session) > 30 and len({request[0] for request in session[-30:]}) == 1]
+    assert of_one_kind or library.args[0].name in ("blocking", "java")

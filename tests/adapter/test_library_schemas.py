@@ -1,0 +1,103 @@
+"""Typed events, also during a rolling deployment. The numbers are those of clients/SCENARIOS.md."""
+
+import itertools
+import random
+import threading
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from sierradb import DecodingError, NewEvent
+from sierradb.folding import snapshots_of
+from support.node import wait_for
+
+
+@pytest.mark.parametrize("how, part", [("field", "giver"), ("version", "schema_version")])
+def test_an_incomplete_event_is_refused(connect, db, name, how, part):
+    """30."""
+    with pytest.raises((TypeError, ValueError), match=part):
+        connect(release=2).store_incomplete(name, how)
+    assert not list(db.read(name))
+
+
+def test_an_event_that_the_older_version_can_t_hold_is_refused(connect, db, name):
+    """30."""
+    with pytest.raises((TypeError, ValueError), match="cents"):
+        connect(release=1).pay(name, 150)
+    assert not list(db.read(name))
+
+
+@pytest.mark.parametrize("event_type, payload, metadata", [
+    ("Payment", {"amount": 5}, None), ("Payment", b"{no json", None), ("Payment", {"euros": 5}, {"schema_version": 2}),
+    ("Renamed", {"euros": 5}, None)], ids=["renamed field", "malformed", "newer version", "renamed type"])
+def test_a_fold_fails_on_what_it_can_t_read(connect, db, name, event_type, payload, metadata):
+    """31."""
+    db.append(NewEvent(name, "Payment", {"euros": 1, "newer": True}),
+              NewEvent(name, event_type, payload, metadata=metadata))
+    with pytest.raises(DecodingError) as raised:
+        connect(release=0).pay(name, 100)
+    assert (raised.value.stream, raised.value.version, raised.value.type) == (name, 1, event_type)
+
+
+def test_a_reader_fails_on_no_event_that_it_does_not_ask_for(connect, db, name):
+    """32."""
+    service = connect(release=2)
+    assert [service.pay(f"{name}-1", 100) for _ in range(6)] == list(range(0, 600, 100))
+    assert list(db.read(snapshots_of(f"{name}-1"))) and service.tally("$ce-folded", name) == 0
+    db.append(NewEvent(f"{name}-2", "Wrapped", b"{no json", metadata={"schema_version": 9}),
+              NewEvent(f"{name}-2", "Unknown"))
+    assert service.tally(f"$ce-{name}", name) == 600
+
+
+def test_two_folds_with_one_schema_number_share_no_snapshot(db, name):
+    """33."""
+    def folded(**options):
+        found = []
+        db.decide(lambda view: found.append(view.fold(name, 3, 1, **options)))
+        return "".join(found[-1][0]), found[-1][1]
+
+    db.append(*(NewEvent(name, "E", letter) for letter in "abc"))
+    assert [folded(), folded(is_reversed=True), folded(is_reversed=True)] == [("abc", 3), ("cba", 3), ("cba", 0)]
+    *_, newest = db.read(home := snapshots_of(name))
+    for state, used in (["other"], ("other", 0)), ({"count": 3}, ("abc", 3)), (3, ("abc", 3)):
+        db.append(NewEvent(home, "Snapshot", state, metadata=newest.meta | {"fold": "cobol:1"}))
+        assert folded() == used
+
+
+@pytest.mark.slow
+def test_a_rolling_deployment_and_its_rollback(connect, db, name):
+    """34. Release 2 is rolled back to 1, and 1 to 0 as long as 2 hasn't run."""
+    releases, key = [connect(release=number) for number in range(3)], f"$ce-{name}"
+    running, is_over, paid = [0, 0, 0], threading.Event(), [[], [], []]
+
+    def serve(instance):
+        chance = random.Random(instance)
+        while not is_over.is_set():
+            stream, cents = f"{name}-{chance.randrange(4)}", 100 * chance.randint(1, 9)
+            paid[instance].append((stream, releases[running[instance]].pay(stream, cents), cents))
+
+    def await_progress():
+        """The first payment may have begun on the release before."""
+        goals = [len(own) + 4 for own in paid]
+        wait_for("each instance has paid", lambda: any(job.done() for job in jobs)
+                 or all(len(own) >= goal for own, goal in zip(paid, goals, strict=True)))
+
+    with ThreadPoolExecutor() as threads:
+        jobs = [threads.submit(serve, instance) for instance in range(3)]
+        try:
+            await_progress()
+            for release, instance in itertools.product([1, 0, 1, 2, 1, 2], range(3)):
+                running[instance] = release
+                await_progress()
+                for reader in set(running):
+                    releases[reader].tally(key, name)
+        finally:
+            is_over.set()
+        assert [job.result() for job in jobs] == [None] * 3
+    totals = Counter()
+    for stream, before, cents in sorted(itertools.chain(*paid)):
+        assert before == totals[stream]
+        totals[stream] += cents
+    assert [releases[number].tally(key, name) for number in (1, 2)] == [totals.total()] * 2
+    assert {(event.type, event.meta.get("schema_version", 1), "note" in event.data) for event in db.read(key)} == \
+        {("Payment", 1, False), ("Payment", 1, True), ("Paid", 2, True)}
