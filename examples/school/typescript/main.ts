@@ -1,58 +1,35 @@
-// The steps of the tutorial. With the argument "report", it only prints the read model.
+// Runs the worker and the tour. With "serve", it runs the worker and the projection until SIGTERM. With "report", it
+// only prints the read model.
 
+import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-http";
+import { BatchSpanProcessor, NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
 import { Client } from "sierradb";
-import { report } from "./report.js";
-import { balance, enrol, freePlace, pay, payFee, Refused, type School, transfer } from "./school.js";
+import { tracingHooks } from "sierradb/opentelemetry";
+import { Report } from "./report.js";
+import { codec, freePlace } from "./school.js";
+import { tour } from "./tour.js";
 
-const db = new Client<School>(process.env.SIERRADB_URL);
+const exporters = process.env.OTEL_EXPORTER_OTLP_ENDPOINT ? [new OTLPTraceExporter()] : [];
+const tracing = new NodeTracerProvider({ spanProcessors: exporters.map((one) => new BatchSpanProcessor(one)) });
+tracing.register();
 
-function tellRefusal(error: unknown): void {
-  if (!(error instanceof Refused)) throw error;
-  console.log(error.message);
-}
-
-async function payments(): Promise<void> {
-  await db.append(
-    { stream: "wallet-ann", type: "Deposited", data: { amount: 100 } },
-    { expected: { "wallet-ann": "empty" } },
-  );
-  const command = { scope: "wallet-ann", id: "coffee 1" };
-  for (let attempt = 1; attempt <= 2; attempt++) {
-    const { isRepeat } = await db.decide((view) => pay(view, "ann", 10), { command });
-    let sum = 0;
-    for await (const event of db.read("wallet-ann")) sum = balance.evolve(sum, event);
-    console.log(isRepeat, sum);
-  }
-  await db.decide((view) => transfer(view, "ann", "bob", 30));
-  await db.decide((view) => transfer(view, "bob", "eve", 31)).catch(tellRefusal);
-}
-
-async function enrolments(): Promise<void> {
-  const [ann, bob, eve] = ["ann", "bob", "eve"].map((student) => ({ student, course: "maths" }));
-  await db.decide((view) => enrol(view, ann));
-  await db.decide((view) => enrol(view, bob, 1000));
-  await db.decide((view) => enrol(view, eve)).catch(tellRefusal);
-  await db.decide((view) => payFee(view, ann));
-
-  const stop = new AbortController();
-  const worker = db.work({ key: "$et-FeeOverdue", name: "places" }, freePlace, { signal: stop.signal });
-  for await (const { items } of db.project("$et-Expired", { erasures: false, signal: stop.signal })) {
-    for (const expired of items) {
-      console.log(expired.stream);
-      stop.abort();
-    }
-  }
-  await worker;
-  await db.decide((view) => enrol(view, eve));
-}
-
+const db = new Client(process.env.SIERRADB_URL, { codec, hooks: tracingHooks() });
 await db.ping();
-if (process.argv[2] !== "report") {
-  await payments();
-  await enrolments();
-  await db.append({ stream: "student-bob", type: "Registered", data: { email: "bob@example.org" } });
-  console.log(await report(db));
-  console.log(await db.waitUntilGone(await db.erase("student-bob")));
+const report = await Report.open("report");
+const work = () => db.work({ key: "$et-FeeOverdue", name: "places" }, freePlace, { concurrency: 4 });
+
+try {
+  if (process.argv[2] === "serve") {
+    const signalled = new Promise((resolve) => process.once("SIGTERM", resolve).once("SIGINT", resolve));
+    console.log("serving");
+    await Promise.race([signalled, work(), report.update(db, true)]); // a loop that fails ends the process, too
+  } else if (process.argv[2] !== "report") {
+    await Promise.race([tour(db, report), work()]);
+  } else {
+    await report.update(db, false);
+  }
+} finally {
+  await db.shutdown({ timeoutMs: 10_000 }); // first, because the handlers need the database and the tracer
 }
-console.log(await report(db));
-db.close();
+console.log(await report.text());
+await Promise.all([report.close(), tracing.shutdown()]);

@@ -1,27 +1,52 @@
-// A read model. Its file is replaced as a whole, so the rows always fit the checkpoint.
+// A read model in PostgreSQL. PGlite runs that inside the process; with a server, use the same SQL.
 
-import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
-import type { Client } from "sierradb";
+import { PGlite, type Transaction } from "@electric-sql/pglite";
+import type { Batch, Client } from "sierradb";
 import { balance, type School } from "./school.js";
 
-const FILE = "report.json";
+export class Report {
+  private constructor(private readonly sql: PGlite) {}
 
-export async function report(db: Client<School>): Promise<string> {
-  const saved = existsSync(FILE) ? JSON.parse(readFileSync(FILE, "utf8")) : { checkpoint: "0" };
-  const rows = new Map<string, { email?: string; balance: number }>(saved.rows);
-  for await (const batch of db.project("$all", { after: saved.checkpoint, follow: false, name: "report" })) {
-    for (const item of batch.items) {
-      const [, category, student] = /^(student|wallet)-(.+)/.exec(item.stream) ?? [];
-      if (!student) continue;
-      const row = rows.get(student) ?? { balance: 0 };
-      if (category === "student")
-        row.email = item.kind === "event" && item.type === "Registered" ? item.data.email : undefined;
-      else if (item.kind === "event") row.balance = balance.evolve(row.balance, item);
-      rows.set(student, row);
-    }
-    writeFileSync(`${FILE}.new`, JSON.stringify({ checkpoint: batch.checkpoint, rows: [...rows] }), { flush: true });
-    renameSync(`${FILE}.new`, FILE);
+  static async open(folder: string): Promise<Report> {
+    const sql = await PGlite.create(folder);
+    await sql.exec(`
+      CREATE TABLE IF NOT EXISTS students (name text PRIMARY KEY, email text, balance integer NOT NULL DEFAULT 0);
+      CREATE TABLE IF NOT EXISTS checkpoints (name text PRIMARY KEY, checkpoint text NOT NULL);
+      INSERT INTO checkpoints VALUES ('report', '0') ON CONFLICT DO NOTHING`);
+    return new Report(sql);
   }
-  const lines = [...rows].map(([student, row]) => `${student} ${row.email ?? "-"} ${row.balance}`);
-  return lines.sort().join(", ");
+
+  /** With `follow`, it goes on until the client is shut down. */
+  async update(db: Client<School>, follow: boolean): Promise<void> {
+    const stored = await this.sql.query<{ checkpoint: string }>("SELECT * FROM checkpoints WHERE name = 'report'");
+    for await (const batch of db.project("$all", { after: stored.rows[0].checkpoint, follow, name: "report" })) {
+      await this.sql.transaction((transaction) => apply(transaction, batch));
+    }
+  }
+
+  async text(): Promise<string> {
+    const { rows } = await this.sql.query<Record<string, unknown>>("SELECT * FROM students ORDER BY name");
+    return rows.map((row) => `${row.name} ${row.email ?? "-"} ${row.balance}`).join(", ");
+  }
+
+  close(): Promise<void> {
+    return this.sql.close();
+  }
+}
+
+/** The rows and the checkpoint change in one transaction, so each event counts once. */
+async function apply(sql: Transaction, { items, after, checkpoint }: Batch<School>): Promise<void> {
+  const move = "UPDATE checkpoints SET checkpoint = $1 WHERE name = 'report' AND checkpoint = $2";
+  if (!(await sql.query(move, [checkpoint, after])).affectedRows) throw new Error("another instance is ahead");
+  for (const item of items) {
+    const [, category, student] = /^(student|wallet)-(.+)/.exec(item.stream) ?? [];
+    if (!student) continue;
+    await sql.query("INSERT INTO students (name) VALUES ($1) ON CONFLICT DO NOTHING", [student]);
+    if (category === "student") {
+      const email = item.kind === "event" && item.type === "Registered" ? item.data.email : null;
+      await sql.query("UPDATE students SET email = $1 WHERE name = $2", [email, student]);
+    } else if (item.kind === "event") {
+      await sql.query("UPDATE students SET balance = balance + $1 WHERE name = $2", [balance.evolve(0, item), student]);
+    }
+  }
 }

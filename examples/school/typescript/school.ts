@@ -1,6 +1,6 @@
 // The events and the rules. Each function only reads and returns, so `given` can test it without a server.
 
-import type { Fold, Handler, NewEvent, View } from "sierradb";
+import { type Fold, type Handler, jsonCodec, type NewEvent, type View } from "sierradb";
 
 export type School =
   | { type: "Deposited" | "Received" | "Paid"; data: { amount: number } }
@@ -10,6 +10,18 @@ export type School =
 
 type Place = { student: string; course: string };
 type Events = Promise<NewEvent<School>[]>;
+
+/** When an event's shape or name changes, its entry gets upcasters or aliases. */
+export const codec = jsonCodec<School>({
+  Deposited: {},
+  Received: {},
+  Paid: {},
+  Enrolled: {},
+  Expired: {},
+  FeeOverdue: {},
+  FeePaid: {},
+  Registered: {},
+});
 
 const PLACES = 2;
 const FEE = 20;

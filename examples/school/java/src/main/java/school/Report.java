@@ -1,46 +1,48 @@
 package school;
 
-import static java.nio.file.StandardCopyOption.ATOMIC_MOVE;
-import static java.nio.file.StandardOpenOption.CREATE;
-import static java.nio.file.StandardOpenOption.SYNC;
-import static java.nio.file.StandardOpenOption.TRUNCATE_EXISTING;
-
 import io.sierradb.Batch;
 import io.sierradb.Client;
 import io.sierradb.Event;
-import java.io.IOException;
-import java.nio.file.Files;
-import java.nio.file.Path;
-import java.util.Objects;
-import java.util.TreeMap;
+import io.sierradb.Projection;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
-import tools.jackson.databind.json.JsonMapper;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.stereotype.Component;
+import org.springframework.transaction.support.TransactionTemplate;
 
-/** A read model. Its file is replaced as a whole, so the rows always fit the checkpoint. */
-record Report(String checkpoint, TreeMap<String, Row> rows) {
-  private static final Path FILE = Path.of("report.json");
+/** A read model in SQL. Its tables are in schema.sql. */
+@Component
+record Report(Client<SchoolEvent> db, JdbcTemplate sql, TransactionTemplate transactions) {
   private static final Pattern STREAM = Pattern.compile("(student|wallet)-(.+)");
-  private static final JsonMapper JSON = new JsonMapper();
 
-  record Row(String email, int balance) {
-    @Override
-    public String toString() {
-      return Objects.toString(email, "-") + " " + balance;
-    }
+  /** Keeps the tables up to date in the background, until the client is shut down. */
+  Projection<SchoolEvent> follow() {
+    return projection().start(this::store);
   }
 
-  static Report update(Client<SchoolEvent> db) throws IOException {
-    var report =
-        Files.exists(FILE) ? JSON.readValue(FILE, Report.class) : new Report("0", new TreeMap<>());
-    for (var batch : db.project("$all", report.checkpoint).follow(false).name("report")) {
-      report = new Report(batch.checkpoint(), report.rows);
-      batch.items().forEach(report::apply);
-      Path next = Path.of(FILE + ".new");
-      Files.write(next, JSON.writeValueAsBytes(report), CREATE, TRUNCATE_EXISTING, SYNC);
-      Files.move(next, FILE, ATOMIC_MOVE);
-    }
-    return report;
+  /** Catches up, and returns the rows as text. */
+  String update() {
+    projection().follow(false).forEach(this::store);
+    String rows =
+        "SELECT name || ' ' || COALESCE(email, '-') || ' ' || balance FROM students ORDER BY name";
+    return String.join(", ", sql.queryForList(rows, String.class));
+  }
+
+  private Projection<SchoolEvent> projection() {
+    String stored = "SELECT checkpoint FROM checkpoints WHERE name = 'report'";
+    return db.project("$all", sql.queryForObject(stored, String.class)).name("report");
+  }
+
+  /** The rows and the checkpoint change in one transaction, so each event counts once. */
+  private void store(Batch<SchoolEvent> batch) {
+    String move = "UPDATE checkpoints SET checkpoint = ? WHERE name = 'report' AND checkpoint = ?";
+    transactions.executeWithoutResult(
+        transaction -> {
+          if (sql.update(move, batch.checkpoint(), batch.after()) == 0) {
+            throw new IllegalStateException("another instance is ahead");
+          }
+          batch.items().forEach(this::apply);
+        });
   }
 
   private void apply(Batch.Item<SchoolEvent> item) {
@@ -48,19 +50,15 @@ record Report(String checkpoint, TreeMap<String, Row> rows) {
     if (!stream.matches()) {
       return;
     }
-    Row row = rows.getOrDefault(stream.group(2), new Row(null, 0));
+    String student = stream.group(2);
     SchoolEvent data = item instanceof Event<SchoolEvent> event ? event.data().orElse(null) : null;
+    sql.update("INSERT INTO students (name) VALUES (?) ON CONFLICT DO NOTHING", student);
     if (stream.group(1).equals("student")) {
-      row =
-          new Row(data instanceof SchoolEvent.Registered known ? known.email() : null, row.balance);
+      String email = data instanceof SchoolEvent.Registered known ? known.email() : null;
+      sql.update("UPDATE students SET email = ? WHERE name = ?", email, student);
     } else if (data != null) {
-      row = new Row(row.email, row.balance + data.change());
+      String add = "UPDATE students SET balance = balance + ? WHERE name = ?";
+      sql.update(add, data.change(), student);
     }
-    rows.put(stream.group(2), row);
-  }
-
-  @Override
-  public String toString() {
-    return String.join(", ", rows.keySet().stream().map(id -> id + " " + rows.get(id)).toList());
   }
 }

@@ -1,0 +1,58 @@
+package school;
+
+import io.sierradb.AppendOptions;
+import io.sierradb.Client;
+import io.sierradb.CommandId;
+import io.sierradb.Decider;
+import io.sierradb.NewEvent;
+import java.time.Duration;
+import java.util.List;
+import school.School.Refused;
+
+/** The steps of the tutorial. */
+final class Tour {
+  private Tour() {}
+
+  static void run(Client<SchoolEvent> db, Report report) throws Refused {
+    payments(db);
+    enrolments(db);
+    db.append(NewEvent.of("student-bob", new SchoolEvent.Registered("bob@example.org")));
+    System.out.println(report.update());
+    System.out.println(db.waitUntilGone(List.of(db.erase("student-bob")), Duration.ofHours(1)));
+    System.out.println(report.update());
+  }
+
+  private static void payments(Client<SchoolEvent> db) throws Refused {
+    var deposit = NewEvent.of("wallet-ann", new SchoolEvent.Deposited(100));
+    db.append(List.of(deposit), new AppendOptions().expectEmpty("wallet-ann"));
+    var coffee = new CommandId("wallet-ann", "coffee 1");
+    for (int attempt = 1; attempt <= 2; attempt++) {
+      var outcome = db.decide(coffee, view -> List.of(School.pay(view, "ann", 10)));
+      System.out.println(outcome.isRepeat() + " " + School.BALANCE.apply(0, db.read("wallet-ann")));
+    }
+    submit(db, School.transfer("ann", "bob", 30));
+    submit(db, School.transfer("bob", "eve", 31));
+  }
+
+  private static void enrolments(Client<SchoolEvent> db) {
+    submit(db, School.enrol("ann", "maths", Duration.ofDays(3)));
+    submit(db, School.enrol("bob", "maths", Duration.ofSeconds(1)));
+    submit(db, School.enrol("eve", "maths", Duration.ofDays(3)));
+    submit(db, School.payFee("ann", "maths"));
+    for (var event : db.follow("place-bob-maths{school}")) {
+      if (event.data(SchoolEvent.Expired.class).isPresent()) {
+        System.out.println(event.stream());
+        break;
+      }
+    }
+    submit(db, School.enrol("eve", "maths", Duration.ofDays(3)));
+  }
+
+  private static void submit(Client<SchoolEvent> db, Decider<SchoolEvent, Refused> command) {
+    try {
+      db.decide(command);
+    } catch (Refused e) {
+      System.out.println(e.getMessage());
+    }
+  }
+}

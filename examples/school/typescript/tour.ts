@@ -1,0 +1,51 @@
+// The steps of the tutorial.
+
+import type { Client } from "sierradb";
+import type { Report } from "./report.js";
+import { balance, enrol, pay, payFee, Refused, type School, transfer } from "./school.js";
+
+export async function tour(db: Client<School>, report: Report): Promise<void> {
+  await payments(db);
+  await enrolments(db);
+  await db.append({ stream: "student-bob", type: "Registered", data: { email: "bob@example.org" } });
+  await report.update(db, false);
+  console.log(await report.text());
+  console.log(await db.waitUntilGone(await db.erase("student-bob")));
+  await report.update(db, false);
+}
+
+function tellRefusal(error: unknown): void {
+  if (!(error instanceof Refused)) throw error;
+  console.log(error.message);
+}
+
+async function payments(db: Client<School>): Promise<void> {
+  await db.append(
+    { stream: "wallet-ann", type: "Deposited", data: { amount: 100 } },
+    { expected: { "wallet-ann": "empty" } },
+  );
+  const command = { scope: "wallet-ann", id: "coffee 1" };
+  for (let attempt = 1; attempt <= 2; attempt++) {
+    const { isRepeat } = await db.decide((view) => pay(view, "ann", 10), { command });
+    let sum = 0;
+    for await (const event of db.read("wallet-ann")) sum = balance.evolve(sum, event);
+    console.log(isRepeat, sum);
+  }
+  await db.decide((view) => transfer(view, "ann", "bob", 30));
+  await db.decide((view) => transfer(view, "bob", "eve", 31)).catch(tellRefusal);
+}
+
+async function enrolments(db: Client<School>): Promise<void> {
+  const [ann, bob, eve] = ["ann", "bob", "eve"].map((student) => ({ student, course: "maths" }));
+  await db.decide((view) => enrol(view, ann));
+  await db.decide((view) => enrol(view, bob, 1000));
+  await db.decide((view) => enrol(view, eve)).catch(tellRefusal);
+  await db.decide((view) => payFee(view, ann));
+
+  for await (const { stream, type } of db.follow("place-bob-maths{school}")) {
+    if (type !== "Expired") continue;
+    console.log(stream);
+    break;
+  }
+  await db.decide((view) => enrol(view, eve));
+}
