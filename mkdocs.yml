@@ -38,6 +38,7 @@ nav:
       - Concepts and glossary: start/concepts.md
   - Guides:
       - Client libraries: guides/libraries.md
+      - Running a service: guides/services.md
       - Redis clients and frameworks: guides/clients.md
       - Go: guides/go.md
       - Connecting and retries: guides/connecting.md
