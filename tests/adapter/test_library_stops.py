@@ -137,7 +137,7 @@ class Instance:
         threading.Thread(target=self.work, args=(key,), daemon=True).start()
 
     def work(self, key):
-        with contextlib.suppress(RuntimeError):  # the driver has ended
+        with contextlib.suppress(RuntimeError, BrokenPipeError):  # the driver has ended
             self.db.work(Group(key, "g", lease=HOUR, order_by_stream=True), self.handle, concurrency=3, batch=2)
 
     def handle(self, view, event):

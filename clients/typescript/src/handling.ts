@@ -46,7 +46,8 @@ export class Handling {
   async #handle({ ticket, count, row }: Held): Promise<boolean> {
     const { session, group, consumer, options } = this;
     const deadline = session.deadline();
-    const loader = new Loader(session, {});
+    const limits = { signal: this.loop.abandon.signal };
+    const loader = new Loader(session, limits);
     for (;;) {
       const view = new GuardedView(loader, session.codec);
       const event = session.codec.decode(row, group.key); // the last try may have changed its own
@@ -56,7 +57,7 @@ export class Handling {
       guards.push({ source: group.key, clause: ["ACK", group.key, group.name, ticket] });
       const metadata = { ...(options.correlate && causedBy(event)), ...session.hooks.metadata?.() };
       try {
-        await commit(session, { events, guards, metadata }, {});
+        await commit(session, { events, guards, metadata }, limits);
         return true;
       } catch (error) {
         if (!(error instanceof ConflictError)) throw error;

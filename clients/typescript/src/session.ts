@@ -163,7 +163,7 @@ export class Session {
     deadline: number,
     until: number,
   ): Promise<[Node, unknown[] | Failure]> {
-    const { stream, signal } = options;
+    const [{ stream, signal }, cutoffs] = [options, this.#cutoffs];
     const place = new Place(this.#router, options, await this.#router.choose(stream, until, signal));
     if (!place.joinLane()) await place.takeSeats(deadline, until);
     const { node, lane } = place;
@@ -171,7 +171,7 @@ export class Session {
     let result: unknown[] | Failure | undefined;
     try {
       if (place.isRefused) return [node, new Failure("CONNECTION", "all of maxConnections are in use")];
-      if (begun >= until || signal?.aborted)
+      if (begun >= until || signal?.aborted || cutoffs < this.#cutoffs)
         return [node, new Failure("CONNECTION", "the call had used up its time before this request")];
       result = await (lane ? lane.send(commands[0] as Command, until, signal) : node.send(commands, until, signal));
     } catch (error) {
