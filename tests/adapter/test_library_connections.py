@@ -106,6 +106,7 @@ def test_a_stopped_bucket_holds_up_only_its_own_calls(connect, own_store, routes
             waiting += [threads.submit(db.append, NewEvent(sound[n], "E"), NewEvent(slow[n], "E")) for n in range(80)]
             for stream in sound[100:200]:
                 assert db.decide(lambda view, s=stream: NewEvent(s, "E", len(view.read(s)))).versions == [1]
+                assert len(list(db.read(stream, linearizable=False))) == 2  # no library pipelines this read
             assert not any(call.done() for call in waiting)
         assert all(call.result() for call in waiting)
 

@@ -49,12 +49,11 @@ final class Backlog {
   /** Begins the oldest event whose key has no running one. */
   synchronized Optional<Held> begin() {
     Optional<Held> next = waiting.stream().filter(one -> !running.containsKey(one.key)).findFirst();
-    next.ifPresent(
-        held -> {
-          waiting.remove(held);
-          running.put(held.key, held);
-          movedAt = Time.now();
-        });
+    if (next.isPresent()) {
+      waiting.remove(next.get());
+      running.put(next.get().key, next.get());
+      movedAt = Time.now();
+    }
     return next;
   }
 

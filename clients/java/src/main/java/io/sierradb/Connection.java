@@ -21,7 +21,7 @@ final class Connection {
   private final Addresses addresses;
   private DeadlineSocket socket;
   private Resp resp;
-  private boolean isOpen;
+  private volatile boolean isOpen;
   private volatile long answeredAt;
 
   Connection(Endpoint endpoint, Addresses addresses) {

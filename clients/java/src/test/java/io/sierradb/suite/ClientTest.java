@@ -329,9 +329,10 @@ final class ClientTest {
 
   @Test
   void repliesOfAnySizeAndDepthArrive() {
+    var chance = new Random(1);
     for (int size : new int[] {0, 1, 16_360, 16_370, 16_384, 16_385, 3 << 20}) {
       var bytes = new byte[size];
-      new Random(size).nextBytes(bytes);
+      chance.nextBytes(bytes);
       var replies = db.execute(List.of("ECHO", bytes), List.of("PING"), List.of("ECHO", bytes));
       assertArrayEquals(bytes, (byte[]) replies.get(0));
       assertArrayEquals(bytes, (byte[]) replies.get(2));
