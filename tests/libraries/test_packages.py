@@ -1,7 +1,6 @@
 """The packages as a new user gets them: built by their READMEs from the source alone, and put into empty projects."""
 
 import http.server
-import json
 import os
 import re
 import signal
@@ -145,13 +144,6 @@ def test_node_exits_without_close_and_leaves_nothing(node_project, tmp_path_fact
         console.log(db instanceof require("sierradb").Client); })""")
     assert run("node open.cjs", node_project, TMPDIR=str(scratch)) == "true\n"
     wait_for("its node is gone", lambda: not list(scratch.iterdir()))
-
-
-def test_an_older_ioredis_is_named(node_project, checkout, tmp_path):
-    write(tmp_path / "package.json", json.dumps({"overrides": {"ioredis": "5.11.1"}}))
-    run(f"npm install {checkout}/clients/typescript/*.tgz", tmp_path)
-    said = run("node -e 'new (require(`sierradb`).Client)'", tmp_path, fails=True)
-    assert "ioredis 6.2 or newer, but has got 5.11.1" in said
 
 
 def test_java_s_readme_and_guide(dependencies, url, tmp_path):

@@ -10,7 +10,7 @@ import type { CallOptions } from "./options.js";
 import type { Traffic } from "./places.js";
 import { type Query, queryWords, type Source } from "./query.js";
 import { lastEvent } from "./reading.js";
-import { asPosition, type Word } from "./resp.js";
+import { asPosition, type Text, type Word } from "./resp.js";
 import type { RequestOptions, Session } from "./session.js";
 
 // Beyond this, the server closes the connection, which would look like a lost reply.
@@ -81,7 +81,7 @@ export async function commit(
   try {
     const traffic = trafficOf(request, words);
     const [reply] = await session.request([words], { stream, writes, traffic, onDoubt, ...options });
-    const [, outcome, , versions, , position] = reply as [Buffer, Buffer, Buffer, number[], Buffer, Buffer | null];
+    const [, outcome, , versions, , position] = reply as [Text, Text, Text, number[], Text, Text | null];
     return { versions, position: asPosition(position), isRepeat: outcome.toString() === "repeat" };
   } catch (error) {
     if (error instanceof ConflictError) describe(error, guards, isInDoubt);

@@ -1,29 +1,20 @@
-// The only module that knows ioredis. Its reconnects and retries are off: a hidden one would hide an unknown outcome.
+// One connection to a node: its greeting, its time limits, and what its errors say about a request.
 
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { isIP } from "node:net";
-import type { ConnectionOptions, TLSSocket } from "node:tls";
-import { Redis } from "ioredis";
+import { connect, isIP } from "node:net";
+import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "node:tls";
 import type { Addresses } from "./addresses.js";
 import type { Endpoint } from "./endpoint.js";
 import type { Command } from "./resp.js";
 import { alarm, now } from "./waiting.js";
+import { ReplyError, Wire } from "./wire.js";
 
 export const VERSION = "0.1.0";
 // A socket doesn't tell how far a large write has come, so it gets the time of a slow link.
 const UPLOAD_BYTES_PER_MS = 1000;
 const FULL_NODE = /^ERR max number of clients/;
-const REDIS_OPTIONS = {
-  protocol: 2,
-  lazyConnect: true,
-  retryStrategy: null,
-  enableOfflineQueue: false,
-  enableReadyCheck: false,
-  disableClientInfo: true,
-  maintNotifications: "disabled",
-  connectTimeout: 0,
-  disconnectTimeout: 0,
-} as const;
+const KEEP_ALIVE_MS = 30_000;
 
 /** A try that has failed: with the server's code, or CONNECTION, or TLS. */
 export class Failure extends Error {
@@ -36,21 +27,13 @@ export class Failure extends Error {
   }
 }
 
-export function checkRedisClient(): void {
-  const { version } = require("ioredis/package.json") as { version: string };
-  if (version.localeCompare("6.2", "en", { numeric: true }) < 0) {
-    throw new Error(`sierradb needs ioredis 6.2 or newer, but has got ${version}: remove the override that selects it`);
-  }
-}
-
 /** `send` serves one caller at a time. After a timeout or an abort it is closed, so nobody gets another's reply. */
 export class Connection {
   /** The IP address that it has tried last. */
   address?: string;
   readonly #endpoint: Endpoint;
   readonly #addresses: Addresses;
-  #redis?: Redis;
-  #socketError?: Error;
+  #wire?: Wire;
   #isGreeted = false;
   #giveUp?: () => void;
 
@@ -60,54 +43,50 @@ export class Connection {
   }
 
   get isOpen(): boolean {
-    const socket = this.#redis?.stream;
+    const socket = this.#wire?.socket;
     return Boolean(this.#isGreeted && socket?.readable && socket.writable);
   }
 
   get bytesRead(): number {
-    return this.#redis?.stream?.bytesRead ?? 0;
+    return this.#wire?.socket.bytesRead ?? 0;
   }
 
   async open(until: number, signal?: AbortSignal): Promise<void> {
     const { login, clientName, socketTimeoutMs } = this.#endpoint;
-    const { stream } = await this.#connect(until, signal);
-    // TLS reports a damaged record and leaves the socket open, and ioredis listens only for a socket's first error.
-    stream.on("error", () => stream.destroy());
-    stream.unref(); // only a request's timer keeps the process alive
+    const wire = await this.#connect(until, signal);
     const greetings = [
-      login.length && this.#call(["AUTH", ...login]),
+      login.length && wire.call(["AUTH", ...login]),
       // A read must see every earlier append, also one that went through another node.
-      this.#call(["ECONSISTENCY", "LINEARIZABLE"]),
-      clientName && this.#call(["CLIENT", "SETNAME", clientName]),
+      wire.call(["ECONSISTENCY", "LINEARIZABLE"]),
+      clientName && wire.call(["CLIENT", "SETNAME", clientName]),
       Promise.allSettled([
-        this.#call(["CLIENT", "SETINFO", "LIB-NAME", "sierradb-typescript"]),
-        this.#call(["CLIENT", "SETINFO", "LIB-VER", VERSION]),
+        wire.call(["CLIENT", "SETINFO", "LIB-NAME", "sierradb-typescript"]),
+        wire.call(["CLIENT", "SETINFO", "LIB-VER", VERSION]),
       ]),
     ];
+    wire.flush();
     await this.#bounded(Promise.all(greetings), until, socketTimeoutMs, signal);
     this.#isGreeted = true;
   }
 
   /** Rejects with a Failure for the first error. */
   send(commands: readonly Command[], until: number, signal?: AbortSignal): Promise<unknown[]> {
-    const replies = Promise.all(commands.map((command) => this.#call(command)));
-    const uploadMs = (this.#redis?.stream.writableLength ?? 0) / UPLOAD_BYTES_PER_MS;
+    const wire = this.#wire as Wire;
+    const replies = Promise.all(commands.map((command) => wire.call(command)));
+    wire.flush();
+    const uploadMs = wire.socket.writableLength / UPLOAD_BYTES_PER_MS;
     return this.#bounded(replies, until, this.#endpoint.socketTimeoutMs + uploadMs, signal);
   }
 
   /** Sends a command of a lane, in one write with the others of this turn of the event loop. See `failureOf`. */
   share(command: Command): Promise<unknown> {
-    const socket = this.#redis?.stream;
-    if (socket && !socket.writableCorked) {
-      socket.cork();
-      setImmediate(() => socket.uncork());
-    }
-    return this.#call(command);
+    const wire = this.#wire as Wire;
+    if (!wire.hasUnsent) setImmediate(() => wire.flush());
+    return wire.call(command, true);
   }
 
   close(): void {
-    if (this.#redis?.stream) this.#redis.stream.destroy();
-    else this.#redis?.disconnect();
+    this.#wire?.socket.destroy();
   }
 
   /** Fails the try that is under way, also during a name lookup. */
@@ -116,29 +95,24 @@ export class Connection {
   }
 
   /** Tries the host's addresses in turn until one is reached, as for a localhost that is also ::1. */
-  async #connect(until: number, signal?: AbortSignal): Promise<Redis> {
+  async #connect(until: number, signal?: AbortSignal): Promise<Wire> {
     const endpoint = this.#endpoint;
     const tls = endpoint.tls && tlsOptionsOf(endpoint);
     const addresses = await this.#bounded(this.#addresses.inOrder(), until, endpoint.connectTimeoutMs, signal);
     for (;;) {
       this.address = addresses.shift();
-      this.#socketError = undefined;
-      this.#redis = new Redis({ ...REDIS_OPTIONS, host: this.address, port: endpoint.port, tls });
-      this.#redis.on("error", (error) => {
-        this.#socketError = error;
-      });
+      const place = { host: this.address, port: endpoint.port };
+      const socket = tls ? connectTls({ ...place, ...tls }) : connect(place);
+      socket.setNoDelay().setKeepAlive(true, KEEP_ALIVE_MS).unref(); // only a request's timer keeps the process alive
+      this.#wire = new Wire(socket);
       try {
-        await this.#bounded(this.#redis.connect(), until, endpoint.connectTimeoutMs, signal);
-        return this.#redis;
+        await this.#bounded(once(socket, tls ? "secureConnect" : "connect"), until, endpoint.connectTimeoutMs, signal);
+        return this.#wire;
       } catch (error) {
         if (!addresses.length || (error as Failure).code === "TLS" || signal?.aborted || now() >= until) throw error;
         this.#addresses.onFailure(`${this.address}`);
       }
     }
-  }
-
-  #call(command: Command): Promise<unknown> {
-    return (this.#redis as Redis).callBuffer(command[0], command.slice(1) as string[]);
   }
 
   /** A reply that keeps arriving isn't silence, but it must be complete by `until`. */
@@ -172,12 +146,12 @@ export class Connection {
 
   /** Closes the connection unless the error is a reply. A full node refuses the connection before any request. */
   failureOf(error: Error): Failure {
-    if (error.name === "ReplyError" && !FULL_NODE.test(error.message)) {
+    if (error instanceof ReplyError && !FULL_NODE.test(error.message)) {
       const [code = "ERR"] = error.message.split(" ", 1);
       return new Failure(code, error.message.slice(code.length + 1), this.#isGreeted);
     }
-    const cause: NodeJS.ErrnoException = this.#socketError ?? error;
-    const socket = this.#redis?.stream as TLSSocket | undefined;
+    const cause: NodeJS.ErrnoException = error;
+    const socket = this.#wire?.socket as TLSSocket | undefined;
     this.close();
     if (!this.#isGreeted && socket?.authorizationError && this.#endpoint.tls?.rejectUnauthorized !== false) {
       return tlsFailure(cause);

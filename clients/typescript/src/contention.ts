@@ -7,6 +7,7 @@
 // Turns only save tries, since the server checks each commit. A command therefore takes at most one, and stops waiting
 // if its queue stands still, as it does for a command within a command.
 
+import type { Text } from "./resp.js";
 import { now, Semaphore } from "./waiting.js";
 
 /** A client's contended sources. A queue exists while it has users. */
@@ -25,7 +26,7 @@ interface Queue {
 export class Contention {
   /** Another command of this client has just appended, perhaps through another node. */
   hasQueued = false;
-  readonly #seen = new Map<string, Buffer | undefined>();
+  readonly #seen = new Map<string, Text | undefined>();
   readonly #cleanups: (() => unknown)[] = [];
   #hasMarked = false;
   #hasEnded = false;
@@ -33,7 +34,7 @@ export class Contention {
   constructor(private readonly turns: Turns) {}
 
   /** Takes the position of the last event of each read. */
-  note(source: string, last: Buffer | undefined): void {
+  note(source: string, last: Text | undefined): void {
     if (!this.#seen.has(source)) this.#seen.set(source, last);
     else if (String(this.#seen.get(source)) !== String(last) && !this.#hasMarked) {
       const queue = this.#join(source);

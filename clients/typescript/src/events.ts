@@ -1,7 +1,7 @@
 // Events as applications see them, and as the server takes and returns them.
 
 import { known } from "./checks.js";
-import { asPosition } from "./resp.js";
+import { asPosition, type Text } from "./resp.js";
 
 /** An application's events are a union of such types. `data` is stored as JSON, unless it is a Uint8Array. */
 export interface EventType {
@@ -52,15 +52,15 @@ export type Upcasters<E extends EventType = EventType> = { [T in E["type"]]?: re
 
 export type Row = [
   version: number,
-  position: Buffer,
-  type: Buffer,
+  position: Text,
+  type: Text,
   payload: Buffer,
   metadata: Buffer,
-  tags: Buffer | null,
-  id: Buffer,
+  tags: Text | null,
+  id: Text,
   timestamp: number,
   due: number | null,
-  stream?: Buffer,
+  stream?: Text,
 ];
 
 const FIELDS = [
@@ -107,7 +107,7 @@ export class StoredEvent {
     this.type = row[2].toString();
     this.metadata = isObject ? (metadata as Metadata) : {};
     this.tags = row[5]?.length ? row[5].toString().split(",") : [];
-    this.id = row[6].toString("latin1");
+    this.id = row[6].toString();
     this.timestamp = new Date(row[7]);
     this.payload = row[3];
     this.rawMetadata = row[4];

@@ -7,8 +7,8 @@ import { now, Semaphore } from "./waiting.js";
 
 // Once this share of the places beside the lanes is taken, further requests count against their bucket's share.
 // Requests without a single bucket have such a share, too. So a stopped bucket and those that span it leave places free.
-const BUSY_SHARE = 1 / 8;
-const BUCKET_SHARE = 0.4;
+const BUSY_SHARE = 0.5;
+const BUCKET_SHARE = 0.2;
 const SWEEPS_PER_IDLE_TIME = 4;
 const TIMER_MS_MAX = 2 ** 31 - 1;
 

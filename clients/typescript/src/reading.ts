@@ -3,7 +3,7 @@ import { ALL_FIELDS, type RecordedEvent, type Row, STREAM_FIELDS } from "./event
 import { keyOf } from "./keys.js";
 import type { CallOptions } from "./options.js";
 import { isOrdered, queryWords, type Source } from "./query.js";
-import { asMap, asPosition, type Command } from "./resp.js";
+import { asMap, asPosition, type Command, type Text } from "./resp.js";
 import type { Limits, RequestOptions, Session } from "./session.js";
 
 export const PAGE_EVENTS = 1000;
@@ -23,15 +23,15 @@ export interface ReadOptions extends CallOptions {
 export interface State {
   first?: number;
   last?: number | null;
-  start?: Buffer;
-  token?: Buffer;
+  start?: Text;
+  token?: Text;
 }
 
 export interface Page extends State {
   has_more: number;
   events: Row[];
-  position?: Buffer | null;
-  next?: Buffer | null;
+  position?: Text | null;
+  next?: Text | null;
   checkpoint?: Buffer;
 }
 

@@ -1,16 +1,18 @@
 export type Word = string | number | bigint | Buffer;
+/** A string of a reply. A lane gives it as text, unless it is a payload or metadata. */
+export type Text = Buffer | string;
 export type Command = readonly [name: string, ...words: Word[]];
 
 /** RESP2 sends a map as a flat array. */
 export function asMap<T>(reply: unknown): T {
-  const flat = reply as Buffer[];
+  const flat = reply as Text[];
   const map: Record<string, unknown> = {};
-  for (let at = 0; at < flat.length; at += 2) map[(flat[at] as Buffer).toString()] = flat[at + 1];
+  for (let at = 0; at < flat.length; at += 2) map[(flat[at] as Text).toString()] = flat[at + 1];
   return map as T;
 }
 
 /** Positions come as strings, since they exceed a double. */
-export function asPosition(reply: Buffer | null | undefined): bigint {
+export function asPosition(reply: Text | null | undefined): bigint {
   return reply ? BigInt(reply.toString()) : 0n;
 }
 

@@ -2,7 +2,7 @@
 
 import { inspect } from "node:util";
 import { atLeast } from "./checks.js";
-import { checkRedisClient, Failure } from "./connection.js";
+import { Failure } from "./connection.js";
 import { Converter } from "./converting.js";
 import { parseEndpoint } from "./endpoint.js";
 import { ConflictError, RefusedError, RestoredError, UnavailableError, UnknownOutcomeError } from "./errors.js";
@@ -62,7 +62,6 @@ export class Session {
   readonly #closed = new AbortController();
 
   constructor(urls: readonly string[], options: ClientOptions) {
-    checkRedisClient();
     const endpoints = urls.flatMap((text) => text.match(/\S+/g) ?? []).map((url) => parseEndpoint(url, options));
     this.#router = new Router(endpoints, options.routes ?? true, this.#closed.signal);
     this.#timeoutMs = atLeast(0, "timeoutMs", options.timeoutMs ?? 30_000);

@@ -1,6 +1,7 @@
 // What only this library has: its types, signals and helpers. The rest is in the conformance suite.
 
 import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { getEventListeners, once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { Readable } from "node:stream";
@@ -296,6 +297,18 @@ describe("a client", () => {
       stop.abort("stop");
       await Promise.all(calls);
     }
+  });
+
+  it("gets replies of any size and depth", async () => {
+    for (const size of [0, 1, 65_530, 3 << 20]) {
+      const [bytes, text] = [randomBytes(size), "ä\r\n".repeat(size / 4)];
+      deepEqual(
+        await db.execute([["ECHO", bytes], ["ECHO", text], ["PING"]]),
+        [bytes, text, "PONG"].map((one) => Buffer.from(one)),
+      );
+    }
+    const transaction = await db.execute([["MULTI"], ["XRANGE", "none", "-", "+"], ["ESVER", "none"], ["EXEC"]]);
+    deepEqual(transaction[3], [[], null]);
   });
 
   it("has results that JSON.stringify takes", async () => {
