@@ -70,6 +70,11 @@ class Connections:
         self._idle_s = checked_idle_s(idle_s)
         self._is_closed = False
 
+    def is_in_use(self, node: Node) -> bool:
+        """See Lanes."""
+        pool = self._pool_of(node)
+        return bool(pool.calls or pool.lanes)
+
     def count(self, node: Node) -> int:
         """See Lanes."""
         return len(self._pool_of(node).lanes)

@@ -6,6 +6,7 @@ import re
 from uuid import UUID
 
 NAMESPACE = UUID("219bd637-e279-53e9-9e2b-eabe5d9120cc")
+NAMESPACE_BYTES = NAMESPACE.bytes
 EXPLICIT = re.compile(r"\{([0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12})\}(?=.)", re.DOTALL)
 NAME_BYTES_MAX = 255
 # An event's id has these bits of its partition key, and the version and the variant of RFC 9562.
@@ -31,7 +32,7 @@ def hashed_part(stream: str) -> str:
 
 def derived_key(stream: str) -> UUID:
     """The key of a stream that has no explicit one."""
-    digest = hashlib.sha1(NAMESPACE.bytes + encode(hashed_part(stream)), usedforsecurity=False).digest()
+    digest = hashlib.sha1(NAMESPACE_BYTES + encode(hashed_part(stream)), usedforsecurity=False).digest()
     return UUID(bytes=digest[:16], version=5)
 
 
@@ -57,7 +58,10 @@ def keyed_id(stream: str, producer: bytes, token: bytes) -> UUID | None:
 
 def partition_of(stream: str, partition_count: int) -> int:
     """Its bucket is this number modulo that of the buckets."""
-    return (key_of(stream).int >> 46 & 0xFFFF) % partition_count
+    if "{" in stream:
+        return (key_of(stream).int >> 46 & 0xFFFF) % partition_count
+    digest = hashlib.sha1(NAMESPACE_BYTES + encode(stream), usedforsecurity=False).digest()  # a UUID would take longer
+    return (digest[8] << 10 & 0xFC00 | digest[9] << 2 | digest[10] >> 6) % partition_count
 
 
 @functools.lru_cache(maxsize=4096)

@@ -69,7 +69,7 @@ class Nodes:
         if not self.listed:
             raise ValueError("expected the URL of at least one node, such as redis://localhost:9090")
         self.current = self.listed[0]
-        self._routes = routes
+        self.routes = routes
         self._table: dict[bytes, Any] = {}
         self._table_until = 0.0
         self.partitions = self.buckets = 0  # their numbers, once a node has told them
@@ -79,7 +79,7 @@ class Nodes:
 
     def choose(self, stream: str | None, until: float) -> Operation[Node]:
         """For a request about this stream. Questions to nodes end by `until`."""
-        if stream is None or not self._routes or stream.startswith("$"):
+        if stream is None or not self.routes or stream.startswith("$"):
             return self.current
         if time.monotonic() >= self._table_until:
             self._table_until = time.monotonic() + TABLE_S
@@ -97,8 +97,8 @@ class Nodes:
         return self._by_boot.get(boot, self.current)
 
     def learn_layout(self, node: Node, until: float) -> Operation[None]:
-        """Asks for the numbers of partitions and buckets, if `choose` doesn't, as without `routes`."""
-        if not self._routes and time.monotonic() >= self._table_until:
+        """Asks for the numbers of partitions and buckets now and then. With `routes`, `choose` does that."""
+        if time.monotonic() >= self._table_until:
             self._table_until = time.monotonic() + TABLE_S
             yield from self._ask(node, until)
 
@@ -106,8 +106,13 @@ class Nodes:
         """Returns None unless all of these streams are known to be in one bucket."""
         if not self.buckets:
             return None
-        found = {None if one[:1] == "$" else partition_of(one, self.partitions) % self.buckets for one in streams}
-        return found.pop() if len(found) == 1 else None
+        bucket = None
+        for stream in set(streams):
+            own = None if stream[:1] == "$" else partition_of(stream, self.partitions) % self.buckets
+            if own is None or bucket not in (None, own):
+                return None
+            bucket = own
+        return bucket
 
     def on_failure(self, node: Node) -> None:
         """The next request goes to another one."""

@@ -9,13 +9,13 @@ from typing import Any, NamedTuple, Protocol
 
 from .effects import Command, Node, Operation
 from .nodes import Nodes
-from .queues import Queues, Seat
+from .queues import Queues, Seat, Share
 
 # A request whose tries have no deadline waits at least so long for a connection.
 QUEUE_S_MIN = 5.0
 # Once this share of the places beside the lanes is taken, further requests count against their bucket's share. Requests
 # without a single bucket have such a share, too. So a stopped bucket and the requests that span it leave places free.
-BUSY_SHARE, BUCKET_SHARE = 1 / 8, 0.4
+BUSY_SHARE, BUCKET_SHARE = 0.5, 0.2
 # With more calls at a time, a client that doesn't route needs to know the buckets too.
 BUSY_PLACES_MIN = 3
 # A larger command gets a connection of its own, because its upload would hold up the others.
@@ -32,6 +32,9 @@ class Traffic(NamedTuple):
 
 class Lanes(Protocol):
     """Connections that many calls share. A node has at most one for each key."""
+
+    def is_in_use(self, node: Node) -> bool:
+        """Tells whether the node has a lane or a call. Calls that come one at a time need no lane."""
 
     def count(self, node: Node) -> int:
         """Returns how many of the node's places are lanes."""
@@ -78,47 +81,45 @@ class Places:
         place = Place((yield from self._nodes.choose(stream, until)))
         try:
             while is_pooled and not self._join_lane(place, traffic):
-                has_waited = yield from self._take_seats(place, stream, traffic, deadline, until)
-                if place.is_refused:
-                    break
-                # The calls before it may have found that the node is silent.
-                node = (yield from self._nodes.choose(stream, until)) if has_waited else place.node
-                if node is place.node:
+                node, has_waited = place.node, False
+                taken = self.queues().holders(node)
+                for key, count in self._limits_of(node, taken, stream, traffic):
+                    place.seats.append(seat := Seat(self._queues, key, count))
+                    if seat.waits():
+                        has_waited = True
+                        end = deadline if until < math.inf else max(deadline, time.monotonic() + QUEUE_S_MIN)
+                        yield from seat.wait(end)
+                        if seat.waits():
+                            place.is_refused = True
+                            return place
+                if taken >= BUSY_PLACES_MIN and not self._nodes.routes:
+                    yield from self._nodes.learn_layout(node, until)
+                if has_waited:  # the calls before it may have found that the node is silent
+                    place.node = yield from self._nodes.choose(stream, until)
+                if place.node is node:
                     self._join_lane(place, traffic)
                     break
                 place.leave()
-                place.node = node
         except BaseException:
             place.leave()
             raise
         return place
 
-    def _take_seats(
-        self, place: Place, stream: str | None, traffic: Traffic | None, deadline: float, until: float
-    ) -> Operation[bool]:
-        """Returns True if it had to wait."""
-        node, queues, has_waited = place.node, self.queues(), False
-        count, taken = node.options["max_connections"] or math.inf, queues.holders(node)
-        wanted: list[tuple[Hashable, float]] = [(node, count)]
-        lanes = self.lanes.count(node) if self.lanes else 0
-        if self._nodes.buckets > 1 and taken - lanes >= BUSY_SHARE * (count - lanes):
-            bucket = self._nodes.bucket_of(traffic.streams() if traffic else [stream] if stream else [])
-            wanted.insert(0, ((node, bucket), math.ceil(BUCKET_SHARE * (count - lanes))))
-        for key, places in wanted:
-            place.seats.append(seat := Seat(queues, key, places))
-            if seat.waits():
-                has_waited = True
-                yield from seat.wait(deadline if until < math.inf else max(deadline, time.monotonic() + QUEUE_S_MIN))
-                if seat.waits():
-                    place.is_refused = True
-                    return True
-        if taken >= BUSY_PLACES_MIN:
-            yield from self._nodes.learn_layout(node, until)
-        return has_waited
+    def _limits_of(
+        self, node: Node, taken: int, stream: str | None, traffic: Traffic | None
+    ) -> list[tuple[Hashable, float]]:
+        """Returns the keys of the queues that a request must pass, each with its number of places."""
+        count, lanes = node.options["max_connections"] or math.inf, self.lanes.count(node) if self.lanes else 0
+        if self._nodes.buckets < 2 or taken - lanes < BUSY_SHARE * (count - lanes):
+            return [(node, count)]
+        bucket = self._nodes.bucket_of(traffic.streams() if traffic else [stream] if stream else [])
+        return [(Share(node, bucket), math.ceil(BUCKET_SHARE * (count - lanes))), (node, count)]
 
     def _join_lane(self, place: Place, traffic: Traffic | None) -> bool:
         """A request that has a seat may turn it into a new lane."""
-        if not (self.lanes and traffic) or (bucket := self._nodes.bucket_of(traffic.streams())) is None:
+        if not (self.lanes and traffic and self.lanes.is_in_use(place.node)):
+            return False
+        if (bucket := self._nodes.bucket_of(traffic.streams())) is None:
             return False
         if sum(len(word) for word in traffic.command if isinstance(word, bytes)) > SHARED_BYTES_MAX:
             return False

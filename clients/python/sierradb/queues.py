@@ -7,8 +7,19 @@ from collections import OrderedDict
 from collections.abc import Hashable
 from concurrent.futures import Future
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from .effects import Node, Operation, Wait
+
+
+class Share(NamedTuple):
+    """The key of the queue for one bucket's share of a node's connections."""
+
+    node: Node
+    bucket: int | None
+
+
+LASTING = Node, Share
 
 
 @dataclass(slots=True)
@@ -21,7 +32,7 @@ class Queue:
 
 
 class Queues:
-    """Those of one process, for its threads and event loops alike. Only a node's queue stays when it is empty."""
+    """Those of one process, for its threads and event loops alike. Only the queues for connections stay empty."""
 
     def __init__(self) -> None:
         self.pid = os.getpid()
@@ -70,7 +81,7 @@ class Seat:
                     successor, ended = queue.waiters.popitem(last=False)
                     queue.holders.add(successor)
                     queue.admitted += 1
-                elif not queue.holders and not isinstance(self._key, Node):
+                elif not queue.holders and not isinstance(self._key, LASTING):
                     self._queues.by_key.pop(self._key, None)
         if ended:
             ended.set_result(None)

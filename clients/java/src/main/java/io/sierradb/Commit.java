@@ -7,7 +7,6 @@ import java.util.Map;
 import java.util.UUID;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
-import java.util.stream.Stream;
 
 /**
  * One ECOMMIT: events with all their guards. Without events, it only checks. Any copy of it is
@@ -134,9 +133,11 @@ final class Commit<E> {
     }
   }
 
-  private Stream<String> streams() {
-    return Stream.concat(
-        events.stream().map(NewEvent::stream), guards.stream().map(guard -> guard.source().key()));
+  private List<String> streams() {
+    var streams = new ArrayList<String>();
+    events.forEach(event -> streams.add(event.stream()));
+    guards.forEach(guard -> streams.add(guard.source().key()));
+    return streams;
   }
 
   private ConflictException conflictOf(String text, boolean isInDoubt) {

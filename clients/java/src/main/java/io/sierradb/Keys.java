@@ -24,16 +24,22 @@ final class Keys {
 
   /** Returns the explicit key, or else a version 5 UUID of the hash tag or the whole name. */
   static UUID keyOf(String stream) {
+    if (stream.indexOf('{') < 0) {
+      return derivedFrom(stream);
+    }
     Matcher explicit = EXPLICIT.matcher(stream);
     if (explicit.lookingAt()) {
       return UUID.fromString(explicit.group(1));
     }
     Matcher tag = HASH_TAG.matcher(stream);
+    return derivedFrom(tag.lookingAt() ? tag.group(1) : stream);
+  }
+
+  private static UUID derivedFrom(String text) {
     try {
       var sha1 = MessageDigest.getInstance("SHA-1");
       sha1.update(NAMESPACE);
-      var digest =
-          ByteBuffer.wrap(sha1.digest((tag.lookingAt() ? tag.group(1) : stream).getBytes(UTF_8)));
+      var digest = ByteBuffer.wrap(sha1.digest(text.getBytes(UTF_8)));
       return new UUID(
           digest.getLong() & ~0xf000L | 0x5000, digest.getLong() & ~(1L << 62) | 1L << 63);
     } catch (NoSuchAlgorithmException e) {

@@ -15,8 +15,8 @@ final class Node {
   // Once this share of the places is taken, further requests count against their bucket's share.
   // Requests without a single bucket have such a share, too. So a stopped bucket and the requests
   // that span it leave some places free.
-  private static final double BUSY_SHARE = 1 / 8.0;
-  private static final double BUCKET_SHARE = 0.4;
+  private static final double BUSY_SHARE = 0.5;
+  private static final double BUCKET_SHARE = 0.2;
   private static final int SWEEPS_PER_IDLE_TIME = 4;
 
   final Endpoint endpoint;

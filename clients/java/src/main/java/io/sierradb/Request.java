@@ -6,7 +6,6 @@ import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
-import java.util.stream.Stream;
 
 /** Commands that are sent, to whichever node, until their outcome is known. */
 final class Request {
@@ -26,7 +25,7 @@ final class Request {
   private final List<Words> commands;
   private final List<Node> untrusted = new ArrayList<>();
   private String stream;
-  private Supplier<Stream<String>> streams = () -> Stream.ofNullable(stream);
+  private Supplier<List<String>> streams = () -> stream == null ? List.of() : List.of(stream);
   private boolean writes;
   private boolean isPooled = true;
   private boolean isRaw;
@@ -51,7 +50,7 @@ final class Request {
   }
 
   /** Names all streams of a request that has several. They are asked for only on a busy node. */
-  Request involves(Supplier<Stream<String>> streams) {
+  Request involves(Supplier<List<String>> streams) {
     this.streams = streams;
     return this;
   }
@@ -153,7 +152,7 @@ final class Request {
     boolean isShared = router.hasSeveralBuckets() && target.isBusy();
     boolean hasWaited = isShared && take(target.shareOf(router.bucketOf(streams.get())));
     hasWaited |= take(target.places);
-    if (target.places.taken() > BUSY_PLACES_MIN) {
+    if (!router.routes && target.places.taken() > BUSY_PLACES_MIN) {
       router.learnLayout(target, until);
     }
     return hasWaited;

@@ -4,7 +4,6 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.stream.Stream;
 
 /**
  * Chooses the node for a request: a listed one, or its bucket's leader. Any node is correct, so
@@ -38,7 +37,7 @@ final class Router {
 
   final List<Node> listed;
   volatile Node current;
-  private final boolean routes;
+  final boolean routes;
   private final Map<String, Node> announced = new ConcurrentHashMap<>();
   private final Map<Long, Node> byBoot = new ConcurrentHashMap<>();
   private final Map<Node, Avoidance> avoided = new ConcurrentHashMap<>();
@@ -88,21 +87,29 @@ final class Router {
   }
 
   /** Returns -1 unless all of these streams are in one bucket. */
-  int bucketOf(Stream<String> streams) {
+  int bucketOf(List<String> streams) {
     Table known = layout;
-    int count = known.leaders.size();
-    var buckets =
-        streams
-            .distinct()
-            .map(one -> one.startsWith("$") ? -1 : Keys.partitionOf(one, known.partitions) % count)
-            .distinct()
-            .toList();
-    return buckets.size() == 1 ? buckets.get(0) : -1;
+    int bucket = -1;
+    String last = null;
+    for (String stream : streams) {
+      if (stream.startsWith("$")) {
+        return -1;
+      }
+      if (!stream.equals(last)) {
+        int own = Keys.partitionOf(stream, known.partitions) % known.leaders.size();
+        if (last != null && own != bucket) {
+          return -1;
+        }
+        bucket = own;
+        last = stream;
+      }
+    }
+    return bucket;
   }
 
-  /** Asks for the numbers of partitions and buckets, if {@link #choose} doesn't. */
+  /** Asks for the numbers of partitions and buckets now and then, where requests aren't routed. */
   void learnLayout(Node node, long until) {
-    if (!routes && Time.now() >= tableUntil) {
+    if (Time.now() >= tableUntil) {
       tableUntil = Time.now() + TABLE_MS;
       ask(node, until);
     }

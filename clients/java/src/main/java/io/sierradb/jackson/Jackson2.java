@@ -22,7 +22,9 @@ import com.fasterxml.jackson.module.paramnames.ParameterNamesModule;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.math.BigDecimal;
+import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
@@ -31,7 +33,7 @@ final class Jackson2 implements Json {
   private static final ObjectMapper PLAIN = builder().build();
 
   private final ObjectMapper mapper;
-  private final ObjectReader exact;
+  private final Map<Class<?>, ObjectReader> exactReaders = new ConcurrentHashMap<>();
 
   Jackson2() {
     this(defaultMapper());
@@ -39,7 +41,6 @@ final class Jackson2 implements Json {
 
   Jackson2(Object mapper) {
     this.mapper = (ObjectMapper) mapper;
-    exact = this.mapper.reader(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES);
   }
 
   private static ObjectMapper defaultMapper() {
@@ -90,7 +91,7 @@ final class Jackson2 implements Json {
   @Override
   public <T> T readIfKnown(byte[] json, Class<T> kind) {
     try {
-      return exact.forType(kind).readValue(json);
+      return exactReaders.computeIfAbsent(kind, this::exactReaderOf).readValue(json);
     } catch (UnrecognizedPropertyException e) {
       return null;
     } catch (IOException e) {
@@ -131,6 +132,10 @@ final class Jackson2 implements Json {
     } catch (IOException e) {
       throw new UncheckedIOException(e.getMessage(), e);
     }
+  }
+
+  private ObjectReader exactReaderOf(Class<?> kind) {
+    return mapper.readerFor(kind).with(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES);
   }
 
   /** An absent primitive is 0 or false, though a null is refused. */

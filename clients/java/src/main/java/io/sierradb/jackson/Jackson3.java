@@ -2,7 +2,9 @@ package io.sierradb.jackson;
 
 import com.fasterxml.jackson.annotation.JsonFormat;
 import java.math.BigDecimal;
+import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Collectors;
 import tools.jackson.core.JacksonException;
 import tools.jackson.databind.BeanDescription;
@@ -24,7 +26,7 @@ import tools.jackson.databind.module.SimpleModule;
 /** JSON by Jackson 3. Its default mapper states each feature, as that of {@link Jackson2} does. */
 final class Jackson3 implements Json {
   final ObjectMapper mapper;
-  private final ObjectReader exact;
+  private final Map<Class<?>, ObjectReader> exactReaders = new ConcurrentHashMap<>();
 
   Jackson3() {
     this(defaultMapper());
@@ -32,7 +34,6 @@ final class Jackson3 implements Json {
 
   Jackson3(Object mapper) {
     this.mapper = (ObjectMapper) mapper;
-    exact = this.mapper.reader(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES);
   }
 
   private static ObjectMapper defaultMapper() {
@@ -71,7 +72,7 @@ final class Jackson3 implements Json {
   @Override
   public <T> T readIfKnown(byte[] json, Class<T> kind) {
     try {
-      return exact.forType(kind).readValue(json);
+      return exactReaders.computeIfAbsent(kind, this::exactReaderOf).readValue(json);
     } catch (UnrecognizedPropertyException e) {
       return null;
     }
@@ -95,6 +96,10 @@ final class Jackson3 implements Json {
             .map(at -> "." + Objects.toString(at.getPropertyName(), "" + at.getIndex()))
             .collect(Collectors.joining()),
         known.getOriginalMessage());
+  }
+
+  private ObjectReader exactReaderOf(Class<?> kind) {
+    return mapper.readerFor(kind).with(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES);
   }
 
   /**
