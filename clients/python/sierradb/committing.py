@@ -165,7 +165,7 @@ def append(
 
 
 def send_append(session: Session, commit: Commit, key: str | UUID | None) -> Operation[Versions]:
-    """Its errors say how to repeat the append."""
+    """Sends the append. An error says how to repeat it."""
     if key:
         commit.key, commit.is_callers_key = str(key) if isinstance(key, UUID) else key, True
     else:

@@ -55,7 +55,7 @@ class Cache:
         return LANGUAGE + hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
 
     def is_of_other_fold(self, stated: object, stored: object) -> bool:
-        """Of a snapshot from another language, or from an older library, only the shape can be compared."""
+        """A snapshot from another language or an older library is judged only by its shape."""
         if (own := self.identity()) is None:
             return False
         if isinstance(stated, str) and stated.startswith(LANGUAGE):

@@ -16,7 +16,7 @@ QUEUE_S_MIN = 5.0
 # Once this share of the places beside the lanes is taken, further requests count against their bucket's share. Requests
 # without a single bucket have such a share, too. So a stopped bucket and the requests that span it leave places free.
 BUSY_SHARE, BUCKET_SHARE = 0.5, 0.2
-# With more calls at a time, a client that doesn't route needs to know the buckets too.
+# A client that doesn't route asks for the buckets once it has more calls at a time.
 BUSY_PLACES_MIN = 3
 # A larger command gets a connection of its own, because its upload would hold up the others.
 SHARED_BYTES_MAX = 64 << 10

@@ -67,7 +67,7 @@ class WorkOptions:
 
 
 class Worker:
-    """Its lock is never held across an effect, so it serves threads and tasks alike."""
+    """A worker's lock is never held across an effect, so it serves threads and tasks alike."""
 
     def __init__(self, session: Session, group: Group, handler: Callable[..., Any], options: WorkOptions) -> None:
         self._session, self._group, self._handler, self.options = session, group, handler, options

@@ -137,7 +137,7 @@ export class SnapshotCache<S> {
     return LANGUAGE + createHash("sha256").update(code).digest("hex").slice(0, 16);
   }
 
-  /** Of a snapshot from another language, or from an older library, only the shape can be compared. */
+  /** A snapshot from another language or an older library is judged only by its shape. */
   #isOfOtherFold(stated: unknown, payload: Buffer): boolean {
     const own = this.#identity();
     if (!own) return false;

@@ -8,7 +8,7 @@ import { now, type Semaphore } from "./waiting.js";
 
 // A request whose tries have no deadline waits at least so long for a connection.
 const QUEUE_MS_MIN = 5000;
-// With more calls at a time, a client that doesn't route needs to know the buckets too.
+// A client that doesn't route asks for the buckets once it has more calls at a time.
 const BUSY_PLACES_MIN = 3;
 
 /** Says of a single command whether it reads or commits, and which streams it involves. */

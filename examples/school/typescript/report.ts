@@ -16,7 +16,7 @@ export class Report {
     return new Report(sql);
   }
 
-  /** With `follow`, it goes on until the client is shut down. */
+  /** Applies the new events. With `follow`, it goes on until the client is shut down. */
   async update(db: Client<School>, follow: boolean): Promise<void> {
     const stored = await this.sql.query<{ checkpoint: string }>("SELECT * FROM checkpoints WHERE name = 'report'");
     for await (const batch of db.project("$all", { after: stored.rows[0].checkpoint, follow, name: "report" })) {

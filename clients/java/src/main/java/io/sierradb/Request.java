@@ -17,7 +17,7 @@ final class Request {
   private static final long GRACE_MS_MAX = 1000;
   // A request whose tries have no deadline waits at least so long for a connection.
   private static final long QUEUE_MS_MIN = 5000;
-  // With more calls at a time, a client that doesn't route needs to know the buckets too.
+  // A client that doesn't route asks for the buckets once it has more calls at a time.
   private static final long BUSY_PLACES_MIN = 3;
 
   private final Session session;

@@ -97,7 +97,7 @@ record SnapshotCache<S, E>(
         : Optional.of(LANGUAGE + UUID.nameUUIDFromBytes(fold.identity().getBytes(UTF_8)));
   }
 
-  /** Of a snapshot from another language, or an older library, only the shape can be compared. */
+  /** A snapshot from another language or an older library is judged only by its shape. */
   private boolean isOfOtherFold(Event<Payload> snapshot, String own) {
     if (snapshot.metadata().asMap().get("fold") instanceof String stated
         && stated.startsWith(LANGUAGE)) {

@@ -53,7 +53,7 @@ public final class Worker<E> implements Runnable, AutoCloseable {
     return this;
   }
 
-  /** So many handlers run at a time. The default is one. */
+  /** Sets how many handlers run at a time. The default is one. */
   public Worker<E> concurrency(int threads) {
     concurrency = (int) Checks.atLeast(1, "concurrency", threads);
     return this;
