@@ -86,6 +86,7 @@ def test_a_consumer_keeps_what_an_append_trims_until_its_group_is_full(client, c
     wait_for("it has made room", lambda: group.pending()[0].id != dead)
     assert len(group.ids()) == 1
     add(client, stream, PENDING_MAX, *options)
+    wait_for("it has made room again", lambda: group.client.ok("XPENDING", stream, group.name)[0] < PENDING_MAX)
     assert group.ids() != []
 
 
