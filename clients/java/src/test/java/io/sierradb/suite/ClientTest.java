@@ -41,7 +41,6 @@ import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
-import java.util.Random;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
@@ -329,10 +328,11 @@ final class ClientTest {
 
   @Test
   void repliesOfAnySizeAndDepthArrive() {
-    var chance = new Random(1);
     for (int size : new int[] {0, 1, 16_360, 16_370, 16_384, 16_385, 3 << 20}) {
       var bytes = new byte[size];
-      chance.nextBytes(bytes);
+      for (int at = 0; at < size; at++) {
+        bytes[at] = (byte) (at % 251);
+      }
       var replies = db.execute(List.of("ECHO", bytes), List.of("PING"), List.of("ECHO", bytes));
       assertArrayEquals(bytes, (byte[]) replies.get(0));
       assertArrayEquals(bytes, (byte[]) replies.get(2));
