@@ -262,10 +262,12 @@ describe("a client", () => {
 
   it("ends a projection and a subscription with their iterators", async () => {
     using own = new Client(node.url, options);
-    for (const iterator of [own.project("$ce-none"), own.follow("none")]) {
-      const stream = Readable.from(iterator).resume();
-      await own.ping();
-      await once(stream.destroy(), "close");
+    for (const error of [undefined, new Error("the reader has failed")]) {
+      for (const iterator of [own.project("$ce-none"), own.follow("none")]) {
+        const stream = Readable.from(iterator).resume();
+        await own.ping();
+        await once(stream.destroy(error), error ? "error" : "close");
+      }
     }
     equal(await own.shutdown({ timeoutMs: 0 }), true);
   });
