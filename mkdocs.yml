@@ -65,6 +65,8 @@ nav:
       - Redis compatibility: reference/redis.md
       - Commits and checkpoints: reference/commits.md
       - Subscriptions: reference/subscriptions.md
+      - Failover settings: reference/failover.md
+      - Writing an adapter: reference/adapters.md
       - Command line: reference/command-line.md
       - Configuration: reference/configuration.md
       - Performance: reference/performance.md

@@ -22,7 +22,7 @@ DOCUMENTS = sorted(os.path.relpath(path, ROOT)
 LINE_COLUMNS_MAX = 120
 README_LINES_MAX = 200
 # The words of folders of docs/, as `wc -w` counts them. The reference has what it needs.
-WORDS_MAX = {("start", "guides"): 22_000, ("operate",): 15_000}
+WORDS_MAX = {("start", "guides"): 22_000, ("operate",): 15_000, ("internals",): 18_500}
 # These commands have a row in the reference, and no section.
 AS_IN_REDIS = ["MULTI", "DISCARD", "UNWATCH", "UNLINK", "TYPE", "TTL", "PTTL", "OBJECT", "MEMORY", "AUTH", "PING",
                "ECHO", "SELECT", "ROLE", "UNSUBSCRIBE", "PSUBSCRIBE", "PUNSUBSCRIBE", "RESET", "QUIT", "CONFIG",

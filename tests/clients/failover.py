@@ -1,5 +1,5 @@
-"""The lines of docs/guides/connecting.md, as printed but for the addresses, against three nodes. The node that a client
-uses is killed, frozen or cut off; the client must go on, and each of its events must be stored once.
+"""The lines of docs/reference/failover.md, as printed but for the addresses, against three nodes. The node that a
+client uses is killed, frozen or cut off; the client must go on, and each of its events must be stored once.
 
 The lines go into a program of appenders/, in place of CONNECT. It reads "STREAM TOKEN" lines, appends an event for each
 until that succeeds, and prints the event's id."""
@@ -90,7 +90,7 @@ FAULTS: dict[str, Fault] = {"killed": killed, "frozen": frozen, "cut off": cut_o
 
 def printed_lines(heading: str, cluster: LoopbackCluster) -> tuple[str, str]:
     """The language and the code below a heading of the page."""
-    page = (ROOT / "docs" / "guides" / "connecting.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "reference" / "failover.md").read_text(encoding="utf-8")
     section = page.partition(f"\n### {heading}\n")[2]
     fence = r"^```(?!yaml)(\w+) no-run[^\n]*\n(.*?)^```$"
     language, code = re.search(fence, section, re.MULTILINE | re.DOTALL).groups()

@@ -27,7 +27,7 @@ TOUCHES = [
     ("clients/*", "adapter libraries upgrade wire:examples wire:doc_tables"),
     ("README.md", "clients wire:doc_tables"),
     ("docs/guides/clients.md", "clients manual wire:doc_tables"),
-    ("docs/guides/connecting.md", "clients manual wire:doc_tables"),
+    ("docs/reference/failover.md", "clients manual wire:doc_tables"),
     ("docs/operate/security.md", "clients manual wire:doc_tables"),
     ("docs/*.md", "manual wire:doc_tables"),
     ("*.md", "wire:doc_tables"),

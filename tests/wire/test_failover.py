@@ -196,7 +196,7 @@ def test_survivors_invite_to_themselves(cluster, goal):
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize(("fault", "seconds_max"), [("SIGKILL", 3), ("SIGSTOP", 8)])
 def test_redis_py_goes_on(cluster, name, goal, protocol, fault, seconds_max):
-    """The options are those of docs/guides/connecting.md."""
+    """The options are those of docs/reference/failover.md."""
     options = {"password": cluster.PASSWORD, "socket_timeout": 2, "socket_connect_timeout": 2, "protocol": protocol,
                "retry": None}
     finder = redis.Sentinel([(node.listen, node.port) for node in cluster.nodes], sentinel_kwargs=options)

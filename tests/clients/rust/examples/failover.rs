@@ -1,5 +1,5 @@
 //! redis-rs in Sentinel mode, for tests/clients/failover.py. The file in $PROGRAM has the lines of
-//! docs/guides/connecting.md.
+//! docs/reference/failover.md.
 use std::time::Duration;
 
 use redis::{aio::MultiplexedConnection, sentinel::SentinelClient, AsyncConnectionConfig, RedisResult};
