@@ -48,7 +48,7 @@ bucket_core_sources = [
   'core/scan/by_id.c', 'core/scan/candidates.c', 'core/scan/match.c', 'core/scan/positions.c',
   'core/scan/old.c', 'core/scan/ordered.c', 'core/scan/seek.c', 'core/scan/share.c',
   'core/merges/pace.c', 'core/merges/scheduler.c',
-  'core/runs/bundle.c', 'core/runs/directory.c', 'core/runs/erase.c', 'core/runs/file.c', 'core/runs/merge.c',
+  'core/runs/slice.c', 'core/runs/directory.c', 'core/runs/erase.c', 'core/runs/file.c', 'core/runs/merge.c',
   'core/runs/invariants.c', 'core/runs/jobs.c', 'core/runs/policy.c',
   'core/runs/runs.c', 'core/runs/sorter.c', 'core/runs/writer.c',
   'core/tables/directory.c', 'core/tables/file.c', 'core/tables/load.c', 'core/tables/merge.c',

@@ -22,7 +22,7 @@ struct child_args {
     /* The number of a data directory that has joined a cluster, or is about to; else 0. */
     uint64_t directory;
     uint64_t generation; /* common/generation.h */
-    bool is_unborn;      /* the node runs no bucket yet: supervisor/node/birth.c */
+    bool is_unborn;      /* the node runs no bucket yet: supervisor/node/empty_node.c */
     /* A packed message behind the configuration, or nothing. netd gets `nodes` or `join_req`. */
     struct buf attached;
     int config_fd;

@@ -84,7 +84,7 @@ ROOMS = {
     "supervisor/backup": "supervisor/node supervisor/files supervisor/operator bucketd/core/env.h bucketd/core/log"
                          " bucketd/core/division.h bucketd/core/groups bucketd/core/index/index.h"
                          " bucketd/core/index/segment_files.h bucketd/core/repair/rewrite.h bucketd/disk_posix.h"
-                         " bucketd/core/runs/bundle.h bucketd/core/runs/file.h common/cli",
+                         " bucketd/core/runs/slice.h bucketd/core/runs/file.h common/cli",
     "webd": "proto/client supervisor/operator/answer_json.h supervisor/operator/control_client.h"
             " netd/tls/certificate.h",
 

@@ -232,7 +232,7 @@ static uint64_t clean_idx_of_all(const struct plan *plan)
     uint64_t idx = UINT64_MAX;
     for (size_t i = 0; i < listing_count(&plan->listing); i++) {
         const struct listed *object = listing_at(&plan->listing, i);
-        idx = min_u64(idx, object->lineage == LINEAGE_FOREIGN ? 0 : listed_clean_idx(object));
+        idx = min_u64(idx, object->owner == OWNER_FOREIGN ? 0 : listed_clean_idx(object));
     }
     return idx;
 }

@@ -13,15 +13,15 @@ void work_on_ended(struct plan *plan, const struct step *step, const struct step
                    int64_t now_ms);
 void work_check_invariants(const struct plan *plan);
 
-/* --- lineage.c: which objects are of this log --- */
-bool lineage_step(struct plan *plan, struct step *step);
+/* --- ownership.c: which objects are of this log --- */
+bool ownership_step(struct plan *plan, struct step *step);
 /* The archive ends in this log, and each object is judged. */
-bool lineage_allows_writes(const struct plan *plan);
+bool ownership_allows_writes(const struct plan *plan);
 /* The last entry in an object of this log. */
-uint64_t lineage_end(const struct plan *plan);
+uint64_t ownership_end(const struct plan *plan);
 /* Where an object begins that ends at this entry, or continues from it. */
-uint64_t lineage_continue_from(const struct plan *plan, uint64_t idx);
-enum archive_state lineage_state(const struct plan *plan);
+uint64_t ownership_continue_from(const struct plan *plan, uint64_t idx);
+enum archive_state ownership_state(const struct plan *plan);
 
 /* --- upkeep.c: fewer and smaller objects --- */
 bool upkeep_delete_step(struct plan *plan, struct step *step);

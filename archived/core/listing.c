@@ -119,7 +119,7 @@ const struct listed *listing_choose(const struct listing *listing, uint64_t idx,
         const struct object_name *name = &object->name;
         if (name->after > idx && (best == NULL || name->after >= *ret_last))
             break;
-        if (object->lineage == LINEAGE_FOREIGN || object->usable_idx <= max_u64(idx, name->after) ||
+        if (object->owner == OWNER_FOREIGN || object->usable_idx <= max_u64(idx, name->after) ||
             (best != NULL && !object_outranks(name, &best->name)))
             continue;
         if (name->after <= idx)
@@ -134,7 +134,7 @@ uint64_t listing_gapless_idx(const struct listing *listing)
     uint64_t idx = 0;
     for (size_t i = 0; i < listing_count(listing); i++) {
         const struct listed *object = listing_at(listing, i);
-        if (object->name.after <= idx && object->lineage != LINEAGE_FOREIGN)
+        if (object->name.after <= idx && object->owner != OWNER_FOREIGN)
             idx = max_u64(idx, object->usable_idx);
     }
     return idx;
@@ -147,7 +147,7 @@ const struct listed *listing_latest_cut(const struct listing *listing, uint64_t 
         const struct listed *object = listing_at(listing, i);
         const struct object_name *name = &object->name;
         if (name->position != 0 && name->last <= min_u64(idx, object->usable_idx) &&
-            object->lineage != LINEAGE_FOREIGN &&
+            object->owner != OWNER_FOREIGN &&
             (latest == NULL || object_has_later_cut(name, &latest->name)))
             latest = object;
     }

@@ -5,7 +5,7 @@
 #include "common/buf.h"
 
 /* Whether an object's entries are those of the log at hand. */
-enum lineage { LINEAGE_UNKNOWN, LINEAGE_OWN, LINEAGE_FOREIGN };
+enum owner { OWNER_UNKNOWN, OWNER_THIS_LOG, OWNER_FOREIGN };
 /* Whether its bytes are, too. Compaction removes content from entries, but keeps their chain. */
 enum content { CONTENT_UNKNOWN, CONTENT_SAME, CONTENT_DIFFERS };
 /* Why a restore couldn't use an object. */
@@ -22,7 +22,7 @@ struct listed {
     struct object_name name;
     int64_t stored_ms; /* by the caller's clock, which may have begun later */
     uint64_t bytes;    /* in the storage */
-    enum lineage lineage;
+    enum owner owner;
     enum content content;
     enum damage damage;
     bool is_cold;        /* by its storage class */

@@ -1,7 +1,7 @@
 /* The order of the planner's work, and the shipping of new entries. Each step is derived anew from
  * the listing and the facts of the log. The first of these that has something to do goes next:
  *
- * 1. List the objects, once in a term, and judge whose they are (lineage.c).
+ * 1. List the objects, once in a term, and judge whose they are (ownership.c).
  * 2. Ship the entries behind the archive's end, up to the cut at hand.
  * 3. Fill a gap, or replace a damaged object (repair.c), from the log.
  * 4. List again, or read an object back (scrub.c), if that is due. Reads take turns with the rest.
@@ -38,7 +38,7 @@ void plan_on_lead(struct plan *plan, int64_t now_ms)
                           .in_flight_until_ms = now_ms + (int64_t)plan->config.in_flight_ms_max};
     for (size_t i = 0; i < listing_count(&plan->listing); i++) {
         struct listed *object = listing_at(&plan->listing, i);
-        object->lineage = LINEAGE_UNKNOWN;
+        object->owner = OWNER_UNKNOWN;
         object->delete_failed_ms = object->rewrite_failed_ms = 0;
     }
 }
@@ -94,9 +94,9 @@ struct step plan_next(struct plan *plan, unsigned slot, bool is_urgent, int64_t 
     if (is_urgent ? work_step(plan, &step, WORK_SHIP, ship_step)
                   : work_step(plan, &step, WORK_LIST, list_step))
         return step;
-    if (!lineage_allows_writes(plan))
+    if (!ownership_allows_writes(plan))
         return step;
-    step.settled_by_idx = lineage_end(plan);
+    step.settled_by_idx = ownership_end(plan);
     if (is_urgent)
         (void)work_step(plan, &step, WORK_FILL, fill_step);
     else
@@ -121,11 +121,11 @@ static bool ship_step(struct plan *plan, struct step *step)
 {
     if (plan->state == PLAN_UNLISTED)
         return step_propose(step, STEP_LIST, 0, 0);
-    if (lineage_step(plan, step))
+    if (ownership_step(plan, step))
         return true;
-    if (!lineage_allows_writes(plan))
+    if (!ownership_allows_writes(plan))
         return false;
-    const uint64_t end = lineage_end(plan);
+    const uint64_t end = ownership_end(plan);
     while (plan->cut.first_idx != 0) {
         struct cut *cut = &plan->cut;
         const struct listed *latest = listing_latest_cut(&plan->listing, end);
@@ -140,7 +140,7 @@ static bool ship_step(struct plan *plan, struct step *step)
             step->ships = true;
             step->cut = *cut;
             step->settled_by_idx = max_u64(end, cut->first_idx);
-            return step_propose(step, STEP_WRITE, lineage_continue_from(plan, end),
+            return step_propose(step, STEP_WRITE, ownership_continue_from(plan, end),
                                 step->settled_by_idx);
         }
         end_cut(plan);
@@ -154,7 +154,7 @@ static bool fill_step(struct plan *plan, struct step *step)
     const uint64_t idx = repair_listed_idx(listing);
     for (size_t i = listing_first_from(listing, idx + 1);
          i < listing_count(listing) && !plan->rewrites_wait; i++) {
-        if (listing_at(listing, i)->lineage == LINEAGE_OWN)
+        if (listing_at(listing, i)->owner == OWNER_THIS_LOG)
             return step_propose(step, STEP_WRITE, idx, listing_at(listing, i)->name.after);
     }
     return repair_step(plan, step);
@@ -177,7 +177,7 @@ void plan_on_listed(struct plan *plan, const struct step *step, struct listing *
         plan->number = max_u64(plan->number, object->name.number);
         if (known == NULL)
             continue;
-        object->lineage = known->lineage;
+        object->owner = known->owner;
         object->content = known->content;
         object->local_size = known->local_size;
         object->clean_idx = known->clean_idx;
@@ -219,7 +219,7 @@ bool plan_on_read(struct plan *plan, const struct step *step, struct reading *re
             plan->cut = plan->next_cut = (struct cut){0};
         return false;
     }
-    if (object_is_empty(name) && lineage_continue_from(plan, name->last) != name->last)
+    if (object_is_empty(name) && ownership_continue_from(plan, name->last) != name->last)
         return false; /* the object that had its chain is deleted */
     name->position = step->ships && reading->is_complete ? step->cut.position : 0;
     name->number = ++plan->number;
@@ -237,7 +237,7 @@ static void take_known(const struct plan *plan, struct object_name *name)
     const size_t end = listing_first_from(listing, name->last + 1);
     for (size_t i = listing_first_reaching(listing, name->last - 1); i < end; i++) {
         const struct listed *other = listing_at(listing, i);
-        if (other->lineage != LINEAGE_OWN || other->name.last != name->last)
+        if (other->owner != OWNER_THIS_LOG || other->name.last != name->last)
             continue;
         name->position = max_u64(name->position, other->name.position);
         if (object_is_empty(name) && other->name.key_id == name->key_id)
@@ -254,7 +254,7 @@ void plan_on_stored(struct plan *plan, const struct step *step, const struct rea
                    &(struct listed){.name = reading->name,
                                     .stored_ms = now_ms,
                                     .bytes = bytes,
-                                    .lineage = LINEAGE_OWN,
+                                    .owner = OWNER_THIS_LOG,
                                     .content = is_outdated ? CONTENT_UNKNOWN : CONTENT_SAME,
                                     .clean_idx = is_outdated ? 0 : plan->log.erased_idx,
                                     .usable_idx = reading->name.last});
@@ -293,11 +293,11 @@ struct plan_status plan_status(const struct plan *plan, int64_t now_ms)
     struct plan_status status = {.state = ARCHIVE_STARTING, .waits = ARCHIVE_WAIT_CHECK};
     if (plan->state == PLAN_UNLISTED || plan->state == PLAN_JUDGING)
         return status;
-    status.state = lineage_state(plan);
+    status.state = ownership_state(plan);
     status.idx = listing_gapless_idx(listing);
     const struct listed *latest = listing_latest_cut(listing, status.idx);
     status.position = latest != NULL ? latest->name.position : 0;
-    status.is_damaged = status.idx < lineage_end(plan);
+    status.is_damaged = status.idx < ownership_end(plan);
     status.current_ms = status.is_damaged ? 0 : plan->current_ms;
     status.newest = scrub_newest(plan);
     status.stored_bytes = listing_bytes(listing);
@@ -314,9 +314,9 @@ void plan_check_invariants(const struct plan *plan)
     for (size_t i = 0; i < listing_count(listing) && plan->state != PLAN_UNLISTED; i++) {
         const struct listed *object = listing_at(listing, i);
         ASSERT(object->name.number <= plan->number);
-        ASSERT(object->lineage != LINEAGE_OWN || object->name.last <= plan->log.commit_idx);
+        ASSERT(object->owner != OWNER_THIS_LOG || object->name.last <= plan->log.commit_idx);
         ASSERT(object->usable_idx == (object->damage == DAMAGE_NONE ? object->name.last : 0));
-        has_foreign |= object->lineage == LINEAGE_FOREIGN;
+        has_foreign |= object->owner == OWNER_FOREIGN;
     }
     ASSERT(plan->state != PLAN_BLOCKED || has_foreign);
     ASSERT(plan->listed_erased_idx <= plan->log.erased_idx);

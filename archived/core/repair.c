@@ -27,7 +27,7 @@ uint64_t repair_listed_idx(const struct listing *listing)
     uint64_t idx = 0;
     for (size_t i = 0; i < listing_count(listing); i++) {
         const struct listed *object = listing_at(listing, i);
-        if (object->name.after <= idx && object->lineage != LINEAGE_FOREIGN)
+        if (object->name.after <= idx && object->owner != OWNER_FOREIGN)
             idx = max_u64(idx, object->name.last);
     }
     return idx;
@@ -99,7 +99,7 @@ bool repair_step(struct plan *plan, struct step *step)
     const struct listing *listing = &plan->listing;
     for (size_t i = 0; i < listing_count(listing) && !plan->rewrites_wait; i++) {
         const struct listed *object = listing_at(listing, i);
-        if (object->damage == DAMAGE_NONE || object->lineage != LINEAGE_OWN)
+        if (object->damage == DAMAGE_NONE || object->owner != OWNER_THIS_LOG)
             continue;
         const uint64_t after = upkeep_uncovered_from(listing, object);
         if (after >= object->name.last)

@@ -108,7 +108,7 @@ static const struct listed *choose_for_pass(struct plan *plan)
         return NULL;
     for (size_t i = 0; i < count; i++) {
         const struct listed *object = listing_at(listing, (first + i) % count);
-        if (object->awaits_scrub && object->lineage == LINEAGE_OWN && !object->is_cold)
+        if (object->awaits_scrub && object->owner == OWNER_THIS_LOG && !object->is_cold)
             return object;
     }
     scrub->scrubbed_ms = scrub->pass_ms;
@@ -127,7 +127,7 @@ static const struct listed *find_newest(const struct listing *listing, uint64_t 
     const struct listed *newest = NULL;
     for (size_t i = 0; i < listing_count(listing); i++) {
         const struct listed *object = listing_at(listing, i);
-        if (object != except && object->lineage == LINEAGE_OWN && object->damage == DAMAGE_NONE &&
+        if (object != except && object->owner == OWNER_THIS_LOG && object->damage == DAMAGE_NONE &&
             object->name.number <= number_max &&
             (newest == NULL || object_outranks(&object->name, &newest->name)))
             newest = object;

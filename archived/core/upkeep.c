@@ -53,7 +53,7 @@ static const struct cover any = {.stored_by_ms = INT64_MAX};
 
 static bool has_own_entries(const struct listed *object)
 {
-    return object->lineage == LINEAGE_OWN && !object_is_empty(&object->name);
+    return object->owner == OWNER_THIS_LOG && !object_is_empty(&object->name);
 }
 
 static bool overlaps(const struct listing *listing, size_t i)
@@ -81,13 +81,13 @@ bool upkeep_delete_step(struct plan *plan, struct step *step)
     for (size_t i = 0; i < listing_count(listing); i++) {
         const struct listed *object = listing_at(listing, i);
         const struct object_name *name = &object->name;
-        if (object->lineage != LINEAGE_OWN || !work_may_take(plan, WORK_DELETE, object) ||
+        if (object->owner != OWNER_THIS_LOG || !work_may_take(plan, WORK_DELETE, object) ||
             (object_is_empty(name) ? object == latest
                                    : !overlaps(listing, i) || !is_obsolete(plan, object, step)))
             continue;
         step->object = *name;
         if (object == latest) /* an empty object takes over its cut */
-            return step_propose(step, STEP_WRITE, lineage_continue_from(plan, name->last),
+            return step_propose(step, STEP_WRITE, ownership_continue_from(plan, name->last),
                                 name->last);
         assert_deletable(plan, object);
         return step_propose(step, STEP_DELETE, name->after, name->last);
@@ -135,11 +135,11 @@ static bool shields_another(const struct listing *listing, const struct listed *
 static void assert_deletable(const struct plan *plan, const struct listed *object)
 {
     const struct listing *listing = &plan->listing;
-    ASSERT(plan->state == PLAN_JOINED && object->lineage == LINEAGE_OWN);
+    ASSERT(plan->state == PLAN_JOINED && object->owner == OWNER_THIS_LOG);
     ASSERT(object != listing_latest_cut(listing, UINT64_MAX));
     for (uint64_t idx = object->name.after, last = 0; idx < object->name.last; idx = last) {
         const struct listed *chosen = listing_choose(listing, idx, &last);
-        ASSERT(chosen != NULL && chosen->lineage == LINEAGE_OWN &&
+        ASSERT(chosen != NULL && chosen->owner == OWNER_THIS_LOG &&
                object_outranks(&chosen->name, &object->name));
     }
 }
@@ -154,7 +154,7 @@ static uint64_t cover_end(const struct listing *listing, const struct listed *ob
         const struct listed *other = listing_at(listing, i);
         if (other->name.after > idx)
             break;
-        if (other->lineage == LINEAGE_OWN && other->damage == DAMAGE_NONE &&
+        if (other->owner == OWNER_THIS_LOG && other->damage == DAMAGE_NONE &&
             object_outranks(&other->name, &object->name) &&
             other->stored_ms <= cover.stored_by_ms &&
             (!cover.is_same || other->content == CONTENT_SAME))
@@ -245,7 +245,7 @@ static bool rekey_step(const struct plan *plan, struct step *step)
     for (size_t i = 0; i < listing_count(listing) && plan->config.old_key_ids.len > 0; i++) {
         const struct listed *object = listing_at(listing, i);
         const struct object_name *name = &object->name;
-        if (object->lineage != LINEAGE_OWN || name->key_id == plan->config.key_id ||
+        if (object->owner != OWNER_THIS_LOG || name->key_id == plan->config.key_id ||
             !work_may_take(plan, WORK_REWRITE, object))
             continue;
         const uint64_t after = object_is_empty(name) ? name->last - 1 : uncovered_from(listing, i);

@@ -113,7 +113,7 @@ static enum err read_any_head(struct archive *archive, struct archive_text *ret_
     for (uint32_t bucket = 0; bucket < archive->bucket_count; bucket++) {
         const struct listing *listing = &archive->listings[bucket];
         for (size_t i = listing_count(listing); goes_on && i-- > 0;) {
-            if (listing_at(listing, i)->lineage == LINEAGE_FOREIGN)
+            if (listing_at(listing, i)->owner == OWNER_FOREIGN)
                 continue;
             err = archive_fetch(archive, archive->storage, bucket, &listing_at(listing, i)->name,
                                 &reader, ret_problem);
@@ -188,7 +188,7 @@ bool archive_find_gap(const struct archive *archive, uint32_t bucket,
     const struct listing *listing = &archive->listings[bucket];
     const uint64_t idx = listing_gapless_idx(listing);
     for (size_t i = listing_first_from(listing, idx + 1); i < listing_count(listing); i++) {
-        if (listing_at(listing, i)->lineage == LINEAGE_FOREIGN)
+        if (listing_at(listing, i)->owner == OWNER_FOREIGN)
             continue;
         (void)snprintf(ret_problem->text, sizeof ret_problem->text,
                        "bucket %" PRIu32 ": no object has the entries %" PRIu64 " to %" PRIu64,

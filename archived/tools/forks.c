@@ -85,7 +85,7 @@ void boundaries_collect(struct boundaries *boundaries, const struct listing *lis
     points->len = boundaries->next = 0;
     for (size_t i = 0; i < listing_count(listing); i++) {
         const struct listed *object = listing_at(listing, i);
-        if (object->lineage == LINEAGE_FOREIGN)
+        if (object->owner == OWNER_FOREIGN)
             continue;
         BUF_PUSH(struct boundary, points, begin_of(&object->name));
         if (object->usable_idx == object->name.last) /* Otherwise its end is of another history. */
@@ -231,7 +231,7 @@ static bool select_history(struct walk walk)
 {
     const struct listing *listing = &walk.archive->listings[walk.bucket];
     for (size_t i = 0; i < listing_count(listing); i++)
-        listing_at(listing, i)->lineage = LINEAGE_FOREIGN;
+        listing_at(listing, i)->owner = OWNER_FOREIGN;
     while (walk.point.idx > 0) {
         const struct listed *object = adopt_by_name(&walk);
         if (object == NULL)
@@ -260,7 +260,7 @@ static const struct listed *adopt_by_name(const struct walk *walk)
         struct listed *object = listing_at(listing, i);
         if (!is_same(end_of(&object->name), walk->point))
             continue;
-        object->lineage = LINEAGE_OWN;
+        object->owner = OWNER_THIS_LOG;
         object->usable_idx = idx;
         if (!object_is_empty(&object->name))
             found = object;
@@ -278,7 +278,7 @@ static const struct listed *adopt_by_reading(const struct walk *walk)
         struct listed *object = listing_at(listing, i);
         if (object->name.last >= idx && !contradict(end_of(&object->name), walk->point) &&
             contains_point(walk, &object->name)) {
-            object->lineage = LINEAGE_OWN;
+            object->owner = OWNER_THIS_LOG;
             object->usable_idx = idx;
             return object;
         }

@@ -117,7 +117,7 @@ static uint64_t fingerprint_of(const struct journal *journal, uint64_t after, ui
     const size_t end = journal->undoes_deletions ? listing_first_from(listing, last) : 0;
     for (size_t i = listing_first_reaching(listing, after); i < end; i++) {
         const struct listed *copy = listing_at(listing, i);
-        if (copy != chosen && copy->lineage != LINEAGE_FOREIGN &&
+        if (copy != chosen && copy->owner != OWNER_FOREIGN &&
             copy->usable_idx > max_u64(after, copy->name.after))
             hash = XXH3_64bits_withSeed(&copy->name, sizeof copy->name, hash);
     }

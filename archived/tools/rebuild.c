@@ -272,8 +272,7 @@ static bool is_candidate(const struct work *work, const struct listed *object, u
                    sizeof object->name) == 0)
             return false;
     }
-    return object->lineage != LINEAGE_FOREIGN && object->name.after < idx &&
-           idx <= object->usable_idx;
+    return object->owner != OWNER_FOREIGN && object->name.after < idx && idx <= object->usable_idx;
 }
 
 /* --- Entries --- */

@@ -236,7 +236,7 @@ static uint64_t find_kept_idx(const struct unpacking *unpacking, uint32_t bucket
     for (size_t i = 0; i < listing_count(listing) && (until == 0 || until == unpacking->cut); i++) {
         const struct listed *object = listing_at(listing, i);
         const struct object_name *name = &object->name;
-        if (object->lineage != LINEAGE_FOREIGN && name->position != 0 &&
+        if (object->owner != OWNER_FOREIGN && name->position != 0 &&
             name->position <= unpacking->cut && name->last <= min_u64(end, object->usable_idx))
             idx = max_u64(idx, name->last);
     }

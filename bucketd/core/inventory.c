@@ -94,7 +94,7 @@ static void job_done(struct job *base)
             env_start_job(bucket->env, &job_new(bucket)->job);
         return;
     }
-    runs_check_lineages(&bucket->runs);
+    runs_check_families(&bucket->runs);
     REQUEST_QUEUE_EACH (queued_request, request, &bucket->waiting_infos)
         bucket_answer_info(bucket, request->link, &request->msg.u.info_req);
     request_queue_clear(&bucket->waiting_infos);

@@ -10,7 +10,7 @@ struct order_base {
     uint64_t timeout_ms; /* of each call */
     uint64_t now_ms;
     struct order_waiters ready; /* order_run wakes them */
-    uint64_t histories;         /* they share HISTORIES_BYTES */
+    uint64_t merged_scans;      /* they share MERGED_SCANS_BYTES */
 };
 
 /* call->msg is set. */

@@ -2,7 +2,7 @@
  * them: they sleep until one arrives that they want, and only then move over the others. Pure. */
 #pragma once
 
-#include "netd/order/history.h"
+#include "netd/order/merged_scan.h"
 #include "proto/clues.h"
 
 /* One reader. It sets `range` and `waiter`; the rest begins as zero. */

@@ -17,36 +17,36 @@ void order_init(struct order *order, struct router *router, const struct config 
 void order_release(struct order *order)
 {
     for (unsigned i = 0; i < ORDER_PAUSED_MAX; i++)
-        history_free(order->paused[i]);
+        merged_scan_free(order->paused[i]);
     live_free(order->live);
     promises_free(order->promises);
     gaps_release(&order->gaps);
 }
 
-struct history *order_open_history(struct order *order, struct order_range range,
-                                   struct span filter, uint64_t omit, enum consistency consistency,
-                                   struct order_waiter *waiter)
+struct merged_scan *order_open_scan(struct order *order, struct order_range range,
+                                    struct span filter, uint64_t omit, enum consistency consistency,
+                                    struct order_waiter *waiter)
 {
     for (unsigned i = 0; i < ORDER_PAUSED_MAX; i++) {
-        struct history *history = order->paused[i];
-        if (history != NULL && history_resume(history, range, filter, omit, consistency, waiter)) {
+        struct merged_scan *scan = order->paused[i];
+        if (scan != NULL && merged_scan_resume(scan, range, filter, omit, consistency, waiter)) {
             order->paused[i] = NULL;
-            return history;
+            return scan;
         }
     }
-    return history_new(&order->base, order->promises, range, filter, omit, consistency, waiter);
+    return merged_scan_new(&order->base, order->promises, range, filter, omit, consistency, waiter);
 }
 
 /* None is evicted for it: with many clients, each would read ahead in vain. */
-void order_pause_history(struct order *order, struct history *history)
+void order_pause_scan(struct order *order, struct merged_scan *scan)
 {
     unsigned i = 0;
     while (i < ORDER_PAUSED_MAX && order->paused[i] != NULL)
         i++;
-    if (i < ORDER_PAUSED_MAX && history_pause(history))
-        order->paused[i] = history;
+    if (i < ORDER_PAUSED_MAX && merged_scan_pause(scan))
+        order->paused[i] = scan;
     else
-        history_free(history);
+        merged_scan_free(scan);
 }
 
 void order_wake(struct order *order, struct order_waiter *waiter)
@@ -81,9 +81,9 @@ void order_tick(struct order *order, uint64_t now_ms)
     live_tick(order->live);
     places_tick(&order->places);
     for (unsigned i = 0; i < ORDER_PAUSED_MAX; i++) {
-        if (order->paused[i] == NULL || history_is_fresh(order->paused[i]))
+        if (order->paused[i] == NULL || merged_scan_is_fresh(order->paused[i]))
             continue;
-        history_free(order->paused[i]);
+        merged_scan_free(order->paused[i]);
         order->paused[i] = NULL;
     }
     order_waiters_move(&order->ticking, &order->base.ready, NULL);

@@ -2,7 +2,7 @@
  * folder; reader.h is how they are used. Pure. */
 #pragma once
 
-#include "netd/order/history.h"
+#include "netd/order/merged_scan.h"
 #include "netd/order/live.h"
 #include "netd/order/places.h"
 #include "proto/gaps.h"
@@ -15,9 +15,9 @@ struct order {
     struct promises *promises;
     struct live *live;
     struct places places;
-    struct history *paused[ORDER_PAUSED_MAX]; /* between two pages; NULL: a free place */
-    struct gaps gaps;                         /* that readers with filters have found */
-    struct order_waiters ticking;             /* the next order_tick wakes them */
+    struct merged_scan *paused[ORDER_PAUSED_MAX]; /* between two pages; NULL: a free place */
+    struct gaps gaps;                             /* that readers with filters have found */
+    struct order_waiters ticking;                 /* the next order_tick wakes them */
 };
 
 void order_init(struct order *order, struct router *router, const struct config *config,
@@ -26,11 +26,11 @@ void order_init(struct order *order, struct router *router, const struct config 
 void order_release(struct order *order);
 
 /* A paused history that fits, or a new one. */
-struct history *order_open_history(struct order *order, struct order_range range,
-                                   struct span filter, uint64_t omit, enum consistency consistency,
-                                   struct order_waiter *waiter);
+struct merged_scan *order_open_scan(struct order *order, struct order_range range,
+                                    struct span filter, uint64_t omit, enum consistency consistency,
+                                    struct order_waiter *waiter);
 /* Takes it: its client may ask for the next page. */
-void order_pause_history(struct order *order, struct history *history);
+void order_pause_scan(struct order *order, struct merged_scan *scan);
 
 /* The waiter is woken by the next order_run. */
 void order_wake(struct order *order, struct order_waiter *waiter);

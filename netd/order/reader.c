@@ -27,9 +27,9 @@ void reader_init(struct order_reader *reader, struct order *order,
 
 void reader_release(struct order_reader *reader)
 {
-    if (reader->history != NULL && !reader->follows) {
-        order_pause_history(reader->order, reader->history);
-        reader->history = NULL;
+    if (reader->scan != NULL && !reader->follows) {
+        order_pause_scan(reader->order, reader->scan);
+        reader->scan = NULL;
     }
     close_history(reader);
     leave_hub(reader);
@@ -78,7 +78,7 @@ enum order_step reader_peek(struct order_reader *reader, uint64_t wanted,
     reader->paused_ms = 0;
     idle_reader_resume(&reader->idle, live_next(reader->order->live));
     while ((step = peek_any(reader, wanted, ret_event)) == ORDER_READY) {
-        if ((reader->history != NULL || passes(filters[0], *ret_event)) &&
+        if ((reader->scan != NULL || passes(filters[0], *ret_event)) &&
             passes(filters[1], *ret_event))
             break;
         reader_pop(reader);
@@ -90,10 +90,10 @@ enum order_step reader_peek(struct order_reader *reader, uint64_t wanted,
 
 void reader_pop(struct order_reader *reader)
 {
-    if (reader->history != NULL)
-        history_pop(reader->history);
+    if (reader->scan != NULL)
+        merged_scan_pop(reader->scan);
     reader->config.range.from =
-        reader->history != NULL ? history_next(reader->history) : reader->event.position + 1;
+        reader->scan != NULL ? merged_scan_next(reader->scan) : reader->event.position + 1;
 }
 
 void reader_pause(struct order_reader *reader)
@@ -120,7 +120,7 @@ static enum order_step peek_any(struct order_reader *reader, uint64_t wanted,
 {
     struct order_range *range = &reader->config.range;
     for (;;) {
-        if (reader->history == NULL) {
+        if (reader->scan == NULL) {
             if (!range->reverse && range->from > range->to)
                 return ORDER_END;
             if (reader->follows &&
@@ -128,8 +128,8 @@ static enum order_step peek_any(struct order_reader *reader, uint64_t wanted,
                 return peek_live(reader, ret_event);
             open_history(reader);
         }
-        const enum order_step step = history_peek(reader->history, wanted, ret_event);
-        range->from = history_next(reader->history);
+        const enum order_step step = merged_scan_peek(reader->scan, wanted, ret_event);
+        range->from = merged_scan_next(reader->scan);
         if (step != ORDER_END || !reader->follows)
             return step;
         close_history(reader);
@@ -193,13 +193,13 @@ static void open_history(struct order_reader *reader)
     if (reader->follows)
         range.to = min_u64(range.to, live_first(order->live, false) - 1);
     leave_hub(reader);
-    reader->history = order_open_history(
+    reader->scan = order_open_scan(
         order, range, config->filters[0] != NULL ? config->filters[0]->packed : (struct span){0},
         config->omit & ~filter_parts(config->filters[1]), config->consistency, &reader->waiter);
 }
 
 static void close_history(struct order_reader *reader)
 {
-    history_free(reader->history);
-    reader->history = NULL;
+    merged_scan_free(reader->scan);
+    reader->scan = NULL;
 }

@@ -6,7 +6,7 @@
  * one with the same filters doesn't look again. */
 #pragma once
 
-#include "netd/order/history.h"
+#include "netd/order/merged_scan.h"
 #include "netd/order/order.h"
 #include "proto/filter.h"
 
@@ -27,7 +27,7 @@ struct order_reader {
     struct reader_config config; /* its range: what is left */
     struct order_waiter waiter, alarm;
     struct idle_reader idle; /* with filters */
-    struct history *history;
+    struct merged_scan *scan;
     bool follows;
     bool has_kept_up; /* with the hub */
     size_t place;     /* in the hub */
@@ -60,7 +60,7 @@ static inline uint64_t reader_from(const struct order_reader *reader)
 /* After ORDER_PENDING: it has all that there is, and waits for new events. */
 static inline bool reader_is_caught_up(const struct order_reader *reader)
 {
-    return reader->follows && reader->history == NULL;
+    return reader->follows && reader->scan == NULL;
 }
 
 /* Its user has no room for events. If that lasts, the reader gives back its memory; for that the

@@ -5,7 +5,7 @@
 
 #include "common/assert.h"
 #include "supervisor/backup/divide.h"
-#include "supervisor/backup/history.h"
+#include "supervisor/backup/divergence.h"
 #include "supervisor/backup/restoring.h"
 #include "supervisor/files/sums.h"
 
@@ -177,7 +177,7 @@ bool choosing_run(struct restore *restore)
         if (!source_open(&restore->sources[i]))
             return false;
     }
-    return choose(restore) && history_check(restore->sources, restore->count) &&
+    return choose(restore) && divergence_rule_out(restore->sources, restore->count) &&
            check_named(restore) && check_buckets(restore) &&
            choosing_check_count(restore, restore->sources[0].meta) && check_divisible(restore) &&
            check_until(restore) && check_sources(restore);

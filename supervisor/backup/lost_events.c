@@ -18,13 +18,13 @@ struct survey {
     struct lost_events *lost;
     size_t open_gaps;  /* The next intact position is the limit of so many gaps. */
     struct buf strays; /* struct stray */
-    struct buf items;  /* of a bundle */
+    struct buf items;  /* of a slice */
     struct buf trims;  /* of a partition */
 };
 
 struct run_listing {
     const struct lost_events *lost;
-    lost_bundle_fn *each;
+    lost_slice_fn *each;
     void *ctx;
 };
 
@@ -40,7 +40,7 @@ static struct lost_event *find(struct lost_events *lost, uint32_t partition, uin
 static struct lost_event *take_record(struct lost_events *lost, struct span record,
                                       uint64_t segment);
 static void on_run_name(void *ctx, const char *name);
-static lost_bundle_fn take_copies;
+static lost_slice_fn take_copies;
 static void read_index(struct survey *survey, uint64_t segment);
 static enum err take_stream(struct lost_events *lost, struct index *index,
                             const struct stream_cursor *cursor, struct lost_event **ret_last);
@@ -90,7 +90,7 @@ void lost_events_release(struct lost_events *lost)
     *lost = (struct lost_events){0};
 }
 
-void lost_events_read_runs(const struct lost_events *lost, lost_bundle_fn *each, void *ctx)
+void lost_events_read_runs(const struct lost_events *lost, lost_slice_fn *each, void *ctx)
 {
     struct disk *disk = lost->remnants->disk;
     const enum err err =
@@ -236,29 +236,29 @@ static void on_run_name(void *ctx, const char *name)
     struct disk *disk = listing->lost->remnants->disk;
     struct run_file *file = NULL;
     struct run_reader reader = {0};
-    struct bundle bundle;
+    struct slice slice;
     char path[RUN_PATH_LEN];
     if (!run_file_path_of_name(name, path) || run_file_open(disk, path, &file) != ERR_OK)
         return;
     run_reader_begin(&reader, file, 0);
     if (is_of_log(listing->lost, &file->header)) {
-        while (run_reader_next(&reader, disk, &bundle) == ERR_OK)
-            listing->each(listing->ctx, &bundle, file->header.id.to - 1);
+        while (run_reader_next(&reader, disk, &slice) == ERR_OK)
+            listing->each(listing->ctx, &slice, file->header.id.to - 1);
     }
     run_reader_release(&reader);
     run_file_free(file);
 }
 
 /* A run has only committed events, so its copy replaces a stray record. */
-static void take_copies(void *ctx, const struct bundle *bundle, uint64_t segment)
+static void take_copies(void *ctx, const struct slice *slice, uint64_t segment)
 {
     struct survey *survey = ctx;
-    struct bundle unpacked = *bundle;
+    struct slice unpacked = *slice;
     survey->items.len = 0;
-    if (bundle_unpack(&unpacked, &survey->items) != ERR_OK)
+    if (slice_unpack(&unpacked, &survey->items) != ERR_OK)
         return;
     const struct span items = unpacked.stored;
-    for (size_t at = 0; at < items.len; at += bundle_item_len(items.ptr + at)) {
+    for (size_t at = 0; at < items.len; at += slice_item_len(items.ptr + at)) {
         const struct span record = span_of(items.ptr + at, load_u32(items.ptr + at));
         struct lost_event *event =
             record.len > 0 ? take_record(survey->lost, record, segment) : NULL;

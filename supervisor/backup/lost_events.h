@@ -57,11 +57,11 @@ void lost_events_release(struct lost_events *lost);
 /* Adds the third kind of knowledge, and returns errors as above. */
 enum err lost_names_deduce(struct lost_events *lost) MUST_CHECK;
 
-struct bundle;
-/* Shows each bundle of the runs that belong to this log, with the run's last segment. A run that is
+struct slice;
+/* Shows each slice of the runs that belong to this log, with the run's last segment. A run that is
  * corrupt is left where that begins. */
-typedef void lost_bundle_fn(void *ctx, const struct bundle *bundle, uint64_t segment);
-void lost_events_read_runs(const struct lost_events *lost, lost_bundle_fn *each, void *ctx);
+typedef void lost_slice_fn(void *ctx, const struct slice *slice, uint64_t segment);
+void lost_events_read_runs(const struct lost_events *lost, lost_slice_fn *each, void *ctx);
 
 struct lost_bytes lost_events_keep(struct lost_events *lost, struct span bytes);
 /* Returns the index of the first lost event with this sequence or a higher one. */

@@ -61,7 +61,7 @@ static bool may_open(const struct node *node, struct buf *error)
 {
     const struct config *config = node->config;
     if (node->meta->is_unborn)
-        buf_printf(error, "%s\n", birth_waits_for(node));
+        buf_printf(error, "%s\n", empty_node_waits_for(node));
     else if (!config->network.cluster_enabled)
         buf_printf(error, "network.cluster_enabled is false: start this node without that\n");
     else if (config->bucket.ids_count > 0)

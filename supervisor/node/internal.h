@@ -1,6 +1,6 @@
 /* The node's state, shared by node.c (life), requests.c (what operators ask for), report.c (what
- * they see), gather.c (figures), join.c and grow.c (the cluster changes), archive.c, and birth.c
- * (an empty node beside an archive, or beside a restored node). */
+ * they see), gather.c (figures), join.c and grow.c (the cluster changes), archive.c, and
+ * empty_node.c (an empty node beside an archive, or beside a restored node). */
 #pragma once
 
 #include <uv.h>
@@ -174,15 +174,15 @@ bool archive_is_empty(const struct node *node);
  * is none. */
 uint64_t archive_print_stats(const struct node *node, struct buf *out);
 
-/* --- birth.c --- */
+/* --- empty_node.c --- */
 /* Decides what becomes of an empty node. True: its processes may start, with their buckets unless
  * it is still unborn. */
-bool birth_turn(struct node *node, uint64_t now_ms);
+bool empty_node_turn(struct node *node, uint64_t now_ms);
 /* netd may have heard of a restored node. */
-void birth_on_peers(struct node *node);
+void empty_node_on_peers(struct node *node);
 /* Why an unborn node isn't ready; it names nothing that is private. */
-const char *birth_waits_for(const struct node *node);
-void birth_answer_reload(struct node *node, const struct msg_reload_req *request,
+const char *empty_node_waits_for(const struct node *node);
+void empty_node_answer_reload(struct node *node, const struct msg_reload_req *request,
                          struct buf *answer);
 
 /* --- requests.c: what operators ask for --- */

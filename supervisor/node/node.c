@@ -275,7 +275,7 @@ static void init_supervisor(struct node *node)
 /* An unborn node may have become an ordinary one since init_supervisor. */
 static void start_processes(struct node *node, uint64_t now_ms)
 {
-    if (!birth_turn(node, now_ms) || node->is_started)
+    if (!empty_node_turn(node, now_ms) || node->is_started)
         return;
     node->is_started = true;
     supervisor_release(&node->supervisor);
@@ -405,7 +405,7 @@ static void on_stats(struct node_child *child, const struct msg_stats_reply *rep
     supervisor_on_answered(&child->node->supervisor, child->number);
     archive_stop_on_stats(child->node, child);
     if (child->number == 0)
-        birth_on_peers(child->node);
+        empty_node_on_peers(child->node);
     else
         archive_on_stats(child->node, child);
 }

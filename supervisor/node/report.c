@@ -113,7 +113,7 @@ unsigned report_hidden_faults(const struct node *node, struct buf *problems)
         count++;
     }
     if (node->meta->is_unborn)
-        pack_text(problems, span_str(birth_waits_for(node)));
+        pack_text(problems, span_str(empty_node_waits_for(node)));
     return count + node->meta->is_unborn + pack_old_holds(node, problems);
 }
 
@@ -127,7 +127,7 @@ static bool pack_readiness(const struct node *node, struct buf *waits_for, struc
     if (s->stopping != STOP_NONE)
         pack_text(waits_for, span_str("the node is stopping"));
     else if (node->meta->is_unborn)
-        pack_text(waits_for, span_str(birth_waits_for(node)));
+        pack_text(waits_for, span_str(empty_node_waits_for(node)));
     for (unsigned i = 0; i < s->count && s->stopping == STOP_NONE; i++) {
         if (s->children[i].released)
             continue;

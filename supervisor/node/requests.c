@@ -43,7 +43,7 @@ bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struc
     if (is_archived) {
         msg_pack_archive_reply(answer, &(struct msg_archive_reply){0});
     } else if (request->tag == TAG_reload_req) {
-        birth_answer_reload(node, &request->u.reload_req, answer);
+        empty_node_answer_reload(node, &request->u.reload_req, answer);
     } else if (request->tag == TAG_status_req) {
         node->looked_ms = node_now_ms();
         report_status(node, answer);

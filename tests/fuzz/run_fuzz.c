@@ -14,13 +14,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
 #define STREAMS 6U
 
 /* Any block that unpacks can be continued, and then unpacks to the same items. */
-static void compress_again(struct bundle bundle, struct span known)
+static void compress_again(struct slice slice, struct span known)
 {
-    const struct span items = bundle.stored;
-    char block[BUNDLE_BYTES_MAX];
+    const struct span items = slice.stored;
+    char block[SLICE_BYTES_MAX];
     struct buf again = {0};
-    bundle_compress(&bundle, known.len < items.len ? known : (struct span){0}, block);
-    ASSERT(bundle_unpack(&bundle, &again) == ERR_OK && span_equal(bundle.stored, items));
+    slice_compress(&slice, known.len < items.len ? known : (struct span){0}, block);
+    ASSERT(slice_unpack(&slice, &again) == ERR_OK && span_equal(slice.stored, items));
     buf_release(&again);
 }
 
@@ -28,14 +28,14 @@ static void read_slot(struct span slot)
 {
     struct buf items = {0};
     struct buf out = {0};
-    struct bundle bundle;
-    while (bundle_read(&slot, &bundle) == ERR_OK) {
-        const struct span stored = bundle.stored;
-        if (bundle_unpack(&bundle, &items) != ERR_OK)
+    struct slice slice;
+    while (slice_read(&slot, &slice) == ERR_OK) {
+        const struct span stored = slice.stored;
+        if (slice_unpack(&slice, &items) != ERR_OK)
             break;
-        compress_again(bundle, stored);
-        bundle_keep(&bundle, bundle.count / 2, BUNDLE_BYTES_MAX);
-        bundle_write(&out, &bundle);
+        compress_again(slice, stored);
+        slice_keep(&slice, slice.count / 2, SLICE_BYTES_MAX);
+        slice_write(&out, &slice);
     }
     buf_release(&items);
     buf_release(&out);
@@ -62,9 +62,9 @@ static struct run_file *write_file(struct disk *disk, struct run_erasures *batch
             items.len += load_u32(to);
         }
         buf_append_zeros(&items, sizeof(struct run_address));
-        const struct bundle bundle = {
+        const struct slice slice = {
             .name = name, .next = i + 1, .count = i + 1, .stored = buf_span(&items)};
-        ASSERT(run_writer_add(&writer, i / 2, bundle, (struct span){0}, i % 2 == 1) == ERR_OK);
+        ASSERT(run_writer_add(&writer, i / 2, slice, (struct span){0}, i % 2 == 1) == ERR_OK);
         erasures_add(&batch->set, 0, name, 0);
         BUF_PUSH(uint32_t, &batch->hashes, i);
         buf_release(&items);

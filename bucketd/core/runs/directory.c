@@ -7,7 +7,7 @@
  *      hash 0 but doesn't end, that is the output of an unfinished merge. Its inputs then need only
  *      the hashes that it lacks, and the merge goes on where it was.
  *   4. It stops at the first gap. All that it hasn't taken is left over, for the sweep.
- *   5. Once all segments are checked, it drops the runs whose segments have another lineage. */
+ *   5. Once all segments are checked, it drops the runs whose segments have another family. */
 #include "bucketd/core/runs/runs.h"
 
 #include "bucketd/core/deletion/erased.h"
@@ -29,7 +29,7 @@ struct need {
 static void on_name(void *ctx, const char *name);
 static bool fits(const struct found *found, const struct run_file *file);
 static bool has_chain(const struct segments *segments, const struct run_header *header);
-static bool sum_lineages(struct segments *segments, const struct run *run, uint32_t *ret_sum);
+static bool sum_families(struct segments *segments, const struct run *run, uint32_t *ret_sum);
 static void take_chain(struct found *found);
 static struct run *find_widest(const struct found *found, struct need need);
 
@@ -45,7 +45,7 @@ bool runs_open(struct runs *runs, bool are_wanted, bool has_copies)
     const enum err err = disk->ops->list(disk, RUNS_DIR, on_name, &found);
     take_chain(&found);
     if (runs->segments->unchecked == 0) {
-        runs_check_lineages(runs);
+        runs_check_families(runs);
         runs_drop_void(runs);
     }
     for (size_t i = 0; i < BUF_COUNT(struct run, &found.pieces); i++)
@@ -121,26 +121,26 @@ static bool has_chain(const struct segments *segments, const struct run_header *
     return err == ERR_OK ? chain == header->chain : err != ERR_IO && keeps_unproven(segments);
 }
 
-/* Each file has the sum of its segments' lineages at the time when it was written. */
-void runs_check_lineages(struct runs *runs)
+/* Each file has the sum of its segments' families at the time when it was written. */
+void runs_check_families(struct runs *runs)
 {
     for (uint32_t i = 0; i < runs_any_count(runs); i++) {
         const struct run *run = runs_any(runs, i);
         if (run_file_count(run) == 0 || run_file_at(run, 0)->header.has_copies == 0)
             continue;
         uint32_t sum = 0;
-        if (!sum_lineages(runs->segments, run, &sum) && keeps_unproven(runs->segments))
+        if (!sum_families(runs->segments, run, &sum) && keeps_unproven(runs->segments))
             continue;
         for (size_t k = 0; k < run_file_count(run); k++) {
-            if (run_file_at(run, k)->header.lineages != sum)
+            if (run_file_at(run, k)->header.families != sum)
                 runs_on_outdated(runs, run->from);
         }
     }
 }
 
-/* Finds what run_lineages does, from the editions that the catalog knows. Returns false if one of
- * them can't be read. */
-static bool sum_lineages(struct segments *segments, const struct run *run, uint32_t *ret_sum)
+/* Finds what run_edition_families does, from the editions that the catalog knows. Returns false if
+ * one of them can't be read. */
+static bool sum_families(struct segments *segments, const struct run *run, uint32_t *ret_sum)
 {
     bool is_complete = true;
     *ret_sum = 0;
@@ -149,7 +149,7 @@ static bool sum_lineages(struct segments *segments, const struct run *run, uint3
         uint32_t i;
         is_complete &= segments_find_part(segments, number, &i) &&
                        segments_edition(segments, i, &edition) == ERR_OK;
-        *ret_sum += run_lineage(edition);
+        *ret_sum += run_edition_family(edition);
     }
     return is_complete;
 }

@@ -28,8 +28,8 @@ struct stamping {
 static void stamp_name(void *ctx, const char *name);
 static enum err erase_hash(struct erasing *erasing, uint32_t hash);
 static void count_cost(struct erasing *erasing, struct run_slot slot);
-static enum err rewrite_slot(struct erasing *erasing, struct span bundles, bool keeps_items);
-static enum err empty_items(struct erasing *erasing, struct bundle *bundle);
+static enum err rewrite_slot(struct erasing *erasing, struct span slices, bool keeps_items);
+static enum err empty_items(struct erasing *erasing, struct slice *slice);
 
 bool run_erasures_take(struct run_erasures *batch, const struct format_salt *salt,
                        const struct erasures *waiting, size_t *at)
@@ -119,7 +119,7 @@ static enum err erase_hash(struct erasing *erasing, uint32_t hash)
     const struct run_file *file = erasing->file;
     struct run_page page;
     struct run_slot slot;
-    struct span bundles = {0};
+    struct span slices = {0};
     uint32_t number;
     if (!run_file_find_page(file, hash, &number))
         return ERR_OK;
@@ -128,15 +128,15 @@ static enum err erase_hash(struct erasing *erasing, uint32_t hash)
         return err;
     erasing->old.len = 0;
     erasing->is_concerned = false;
-    err = run_file_read_slot(disk, erasing->handle, file, slot, &erasing->old, &bundles);
+    err = run_file_read_slot(disk, erasing->handle, file, slot, &erasing->old, &slices);
     if (err == ERR_OK)
-        err = rewrite_slot(erasing, bundles, true);
+        err = rewrite_slot(erasing, slices, true);
     count_cost(erasing, slot);
     if (!erasing->is_concerned)
         return err;
     /* An event without content may be the longer one, and the others may compress less well. */
     if (err == ERR_OK && erasing->new.len > slot.len)
-        err = rewrite_slot(erasing, bundles, false);
+        err = rewrite_slot(erasing, slices, false);
     if (err != ERR_OK || erasing->new.len > slot.len)
         return err != ERR_OK ? err : ERR_CORRUPT;
     buf_append_zeros(&erasing->new, slot.len - erasing->new.len);
@@ -156,39 +156,39 @@ static void count_cost(struct erasing *erasing, struct run_slot slot)
     erasing->paid_page = end;
 }
 
-static enum err rewrite_slot(struct erasing *erasing, struct span bundles, bool keeps_items)
+static enum err rewrite_slot(struct erasing *erasing, struct span slices, bool keeps_items)
 {
-    struct bundle bundle;
-    char block[BUNDLE_BYTES_MAX];
+    struct slice slice;
+    char block[SLICE_BYTES_MAX];
     enum err err;
     erasing->new.len = 0;
     buf_append_zeros(&erasing->new, sizeof(uint32_t));
-    while ((err = bundle_read(&bundles, &bundle)) == ERR_OK &&
-           (err = empty_items(erasing, &bundle)) == ERR_OK) {
-        bundle_keep(&bundle, keeps_items ? BUNDLE_ITEMS_MAX : 0, BUNDLE_BYTES_MAX);
+    while ((err = slice_read(&slices, &slice)) == ERR_OK &&
+           (err = empty_items(erasing, &slice)) == ERR_OK) {
+        slice_keep(&slice, keeps_items ? SLICE_ITEMS_MAX : 0, SLICE_BYTES_MAX);
         if (erasing->batch->compresses)
-            bundle_compress(&bundle, (struct span){0}, block);
-        bundle_write(&erasing->new, &bundle);
+            slice_compress(&slice, (struct span){0}, block);
+        slice_write(&erasing->new, &slice);
     }
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* Empties the erased items, and leaves the bundle unpacked. No chain is ever computed from a
+/* Empties the erased items, and leaves the slice unpacked. No chain is ever computed from a
  * copy. */
-static enum err empty_items(struct erasing *erasing, struct bundle *bundle)
+static enum err empty_items(struct erasing *erasing, struct slice *slice)
 {
     struct buf *kept = &erasing->kept;
     erasing->items.len = kept->len = 0;
-    const enum err err = bundle_unpack(bundle, &erasing->items);
+    const enum err err = slice_unpack(slice, &erasing->items);
     if (err != ERR_OK)
         return err;
-    const uint8_t *item = bundle->stored.ptr;
-    erasing->is_concerned |= bundle->count == 0;
-    for (uint64_t version = bundle->next - bundle->count; version < bundle->next; version++) {
-        const size_t len = bundle_item_len(item);
+    const uint8_t *item = slice->stored.ptr;
+    erasing->is_concerned |= slice->count == 0;
+    for (uint64_t version = slice->next - slice->count; version < slice->next; version++) {
+        const size_t len = slice_item_len(item);
         struct event_read event;
         if (load_u32(item) == 0 ||
-            !erasures_have(&erasing->batch->set, bundle->partition, bundle->name, version)) {
+            !erasures_have(&erasing->batch->set, slice->partition, slice->name, version)) {
             buf_append(kept, item, len);
         } else if (event_read(span_of(item, len), &event)) {
             uint8_t *to = buf_reserve(kept, len + EVENT_BYTES_BOUND);
@@ -200,6 +200,6 @@ static enum err empty_items(struct erasing *erasing, struct bundle *bundle)
         }
         item += len;
     }
-    bundle->stored = buf_span(kept);
+    slice->stored = buf_span(kept);
     return ERR_OK;
 }

@@ -20,7 +20,7 @@
 static enum err read_header(struct disk *disk, struct file *handle, struct run_file *file);
 static bool is_ascending(const struct run_file *file, const struct run_page *page);
 static enum err check_slot(const struct run_file *file, struct run_slot slot, const uint8_t *bytes,
-                           struct span *ret_bundles);
+                           struct span *ret_slices);
 static enum err next_slot(struct run_reader *reader, struct disk *disk);
 static enum err fill_reader(struct run_reader *reader, struct disk *disk);
 
@@ -67,13 +67,15 @@ bool run_file_path_of_name(const char *name, char path[static RUN_PATH_LEN])
     return (size_t)len < RUN_PATH_LEN && strcmp(path + len - 4, ".run") == 0;
 }
 
-uint32_t run_lineages(struct disk *disk, const struct run_id *id, uint64_t from, uint64_t to)
+uint32_t run_edition_families(struct disk *disk, const struct run_id *id, uint64_t from,
+                              uint64_t to)
 {
     struct format_salt salt = {.cluster_id = id->cluster_id, .bucket = id->bucket};
     struct segment_header header;
     uint32_t sum = 0;
     for (salt.segment = from; salt.segment < to; salt.segment++)
-        sum += wal_header_peek(disk, &salt, &header) == ERR_OK ? run_lineage(header.edition) : 0;
+        sum += wal_header_peek(disk, &salt, &header) == ERR_OK ? run_edition_family(header.edition)
+                                                               : 0;
     return sum;
 }
 
@@ -203,12 +205,12 @@ bool run_page_find(const struct run_page *page, uint32_t hash, struct run_slot *
 }
 
 enum err run_file_read_slot(struct disk *disk, struct file *handle, const struct run_file *file,
-                            struct run_slot slot, struct buf *out, struct span *ret_bundles)
+                            struct run_slot slot, struct buf *out, struct span *ret_slices)
 {
     uint8_t *to = buf_reserve(out, slot.len);
     enum err err = read_all(disk, handle, slot.offset, to, slot.len);
     if (err == ERR_OK)
-        err = check_slot(file, slot, to, ret_bundles);
+        err = check_slot(file, slot, to, ret_slices);
     out->len += err == ERR_OK ? slot.len : 0;
     return err;
 }
@@ -219,11 +221,11 @@ void run_slot_seal(uint32_t base, struct run_slot slot, uint8_t *bytes)
 }
 
 static enum err check_slot(const struct run_file *file, struct run_slot slot, const uint8_t *bytes,
-                           struct span *ret_bundles)
+                           struct span *ret_slices)
 {
     if (load_u32(bytes) != wal_record_crc(file->base, slot.offset, bytes, slot.len))
         return ERR_CORRUPT;
-    *ret_bundles = span_of(bytes + sizeof(uint32_t), slot.len - sizeof(uint32_t));
+    *ret_slices = span_of(bytes + sizeof(uint32_t), slot.len - sizeof(uint32_t));
     return ERR_OK;
 }
 
@@ -234,14 +236,14 @@ void run_reader_begin(struct run_reader *reader, const struct run_file *file, ui
     reader->file = file;
     reader->hash_from = hash;
     reader->next_page = reader->next_slot = reader->page.count = 0;
-    reader->window.len = reader->bundles.len = 0;
+    reader->window.len = reader->slices.len = 0;
     (void)run_file_find_page(file, (uint32_t)hash, &reader->next_page);
 }
 
-enum err run_reader_next(struct run_reader *reader, struct disk *disk, struct bundle *ret_bundle)
+enum err run_reader_next(struct run_reader *reader, struct disk *disk, struct slice *ret_slice)
 {
     enum err err;
-    while ((err = bundle_read(&reader->bundles, ret_bundle)) == ERR_NOTFOUND &&
+    while ((err = slice_read(&reader->slices, ret_slice)) == ERR_NOTFOUND &&
            (err = next_slot(reader, disk)) == ERR_OK)
         continue;
     return err;
@@ -273,7 +275,7 @@ static enum err next_slot(struct run_reader *reader, struct disk *disk)
     reader->hash = page->entries[reader->next_slot++].hash;
     reader->read_bytes += slot.len;
     return check_slot(reader->file, slot,
-                      reader->window.ptr + (slot.offset - reader->window_offset), &reader->bundles);
+                      reader->window.ptr + (slot.offset - reader->window_offset), &reader->slices);
 }
 
 /* Fills the reader with the next directory page, or with the next slots of its page. */
@@ -304,14 +306,14 @@ enum err run_file_check(struct disk *disk, const struct run_file *file, uint64_t
 {
     struct run_reader reader = {0};
     struct buf items = {0};
-    struct bundle bundle;
+    struct slice slice;
     enum err err;
     run_reader_begin(&reader, file, *hash);
-    while ((err = run_reader_next(&reader, disk, &bundle)) == ERR_OK &&
+    while ((err = run_reader_next(&reader, disk, &slice)) == ERR_OK &&
            (reader.read_bytes <= bytes || reader.hash == *hash)) {
         *hash = reader.hash;
         items.len = 0;
-        err = bundle_unpack(&bundle, &items);
+        err = slice_unpack(&slice, &items);
         if (err != ERR_OK)
             break;
     }

@@ -5,7 +5,7 @@
 #pragma once
 
 #include "bucketd/core/env.h"
-#include "bucketd/core/runs/bundle.h"
+#include "bucketd/core/runs/slice.h"
 
 struct run_file {
     struct run_header header;
@@ -27,9 +27,10 @@ bool run_file_is_name(const char *name);
 /* Makes the path for a name in RUNS_DIR. Returns false if no complete file of a run can have that
  * name. */
 bool run_file_path_of_name(const char *name, char path[static RUN_PATH_LEN]) MUST_CHECK;
-/* Returns the sum of run_lineage over the segments from..to - 1. A segment without a header counts
- * as 0. */
-uint32_t run_lineages(struct disk *disk, const struct run_id *id, uint64_t from, uint64_t to);
+/* Returns the sum of run_edition_family over the segments from..to - 1. A segment without a header
+ * counts as 0. */
+uint32_t run_edition_families(struct disk *disk, const struct run_id *id, uint64_t from,
+                              uint64_t to);
 uint32_t run_file_base(const struct run_header *header);
 uint32_t run_header_crc(const struct run_header *header, struct span first_hashes);
 static inline uint64_t run_file_bytes(const struct run_file *file)
@@ -47,35 +48,35 @@ bool run_file_find_page(const struct run_file *file, uint32_t hash, uint32_t *re
 enum err run_file_read_page(struct disk *disk, struct file *handle, const struct run_file *file,
                             uint32_t number, struct run_page *page) MUST_CHECK;
 bool run_page_find(const struct run_page *page, uint32_t hash, struct run_slot *ret_slot);
-/* Appends the slot to `out`. *ret_bundles is a view of the bytes behind its CRC. */
+/* Appends the slot to `out`. *ret_slices is a view of the bytes behind its CRC. */
 enum err run_file_read_slot(struct disk *disk, struct file *handle, const struct run_file *file,
                             struct run_slot slot, struct buf *out,
-                            struct span *ret_bundles) MUST_CHECK;
+                            struct span *ret_slices) MUST_CHECK;
 /* Puts the CRC into a slot's bytes. */
 void run_slot_seal(uint32_t base, struct run_slot slot, uint8_t *bytes);
 
-/* A reader delivers a file's bundles in their order, from a hash on. It keeps no file open. */
+/* A reader delivers a file's slices in their order, from a hash on. It keeps no file open. */
 struct run_reader {
     const struct run_file *file;
     uint64_t hash_from;
-    uint64_t hash;       /* The last bundle has this hash. */
+    uint64_t hash;       /* The last slice has this hash. */
     uint64_t read_bytes; /* This counts the bytes of the slots that were delivered. */
 
     uint32_t next_page, next_slot;
     struct run_page page;
     struct buf window;
     uint32_t window_offset;
-    struct span bundles; /* This is the rest of the current slot. */
+    struct span slices; /* This is the rest of the current slot. */
 };
 
 /* The reader must be zeroed, or have been used before. */
 void run_reader_begin(struct run_reader *reader, const struct run_file *file, uint64_t hash);
-/* The bundle is a view that lives until the next call. Returns ERR_NOTFOUND at the file's end, and
+/* The slice is a view that lives until the next call. Returns ERR_NOTFOUND at the file's end, and
  * ERR_CORRUPT if the file is missing. */
 enum err run_reader_next(struct run_reader *reader, struct disk *disk,
-                         struct bundle *ret_bundle) MUST_CHECK;
+                         struct slice *ret_slice) MUST_CHECK;
 void run_reader_release(struct run_reader *reader);
 
-/* Checks the bundles from *hash on, about so many bytes of them, and moves *hash behind those. */
+/* Checks the slices from *hash on, about so many bytes of them, and moves *hash behind those. */
 enum err run_file_check(struct disk *disk, const struct run_file *file, uint64_t bytes,
                         uint64_t *hash) MUST_CHECK;

@@ -1,14 +1,14 @@
 /* The files of sorted runs: little-endian.
  *
  * A run is a derived copy of consecutive sealed segments, in which each stream lies in one piece: a
- * bundle (bundle.h). It is sorted by the top 32 bits of the streams' hashes, and split into files
+ * slice (slice.h). It is sorted by the top 32 bits of the streams' hashes, and split into files
  * by ranges of them.
  *
  *   segments/runs/<first segment>-<end segment>-<first hash>.run
  *   +------------------+ 0
  *   | run_header       |
  *   +------------------+
- *   | slots            |  one for each hash:  crc u32 | its bundles, nearly always one | zeros
+ *   | slots            |  one for each hash:  crc u32 | its slices, nearly always one | zeros
  *   +------------------+ directory (4 KiB aligned)
  *   | run_page[]       |  hash and offset of each slot
  *   +------------------+
@@ -47,28 +47,28 @@ struct run_header {
     uint32_t directory, slots;
     uint32_t has_copies : 1; /* 0: it has only addresses, and so no content of events */
     uint32_t stamp : 31; /* see run_stamp_of; 0 without copies, or from version 0.5.0 and before */
-    uint32_t lineages;   /* the sum of those of its segments: see run_lineage */
-    uint64_t items;      /* in all bundles */
+    uint32_t families;   /* the sum of those of its segments: see run_edition_family */
+    uint64_t items;      /* in all slices */
     uint64_t copied_bytes; /* of all items, uncompressed; 0 without copies */
 };
 _Static_assert(sizeof(struct run_header) == 120, "fixed layout");
 
 /* A run has no content that its segments lack: compaction takes it from the run first, and gives
- * the segment an edition of the same lineage. A repair, or the compaction of version 0.4.0, doesn't
- * mind the runs, and its edition begins another lineage. A start drops the runs that this concerns.
+ * the segment an edition of the same family. A repair, or the compaction of version 0.4.0, doesn't
+ * mind the runs, and its edition begins another family. A start drops the runs that this concerns.
  */
-#define LINEAGE_MASK 0x4c494e45U
-static inline uint32_t run_lineage(uint64_t edition)
+#define EDITION_FAMILY_MASK 0x4c494e45U
+static inline uint32_t run_edition_family(uint64_t edition)
 {
-    return edition >> 32 != 0 ? (uint32_t)(edition >> 32) ^ LINEAGE_MASK : (uint32_t)edition;
+    return edition >> 32 != 0 ? (uint32_t)(edition >> 32) ^ EDITION_FAMILY_MASK : (uint32_t)edition;
 }
 
 static inline uint64_t run_next_edition(uint64_t edition, uint32_t random)
 {
-    return (uint64_t)(run_lineage(edition) ^ LINEAGE_MASK) << 32 | random;
+    return (uint64_t)(run_edition_family(edition) ^ EDITION_FAMILY_MASK) << 32 | random;
 }
 
-/* A file from before an erasure has the same chain and lineages as one from after it. So a file
+/* A file from before an erasure has the same chain and families as one from after it. So a file
  * with copies names `uncut` of struct erased, which rises with each compaction that erases. A start
  * drops a file with a lower stamp, such as one that was put back from a copy of the directory. */
 #define RUN_STAMP_MAX 0x7fffffffU
@@ -89,7 +89,7 @@ struct run_page {
 };
 _Static_assert(sizeof(struct run_page) == FORMAT_BLOCK, "fixed layout");
 
-/* An item of a bundle is an event's record, with its length in the place of its CRC, or else the
+/* An item of a slice is an event's record, with its length in the place of its CRC, or else the
  * event's address. */
 struct run_address {
     uint32_t zero;
@@ -99,9 +99,9 @@ struct run_address {
 };
 _Static_assert(sizeof(struct run_address) == 16, "fixed layout");
 
-/* A bundle has the newest items that fit both limits. A larger event has only its address. */
-#define BUNDLE_ITEMS_MAX      128U
-#define BUNDLE_BYTES_MAX      (32U << 10)
-#define BUNDLE_COPY_BYTES_MAX (4U << 10)
+/* A slice has the newest items that fit both limits. A larger event has only its address. */
+#define SLICE_ITEMS_MAX      128U
+#define SLICE_BYTES_MAX      (32U << 10)
+#define SLICE_COPY_BYTES_MAX (4U << 10)
 /* Only names that were made to collide come near it. */
 #define RUN_SLOT_BYTES_MAX (1U << 20)

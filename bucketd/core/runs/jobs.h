@@ -1,6 +1,6 @@
 /* The background work on a bucket's runs, which a scheduler starts (merges/scheduler.h):
  *
- *   erase   rewrites the bundles of a batch of deleted events
+ *   erase   rewrites the slices of a batch of deleted events
  *   merge   writes a piece of a file; policy.h chooses the merge
  *   check   reads a piece of a run
  *

@@ -1,10 +1,10 @@
-/* A k-way merge by hash (merge.h). Each input delivers bundles in ascending order of their hashes.
+/* A k-way merge by hash (merge.h). Each input delivers slices in ascending order of their hashes.
  * For the lowest hash of all inputs, the merge:
- *   1. takes that hash's bundles from each input, the oldest input first;
- *   2. joins those of one stream. A bundle's items are its newest versions without a gap, so older
- *      items are dropped if the newer bundle doesn't have all of its own;
- *   3. hands each joined bundle to the writer, which compresses only what follows its oldest block.
- * If the hash has only one bundle, and that comes from a run, the merge copies it as it is stored.
+ *   1. takes that hash's slices from each input, the oldest input first;
+ *   2. joins those of one stream. A slice's items are its newest versions without a gap, so older
+ *      items are dropped if the newer slice doesn't have all of its own;
+ *   3. hands each joined slice to the writer, which compresses only what follows its oldest block.
+ * If the hash has only one slice, and that comes from a run, the merge copies it as it is stored.
  * The reader has verified its checksum, and an erasure has rewritten it in place, so it needs
  * neither unpacking nor compressing.
  * A piece or a file ends only between two hashes, so a stream is never split. */
@@ -14,7 +14,7 @@
 
 /* This holds a stream on its way to the output. Its memory is reused for the next one. */
 struct joined {
-    struct bundle bundle; /* Its spans are set only when it is written. */
+    struct slice slice; /* Its spans are set only when it is written. */
     uint8_t name[STREAM_ID_LEN_MAX];
     struct buf items;
     struct buf
@@ -23,9 +23,9 @@ struct joined {
 
 static enum err begin(struct run_merge *merge, struct disk *disk);
 static enum err merge_hash(struct run_merge *merge, struct disk *disk, uint64_t hash);
-static struct merge_input *find_lone_bundle(struct run_merge *merge, uint64_t hash);
+static struct merge_input *find_lone_slice(struct run_merge *merge, uint64_t hash);
 static enum err join_hash(struct run_merge *merge, struct disk *disk, uint64_t hash);
-static enum err join(struct run_merge *merge, struct bundle bundle, size_t *count);
+static enum err join(struct run_merge *merge, struct slice slice, size_t *count);
 static enum err advance(struct merge_input *input, struct disk *disk);
 
 static uint64_t lowest_hash(const struct run_merge *merge)
@@ -131,9 +131,9 @@ static enum err begin(struct run_merge *merge, struct disk *disk)
     for (uint32_t i = 0; err == ERR_OK && i < merge->input_count; i++) {
         const struct merge_input *input = &merge->inputs[i];
         const uint64_t segment = input->sorter.salt.segment;
-        header->lineages += input->run != NULL
-                                ? input->reader.file->header.lineages
-                                : run_lineages(disk, &header->id, segment, segment + 1);
+        header->families += input->run != NULL
+                                ? input->reader.file->header.families
+                                : run_edition_families(disk, &header->id, segment, segment + 1);
         err = advance(&merge->inputs[i], disk);
         merge->failed = err != ERR_OK ? &merge->inputs[i] : NULL;
     }
@@ -142,18 +142,18 @@ static enum err begin(struct run_merge *merge, struct disk *disk)
 
 static enum err merge_hash(struct run_merge *merge, struct disk *disk, uint64_t hash)
 {
-    struct merge_input *input = find_lone_bundle(merge, hash);
+    struct merge_input *input = find_lone_slice(merge, hash);
     if (input == NULL)
         return join_hash(merge, disk, hash);
-    run_writer_copy(&merge->writer, (uint32_t)hash, &input->bundle);
+    run_writer_copy(&merge->writer, (uint32_t)hash, &input->slice);
     const enum err err = advance(input, disk);
     merge->failed = err != ERR_OK ? input : NULL;
     return err;
 }
 
-/* Returns the input whose next bundle can be copied, or NULL. A compressed bundle is unpacked if
+/* Returns the input whose next slice can be copied, or NULL. A compressed slice is unpacked if
  * compression was switched off. */
-static struct merge_input *find_lone_bundle(struct run_merge *merge, uint64_t hash)
+static struct merge_input *find_lone_slice(struct run_merge *merge, uint64_t hash)
 {
     struct merge_input *lone = NULL;
     for (uint32_t i = 0; i < merge->input_count; i++) {
@@ -164,8 +164,8 @@ static struct merge_input *find_lone_bundle(struct run_merge *merge, uint64_t ha
         lone = &merge->inputs[i];
     }
     ASSERT(lone != NULL);
-    const bool fits = merge->settings.compresses || !bundle_is_compressed(&lone->bundle);
-    return lone->run != NULL && bundle_is_end(lone->reader.bundles) && fits ? lone : NULL;
+    const bool fits = merge->settings.compresses || !slice_is_compressed(&lone->slice);
+    return lone->run != NULL && slice_is_end(lone->reader.slices) && fits ? lone : NULL;
 }
 
 static enum err join_hash(struct run_merge *merge, struct disk *disk, uint64_t hash)
@@ -174,46 +174,46 @@ static enum err join_hash(struct run_merge *merge, struct disk *disk, uint64_t h
     enum err err = ERR_OK;
     for (uint32_t i = 0; err == ERR_OK && i < merge->input_count; i++) {
         struct merge_input *input = &merge->inputs[i];
-        while (input->hash == hash && (err = join(merge, input->bundle, &count)) == ERR_OK &&
+        while (input->hash == hash && (err = join(merge, input->slice, &count)) == ERR_OK &&
                (err = advance(input, disk)) == ERR_OK)
             continue;
         merge->failed = err != ERR_OK ? input : NULL;
     }
     for (size_t i = 0; err == ERR_OK && i < count; i++) {
         struct joined *stream = BUF_ITEMS(struct joined, &merge->streams) + i;
-        stream->bundle.name.ptr = stream->name;
-        stream->bundle.stored = buf_span(&stream->items);
-        err = run_writer_add(&merge->writer, (uint32_t)hash, stream->bundle,
+        stream->slice.name.ptr = stream->name;
+        stream->slice.stored = buf_span(&stream->items);
+        err = run_writer_add(&merge->writer, (uint32_t)hash, stream->slice,
                              buf_span(&stream->known), merge->settings.compresses);
     }
     return err;
 }
 
-/* Joins the bundle with what older inputs have of its stream. So far, *count streams have its
+/* Joins the slice with what older inputs have of its stream. So far, *count streams have its
  * hash. */
-static enum err join(struct run_merge *merge, struct bundle bundle, size_t *count)
+static enum err join(struct run_merge *merge, struct slice slice, size_t *count)
 {
     size_t i = 0;
     for (const struct joined *at = BUF_ITEMS(struct joined, &merge->streams); i < *count; i++) {
-        if (at[i].bundle.partition == bundle.partition &&
-            span_equal(span_of(at[i].name, at[i].bundle.name.len), bundle.name))
+        if (at[i].slice.partition == slice.partition &&
+            span_equal(span_of(at[i].name, at[i].slice.name.len), slice.name))
             break;
     }
     if (i == BUF_COUNT(struct joined, &merge->streams))
         buf_append_zeros(&merge->streams, sizeof(struct joined));
     struct joined *stream = BUF_ITEMS(struct joined, &merge->streams) + i;
-    const bool follows = i < *count && stream->bundle.next == bundle.begin;
-    const bool is_gapless = follows && bundle.count == bundle.next - bundle.begin;
+    const bool follows = i < *count && stream->slice.next == slice.begin;
+    const bool is_gapless = follows && slice.count == slice.next - slice.begin;
     *count += i == *count;
-    memcpy(stream->name, bundle.name.ptr, bundle.name.len);
+    memcpy(stream->name, slice.name.ptr, slice.name.len);
     stream->items.len = is_gapless ? stream->items.len : 0;
     stream->known.len = is_gapless ? stream->known.len : 0;
-    if (stream->items.len == 0 && bundle_is_compressed(&bundle))
-        buf_append_span(&stream->known, bundle.stored);
-    const enum err err = bundle_unpack(&bundle, &stream->items);
-    bundle.count += is_gapless ? stream->bundle.count : 0;
-    bundle.begin = follows ? stream->bundle.begin : bundle.begin;
-    stream->bundle = bundle;
+    if (stream->items.len == 0 && slice_is_compressed(&slice))
+        buf_append_span(&stream->known, slice.stored);
+    const enum err err = slice_unpack(&slice, &stream->items);
+    slice.count += is_gapless ? stream->slice.count : 0;
+    slice.begin = follows ? stream->slice.begin : slice.begin;
+    stream->slice = slice;
     return err;
 }
 
@@ -221,11 +221,11 @@ static enum err advance(struct merge_input *input, struct disk *disk)
 {
     const struct run *run = input->run;
     const uint64_t before = input->hash;
-    enum err err = run != NULL ? run_reader_next(&input->reader, disk, &input->bundle)
-                               : sorter_next(&input->sorter, disk, &input->bundle);
+    enum err err = run != NULL ? run_reader_next(&input->reader, disk, &input->slice)
+                               : sorter_next(&input->sorter, disk, &input->slice);
     while (run != NULL && err == ERR_NOTFOUND && input->next_file < run_file_count(run)) {
         run_reader_begin(&input->reader, run_file_at(run, input->next_file++), 0);
-        err = run_reader_next(&input->reader, disk, &input->bundle);
+        err = run_reader_next(&input->reader, disk, &input->slice);
     }
     if (err != ERR_OK && err != ERR_NOTFOUND)
         return err;

@@ -17,8 +17,8 @@ struct merge_input {
     size_t next_file;
     struct run_reader reader;
     struct sorter sorter;
-    struct bundle bundle; /* This is the input's next bundle, */
-    uint64_t hash;        /* and this its hash, or RUN_HASH_END at the end. */
+    struct slice slice; /* This is the input's next slice, */
+    uint64_t hash;      /* and this its hash, or RUN_HASH_END at the end. */
 };
 
 struct run_merge {

@@ -4,7 +4,7 @@
  * that ends there if that has the stream's hash already, or else the complete run. In that run:
  *   1. the files' ranges of hashes, which are in memory, name the file and its directory page;
  *   2. that page, which is cached, names the slot, or proves that the run lacks the stream;
- *   3. one read fetches the slot, in which the stream's name picks the bundle. */
+ *   3. one read fetches the slot, in which the stream's name picks the slice. */
 #include "bucketd/core/runs/runs.h"
 
 #include <inttypes.h>
@@ -94,7 +94,7 @@ enum err runs_search(struct runs *runs, struct run_search *search, uint64_t vers
     for (size_t i = 0;;) {
         for (; i < BUF_COUNT(struct run_hit, &search->hits); i++) {
             const struct run_hit *hit = BUF_ITEMS(struct run_hit, &search->hits) + i;
-            if (hit->bundle.begin > version)
+            if (hit->slice.begin > version)
                 continue;
             *ret_hit = hit;
             return waits ? ERR_AGAIN : ERR_OK;
@@ -121,7 +121,7 @@ static enum err look_into(struct runs *runs, struct run_search *search, struct r
     struct disk *disk = &runs->segments->config.pager->disk;
     struct run_hit hit = {.run = run};
     struct run_slot slot = {0};
-    struct span bundles = {0};
+    struct span slices = {0};
     struct file *handle;
     enum err err = find_slot(runs, file, search->hash, &slot);
     if (err != ERR_OK || slot.len == 0)
@@ -129,14 +129,14 @@ static enum err look_into(struct runs *runs, struct run_search *search, struct r
     err = disk->ops->open(disk, file->path, OPEN_READ, &handle);
     if (err != ERR_OK)
         return err;
-    err = run_file_read_slot(disk, handle, file, slot, &search->slots, &bundles);
+    err = run_file_read_slot(disk, handle, file, slot, &search->slots, &slices);
     disk->ops->close(disk, handle);
     if (err != ERR_OK)
         return err;
-    while ((err = bundle_read(&bundles, &hit.bundle)) == ERR_OK) {
-        if (hit.bundle.partition == search->partition &&
-            span_equal(hit.bundle.name, search->stream)) {
-            hit.stored_at = (size_t)(hit.bundle.stored.ptr - search->slots.ptr);
+    while ((err = slice_read(&slices, &hit.slice)) == ERR_OK) {
+        if (hit.slice.partition == search->partition &&
+            span_equal(hit.slice.name, search->stream)) {
+            hit.stored_at = (size_t)(hit.slice.stored.ptr - search->slots.ptr);
             BUF_PUSH(struct run_hit, &search->hits, hit);
             break;
         }
@@ -174,25 +174,25 @@ static enum err find_slot(struct runs *runs, struct run_file *file, uint32_t has
 
 enum err runs_unpack(struct runs *runs, struct run_search *search, const struct run_hit *hit)
 {
-    if (search->unpacked_next == hit->bundle.next)
+    if (search->unpacked_next == hit->slice.next)
         return ERR_OK;
-    struct bundle bundle = hit->bundle;
-    bundle.stored.ptr = search->slots.ptr + hit->stored_at;
+    struct slice slice = hit->slice;
+    slice.stored.ptr = search->slots.ptr + hit->stored_at;
     search->items.len = search->offsets.len = search->addresses.len = search->unpacked_next = 0;
-    const enum err err = bundle_unpack(&bundle, &search->items);
+    const enum err err = slice_unpack(&slice, &search->items);
     if (err != ERR_OK) {
         runs_on_damage(runs, hit->run, err);
         return ERR_CHANGED;
     }
-    uint32_t *offsets = (void *)buf_extend(&search->offsets, bundle.count * sizeof *offsets);
+    uint32_t *offsets = (void *)buf_extend(&search->offsets, slice.count * sizeof *offsets);
     struct run_address *addresses =
-        (void *)buf_extend(&search->addresses, bundle.count * sizeof *addresses);
-    for (uint32_t i = 0, at = 0; i < bundle.count; i++) {
+        (void *)buf_extend(&search->addresses, slice.count * sizeof *addresses);
+    for (uint32_t i = 0, at = 0; i < slice.count; i++) {
         memcpy(&addresses[i], search->items.ptr + at, sizeof *addresses);
         offsets[i] = addresses[i].zero == 0 ? addresses[i].offset : at;
-        at += (uint32_t)bundle_item_len(search->items.ptr + at);
+        at += (uint32_t)slice_item_len(search->items.ptr + at);
     }
-    search->unpacked_next = bundle.next;
+    search->unpacked_next = slice.next;
     return ERR_OK;
 }
 
@@ -222,7 +222,7 @@ enum err runs_find_stream(struct runs *runs, uint32_t partition, struct span str
                                     holed);
     if (err == ERR_OK) {
         *ret_i = RUNS_NO_PART;
-        *ret_stream = runs_stream_of(&hit->bundle);
+        *ret_stream = runs_stream_of(&hit->slice);
     }
     return err;
 }

@@ -19,7 +19,7 @@
  *   policy.c    chooses the next merge
  *   merge.c     writes a file from runs and segments, with sorter.c and writer.c
  *   erase.c     takes erased content out of a file
- *   file.c      reads a file, which format.h and bundle.h describe */
+ *   file.c      reads a file, which format.h and slice.h describe */
 #pragma once
 
 #include "bucketd/core/index/catalog.h"
@@ -58,10 +58,10 @@ static inline uint64_t run_hash_end(const struct run *run)
 size_t run_find_file(const struct run *run, uint64_t hash);
 void run_add_file(struct run *run, struct run_file *file);
 
-/* A hit is one stream's bundle in one run. */
+/* A hit is one stream's slice in one run. */
 struct run_hit {
-    struct bundle bundle; /* Its spans are invalid, because the search's buffer may move. */
-    size_t stored_at;     /* The bundle's items lie at this offset in the search's slots. */
+    struct slice slice; /* Its spans are invalid, because the search's buffer may move. */
+    size_t stored_at;   /* The slice's items lie at this offset in the search's slots. */
     struct run *run;
 };
 
@@ -77,7 +77,7 @@ struct run_search {
     /* These members describe the hit that was unpacked last. `offsets` (uint32_t) tells where each
      * event is: in its segment, or as a copy in `items`. `addresses` has a struct run_address for
      * each. */
-    uint64_t unpacked_next; /* This is its bundle's `next`, or 0 if there is none. */
+    uint64_t unpacked_next; /* This is its slice's `next`, or 0 if there is none. */
     struct buf items, offsets, addresses;
 };
 
@@ -104,7 +104,7 @@ void runs_release(struct runs *runs);
 bool runs_open(struct runs *runs, bool are_wanted, bool has_copies);
 /* Voids the runs that may have content which their segments have lost. runs_open does so, unless
  * there are unchecked segments: then this is due once the catalog knows their editions. */
-void runs_check_lineages(struct runs *runs);
+void runs_check_families(struct runs *runs);
 /* Removes all files of runs that aren't in the list, durably. It runs in a job. */
 enum err runs_sweep(const struct runs *runs, struct disk *disk) MUST_CHECK;
 
@@ -167,7 +167,7 @@ void runs_check_invariants(const struct runs *runs);
 /* If may_use is false, the search finds nothing and covers no segment. */
 void runs_begin_search(struct runs *runs, struct run_search *search, uint32_t partition,
                        struct span stream, bool may_use);
-/* Finds the newest bundle that begins at or before this version. The hit is valid until the next
+/* Finds the newest slice that begins at or before this version. The hit is valid until the next
  * call. Returns ERR_NOTFOUND, or ERR_AGAIN after it has asked the pager for the pages of all runs
  * that may have it. ERR_CHANGED means that a run is corrupt, so the caller must ask the
  * segments. */
@@ -183,11 +183,10 @@ void run_search_release(struct run_search *search);
 #define RUNS_NO_PART UINT32_MAX
 enum err runs_find_stream(struct runs *runs, uint32_t partition, struct span stream,
                           uint32_t *ret_i, struct index_stream *ret_stream, bool *holed) MUST_CHECK;
-static inline struct index_stream runs_stream_of(const struct bundle *bundle)
+static inline struct index_stream runs_stream_of(const struct slice *slice)
 {
-    return (struct index_stream){.partition_key = bundle->partition_key,
-                                 .first_version = bundle->next,
-                                 .first = bundle->first};
+    return (struct index_stream){
+        .partition_key = slice->partition_key, .first_version = slice->next, .first = slice->first};
 }
 
 /* Counts a stale (void) address of this run. The run is rebuilt once such reads have cost as much

@@ -1,4 +1,4 @@
-/* Turns a sealed segment into bundles, in the order of their hashes. It runs in jobs.
+/* Turns a sealed segment into slices, in the order of their hashes. It runs in jobs.
  *
  * Its stream.sidx has that order. The sorter takes as many streams from it as its memory holds, and
  * reads their events in the order of the file, in large pieces. It keeps no file open. */
@@ -7,7 +7,7 @@
 #include <stdatomic.h>
 
 #include "bucketd/core/env.h"
-#include "bucketd/core/runs/bundle.h"
+#include "bucketd/core/runs/slice.h"
 
 /* The caller sets the first group of members, and zeroes the rest. */
 struct sorter {
@@ -17,7 +17,7 @@ struct sorter {
     bool copies; /* If this is false, all items are addresses. */
     const atomic_bool *is_cancelled;
 
-    uint64_t hash;       /* The last bundle has this hash. */
+    uint64_t hash;       /* The last slice has this hash. */
     uint64_t read_bytes; /* This counts the bytes of the items that were handed out. */
     bool met_damage;     /* An event can't be read, so it has only its address. */
 
@@ -27,11 +27,10 @@ struct sorter {
     /* These hold the current batch. */
     struct buf streams, names, events, records;
     size_t streams_done;
-    struct buf items; /* The last bundle has these items. */
+    struct buf items; /* The last slice has these items. */
 };
 
-/* The bundle is unpacked, and lives until the next call. Returns ERR_NOTFOUND at the segment's end,
+/* The slice is unpacked, and lives until the next call. Returns ERR_NOTFOUND at the segment's end,
  * ERR_CORRUPT if its index can't be read, and ERR_AGAIN if the merge was cancelled. */
-enum err sorter_next(struct sorter *sorter, struct disk *disk,
-                     struct bundle *ret_bundle) MUST_CHECK;
+enum err sorter_next(struct sorter *sorter, struct disk *disk, struct slice *ret_slice) MUST_CHECK;
 void sorter_release(struct sorter *sorter);

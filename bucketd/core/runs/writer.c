@@ -10,7 +10,7 @@
 #define SLOTS_MAX (1U << 19)
 
 static void begin_slot(struct run_writer *writer, uint32_t hash);
-static void count_items(struct run_writer *writer, const struct bundle *bundle);
+static void count_items(struct run_writer *writer, const struct slice *slice);
 static void end_slot(struct run_writer *writer);
 static void add_directory(struct run_writer *writer, struct buf *first_hashes);
 
@@ -37,30 +37,30 @@ void run_writer_release(struct run_writer *writer)
     *writer = (struct run_writer){0};
 }
 
-enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct bundle bundle,
+enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct slice slice,
                         struct span known, bool compresses)
 {
-    char block[BUNDLE_BYTES_MAX];
-    const uint32_t count = bundle.count;
+    char block[SLICE_BYTES_MAX];
+    const uint32_t count = slice.count;
     const size_t slots = slot_count_of(writer);
     if (slots == 0 || BUF_ITEMS(struct run_entry, &writer->entries)[slots - 1].hash != hash)
         begin_slot(writer, hash);
     /* A crowded slot has only the heads of further streams. */
-    const bool is_crowded = writer->out.len - writer->slot_at > BUNDLE_BYTES_MAX;
-    bundle_keep(&bundle, min_u64(BUNDLE_ITEMS_MAX, bundle.next - bundle.first),
-                is_crowded ? 0 : BUNDLE_BYTES_MAX);
+    const bool is_crowded = writer->out.len - writer->slot_at > SLICE_BYTES_MAX;
+    slice_keep(&slice, min_u64(SLICE_ITEMS_MAX, slice.next - slice.first),
+               is_crowded ? 0 : SLICE_BYTES_MAX);
     if (compresses)
-        bundle_compress(&bundle, bundle.count == count ? known : (struct span){0}, block);
-    bundle_write(&writer->out, &bundle);
-    count_items(writer, &bundle);
+        slice_compress(&slice, slice.count == count ? known : (struct span){0}, block);
+    slice_write(&writer->out, &slice);
+    count_items(writer, &slice);
     return writer->out.len - writer->slot_at <= RUN_SLOT_BYTES_MAX ? ERR_OK : ERR_FULL;
 }
 
-void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct bundle *bundle)
+void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct slice *slice)
 {
     begin_slot(writer, hash);
-    bundle_write(&writer->out, bundle);
-    count_items(writer, bundle);
+    slice_write(&writer->out, slice);
+    count_items(writer, slice);
 }
 
 /* The directory and a further slot must still fit. */
@@ -118,10 +118,10 @@ static void begin_slot(struct run_writer *writer, uint32_t hash)
     buf_append_zeros(&writer->out, sizeof(uint32_t));
 }
 
-static void count_items(struct run_writer *writer, const struct bundle *bundle)
+static void count_items(struct run_writer *writer, const struct slice *slice)
 {
-    writer->header.items += bundle->count;
-    writer->header.copied_bytes += writer->header.has_copies ? bundle->items_len : 0;
+    writer->header.items += slice->count;
+    writer->header.copied_bytes += writer->header.has_copies ? slice->items_len : 0;
 }
 
 static void end_slot(struct run_writer *writer)

@@ -21,12 +21,12 @@ enum err run_writer_open(struct run_writer *writer, struct disk *disk) MUST_CHEC
 /* A file that isn't finished stays, for whoever removes leftovers. */
 void run_writer_release(struct run_writer *writer);
 
-/* Adds an unpacked bundle. Hashes must not descend. `known` is as for bundle_compress. Returns
+/* Adds an unpacked slice. Hashes must not descend. `known` is as for slice_compress. Returns
  * ERR_FULL if too many streams have this hash. */
-enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct bundle bundle,
+enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct slice slice,
                         struct span known, bool compresses) MUST_CHECK;
-/* Adds the only bundle of a hash as another file stores it, which has applied the limits. */
-void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct bundle *bundle);
+/* Adds the only slice of a hash as another file stores it, which has applied the limits. */
+void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct slice *slice);
 /* Tells whether the file should end here, to stay within about file_bytes. Call it between two
  * hashes. */
 bool run_writer_is_full(const struct run_writer *writer, uint64_t file_bytes);

@@ -42,7 +42,7 @@ void fetcher_release(struct fetcher *fetcher)
 {
     cursor_release(&fetcher->cursor);
     buf_release(&fetcher->scratch);
-    run_search_release(&fetcher->bundles);
+    run_search_release(&fetcher->slices);
 }
 
 /* The usual case: a record that was checked before. False: the bytes don't hold all of it. */

@@ -22,8 +22,8 @@ struct fetcher {
 
     uint32_t record_len; /* of the last event, as it is stored */
     struct page_cursor cursor;
-    struct buf scratch;        /* decompressed data */
-    struct run_search bundles; /* of a stream's source */
+    struct buf scratch;       /* decompressed data */
+    struct run_search slices; /* of a stream's source */
 };
 
 /* Gives memory beyond `keep` bytes for each buffer back. */

@@ -75,7 +75,7 @@ struct source_cursor {
     bool is_addressed; /* it has one event from skip_to_event, and knows nothing else */
     /* Of a stream: */
     uint64_t covered_versions; /* those below it lie in segments that runs cover; 0: not known */
-    const uint32_t *offsets;   /* of the part's events, if a bundle lists them, and no index */
+    const uint32_t *offsets;   /* of the part's events, if a slice lists them, and no index */
     const uint8_t *copies;     /* the offsets lead into these bytes; NULL: into the part's file */
     bool is_indexed;           /* the part was searched for in a run's segments */
     unsigned later_count;      /* newer parts of the stream, the newest one first */

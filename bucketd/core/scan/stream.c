@@ -1,7 +1,7 @@
 /* Where the events of a stream are (stream.h).
  *
  * The way begins at the stream's newest part, which alone tells who owns it and where it ends, and
- * leads back through the segments that no run covers. Below those, the runs' bundles have each
+ * leads back through the segments that no run covers. Below those, the runs' slices have each
  * event or its address, or tell which segments to search. */
 #include "bucketd/core/scan/stream.h"
 
@@ -37,7 +37,7 @@ static enum err find_in(struct scans *scans, struct source *source,
 static enum err find_version(struct scans *scans, struct fetcher *fetcher, struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
-    struct run_search *search = &fetcher->bundles;
+    struct run_search *search = &fetcher->slices;
     enum err err = find_part(scans, search, source);
     if (err == ERR_CHANGED || (err != ERR_AGAIN && search->covered > 0 && scans->segments->holed)) {
         source->avoids_runs = true;
@@ -83,7 +83,7 @@ static enum err find_newest(struct scans *scans, struct run_search *search, stru
     enum err err = segments_find_stream_from(scans->segments, search->covered, source->partition,
                                              source->stream, scans->segments->count, &cursor->i,
                                              &cursor->stream, &holed);
-    /* The bundles of a whole stream come in the same round trip. */
+    /* The slices of a whole stream come in the same round trip. */
     if (err == ERR_AGAIN && source->at == 0 && runs_search(scans->runs, search, 0, &hit) != ERR_OK)
         return err;
     if (err == ERR_NOTFOUND && search->covered > 0)
@@ -119,7 +119,7 @@ static enum err find_newest_in_runs(struct scans *scans, struct run_search *sear
     if (err != ERR_OK && (err != ERR_NOTFOUND || search->hits.len == 0))
         return err;
     cursor->i = search->covered - 1;
-    cursor->stream = runs_stream_of(&BUF_ITEMS(struct run_hit, &search->hits)->bundle);
+    cursor->stream = runs_stream_of(&BUF_ITEMS(struct run_hit, &search->hits)->slice);
     cursor->covered_versions = cursor->stream.first_version;
     return ERR_OK;
 }
@@ -184,7 +184,7 @@ static enum err step_to_earlier(struct scans *scans, struct run_search *search,
         }
     } else {
         err = runs_search(scans->runs, search, UINT64_MAX, &hit);
-        cursor->covered_versions = err == ERR_OK ? hit->bundle.next : 0;
+        cursor->covered_versions = err == ERR_OK ? hit->slice.next : 0;
         if (err == ERR_NOTFOUND || (err == ERR_OK && source->at >= cursor->covered_versions))
             err = find_in(scans, source,
                           &(struct version_range){search->covered, here.i, cursor->covered_versions,
@@ -197,18 +197,18 @@ static enum err step_to_earlier(struct scans *scans, struct run_search *search,
     return ERR_OK;
 }
 
-/* The bundle has an item for the version, or knows between which segments and versions it lies. */
+/* The slice has an item for the version, or knows between which segments and versions it lies. */
 static enum err find_covered(struct scans *scans, struct run_search *search, struct source *source)
 {
     const struct source_cursor *cursor = &source->cursor;
     const struct run_hit *hit = NULL;
     const enum err err = runs_search(scans->runs, search, source->at, &hit);
-    if (err != ERR_OK || source->at >= hit->bundle.next)
+    if (err != ERR_OK || source->at >= hit->slice.next)
         return err == ERR_AGAIN ? err : ERR_CHANGED;
-    if (source->at >= hit->bundle.next - hit->bundle.count)
+    if (source->at >= hit->slice.next - hit->slice.count)
         return take_items(scans, search, hit, source);
     struct version_range range = {(uint32_t)hit->run->from, (uint32_t)hit->run->to,
-                                  hit->bundle.begin, hit->bundle.next};
+                                  hit->slice.begin, hit->slice.next};
     /* It has just left a segment of this run. */
     const struct index_stream *left = &cursor->stream;
     const bool is_inside = cursor->is_indexed && cursor->i >= range.from && cursor->i < range.below;
@@ -235,7 +235,7 @@ static enum err take_items(struct scans *scans, struct run_search *search,
                            const struct run_hit *hit, struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
-    const uint64_t oldest = hit->bundle.next - hit->bundle.count;
+    const uint64_t oldest = hit->slice.next - hit->slice.count;
     enum err err = runs_unpack(scans->runs, search, hit);
     if (err != ERR_OK)
         return err;
@@ -243,7 +243,7 @@ static enum err take_items(struct scans *scans, struct run_search *search,
     const struct run_address *item = all + (source->at - oldest), *from = item, *to = item + 1;
     while (from > all && are_alike(item, from - 1))
         from--;
-    while (to < all + hit->bundle.count && are_alike(item, to))
+    while (to < all + hit->slice.count && are_alike(item, to))
         to++;
     const bool is_copy = item->zero != 0;
     uint64_t edition = 0;
@@ -257,7 +257,7 @@ static enum err take_items(struct scans *scans, struct run_search *search,
     if (!is_copy && (err != ERR_OK || (uint32_t)edition != item->edition)) {
         runs_on_void_address(scans->runs, hit->run);
         return find_in(scans, source,
-                       &(struct version_range){cursor->i, cursor->i + 1, 0, hit->bundle.next});
+                       &(struct version_range){cursor->i, cursor->i + 1, 0, hit->slice.next});
     }
     cursor->stream.first_version = oldest + (uint64_t)(from - all);
     cursor->stream.count = (uint32_t)(to - from);
@@ -285,7 +285,7 @@ static enum err seek(struct scans *scans, struct fetcher *fetcher, struct source
     return listed_seek(scans, &listing, fetcher, source, count);
 }
 
-/* Where a bundle's item doesn't lead to the event, the segments have the last word. */
+/* Where a slice's item doesn't lead to the event, the segments have the last word. */
 static enum err read_event(struct scans *scans, struct fetcher *fetcher, struct source *source,
                            struct event_view *ret_event)
 {

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "netd/commands/args.h"
-#include "netd/order/history.h"
+#include "netd/order/merged_scan.h"
 
 /* The next argument is $all, $ce-NAME, $et-NAME or $tag-TAG. Never an error. */
 bool args_is_ordered_key(const struct args *args);

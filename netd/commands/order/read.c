@@ -225,7 +225,7 @@ static uint64_t body_bytes_max(const struct ordered_read *read)
     return (read->page_count > 0 ? 2 : 1) *
            client_share(request->replies->client,
                         min_u64(services->config->network.reply_bytes,
-                                2 * history_share_bytes(&services->order.base)));
+                                2 * merged_scan_share_bytes(&services->order.base)));
 }
 
 /* ESCAN tells whether there are more events, and COUNT 0 whether there is any: they look at one
@@ -237,7 +237,7 @@ static void gather(struct ordered_read *read)
     const bool looks_on = asked->reply == ORDERED_ESCAN || asked->count == 0;
     const uint64_t bytes_max = body_bytes_max(read);
     if (asked->block && !reader->follows && !asked->range.reverse && read->found == 0 &&
-        reader->history == NULL && reader->config.consistency != CONSISTENCY_LINEARIZABLE &&
+        reader->scan == NULL && reader->config.consistency != CONSISTENCY_LINEARIZABLE &&
         reader_could_follow(reader)) {
         begin_blocking(read);
         return;

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "netd/commands/command.h"
-#include "netd/order/history.h"
+#include "netd/order/merged_scan.h"
 
 enum ordered_reply {
     ORDERED_POSITION, /* the end of the store, and no events */

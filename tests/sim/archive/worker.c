@@ -259,7 +259,7 @@ static void end_step(struct world *world, struct node *node, struct worker *work
         for (size_t i = 0; i < listing_count(&plan->listing) && world->plant == PLANT_ALL_OWN;
              i++) {
             if (listing_at(&plan->listing, i)->name.last == step->last)
-                listing_at(&plan->listing, i)->lineage = LINEAGE_OWN;
+                listing_at(&plan->listing, i)->owner = OWNER_THIS_LOG;
         }
         break;
     case STEP_WRITE:

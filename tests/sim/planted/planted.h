@@ -61,7 +61,7 @@ enum planted {
     PLANT_RUN_KEEPS_TRIMMED,        /* ... trimmed content that it takes from a segment */
     PLANT_MERGE_IN_ROUND,           /* a merge copies content that its round has yet to erase */
     PLANT_RUN_SHOWS_ERASED,         /* a copy in a run is shown although its erasure waits */
-    PLANT_RUN_UNTRIMMED,            /* a read misses that a bundle's stream is trimmed */
+    PLANT_RUN_UNTRIMMED,            /* a read misses that a slice's stream is trimmed */
     PLANT_IDLE_SEGMENT_STAYS,       /* a round doesn't leave the newest segment */
     /* Of positions. */
     PLANT_LANES,                  /* a bucket takes any position, not only those of its lane */

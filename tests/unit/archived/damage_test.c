@@ -87,7 +87,7 @@ END_TEST
 START_TEST(a_pass_reads_each_object_once_within_its_budget)
 {
     add_three();
-    add(12, 14)->lineage = LINEAGE_FOREIGN;
+    add(12, 14)->owner = OWNER_FOREIGN;
     add(12, 15)->is_cold = true;
     const int64_t begun_ms = ++now_ms; /* the time chooses the first object */
     begin_pass();

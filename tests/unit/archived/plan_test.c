@@ -22,7 +22,7 @@ START_TEST(other_content_stays_for_undo_ms_and_until_the_archive_has_caught_up)
         .config.undo_ms = UNDO_MS, .state = PLAN_JOINED, .current_ms = cases[_i].current_ms};
     struct step step = {.begun_ms = cases[_i].now_ms, .until_ms = INT64_MAX};
     struct listed object = {.name = {.last = 3, .number = 1},
-                            .lineage = LINEAGE_OWN,
+                            .owner = OWNER_THIS_LOG,
                             .content = cases[_i].is_same ? CONTENT_SAME : CONTENT_DIFFERS,
                             .usable_idx = 3};
     listing_insert(&plan.listing, &object);
@@ -66,8 +66,7 @@ static uint64_t highest_with(const struct listed objects[static 3], uint64_t idx
 {
     uint64_t number = 0;
     for (const struct listed *object = objects; object < objects + 3; object++) {
-        if (object->name.after <= idx && idx < object->usable_idx &&
-            object->lineage != LINEAGE_FOREIGN)
+        if (object->name.after <= idx && idx < object->usable_idx && object->owner != OWNER_FOREIGN)
             number = object->name.number;
     }
     return number;
@@ -102,7 +101,7 @@ START_TEST(a_restore_takes_each_entry_from_the_highest_intact_object)
             const unsigned fault = rest / 9 % 3;
             objects[i] = (struct listed){.name = {.after = after, .last = last, .number = i + 1},
                                          .usable_idx = fault == 1 ? 0 : last,
-                                         .lineage = fault == 2 ? LINEAGE_FOREIGN : LINEAGE_OWN};
+                                         .owner = fault == 2 ? OWNER_FOREIGN : OWNER_THIS_LOG};
         }
         ck_assert_msg(chooses_highest(objects), "layout %u", layout);
     }

@@ -89,7 +89,7 @@ struct listed *add(uint64_t after, uint64_t last)
 {
     struct listed listed = {.name = reading_of((struct step){.after = after, .last = last}).name,
                             .bytes = 100,
-                            .lineage = LINEAGE_OWN,
+                            .owner = OWNER_THIS_LOG,
                             .content = CONTENT_SAME,
                             .usable_idx = last};
     listed.name.number = ++plan.number;

@@ -17,7 +17,7 @@ static void begin(struct bucket_shipper *shipper)
     listing_insert(&shipper->plan.listing, &cached);
     shipper_on_news(shipper, &first_news, 0, NOW_MS);
     ck_assert_uint_eq(listing_count(&shipper->plan.listing), 1);
-    listing_at(&shipper->plan.listing, 0)->lineage = LINEAGE_OWN;
+    listing_at(&shipper->plan.listing, 0)->owner = OWNER_THIS_LOG;
     shipper->plan.state = PLAN_JOINED;
 }
 

@@ -109,7 +109,7 @@ START_TEST(nothing_is_written_or_deleted_while_an_object_is_unjudged)
 {
     add(0, 5);
     add(0, 5);
-    add(5, 5)->lineage = LINEAGE_UNKNOWN;
+    add(5, 5)->owner = OWNER_UNKNOWN;
     object(3)->name.last_chain = chain_at(5);
     cut(12, 80);
     EXPECT(UPKEEP, "idle");
@@ -258,7 +258,7 @@ START_TEST(a_listing_keeps_what_is_known_and_what_was_stored_beside_it)
     store(BEGIN(URGENT, "write 5-12"));
     list_without(step, 2);
     known = object(1);
-    ck_assert(known->lineage == LINEAGE_OWN && known->content == CONTENT_DIFFERS);
+    ck_assert(known->owner == OWNER_THIS_LOG && known->content == CONTENT_DIFFERS);
     ck_assert(known->local_size == 90 && known->clean_idx == 30);
     ck_assert(known->delete_failed_ms == 1 && known->rewrite_failed_ms == 2);
     ck_assert_uint_eq(status().idx, 12);
@@ -318,7 +318,7 @@ END_TEST
 
 START_TEST(no_cut_is_taken_over_from_another_history)
 {
-    add(0, 12)->lineage = LINEAGE_FOREIGN;
+    add(0, 12)->owner = OWNER_FOREIGN;
     object(1)->name.position = 99;
     cut(12, 80);
     ck_assert_uint_eq(store(BEGIN(URGENT, "write 0-12")).position, 80);

@@ -82,11 +82,11 @@ END_TEST
 
 START_TEST(only_intact_and_higher_objects_of_this_log_are_a_cover)
 {
-    add(4, 5)->lineage = LINEAGE_FOREIGN;
+    add(4, 5)->owner = OWNER_FOREIGN;
     add(0, 9);
     add(0, 4);
     add(5, 9);
-    add(4, 5)->lineage = LINEAGE_FOREIGN;
+    add(4, 5)->owner = OWNER_FOREIGN;
     damage(add(4, 5), DAMAGE_CORRUPT);
     EXPECT(UPKEEP, "idle");
     add(4, 5);
@@ -274,7 +274,7 @@ START_TEST(empty_foreign_and_covered_objects_are_no_reason_to_merge)
     add(0, 5)->content = CONTENT_DIFFERS;
     add(0, 5);
     add(5, 5)->name.position = 80;
-    add(5, 9)->lineage = LINEAGE_FOREIGN;
+    add(5, 9)->owner = OWNER_FOREIGN;
     EXPECT(UPKEEP, "idle");
 }
 END_TEST

@@ -175,7 +175,7 @@ START_TEST(a_start_completes_the_exchange_of_an_old_segment)
 END_TEST
 
 /* As a repair does, or the compaction of a version that doesn't know runs. */
-static void begin_another_lineage(uint64_t segment)
+static void begin_another_family(uint64_t segment)
 {
     struct disk *disk = &run->mem->disk;
     const struct format_salt salt = {.cluster_id = run->config.cluster_id, .segment = segment};
@@ -200,7 +200,7 @@ START_TEST(an_outdated_run_serves_no_read)
     }
     ck_assert_uint_gt(runs_end(&run->bucket->runs), 1);
     bucket_run_close(run);
-    begin_another_lineage(0);
+    begin_another_family(0);
     run->config.merge_bytes_per_s = 1;
     bucket_run_open(run);
     run->data_reads = 0;

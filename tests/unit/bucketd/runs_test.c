@@ -4,7 +4,7 @@
 
 static void do_anything(struct model *model, struct prng *prng)
 {
-    /* A few streams get far more events than a bundle holds. */
+    /* A few streams get far more events than a slice holds. */
     const uint32_t i = (uint32_t)prng_below(prng, prng_chance(prng, 700000) ? 2 : MODEL_STREAMS);
     const struct model_stream *stream = &model->streams[i];
     const uint64_t what = prng_below(prng, 1000), version = prng_below(prng, stream->next + 1);
@@ -43,7 +43,7 @@ START_TEST(readers_get_what_was_stored_whatever_runs_there_are)
 }
 END_TEST
 
-/* One job for the directories, and one for the bundles. */
+/* One job for the directories, and one for the slices. */
 START_TEST(a_cold_load_reads_no_covered_segment)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -185,7 +185,7 @@ START_TEST(streams_of_one_hash_stay_apart)
 }
 END_TEST
 
-START_TEST(an_erasure_rewrites_only_its_bundles)
+START_TEST(an_erasure_rewrites_only_its_slices)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
     model_fill(model, 9);
@@ -213,19 +213,19 @@ static void fill_others(struct model *model, uint64_t segments)
     let_pass(model->run, QUIET_NS);
 }
 
-/* Returns stream 0's bundle in the oldest run. Its spans aren't valid. */
-static struct bundle first_bundle(struct model *model, const struct run_file **ret_file)
+/* Returns stream 0's slice in the oldest run. Its spans aren't valid. */
+static struct slice first_slice(struct model *model, const struct run_file **ret_file)
 {
     struct run_reader reader = {0};
-    struct bundle bundle;
+    struct slice slice;
     const struct run *run = runs_of(model)->list;
     const uint32_t hash = run_hash(&runs_of(model)->segments->salt, 0, span_str("s0"));
     *ret_file = run_file_at(run, run_find_file(run, hash));
     run_reader_begin(&reader, *ret_file, hash);
-    ck_assert_int_eq(run_reader_next(&reader, &model->run->mem->disk, &bundle), ERR_OK);
-    ck_assert(span_equal(bundle.name, span_str("s0")));
+    ck_assert_int_eq(run_reader_next(&reader, &model->run->mem->disk, &slice), ERR_OK);
+    ck_assert(span_equal(slice.name, span_str("s0")));
     run_reader_release(&reader);
-    return bundle;
+    return slice;
 }
 
 /* Stream 0 lies only in the first run. A merge that compressed it again would notice that
@@ -240,12 +240,12 @@ START_TEST(a_stream_that_one_input_has_is_copied_as_it_is)
     for (unsigned i = 0; i < 8; i++)
         model_append(model, 0, 600);
     fill_others(model, 3);
-    const struct bundle before = first_bundle(model, &file);
-    ck_assert(before.count == 8 && bundle_is_compressed(&before) == compressed);
+    const struct slice before = first_slice(model, &file);
+    ck_assert(before.count == 8 && slice_is_compressed(&before) == compressed);
     model->run->config.compression = compresses;
     restart(model->run);
     fill_others(model, 5);
-    const struct bundle after = first_bundle(model, &file);
+    const struct slice after = first_slice(model, &file);
     ck_assert(file->header.id.to == 4 && after.count == 8);
     ck_assert_uint_eq(after.stored.len, compresses ? before.stored.len : before.items_len);
     model_check(model);
@@ -263,7 +263,7 @@ START_TEST(a_copy_takes_along_neither_corruption_nor_erased_content)
     for (unsigned i = 0; i < 8; i++)
         model_append(model, 0, 600);
     fill_others(model, 3);
-    (void)first_bundle(model, &file);
+    (void)first_slice(model, &file);
     const struct span mark = mark_of(model->streams[0].ids[3], text);
     const struct buf *bytes = mem_disk_bytes(model->run->mem, file->path);
     if (_i == 0)
@@ -272,7 +272,7 @@ START_TEST(a_copy_takes_along_neither_corruption_nor_erased_content)
         model_erase(model, 0, 3);
     let_pass(model->run, QUIET_NS);
     fill_others(model, 7);
-    ck_assert_uint_eq(first_bundle(model, &file).count, 8);
+    ck_assert_uint_eq(first_slice(model, &file).count, 8);
     ck_assert_uint_ge(file->header.id.to, 4);
     ck_assert_uint_eq(stats_of(model->run).runs_damaged, _i == 0);
     ck_assert(is_in_runs(model, 0, 3) == (_i == 0));
@@ -302,25 +302,25 @@ START_TEST(a_block_that_grows_unpacks_to_its_items_and_stays_small)
     struct prng prng = {.state = 1};
     struct buf items = {0}, known = {0}, unpacked = {0};
     uint64_t grown_bytes = 0, fresh_bytes = 0, grown = 0;
-    char block[BUNDLE_BYTES_MAX];
+    char block[SLICE_BYTES_MAX];
     for (unsigned round = 0; round < 200; round++) {
         items.len = known.len = 0;
-        for (uint32_t count = 0; items.len < BUNDLE_BYTES_MAX / 4;) {
+        for (uint32_t count = 0; items.len < SLICE_BYTES_MAX / 4;) {
             for (uint64_t more = prng_below(&prng, 4); more > 0; more--, count++)
                 add_random_item(&items, &prng);
-            struct bundle fresh = {
+            struct slice fresh = {
                 .count = count, .items_len = (uint32_t)items.len, .stored = buf_span(&items)};
-            struct bundle bundle = fresh;
-            bundle_compress(&fresh, (struct span){0}, block);
-            bundle_compress(&bundle, buf_span(&known), block);
+            struct slice slice = fresh;
+            slice_compress(&fresh, (struct span){0}, block);
+            slice_compress(&slice, buf_span(&known), block);
             fresh_bytes += fresh.stored.len;
-            grown_bytes += bundle.stored.len;
+            grown_bytes += slice.stored.len;
             grown += known.len > 0;
             known.len = unpacked.len = 0;
-            if (bundle_is_compressed(&bundle))
-                buf_append_span(&known, bundle.stored);
-            ck_assert(bundle_unpack(&bundle, &unpacked) == ERR_OK &&
-                      span_equal(bundle.stored, buf_span(&items)));
+            if (slice_is_compressed(&slice))
+                buf_append_span(&known, slice.stored);
+            ck_assert(slice_unpack(&slice, &unpacked) == ERR_OK &&
+                      span_equal(slice.stored, buf_span(&items)));
         }
     }
     ck_assert_uint_gt(grown, 2000);
@@ -402,7 +402,7 @@ int main(void)
     tcase_add_test(tcase, runs_of_other_content_are_replaced);
     tcase_add_test(tcase, a_sweep_leaves_the_files_of_others);
     tcase_add_test(tcase, streams_of_one_hash_stay_apart);
-    tcase_add_test(tcase, an_erasure_rewrites_only_its_bundles);
+    tcase_add_test(tcase, an_erasure_rewrites_only_its_slices);
     tcase_add_test(tcase, runs_shrink_with_the_log);
     tcase_add_test(tcase, addresses_that_compaction_has_moved_are_renewed_when_that_pays);
     tcase_add_test(tcase, directories_stay_within_the_index_cache);

@@ -1,5 +1,5 @@
 /* Compares the logs of backups by their hash chains. */
-#include "supervisor/backup/history.h"
+#include "supervisor/backup/divergence.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,7 +15,7 @@ static bool read_head(const struct choice *choice, uint32_t bucket, uint64_t idx
                       struct entry_head *ret_head);
 static bool refuse(const struct source *one, const struct source *other, const char *why);
 
-bool history_check(const struct source *sources, size_t count)
+bool divergence_rule_out(const struct source *sources, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         for (size_t k = i + 1; k < count; k++) {

@@ -5,4 +5,4 @@
 #include "supervisor/backup/source.h"
 
 /* Each pair of them is. False: a message went to stderr. */
-bool history_check(const struct source *sources, size_t count);
+bool divergence_rule_out(const struct source *sources, size_t count);

@@ -16,7 +16,7 @@ static bool has_download(const struct node *node);
 static bool save_meta(struct node *node);
 static void follow(struct node *node, uint64_t generation, const struct uuid *log_id);
 
-bool birth_turn(struct node *node, uint64_t now_ms)
+bool empty_node_turn(struct node *node, uint64_t now_ms)
 {
     const struct archive_report *archive = &node->archive;
     const bool peers_have_logs = node->children[0].stats.netd.peers_have_logs;
@@ -35,7 +35,7 @@ bool birth_turn(struct node *node, uint64_t now_ms)
     if (!node->is_started && !is_answered && now_ms - node->started_ms < FIRST_ANSWER_MS_MAX)
         return false;
     if (!node->is_started)
-        log_warn(&node->log, "node.waiting", "reason=\"%s\"", birth_waits_for(node));
+        log_warn(&node->log, "node.waiting", "reason=\"%s\"", empty_node_waits_for(node));
     return true;
 }
 
@@ -59,7 +59,7 @@ static bool save_meta(struct node *node)
     return is_saved;
 }
 
-const char *birth_waits_for(const struct node *node)
+const char *empty_node_waits_for(const struct node *node)
 {
     return node->archive.prefix == ARCHIVE_PREFIX_USED
                ? "this node is empty, but its archive isn't. It waits for a node with data, or for "
@@ -69,7 +69,7 @@ const char *birth_waits_for(const struct node *node)
 
 /* --- Restored nodes --- */
 
-void birth_on_peers(struct node *node)
+void empty_node_on_peers(struct node *node)
 {
     const struct rec_netd_state *peers = &node->children[0].stats.netd;
     if (node->meta->generation != GENERATION_INITIAL || node->stop_ms != 0 ||
@@ -105,8 +105,8 @@ static bool knows_all_buckets(const struct node *node)
     return true;
 }
 
-void birth_answer_reload(struct node *node, const struct msg_reload_req *request,
-                         struct buf *answer)
+void empty_node_answer_reload(struct node *node, const struct msg_reload_req *request,
+                              struct buf *answer)
 {
     const struct config *config = node->config;
     if (!knows_all_buckets(node)) {

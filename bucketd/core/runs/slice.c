@@ -1,5 +1,5 @@
-/* Reads and writes the bytes of a bundle (bundle.h). */
-#include "bucketd/core/runs/bundle.h"
+/* Reads and writes the bytes of a slice (slice.h). */
+#include "bucketd/core/runs/slice.h"
 
 #include <lz4.h>
 
@@ -25,72 +25,72 @@ static bool are_whole(struct span items, uint32_t count);
 static struct lz4_prefix prefix_of(struct span block);
 static int take_length(const uint8_t **at, int length);
 
-enum err bundle_read(struct span *slot, struct bundle *ret_bundle)
+enum err slice_read(struct span *slot, struct slice *ret_slice)
 {
-    if (bundle_is_end(*slot))
+    if (slice_is_end(*slot))
         return ERR_NOTFOUND;
     struct varint_reader at = {.at = slot->ptr + 1, .end = slot->ptr + slot->len};
-    struct bundle bundle = {.name = span_of(varint_take_bytes(&at, slot->ptr[0]), slot->ptr[0])};
+    struct slice slice = {.name = span_of(varint_take_bytes(&at, slot->ptr[0]), slot->ptr[0])};
     const uint64_t flagged = varint_take(&at);
-    bundle.first = varint_take(&at);
-    bundle.begin = varint_take(&at);
+    slice.first = varint_take(&at);
+    slice.begin = varint_take(&at);
     const uint64_t versions = varint_take(&at), count = varint_take(&at);
     const uint64_t items_len = varint_take(&at), stored_len = varint_take(&at);
     const size_t key_len = flagged % 2 * sizeof(struct uuid);
     const uint8_t *key = varint_take_bytes(&at, key_len);
-    bundle.stored = span_of(varint_take_bytes(&at, stored_len), stored_len);
-    bundle.next = bundle.begin + versions;
-    if (at.bad || bundle.name.len > STREAM_ID_LEN_MAX || flagged / 2 > UINT16_MAX ||
-        bundle.next < max_u64(max_u64(bundle.begin, bundle.first), 1) ||
-        count > min_u64(versions, BUNDLE_ITEMS_MAX) || items_len > BUNDLE_BYTES_MAX ||
+    slice.stored = span_of(varint_take_bytes(&at, stored_len), stored_len);
+    slice.next = slice.begin + versions;
+    if (at.bad || slice.name.len > STREAM_ID_LEN_MAX || flagged / 2 > UINT16_MAX ||
+        slice.next < max_u64(max_u64(slice.begin, slice.first), 1) ||
+        count > min_u64(versions, SLICE_ITEMS_MAX) || items_len > SLICE_BYTES_MAX ||
         stored_len > items_len)
         return ERR_CORRUPT;
-    memcpy(&bundle.partition_key, key, key_len);
-    bundle.partition = (uint32_t)(flagged / 2);
-    bundle.count = (uint32_t)count;
-    bundle.items_len = (uint32_t)items_len;
+    memcpy(&slice.partition_key, key, key_len);
+    slice.partition = (uint32_t)(flagged / 2);
+    slice.count = (uint32_t)count;
+    slice.items_len = (uint32_t)items_len;
     *slot = span_of(at.at, (size_t)(at.end - at.at));
-    *ret_bundle = bundle;
+    *ret_slice = slice;
     return ERR_OK;
 }
 
-enum err bundle_unpack(struct bundle *bundle, struct buf *out)
+enum err slice_unpack(struct slice *slice, struct buf *out)
 {
-    const struct span stored = bundle->stored;
-    const int len = (int)bundle->items_len;
-    uint8_t *to = buf_reserve(out, bundle->items_len + 1); /* Even no items need a valid pointer. */
-    if (bundle_is_compressed(bundle)) {
+    const struct span stored = slice->stored;
+    const int len = (int)slice->items_len;
+    uint8_t *to = buf_reserve(out, slice->items_len + 1); /* Even no items need a valid pointer. */
+    if (slice_is_compressed(slice)) {
         if (LZ4_decompress_safe((const char *)stored.ptr, (char *)to, (int)stored.len, len) != len)
             return ERR_CORRUPT;
     } else if (len > 0) {
         memcpy(to, stored.ptr, stored.len);
     }
-    if (!are_whole(span_of(to, bundle->items_len), bundle->count))
+    if (!are_whole(span_of(to, slice->items_len), slice->count))
         return ERR_CORRUPT;
-    out->len += bundle->items_len;
-    bundle->stored = span_of(to, bundle->items_len);
+    out->len += slice->items_len;
+    slice->stored = span_of(to, slice->items_len);
     return ERR_OK;
 }
 
-void bundle_keep(struct bundle *bundle, uint64_t count, size_t bytes)
+void slice_keep(struct slice *slice, uint64_t count, size_t bytes)
 {
-    struct span *items = &bundle->stored;
-    for (; bundle->count > count || items->len > bytes; bundle->count--) {
-        const size_t len = bundle_item_len(items->ptr);
+    struct span *items = &slice->stored;
+    for (; slice->count > count || items->len > bytes; slice->count--) {
+        const size_t len = slice_item_len(items->ptr);
         *items = span_of(items->ptr + len, items->len - len);
     }
-    bundle->items_len = (uint32_t)items->len;
+    slice->items_len = (uint32_t)items->len;
 }
 
 /* A match refers to earlier bytes by their distance, so the known sequences stay valid. The rest is
  * compressed with their bytes as its dictionary, and its sequences follow them. */
-void bundle_compress(struct bundle *bundle, struct span known, char block[static BUNDLE_BYTES_MAX])
+void slice_compress(struct slice *slice, struct span known, char block[static SLICE_BYTES_MAX])
 {
-    ASSERT(!bundle_is_compressed(bundle) && bundle->items_len <= BUNDLE_BYTES_MAX);
-    if (bundle->count < COMPRESSED_ITEMS_MIN || bundle->items_len < COMPRESSED_BYTES_MIN)
+    ASSERT(!slice_is_compressed(slice) && slice->items_len <= SLICE_BYTES_MAX);
+    if (slice->count < COMPRESSED_ITEMS_MIN || slice->items_len < COMPRESSED_BYTES_MIN)
         return;
-    const char *items = (const char *)bundle->stored.ptr;
-    const int len = (int)bundle->items_len, len_max = len - (len / (int)COMPRESSED_GAIN_PART);
+    const char *items = (const char *)slice->stored.ptr;
+    const int len = (int)slice->items_len, len_max = len - (len / (int)COMPRESSED_GAIN_PART);
     const struct lz4_prefix kept = known.len > 0 ? prefix_of(known) : (struct lz4_prefix){0};
     int added = 0;
     if (kept.stored_len == 0) {
@@ -104,33 +104,33 @@ void bundle_compress(struct bundle *bundle, struct span known, char block[static
                                            len - kept.plain_len, len_max - kept.stored_len, 1);
     }
     if (added > 0)
-        bundle->stored = span_of(block, (size_t)kept.stored_len + (size_t)added);
+        slice->stored = span_of(block, (size_t)kept.stored_len + (size_t)added);
 }
 
-void bundle_write(struct buf *out, const struct bundle *bundle)
+void slice_write(struct buf *out, const struct slice *slice)
 {
-    const bool has_key = !uuid_is_nil(&bundle->partition_key);
-    const struct span stored = bundle->stored;
-    const uint64_t numbers[] = {2ULL * bundle->partition + has_key,
-                                bundle->first,
-                                bundle->begin,
-                                bundle->next - bundle->begin,
-                                bundle->count,
-                                bundle->items_len,
+    const bool has_key = !uuid_is_nil(&slice->partition_key);
+    const struct span stored = slice->stored;
+    const uint64_t numbers[] = {2ULL * slice->partition + has_key,
+                                slice->first,
+                                slice->begin,
+                                slice->next - slice->begin,
+                                slice->count,
+                                slice->items_len,
                                 stored.len};
-    *buf_extend(out, 1) = (uint8_t)bundle->name.len;
-    buf_append_span(out, bundle->name);
+    *buf_extend(out, 1) = (uint8_t)slice->name.len;
+    buf_append_span(out, slice->name);
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++)
         varint_append(out, numbers[i]);
     if (has_key)
-        buf_append(out, &bundle->partition_key, sizeof bundle->partition_key);
+        buf_append(out, &slice->partition_key, sizeof slice->partition_key);
     buf_append_span(out, stored);
 }
 
 static bool are_whole(struct span items, uint32_t count)
 {
     for (; count > 0; count--) {
-        const size_t len = items.len >= sizeof(struct run_address) ? bundle_item_len(items.ptr) : 0;
+        const size_t len = items.len >= sizeof(struct run_address) ? slice_item_len(items.ptr) : 0;
         if (len < sizeof(struct run_address) || len > items.len)
             return false;
         items = span_of(items.ptr + len, items.len - len);

@@ -16,21 +16,21 @@ static void judge(struct listed *object, uint64_t chain);
 static bool ends_elsewhere(const struct plan *plan);
 
 /* Objects are judged from the end, because one object of this log vouches for the one before it. */
-bool lineage_step(struct plan *plan, struct step *step)
+bool ownership_step(struct plan *plan, struct step *step)
 {
     const struct listing *listing = &plan->listing;
     for (size_t i = listing_count(listing); i-- > 0;) {
         struct listed *object = listing_at(listing, i);
-        if (object->lineage != LINEAGE_UNKNOWN)
+        if (object->owner != OWNER_UNKNOWN)
             continue;
         if (!has_key(plan, object) || object->name.last == 0)
-            object->lineage = LINEAGE_FOREIGN;
+            object->owner = OWNER_FOREIGN;
         else
             judge_by_successors(listing, object);
         if (!has_key(plan, object))
             plan->finding = (struct finding){
                 .damage = DAMAGE_OTHER_KEY, .object = object->name, .found_ms = step->begun_ms};
-        if (object->lineage != LINEAGE_UNKNOWN)
+        if (object->owner != OWNER_UNKNOWN)
             continue;
         if (object->name.last <= plan->log.commit_idx) {
             step->key_id = object->name.key_id;
@@ -38,7 +38,7 @@ bool lineage_step(struct plan *plan, struct step *step)
         }
         /* Without that confirmation, a later leader may have written the object. */
         if (plan->log.confirmed_ms >= plan->listed_ms)
-            object->lineage = LINEAGE_FOREIGN;
+            object->owner = OWNER_FOREIGN;
     }
     if (plan->state == PLAN_JUDGING && is_settled(plan))
         plan->state = ends_elsewhere(plan) ? PLAN_BLOCKED : PLAN_JOINED;
@@ -56,7 +56,7 @@ void plan_on_located(struct plan *plan, const struct step *step, uint64_t chain)
     }
 }
 
-bool lineage_allows_writes(const struct plan *plan)
+bool ownership_allows_writes(const struct plan *plan)
 {
     return plan->state == PLAN_JOINED && is_settled(plan);
 }
@@ -74,20 +74,20 @@ static bool has_key(const struct plan *plan, const struct listed *object)
 static bool is_settled(const struct plan *plan)
 {
     for (size_t i = listing_count(&plan->listing); i-- > 0;) {
-        if (listing_at(&plan->listing, i)->lineage == LINEAGE_UNKNOWN)
+        if (listing_at(&plan->listing, i)->owner == OWNER_UNKNOWN)
             return false;
     }
     return true;
 }
 
-uint64_t lineage_end(const struct plan *plan)
+uint64_t ownership_end(const struct plan *plan)
 {
     uint64_t end = 0;
     for (size_t i = listing_count(&plan->listing); i-- > 0;) {
         const struct listed *object = listing_at(&plan->listing, i);
         if (object->reach <= end)
             break;
-        if (object->lineage == LINEAGE_OWN)
+        if (object->owner == OWNER_THIS_LOG)
             end = max_u64(end, object->name.last);
     }
     return end;
@@ -95,7 +95,7 @@ uint64_t lineage_end(const struct plan *plan)
 
 /* The new object may be empty, and then takes its chain from one that ends at the same entry. If
  * only old keys have that chain, it repeats the entry instead. */
-uint64_t lineage_continue_from(const struct plan *plan, uint64_t idx)
+uint64_t ownership_continue_from(const struct plan *plan, uint64_t idx)
 {
     const struct listing *listing = &plan->listing;
     if (idx == 0)
@@ -103,19 +103,19 @@ uint64_t lineage_continue_from(const struct plan *plan, uint64_t idx)
     const size_t end = listing_first_from(listing, idx + 1);
     for (size_t i = listing_first_reaching(listing, idx - 1); i < end; i++) {
         const struct listed *object = listing_at(listing, i);
-        if (object->lineage == LINEAGE_OWN && object->name.last == idx &&
+        if (object->owner == OWNER_THIS_LOG && object->name.last == idx &&
             object->name.key_id == plan->config.key_id)
             return idx;
     }
     return idx - 1;
 }
 
-enum archive_state lineage_state(const struct plan *plan)
+enum archive_state ownership_state(const struct plan *plan)
 {
     enum archive_state state = ARCHIVE_SHIPS;
     for (size_t i = 0; i < listing_count(&plan->listing); i++) {
         const struct listed *object = listing_at(&plan->listing, i);
-        if (object->lineage != LINEAGE_FOREIGN)
+        if (object->owner != OWNER_FOREIGN)
             continue;
         if (plan->state == PLAN_BLOCKED && !has_key(plan, object))
             return ARCHIVE_OTHER_KEY;
@@ -130,7 +130,7 @@ static void judge_by_successors(const struct listing *listing, struct listed *ob
          i < listing_count(listing) && listing_at(listing, i)->name.after == object->name.last;
          i++) {
         const struct listed *next = listing_at(listing, i);
-        if (next->lineage == LINEAGE_OWN && next->name.key_id == object->name.key_id) {
+        if (next->owner == OWNER_THIS_LOG && next->name.key_id == object->name.key_id) {
             judge(object, next->name.after_chain);
             return;
         }
@@ -139,20 +139,20 @@ static void judge_by_successors(const struct listing *listing, struct listed *ob
 
 static void judge(struct listed *object, uint64_t chain)
 {
-    object->lineage = object->name.last_chain == chain ? LINEAGE_OWN : LINEAGE_FOREIGN;
+    object->owner = object->name.last_chain == chain ? OWNER_THIS_LOG : OWNER_FOREIGN;
 }
 
 /* This log would begin a further history. A foreign object that ends before this log's own ones do
  * proves that the archive has both already. */
 static bool ends_elsewhere(const struct plan *plan)
 {
-    const uint64_t end = lineage_end(plan);
+    const uint64_t end = ownership_end(plan);
     bool has_foreign = false;
     for (size_t i = 0; i < listing_count(&plan->listing); i++) {
         const struct listed *object = listing_at(&plan->listing, i);
-        if (object->lineage == LINEAGE_FOREIGN && object->name.last <= end)
+        if (object->owner == OWNER_FOREIGN && object->name.last <= end)
             return false;
-        has_foreign |= object->lineage == LINEAGE_FOREIGN;
+        has_foreign |= object->owner == OWNER_FOREIGN;
     }
     return has_foreign;
 }

@@ -1,0 +1,55 @@
+/* A slice is a run's record for one stream: the stream's state, and its newest events (items).
+ * This module is pure, and only slice.c knows the bytes:
+ *
+ *   name's length u8 | name | partition * 2, + 1 with a key | first | begin | next - begin |
+ *   count | length of the items | length as stored | partition key, unless nil | items
+ *
+ * Numbers are varints. The items (format.h) are one lz4 block if the two lengths differ. */
+#pragma once
+
+#include "bucketd/core/runs/format.h"
+#include "common/buf.h"
+#include "common/err.h"
+
+struct slice {
+    uint32_t partition;
+    struct span name;
+    struct uuid partition_key;
+    uint64_t first;       /* The versions below it are trimmed, as of the run's end. */
+    uint64_t begin, next; /* The run's segments have the versions begin..next - 1. */
+    uint32_t count;       /* This many of the newest ones have items. */
+    uint32_t items_len;
+    struct span stored; /* These are the items, compressed if shorter than items_len. */
+};
+
+/* Returns the length of the item that these bytes begin with. */
+static inline size_t slice_item_len(const uint8_t *item)
+{
+    return load_u32(item) != 0 ? load_u32(item) : sizeof(struct run_address);
+}
+
+static inline bool slice_is_compressed(const struct slice *slice)
+{
+    return slice->stored.len < slice->items_len;
+}
+
+/* Tells whether these bytes of a slot have no further slice. Zeros pad a slot after an erasure. */
+static inline bool slice_is_end(struct span slot)
+{
+    return slot.len == 0 || slot.ptr[0] == 0;
+}
+
+/* Takes the next slice off the bytes of a slot, as a view of them. Returns ERR_NOTFOUND at the
+ * slot's end, or ERR_CORRUPT. */
+enum err slice_read(struct span *slot, struct slice *ret_slice) MUST_CHECK;
+/* Appends the slice's items to `out`, and makes `stored` a view of them. Returns ERR_CORRUPT
+ * unless they are `count` whole items. */
+enum err slice_unpack(struct slice *slice, struct buf *out) MUST_CHECK;
+/* Keeps the newest items of an unpacked slice that fit both limits. */
+void slice_keep(struct slice *slice, uint64_t count, size_t bytes);
+/* Compresses an unpacked slice if that pays. `stored` is then a view of `block`. Unless `known` is
+ * empty, it is the block that slice_unpack has turned into the first items. Those aren't
+ * compressed again. */
+void slice_compress(struct slice *slice, struct span known, char block[static SLICE_BYTES_MAX]);
+/* Appends the slice to `out`, with its items as they are stored. */
+void slice_write(struct buf *out, const struct slice *slice);
