@@ -18,5 +18,5 @@ archived = executable('sierradb-archived', 'main.c',
   'tools/archive.c', 'tools/check.c', 'tools/fetcher.c', 'tools/forks.c', 'tools/generations.c',
   'tools/journal.c', 'tools/log_writer.c', 'tools/rebuild.c', 'tools/unpack.c',
   include_directories: root, dependencies: [uv, threads, jansson, crypto, curl, expat, xxhash],
-  link_with: [archive_formats_lib, log_files_lib, supervisor_files_lib, operator_lib, link_lib, proto_lib, common_lib],
+  link_with: [archive_formats_lib, log_files_lib, link_lib, proto_lib, common_lib],
   install: true, install_dir: get_option('libexecdir') / 'sierradb')

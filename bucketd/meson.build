@@ -67,6 +67,11 @@ bucket_core_lib = static_library('bucket_core', bucket_core_sources,
   include_directories: root,
   dependencies: [xxhash, isal, lz4, msgpack], link_with: proto_lib)
 
+# Reads and writes logs beside a bucket's own process, for the supervisor's commands and archived.
+log_files_lib = static_library('log_files', 'disk_direct.c', 'disk_posix.c', 'readonly/cut_point.c',
+  'readonly/disk_read.c',
+  include_directories: root, link_with: [bucket_core_lib, common_lib])
+
 # What lies between the core and netd, and is pure, too.
 bucket_relay_lib = static_library('bucket_relay', 'relay.c', 'report.c', 'settings.c',
   include_directories: root, link_with: [proto_lib, common_lib])

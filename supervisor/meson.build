@@ -10,7 +10,7 @@ supervisor_files_lib = static_library('supervisor_files',
   'operator/archive_lines.c',
   'files/aside.c', 'files/escaped.c', 'operator/cluster_status.c', 'operator/encoding.c',
   'operator/event_line.c', 'operator/json_text.c', 'operator/reply_text.c',
-  'operator/status.c', 'operator/table.c', 'client/deletion_row.c', 'operator/leaving.c', 'operator/repeat.c',
+  'operator/status.c', 'client/deletion_row.c', 'operator/leaving.c', 'operator/repeat.c',
   'operator/event_fields.c', 'operator/group_list.c', 'operator/paths.c', 'operator/placeholders.c',
   'operator/parked_notes.c', 'operator/schedules.c', 'node/stats.c',
   include_directories: root, dependencies: [jansson], link_with: [proto_lib, common_lib])
@@ -19,10 +19,6 @@ operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'opera
   'operator/archive_json.c',
   'node/original.c', 'operator/control_client.c', 'operator/explain.c',
   include_directories: root, dependencies: [jansson, crypto], link_with: [link_lib, proto_lib, common_lib])
-# Reads and writes logs beside a bucket's own process.
-log_files_lib = static_library('log_files', '../bucketd/disk_direct.c', '../bucketd/disk_posix.c',
-  'backup/cut_point.c', 'files/disk_read.c',
-  include_directories: root, link_with: [bucket_core_lib, common_lib])
 sierradb = executable('sierradb', 'main.c', 'check_files.c',
   '../archived/object/key.c', '../archived/storage/access.c', '../archived/storage/credentials.c',
   'backup/align.c', 'backup/cut.c', 'backup/divide.c', 'backup/offline.c', 'backup/prefix.c',

@@ -74,27 +74,29 @@ ROOMS = {
     "bucketd/core": "bucketd/core/search bucketd/core/events bucketd/core/raft bucketd/core/repair bucketd/core/groups"
                     " bucketd/core/scan bucketd/core/index bucketd/core/log bucketd/core/holds bucketd/core/tables",
     "bucketd": "bucketd/core",
+    "bucketd/readonly": "bucketd/core/env.h bucketd/core/log",
 
-    "supervisor/node": "bucketd/core/log/format.h",
+    "supervisor/node": "bucketd/core/log/format.h proto/client/control.h",
     "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log"
                         " bucketd/core/holds/file.h bucketd/core/runs/file.h bucketd/core/runs/format.h"
-                        " bucketd/core/tables/file.h bucketd/core/tables/format.h bucketd/core/tables/load.h",
+                        " bucketd/core/tables/file.h bucketd/core/tables/format.h bucketd/core/tables/load.h"
+                        " bucketd/readonly",
     "supervisor/operator": "supervisor/node supervisor/files proto/client common/cli",
     "supervisor/client": "supervisor/operator proto/client common/cli",
     "supervisor/backup": "supervisor/node supervisor/files supervisor/operator bucketd/core/env.h bucketd/core/log"
                          " bucketd/core/division.h bucketd/core/groups bucketd/core/index/index.h"
                          " bucketd/core/index/segment_files.h bucketd/core/repair/rewrite.h bucketd/disk_posix.h"
-                         " bucketd/core/runs/slice.h bucketd/core/runs/file.h common/cli",
+                         " bucketd/core/runs/slice.h bucketd/core/runs/file.h bucketd/readonly common/cli",
     "webd": "proto/client supervisor/operator/answer_json.h supervisor/operator/control_client.h"
             " netd/tls/certificate.h",
 
     "archived/core": "",
     "archived/object": "archived/core/name.h bucketd/core/log",
     "archived/storage": "archived/core/listing.h archived/core/versions.h archived/object/key.h",
-    "archived/ship": "archived/core archived/object archived/storage bucketd/core/log supervisor/backup/cut_point.h"
-                     " supervisor/files/disk_read.h supervisor/operator/control_client.h",
+    "archived/ship": "archived/core archived/object archived/storage bucketd/core/log bucketd/readonly"
+                     " proto/client/control.h",
     "archived/tools": "archived/object archived/storage bucketd/core/log bucketd/core/repair/rewrite.h"
-                      " bucketd/disk_posix.h supervisor/node/datadir.h supervisor/operator/table.h common/cli",
+                      " bucketd/disk_posix.h common/cli",
     "archived": "archived/ship archived/tools",
 
     "supervisor": "supervisor/client supervisor/node supervisor/operator supervisor/files supervisor/backup"

@@ -4,6 +4,7 @@
 
 #include <poll.h>
 #include <signal.h>
+#include <stdio.h>
 #include <sys/eventfd.h>
 #include <sys/signalfd.h>
 #include <sys/stat.h>
@@ -16,7 +17,7 @@
 #include "common/archive_url.h"
 #include "common/clock.h"
 #include "proto/child.h"
-#include "supervisor/operator/control_client.h"
+#include "proto/client/control.h"
 
 #define REPORT_MS_MIN  50
 #define LOG_AGAIN_MS   60000U
@@ -82,8 +83,12 @@ int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t st
                             .wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK),
                             .signal_fd = signalfd(-1, &signals, SFD_CLOEXEC)};
     ASSERT(daemon.wake_fd >= 0 && daemon.signal_fd >= 0);
-    if (control_client_open(config, &daemon.control) != ERR_OK)
+    struct buf error = {0};
+    if (control_client_dial(config, CONTROL_ANSWER_MS_MAX, &daemon.control, &error) != ERR_OK) {
+        fprintf(stderr, "sierradb: %.*s", (int)error.len, (const char *)error.ptr);
+        buf_release(&error);
         return EXIT_FAILURE;
+    }
     daemon.workers = workers_new(access, cluster_id, daemon.wake_fd);
     daemon.peer_reader = peer_reader_new(access);
     const struct rounds_config rounds_config = {.bucket_count = config->bucket.count,

@@ -4,8 +4,8 @@
 
 #include "bucketd/core/log/prepare.h"
 #include "bucketd/core/log/segment.h"
-#include "supervisor/backup/cut_point.h"
-#include "supervisor/files/disk_read.h"
+#include "bucketd/readonly/cut_point.h"
+#include "bucketd/readonly/disk_read.h"
 
 /* One reading on its way. */
 struct pass {

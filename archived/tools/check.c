@@ -6,10 +6,10 @@
 #include "archived/tools/forks.h"
 #include "archived/tools/tools.h"
 #include "common/cli/progress.h"
+#include "common/cli/table.h"
 #include "common/cli/terminal.h"
 #include "common/clock.h"
 #include "common/layout.h"
-#include "supervisor/operator/table.h"
 
 /* By then all leaders have shipped a cut that one of them has. */
 #define CUT_MS_MAX 60000

@@ -5,10 +5,10 @@
 
 #include "archived/tools/tools.h"
 #include "common/cli/progress.h"
+#include "common/cli/table.h"
 #include "common/cli/terminal.h"
 #include "common/cli/time_text.h"
 #include "common/clock.h"
-#include "supervisor/operator/table.h"
 
 /* A store that has written since may still be running. */
 #define QUIET_MS_MIN 3600000

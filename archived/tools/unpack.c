@@ -9,8 +9,8 @@
 #include "archived/tools/tools.h"
 #include "common/cli/progress.h"
 #include "common/data_format.h"
+#include "common/datadir_write.h"
 #include "common/layout.h"
-#include "supervisor/node/datadir.h"
 
 #define THREADS 4U
 /* So much may be dropped behind the cut without asking. */

@@ -3,11 +3,11 @@
 #include <stdio.h>
 
 #include "bucketd/disk_posix.h"
+#include "bucketd/readonly/disk_read.h"
 #include "common/layout.h"
 #include "supervisor/backup/copy.h"
 #include "supervisor/backup/refill.h"
 #include "supervisor/backup/restoring.h"
-#include "supervisor/files/disk_read.h"
 
 static enum err refill(const struct remnants *remnants, struct disk *to,
                        struct refill_result *ret_result);

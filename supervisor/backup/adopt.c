@@ -10,9 +10,9 @@
 #include "bucketd/core/log/entries.h"
 #include "bucketd/core/repair/rewrite.h"
 #include "bucketd/disk_posix.h"
+#include "bucketd/readonly/disk_read.h"
 #include "common/assert.h"
 #include "common/partition_map.h"
-#include "supervisor/files/disk_read.h"
 
 static enum err adopt_segment(struct disk *disk, const struct wal_config *config, uint64_t segment,
                               uint64_t disk_id);

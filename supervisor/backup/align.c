@@ -5,9 +5,9 @@
 #include <stdio.h>
 
 #include "bucketd/core/log/segment.h"
+#include "bucketd/readonly/cut_point.h"
+#include "bucketd/readonly/disk_read.h"
 #include "common/layout.h"
-#include "supervisor/backup/cut_point.h"
-#include "supervisor/files/disk_read.h"
 #include "supervisor/operator/connection.h"
 
 #define POSITION_MS_MAX 5000u

@@ -12,10 +12,10 @@
 #include "bucketd/core/log/segment.h"
 #include "bucketd/core/runs/file.h"
 #include "bucketd/disk_posix.h"
+#include "bucketd/readonly/disk_read.h"
 #include "common/assert.h"
 #include "common/layout.h"
 #include "supervisor/backup/unsettled.h"
-#include "supervisor/files/disk_read.h"
 #include "supervisor/files/sums.h"
 
 /* One bucket's copy. */

@@ -5,8 +5,8 @@
 #include <stdio.h>
 
 #include "bucketd/core/log/entries.h"
+#include "bucketd/readonly/disk_read.h"
 #include "common/layout.h"
-#include "supervisor/files/disk_read.h"
 
 static bool check_pair(const struct source *one, const struct source *other);
 static bool is_whole_store(const struct source *source);

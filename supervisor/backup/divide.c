@@ -7,12 +7,12 @@
 
 #include "bucketd/core/division.h"
 #include "bucketd/disk_posix.h"
+#include "bucketd/readonly/disk_read.h"
 #include "common/config_keys.h"
 #include "common/data_format.h"
 #include "common/layout.h"
 #include "common/partition_map.h"
 #include "common/resources.h"
-#include "supervisor/files/disk_read.h"
 
 /* Children that are written at a time. Each takes two file descriptors, and memory for a batch. */
 #define PASS_CHILDREN_MAX 64U

@@ -14,10 +14,10 @@
 
 #include "bucketd/core/groups/changes.h"
 #include "bucketd/core/log/entries.h"
+#include "bucketd/readonly/cut_point.h"
 #include "common/partition_map.h"
 #include "proto/lineage.h"
 #include "proto/key.h"
-#include "supervisor/backup/cut_point.h"
 #include "supervisor/files/escaped.h"
 
 /* More lines than these would not be read. */

@@ -10,10 +10,10 @@
 #include <unistd.h>
 
 #include "bucketd/core/log/segment.h"
+#include "bucketd/readonly/disk_read.h"
 #include "common/assert.h"
 #include "common/data_format.h"
 #include "common/layout.h"
-#include "supervisor/files/disk_read.h"
 #include "supervisor/operator/explain.h"
 
 static bool lock_out(const char *dir);

@@ -9,9 +9,9 @@
 #include "bucketd/core/log/entries.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/prepare.h"
+#include "bucketd/readonly/disk_read.h"
 #include "common/hash_index.h"
 #include "common/stream_name.h"
-#include "supervisor/files/disk_read.h"
 #include "supervisor/files/escaped.h"
 
 struct suspect {

@@ -6,7 +6,7 @@
 #include "bucketd/core/groups/file.h"
 #include "bucketd/core/log/segment.h"
 #include "bucketd/core/log/snapshot.h"
-#include "supervisor/files/disk_read.h"
+#include "bucketd/readonly/disk_read.h"
 
 static void on_entry(void *ctx, const struct wal_entry *entry)
 {

@@ -8,7 +8,7 @@
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/prepare.h"
 #include "bucketd/core/repair/rewrite.h"
-#include "supervisor/backup/cut_point.h"
+#include "bucketd/readonly/cut_point.h"
 
 /* adopt_log gives the disk its id. */
 #define DISK_ID_FOR_NOW 1U

@@ -1,8 +1,8 @@
 /* The consumer group that a command names, and what all such commands ask about it. */
 #pragma once
 
+#include "common/cli/table.h"
 #include "supervisor/client/search.h"
-#include "supervisor/operator/table.h"
 
 #define GROUP_ID_LEN 48U
 

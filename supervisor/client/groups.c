@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/cli/table.h"
 #include "common/cli/terminal.h"
 #include "common/cli/time_text.h"
 #include "common/clock.h"
@@ -15,7 +16,6 @@
 #include "supervisor/client/group_target.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/group_list.h"
-#include "supervisor/operator/table.h"
 
 /* The node reads a smaller number as a version or a sequence. No store is as old as this. */
 #define TIME_MS_MIN UINT64_C(1000000000000)

@@ -5,11 +5,11 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/cli/table.h"
 #include "common/cli/terminal.h"
 #include "supervisor/client/search.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/reply_text.h"
-#include "supervisor/operator/table.h"
 
 enum { ID, AGE, BUCKET, DECIDING, KEYS, STREAMS, COLUMNS };
 

@@ -7,7 +7,7 @@
 
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/runs/file.h"
-#include "supervisor/files/disk_read.h"
+#include "bucketd/readonly/disk_read.h"
 #include "supervisor/files/escaped.h"
 
 /* An erasure rewrites a slot in far less time than a further read of its file takes. */

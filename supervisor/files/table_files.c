@@ -11,8 +11,8 @@
 #include "bucketd/core/log/log.h"
 #include "bucketd/core/tables/file.h"
 #include "bucketd/core/tables/load.h"
+#include "bucketd/readonly/disk_read.h"
 #include "common/assert.h"
-#include "supervisor/files/disk_read.h"
 
 struct verifying {
     struct disk *disk;

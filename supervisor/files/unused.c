@@ -8,8 +8,8 @@
 #include <unistd.h>
 
 #include "bucketd/core/log/log.h"
+#include "bucketd/readonly/disk_read.h"
 #include "common/layout.h"
-#include "supervisor/files/disk_read.h"
 #include "supervisor/files/tree.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"

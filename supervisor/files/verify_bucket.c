@@ -7,13 +7,13 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "bucketd/readonly/disk_read.h"
 #include "common/assert.h"
 #include "bucketd/core/groups/file.h"
 #include "bucketd/core/holds/file.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/segment.h"
 #include "common/stream_name.h"
-#include "supervisor/files/disk_read.h"
 #include "supervisor/files/escaped.h"
 #include "supervisor/files/run_files.h"
 #include "supervisor/files/table_files.h"

@@ -2,7 +2,7 @@
 #include "supervisor/files/verify_index.h"
 
 #include "bucketd/core/index/terms.h"
-#include "supervisor/files/disk_read.h"
+#include "bucketd/readonly/disk_read.h"
 
 static struct event_terms terms_of(const struct term_space *space, const struct event_view *event)
 {

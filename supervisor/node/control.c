@@ -9,6 +9,7 @@
 
 #include "common/assert.h"
 #include "common/limits.h"
+#include "proto/client/control.h"
 #include "proto/pair.h"
 #include "proto/stream.h"
 

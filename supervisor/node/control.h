@@ -9,7 +9,6 @@
 #include "common/log.h"
 #include "proto/messages.h"
 
-#define CONTROL_SOCKET "control.sock"
 /* As the `change` of a change_req: turn on the replacement of lost nodes. The supervisor handles
  * it, so it lies outside enum node_change, which is what netd gets. */
 #define CONTROL_AUTOREPLACE 100

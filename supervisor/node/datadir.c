@@ -101,16 +101,6 @@ void datadir_close(struct datadir *datadir)
     free(datadir);
 }
 
-static enum err sync_dir(const char *path, struct buf *error)
-{
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return fail(error, path, "open");
-    enum err err = fsync(fd) == 0 ? ERR_OK : fail(error, path, "fsync");
-    close(fd);
-    return err;
-}
-
 /* With its parents. */
 static enum err make_dir(const char *path, mode_t mode, struct buf *error)
 {
@@ -125,7 +115,7 @@ static enum err make_dir(const char *path, mode_t mode, struct buf *error)
             char *slash = strrchr(copy, '/');
             char held = slash[1];
             slash[1] = '\0';
-            err = sync_dir(copy, error);
+            err = datadir_sync_dir(copy, error);
             slash[1] = held;
         } else if (errno != EEXIST) {
             err = fail(error, copy, "can't create directory");
@@ -442,7 +432,7 @@ static enum err open_numbers(struct datadir *datadir, const char *dir, struct bu
     if (err == ERR_OK && !reserve_numbers(datadir))
         err = fail(error, name, "write");
     if (err == ERR_OK)
-        err = sync_dir(dir, error);
+        err = datadir_sync_dir(dir, error);
     buf_release(&path);
     return err;
 }
@@ -503,29 +493,4 @@ uint64_t datadir_next_number(struct datadir *datadir)
         ASSERT(reserve_numbers(datadir));
     ASSERT(datadir->number < NUMBER_MAX);
     return ++datadir->number;
-}
-
-/* --- Files --- */
-
-enum err datadir_write_file(const char *dir, const char *name, struct span content,
-                            struct buf *error)
-{
-    struct buf temporary = {0}, path = {0};
-    buf_printf(&path, "%s/%s", dir, name);
-    buf_append_zeros(&path, 1);
-    buf_printf(&temporary, "%s/%s.new", dir, name);
-    buf_append_zeros(&temporary, 1);
-    enum err err = ERR_OK;
-    int fd = open((char *)temporary.ptr, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    if (fd < 0 || write(fd, content.ptr, content.len) != (ssize_t)content.len || fsync(fd) != 0)
-        err = fail(error, (char *)temporary.ptr, "write");
-    if (fd >= 0)
-        close(fd);
-    if (err == ERR_OK && rename((char *)temporary.ptr, (char *)path.ptr) != 0)
-        err = fail(error, (char *)path.ptr, "rename");
-    if (err == ERR_OK)
-        err = sync_dir(dir, error);
-    buf_release(&temporary);
-    buf_release(&path);
-    return err;
 }

@@ -4,6 +4,7 @@
 #pragma once
 
 #include "common/config.h"
+#include "common/datadir_write.h"
 
 /* Where a backup has this file, it isn't a data directory: its files may be links, which belong to
  * other backups, too. */
@@ -34,7 +35,3 @@ enum err datadir_check_numbers(const char *dir, struct buf *error) MUST_CHECK;
 /* Removes the sockets whose names begin with `prefix`, where it is sure that nobody listens on
  * them. */
 void datadir_remove_sockets(const char *run_dir, const char *prefix);
-
-/* Writes a whole file durably: a temporary one, synced, renamed, and its directory synced. */
-enum err datadir_write_file(const char *dir, const char *name, struct span content,
-                            struct buf *error) MUST_CHECK;

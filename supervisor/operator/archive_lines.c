@@ -3,10 +3,10 @@
 
 #include <stdlib.h>
 
+#include "common/cli/table.h"
 #include "common/cli/text.h"
 #include "common/cli/time_text.h"
 #include "common/position.h"
-#include "supervisor/operator/table.h"
 
 static void print_unshipped(const json_t *buckets, unsigned columns, struct buf *out)
 {

@@ -4,12 +4,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/cli/table.h"
 #include "common/cli/text.h"
 #include "common/cli/time_text.h"
 #include "supervisor/operator/archive_lines.h"
 #include "supervisor/operator/parked_notes.h"
 #include "supervisor/operator/status.h"
-#include "supervisor/operator/table.h"
 
 enum {
     NODE,

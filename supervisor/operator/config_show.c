@@ -5,10 +5,10 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/cli/table.h"
 #include "common/cli/terminal.h"
 #include "supervisor/node/allowance.h"
 #include "supervisor/operator/json_text.h"
-#include "supervisor/operator/table.h"
 
 enum { KEY, VALUE, DEFAULT, FROM, COLUMNS };
 

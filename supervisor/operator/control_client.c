@@ -1,200 +1,47 @@
-/* Asks a running node over its control socket. */
+/* Where no node answers, the likeliest cause is a wrong directory, so that is examined first. */
 #include "supervisor/operator/control_client.h"
 
-#include <errno.h>
-#include <poll.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <time.h>
 
-#include "common/assert.h"
-#include "common/limits.h"
-#include "proto/pair.h"
-#include "proto/stream.h"
-#include "supervisor/node/control.h"
 #include "supervisor/operator/explain.h"
 
-#define ANSWER_MS_MAX 10000u
-#define READ_BYTES    65536u
-
-struct control_client {
-    char path[IPC_PATH_LEN_MAX + 1];
-    struct stream *stream;
-    struct pair_reader reader;
-    struct buf in;
-    size_t in_used;
-    unsigned answer_ms_max;
-};
-
-static enum err dial(const struct config *config, bool is_probe,
+static enum err dial(const struct config *config, bool is_probe, unsigned answer_ms_max,
                      struct control_client **ret_client);
-static void explain(const struct config *config, const char *path, const char *why);
-static bool send_all(struct control_client *client, struct span bytes);
-static bool receive(struct control_client *client, uint64_t until_ms, struct span *ret_message);
-static bool wait_for(const struct control_client *client, short event, uint64_t until_ms);
-static uint64_t now_ms(void);
+static void explain(const struct config *config, enum err err, const struct buf *error);
 
 enum err control_client_open(const struct config *config, struct control_client **ret_client)
 {
-    return dial(config, false, ret_client);
+    return dial(config, false, CONTROL_ANSWER_MS_MAX, ret_client);
 }
 
 enum err control_client_probe(const struct config *config, unsigned answer_ms_max,
                               struct control_client **ret_client)
 {
-    const enum err err = dial(config, true, ret_client);
-    if (err == ERR_OK)
-        (*ret_client)->answer_ms_max = answer_ms_max;
-    return err;
+    return dial(config, true, answer_ms_max, ret_client);
 }
 
-static enum err dial(const struct config *config, bool is_probe, struct control_client **ret_client)
+static enum err dial(const struct config *config, bool is_probe, unsigned answer_ms_max,
+                     struct control_client **ret_client)
 {
-    struct control_client *client = calloc(1, sizeof *client);
-    ASSERT(client != NULL);
-    client->answer_ms_max = ANSWER_MS_MAX;
-    int len = snprintf(client->path, sizeof client->path, "%s/" CONTROL_SOCKET, config->run_dir);
-    if (len >= (int)sizeof client->path) {
-        fprintf(stderr, "sierradb: run_dir is too long: %s\n", config->run_dir);
-        free(client);
-        return ERR_CONFIG;
-    }
-    const char *why;
-    enum err err = stream_dial(client->path, &client->stream, &why);
-    if (err == ERR_DOWN && is_probe) {
-        free(client);
-        return ERR_AGAIN;
-    }
-    if (err != ERR_OK) {
-        explain(config, client->path, err == ERR_DOWN ? NULL : why);
-        free(client);
-        return ERR_DOWN;
-    }
-    send_all(client, pair_greeting()); /* a node that has just ended doesn't answer, either */
-    *ret_client = client;
-    return ERR_OK;
+    struct buf error = {0};
+    enum err err = control_client_dial(config, answer_ms_max, ret_client, &error);
+    if (err == ERR_DOWN && is_probe)
+        err = ERR_AGAIN;
+    else if (err != ERR_OK)
+        explain(config, err, &error);
+    buf_release(&error);
+    return err == ERR_IO ? ERR_DOWN : err;
 }
 
-/* why: NULL where nobody listens. */
-static void explain(const struct config *config, const char *path, const char *why)
+static void explain(const struct config *config, enum err err, const struct buf *error)
 {
-    if (!explain_dir(config->dir, true))
+    if (err != ERR_CONFIG && !explain_dir(config->dir, true))
         return;
-    if (why == NULL)
+    if (err == ERR_DOWN)
         fprintf(stderr,
                 "sierradb: no node runs on %s. If one does, its run_dir is elsewhere: name its "
                 "configuration with --config\n",
                 config->dir);
     else
-        fprintf(stderr, "sierradb: %s: %s\n", path, why);
-}
-
-void control_client_close(struct control_client *client)
-{
-    stream_close(client->stream);
-    buf_release(&client->in);
-    free(client);
-}
-
-bool control_client_ask(struct control_client *client, const struct msg *request,
-                        struct msg *ret_answer)
-{
-    struct span refusal;
-    bool answered = control_client_try(client, request, ret_answer, &refusal);
-    if (!answered)
-        fprintf(stderr, "sierradb: %.*s\n", (int)refusal.len, (const char *)refusal.ptr);
-    return answered;
-}
-
-bool control_client_try(struct control_client *client, const struct msg *request,
-                        struct msg *ret_answer, struct span *ret_refusal)
-{
-    struct buf out = {0};
-    struct span message;
-    buf_append_zeros(&out, PAIR_HEAD_BYTES);
-    msg_pack(&out, request);
-    pair_head(out.ptr, out.len - PAIR_HEAD_BYTES);
-    bool answered = send_all(client, buf_span(&out)) &&
-                    receive(client, now_ms() + client->answer_ms_max, &message) &&
-                    msg_unpack(&message, ret_answer) == ERR_OK;
-    buf_release(&out);
-    if (answered && ret_answer->tag == request->tag + 1) /* so they are numbered */
-        return true;
-    *ret_refusal = answered && ret_answer->tag == TAG_refusal
-                       ? ret_answer->u.refusal.text
-                       : span_str("the node didn't answer: see its log");
-    return false;
-}
-
-static uint64_t now_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
-static bool send_all(struct control_client *client, struct span bytes)
-{
-    uint64_t until_ms = now_ms() + client->answer_ms_max;
-    while (bytes.len > 0) {
-        ssize_t len = stream_write(client->stream, bytes, span_of("", 0));
-        if (len == 0 || (len == -EAGAIN && !wait_for(client, POLLOUT, until_ms)))
-            return false;
-        if (len > 0)
-            bytes = span_of(bytes.ptr + len, bytes.len - (size_t)len);
-    }
-    return true;
-}
-
-/* The next whole message; a view into client->in. */
-static bool receive(struct control_client *client, uint64_t until_ms, struct span *ret_message)
-{
-    buf_consume(&client->in, client->in_used);
-    client->in_used = 0;
-    for (;;) {
-        struct span input =
-            span_of(client->in.ptr + client->in_used, client->in.len - client->in_used);
-        enum err err = pair_next(&client->reader, &input, LINK_MESSAGE_BYTES_MAX, ret_message);
-        client->in_used = client->in.len - input.len;
-        if (err != ERR_AGAIN)
-            return err == ERR_OK;
-        ssize_t len = stream_read(client->stream, buf_reserve(&client->in, READ_BYTES), READ_BYTES);
-        if (len == 0 || (len == -EAGAIN && !wait_for(client, POLLIN, until_ms)))
-            return false;
-        if (len > 0)
-            client->in.len += (size_t)len;
-    }
-}
-
-static bool wait_for(const struct control_client *client, short event, uint64_t until_ms)
-{
-    struct pollfd poll_fd = {.fd = stream_fd(client->stream), .events = event};
-    uint64_t now = now_ms();
-    return now < until_ms && poll(&poll_fd, 1, (int)(until_ms - now)) > 0;
-}
-
-/* It has where the connection ends and nobody listens any more: a node that serves many operators
- * closes a connection, too. */
-bool control_client_wait_end(struct control_client *client, uint64_t timeout_ms,
-                             struct buf *warning)
-{
-    uint64_t until_ms = now_ms() + timeout_ms;
-    while (now_ms() < until_ms) {
-        struct stream *again;
-        struct span message;
-        struct msg msg;
-        const char *why;
-        while (receive(client, until_ms, &message)) {
-            if (msg_unpack(&message, &msg) == ERR_OK && msg.tag == TAG_archive_incomplete)
-                buf_append_span(warning, msg.u.archive_incomplete.text);
-        }
-        if (stream_dial(client->path, &again, &why) != ERR_OK)
-            return true;
-        stream_close(client->stream);
-        client->stream = again;
-        client->reader = (struct pair_reader){0};
-        client->in.len = client->in_used = 0;
-        send_all(client, pair_greeting());
-    }
-    return false;
+        fprintf(stderr, "sierradb: %.*s", (int)error->len, (const char *)error->ptr);
 }

@@ -3,13 +3,13 @@
 
 #include <stdio.h>
 
+#include "common/cli/table.h"
 #include "common/cli/text.h"
 #include "common/cli/time_text.h"
 #include "proto/age_delay.h"
 #include "proto/merge_lag.h"
 #include "supervisor/operator/archive_lines.h"
 #include "supervisor/operator/parked_notes.h"
-#include "supervisor/operator/table.h"
 
 /* A schedule or a trim that has waited so long for its key is mentioned. */
 #define LOCK_WAIT_MS_MAX 5000

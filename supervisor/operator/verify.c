@@ -11,6 +11,7 @@
 
 #include "common/assert.h"
 #include "common/cli/progress.h"
+#include "common/cli/table.h"
 #include "common/cli/terminal.h"
 #include "common/layout.h"
 #include "supervisor/files/aside.h"
@@ -20,7 +21,6 @@
 #include "supervisor/files/tree.h"
 #include "supervisor/files/verify_bucket.h"
 #include "supervisor/operator/explain.h"
-#include "supervisor/operator/table.h"
 
 enum { BUCKET, SEGMENTS, ENTRIES, EVENTS, STREAMS, BYTES, INDEXES, PROBLEMS, COLUMNS };
 

@@ -38,6 +38,7 @@ TOUCHES = [
     ("webd/*", "web wire:http.address upgrade"),
     ("bucketd/core/raft/*", f"{BUCKETD} cluster model"),
     ("bucketd/core/repair/*", f"{BUCKETD} cluster"),
+    ("bucketd/readonly/*", "unit wire promises crash upgrade symbols"),
     ("bucketd/*", BUCKETD),
     ("netd/peers/*", f"{NETD} cluster upgrade"),
     ("netd/cluster/*", f"{NETD} cluster upgrade"),

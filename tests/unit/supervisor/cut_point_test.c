@@ -1,6 +1,6 @@
 /* Where a position cuts a log that has several segments, events without positions, and dead
  * entries. */
-#include "supervisor/backup/cut_point.h"
+#include "bucketd/readonly/cut_point.h"
 #include "tests/unit/bucketd/wal_support.h"
 
 #define ENTRIES   60U

@@ -6,8 +6,8 @@
 #include "bucketd/core/log/entries.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/repair/rewrite.h"
+#include "bucketd/readonly/cut_point.h"
 #include "proto/messages.h"
-#include "supervisor/backup/cut_point.h"
 #include "tests/unit/bucketd/wal_support.h"
 
 #define PARTITIONS 4U

@@ -1,5 +1,5 @@
 /* Searches a log for a position. */
-#include "supervisor/backup/cut_point.h"
+#include "bucketd/readonly/cut_point.h"
 
 #include "bucketd/core/log/entries.h"
 #include "bucketd/core/log/event.h"

@@ -1,5 +1,5 @@
 /* A read-only disk for the operator's commands. Operations that would change something fail. */
-#include "supervisor/files/disk_read.h"
+#include "bucketd/readonly/disk_read.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -1,5 +1,5 @@
 /* Rows of text cells, aligned when printed. */
-#include "supervisor/operator/table.h"
+#include "common/cli/table.h"
 
 #include <stdio.h>
 #include <stdlib.h>

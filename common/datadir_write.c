@@ -1,0 +1,49 @@
+/* Durable writes of small files, with blocking system calls. */
+#include "common/datadir_write.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+static enum err fail(struct buf *error, const char *path, const char *what);
+
+enum err datadir_write_file(const char *dir, const char *name, struct span content,
+                            struct buf *error)
+{
+    struct buf temporary = {0}, path = {0};
+    buf_printf(&path, "%s/%s", dir, name);
+    buf_append_zeros(&path, 1);
+    buf_printf(&temporary, "%s/%s.new", dir, name);
+    buf_append_zeros(&temporary, 1);
+    enum err err = ERR_OK;
+    int fd = open((char *)temporary.ptr, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (fd < 0 || write(fd, content.ptr, content.len) != (ssize_t)content.len || fsync(fd) != 0)
+        err = fail(error, (char *)temporary.ptr, "write");
+    if (fd >= 0)
+        close(fd);
+    if (err == ERR_OK && rename((char *)temporary.ptr, (char *)path.ptr) != 0)
+        err = fail(error, (char *)path.ptr, "rename");
+    if (err == ERR_OK)
+        err = datadir_sync_dir(dir, error);
+    buf_release(&temporary);
+    buf_release(&path);
+    return err;
+}
+
+enum err datadir_sync_dir(const char *path, struct buf *error)
+{
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return fail(error, path, "open");
+    enum err err = fsync(fd) == 0 ? ERR_OK : fail(error, path, "fsync");
+    close(fd);
+    return err;
+}
+
+static enum err fail(struct buf *error, const char *path, const char *what)
+{
+    buf_printf(error, "%s: %s: %s\n", path, what, strerror(errno));
+    return ERR_IO;
+}

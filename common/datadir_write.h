@@ -1,0 +1,13 @@
+/* Durable writes of small files in a data directory or a backup. On ERR_IO, each function appends a
+ * line to `error` that names the path and the system call. */
+#pragma once
+
+#include "common/buf.h"
+#include "common/err.h"
+
+/* Replaces dir/name atomically: writes dir/name.new, syncs it, renames it, and syncs the directory.
+ * After a crash, the file has either its old content or all of the new one. */
+enum err datadir_write_file(const char *dir, const char *name, struct span content,
+                            struct buf *error) MUST_CHECK;
+/* Makes the directory's entries durable. */
+enum err datadir_sync_dir(const char *path, struct buf *error) MUST_CHECK;

@@ -1,0 +1,30 @@
+/* A blocking client of the supervisor's control socket, for the command line, webd and archived. */
+#pragma once
+
+#include "common/config.h"
+#include "proto/messages.h"
+
+/* The socket's name in run_dir. */
+#define CONTROL_SOCKET "control.sock"
+/* The usual time limit of a request. */
+#define CONTROL_ANSWER_MS_MAX 10000U
+
+struct control_client;
+
+/* Connects to the node of this configuration. Each later request fails after answer_ms_max.
+ * ERR_DOWN: nobody listens. ERR_CONFIG: run_dir is too long. ERR_IO: any other failure. Each of
+ * these appends a line to `error`. */
+enum err control_client_dial(const struct config *config, unsigned answer_ms_max,
+                             struct control_client **ret_client, struct buf *error) MUST_CHECK;
+void control_client_close(struct control_client *client);
+/* Sends one request (x_req) and waits for its answer (x_reply), whose views are valid until the
+ * next call. False: there is none, or a refusal; a message went to stderr. */
+bool control_client_ask(struct control_client *client, const struct msg *request,
+                        struct msg *ret_answer);
+/* The same without a message: *ret_refusal says why, and is valid as long as the answer. */
+bool control_client_try(struct control_client *client, const struct msg *request,
+                        struct msg *ret_answer, struct span *ret_refusal);
+/* Waits until the node has ended. False: it hasn't within timeout_ms. The text of an
+ * archive_incomplete is added to `warning`. */
+bool control_client_wait_end(struct control_client *client, uint64_t timeout_ms,
+                             struct buf *warning);
