@@ -92,6 +92,7 @@ struct peers {
     uint64_t load;
     uint64_t sends; /* the newest format of what leaves */
     uint64_t users, rules, faults, overloads, clock;
+    bool is_new; /* as in gossip */
     struct endpoints endpoints;
     struct buf buckets, silences, note, activity;
     struct peer_settings model; /* of a node whose generation this one has taken, or might */

@@ -164,6 +164,8 @@ void peers_forget_bucket(struct peers *peers, uint32_t node, uint32_t bucket);
 void peers_set_hashes(struct peers *peers, uint64_t users, uint64_t rules);
 /* The bits of proto/faults.h and of enum overload, told with the next gossip. */
 void peers_set_faults(struct peers *peers, uint64_t faults, uint64_t overloads);
+/* Whether this node's store may be new, told with the next gossip. */
+void peers_set_new(struct peers *peers, bool is_new);
 /* The highest position that this node has proposed or learned, told with the next gossip. */
 void peers_set_clock(struct peers *peers, uint64_t clock);
 
