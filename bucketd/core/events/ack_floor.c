@@ -1,14 +1,21 @@
-/* A group of the stream knows its events by version, and the others by sequence. Events are read to
- * get from one to the other.
+/* Computes a stream's acknowledgement floor (ack_floor.h): the lowest version that a consumer group
+ * hasn't reached, or has pending.
  *
- * The chain of an ordered group mixes the pending events of all streams with one partition key. A
- * walk reads them in turn, and leaps over long stretches of other streams. So its cost depends on
- * the events of the stream at hand, and not on the backlog beside them. */
+ * A group on the stream itself numbers events by version, so its floor is known at once. An ordered
+ * group, which is one on a virtual key such as $all, numbers them by their sequence in the
+ * partition. Events are read to convert a sequence into a version.
+ *
+ * An ordered group links its pending events in one chain for each partition key, so a chain mixes
+ * all streams of that key. A walk reads the chain's events in turn, and leaps over long stretches
+ * of other streams. Its cost thus depends on the stream in question, and not on the others'
+ * backlog.
+ *
+ * The invariant is that the floor may be too low, but never too high: in doubt, an event stays. */
 #include "bucketd/core/events/ack_floor.h"
 
 #include "bucketd/core/events/events.h"
 
-/* Pending events that one question reads. Further ones may be of the stream, and count as that. */
+/* One call reads at most this many pending events. Any further one counts as the stream's own. */
 #define READS_MAX 2000U
 
 static enum err limit_by_chain(struct events *events, const struct chain *chain,
@@ -76,8 +83,8 @@ enum err ack_floor_limit(struct events *events, const struct ack_floor *floor, u
     return err;
 }
 
-/* Lowers unneeded->high to the first of these versions that is pending in the chain. Events that
- * were trimmed may still be pending, and hold nothing up. */
+/* Lowers unneeded->high to the lowest version in that range that is pending in the chain. A trimmed
+ * event lies below the range, so it doesn't count even if it is still pending. */
 static enum err limit_by_chain(struct events *events, const struct chain *chain,
                                struct bisection *unneeded, uint32_t *reads)
 {
@@ -111,6 +118,7 @@ static enum err limit_by_chain(struct events *events, const struct chain *chain,
     }
     if (pending == NULL)
         return ERR_OK;
+    /* The reads are used up. Every event from this sequence on counts as needed. */
     const enum err err = bisect_by_sequence(events, &left, pending->number);
     unneeded->high = left.low;
     return err;

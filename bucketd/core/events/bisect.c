@@ -1,4 +1,9 @@
-/* Positions and sequences ascend in a partition, and so in each of its streams. */
+/* Converts a position or a sequence into a stream's version or a partition's sequence, by a binary
+ * search that reads events (query.h). That works because both positions and sequences ascend within
+ * a partition, and so within each of its streams.
+ *
+ * The invariant is that the events below range->low are below the target, and those from
+ * range->high on are not. The range records each step, so a search continues after ERR_AGAIN. */
 #include "bucketd/core/events/events.h"
 
 static enum err bisect(struct events *events, struct bisection *range, bool by_position,

@@ -1,10 +1,17 @@
-/* An eviction is found by its id. The generations of one stream and version are used in order, so a
- * lookup ends at the first id that the log doesn't have. */
+/* Finds the retention setting of a stream (evicted.h). The table of timers has most settings. That
+ * of an empty stream may have been evicted: the leader has logged it as an event, and every replica
+ * has dropped it from memory.
+ *
+ * An eviction's event id is computed from the partition, the stream, its next version, and a
+ * counter, the generation. A setting that changes while its stream stays empty is evicted again
+ * with the next generation. So a lookup tries the generations from 0 on, ends at the first id that
+ * the log lacks, and takes the last eviction that it has found. A small cache spares repeated
+ * lookups. */
 #include "bucketd/core/events/evicted.h"
 
 struct evictions {
-    struct stored_retention last; /* It has no values if no eviction counts. */
-    uint32_t free_generation;
+    struct stored_retention last; /* The newest eviction; it has no values if none counts. */
+    uint32_t free_generation;     /* the first one whose id is unused */
 };
 
 static enum err find_cached(struct events *events, uint32_t partition, struct span name,
@@ -68,7 +75,8 @@ static enum err find_cached(struct events *events, uint32_t partition, struct sp
     return ERR_OK;
 }
 
-/* A client may have given one of these ids to an event of its own, which only uses it up. */
+/* Tries each generation's id. A client may have given such an id to an event of its own. That event
+ * is no eviction, and only uses the generation up. */
 static enum err look_up(struct events *events, uint32_t partition, struct span name, uint64_t next,
                         struct evictions *ret_evictions)
 {

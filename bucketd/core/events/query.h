@@ -1,28 +1,30 @@
-/* Reads of single events, of versions, and of chunks of streams and partitions: for links, and for
- * the bucket itself. */
+/* Reads of single events, of a stream's version, and of chunks of a stream, a partition or the
+ * bucket. Requests from links see only committed events. The bucket's own checks use query_read,
+ * which sees the whole log. */
 #pragma once
 
 #include "bucketd/core/scan/reader.h"
 #include "proto/filter.h"
 
-/* Reads that wait for the disk, at most; more get ERR_BUSY. */
+/* At most this many reads wait for the disk. Further ones fail with ERR_BUSY. */
 #define QUERIES_MAX 8192U
-/* A reply is larger only if it has a large event. */
+/* A reply is larger than this only if it has a large event. */
 #define QUERY_USUAL_BYTES_MAX (2ULL * SCAN_CHUNK_BYTES)
-/* Ended queries whose memory is kept for the next ones. */
+/* The memory of this many finished queries is kept for the next ones. */
 #define QUERIES_KEPT_MAX 16U
 
 struct events;
 
 enum query_kind { QUERY_GET, QUERY_SCAN, QUERY_VERSION };
 
-/* Gets the answer of a scan in place of the link. NULL: the link was told that it has failed. */
+/* Receives the reply of a scan in place of the link. A NULL reply means that the scan has failed,
+ * and that the link was told. */
 typedef void query_receiver(void *ctx, const struct msg_events_reply *reply);
 
 /* A chunk of the events of a partition, or of one of its streams, as in scan_partition_req. */
 struct scan {
     uint64_t partition;
-    const struct uuid *partition_key; /* of the stream; NULL: the whole partition is scanned */
+    const struct uuid *partition_key; /* the stream's; NULL: the whole partition is scanned */
     struct span stream;
     uint64_t from, to, count, bytes, omit;
     struct span filter;
@@ -38,29 +40,31 @@ struct query {
     uint64_t req_id;
     struct uuid event_id;
     uint8_t stream[STREAM_ID_LEN_MAX];
-    uint64_t bytes;              /* that the chunk may hold */
-    uint64_t omit;               /* enum event_part */
+    uint64_t bytes;              /* the chunk's size limit */
+    uint64_t omit;               /* bits of enum event_part */
     struct filter *filter;       /* NULL: all events are wanted */
-    uint64_t changes;            /* of the deletions, when it was asked */
-    bool stale;                  /* as was the watermark when it was taken */
-    uint64_t found, found_bytes; /* with the parts that are omitted */
+    uint64_t changes;            /* deletions->changes when the query began */
+    bool stale;                  /* The replica was stale when the watermark was taken. */
+    uint64_t found, found_bytes; /* The bytes include the omitted fields. */
     uint64_t first_before;       /* as in events_reply */
     struct buf records;          /* packed stored_event */
-    uint64_t shown;              /* on the shelf: place of the last event; 0: none */
-    bool is_on_shelf;            /* what it reads is there already */
-    query_receiver *receiver;    /* NULL: none, or it has had its answer */
+    uint64_t shown;              /* the last event's place in the read cache; 0: none */
+    bool is_on_shelf;            /* The read cache needs none of these events. */
+    query_receiver *receiver;    /* NULL: there is none, or it has been called */
     void *receiver_ctx;
-    struct position_reached reached; /* of a scan by position */
+    struct position_reached reached; /* how far a scan by position has come */
     struct reader reader;
 };
 
 void query_on_message(struct events *events, uint32_t link, const struct msg *msg);
-/* Reads committed events forwards for the bucket itself, without erased ones and schedules. The
- * answer goes to `receiver`, perhaps from within; a failure is told to the link, too. */
+/* Reads committed events forwards for the bucket itself, and skips erased events and schedules. The
+ * reply goes to `receiver`, perhaps before this function returns. A failure is also reported to the
+ * link. */
 void query_scan(struct events *events, uint32_t link, uint64_t req_id, const struct scan *scan,
                 query_receiver *receiver, void *ctx);
-/* One event, also if it isn't committed or is trimmed. The view lives until the next one, or the
- * next append. With an empty stream, `number` is a sequence. */
+/* Reads one event, even if it is uncommitted or trimmed. `number` is a version of the stream, or a
+ * sequence of the partition if `stream` is empty. The view is valid until the next call or the next
+ * append. The errors are ERR_NOTFOUND, the pager's ERR_AGAIN, and those of a failed read. */
 enum err query_read(struct events *events, uint32_t partition, const struct uuid *key,
                     struct span stream, uint64_t number, struct event_view *ret_event) MUST_CHECK;
 /* A binary search among the events that query_read reads. */
@@ -68,10 +72,11 @@ struct bisection {
     uint32_t partition;
     const struct uuid *key;
     struct span stream;
-    uint64_t low, high; /* their numbers; `high` is left out */
+    uint64_t low, high; /* the versions or sequences low..high - 1 */
 };
-/* Both narrow it until `low` is the first event that has this position or sequence, or a higher
- * one. After ERR_AGAIN they go on where they were. */
+/* Both functions narrow the range until `low` is the first event with at least this position or
+ * sequence, or the range's end if there is none. After ERR_AGAIN, a second call continues the
+ * search. */
 enum err bisect_by_position(struct events *events, struct bisection *range,
                             uint64_t position) MUST_CHECK;
 enum err bisect_by_sequence(struct events *events, struct bisection *range,

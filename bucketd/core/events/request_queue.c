@@ -1,4 +1,5 @@
-/* A queued request is one block: its owner's struct, then the packed message. */
+/* A queued request is one allocation: the owner's struct, followed by the packed message. The
+ * message is unpacked again from that copy, so its views stay valid after its frame is gone. */
 #include "bucketd/core/events/request_queue.h"
 
 #include <stdlib.h>

@@ -1,21 +1,39 @@
-/* The leader gives each event its position, and promises that none will come below a given one
- * (docs/guides/order.md). netd proposes, and the leader keeps the log sorted. Only its own writes
- * take their positions from its time.
+/* Assigns positions ("stamps") to events, and promises readers of the global order that no further
+ * event will be stored at or below a position. Only the bucket's leader runs this code. A position
+ * is roughly a Unix time in nanoseconds, taken from the numbers that belong to this bucket alone,
+ * its lane (common/position.h).
  *
- * A promise must outlive its leader. So the log has a bound at or above it, and each term begins
- * above all bounds. A bound lies far enough ahead that most promises write nothing. While readers
- * ask, the next one shares the sync of an append. A bucket with too few appends for that puts it
- * further ahead, and its next leader waits until the time has reached it. */
+ * The leader keeps a high-water mark in memory, stamps.high:
+ * 1. An event gets the first number of the lane that is above the mark and not below netd's
+ *    proposal. The mark then rises to that number. A write of the leader's own has no proposal, and
+ *    takes one from the clock.
+ * 2. To promise ("close") a position, the leader raises the mark to it. If the log has nothing that
+ *    high, the leader also appends a BOUND entry with a higher number. The reply waits until the
+ *    log is committed.
+ * 3. A new term begins with the mark at the log's highest position or bound, wal_high.
+ *
+ * Invariants:
+ * 1. Positions ascend in the log.
+ * 2. wal_high is at or above every promise. By step 3, a promise therefore outlives a crash or a
+ *    change of the leader, without a lease.
+ * 3. Clocks decide only how close positions are to the time. Invariants 1 and 2 don't use them.
+ *
+ * A bound lies 250 ms beyond the promise, so that most promises write nothing. While readers ask,
+ * the next bound shares the sync of an append. A quiet bucket has too few appends for that, and
+ * puts its bound 1 s ahead. After a failover, such a far bound would push positions ahead of the
+ * time, so the new leader waits until its clock has reached the bound. */
 #include "bucketd/core/events/events.h"
 
 #include <inttypes.h>
 
-/* Events for each bound, from which on a bucket isn't quiet. */
+/* A bucket is quiet if it stores fewer events than this between two bounds. */
 #define BUSY_EVENTS 8U
-/* What was told of the cluster's time may be so much behind when it arrives. */
+/* The allowance for the delay of the messages that tell a bucket the cluster's time. That time is
+ * too low by this delay when it arrives. */
 #define TOLD_LATE_MS 20U
-/* What a leader writes by itself stays behind the time, so that the appends which are on their way
- * keep their proposals, and with them their order. */
+/* The leader's own writes, such as trims by age, get positions this far before the current time.
+ * Appends that are still in flight then stay above the mark, so they keep their proposals, and
+ * thereby their order relative to other buckets. */
 #define OWN_WRITES_BEHIND (250 * POSITIONS_PER_MS)
 
 static uint64_t own_proposal(const struct events *events);
@@ -37,6 +55,7 @@ void stamps_give(struct events *events, uint64_t proposal, struct wal_event *lis
 {
     const struct lane lane = events->stamps.lane;
     uint64_t *high = high_of(events);
+    /* A store that hasn't turned positions on has no proposals, and nothing in its log. */
     if (proposal == 0 && *high == 0)
         return;
     uint64_t least = max_u64(proposal != 0 ? proposal : own_proposal(events), *high + 1);
@@ -56,7 +75,7 @@ enum err stamps_close(struct events *events, uint32_t link, const struct msg_clo
                      position);
         return ERR_OK;
     }
-    /* The damage may hide events and bounds. */
+    /* The corrupt part of the log may hide events and bounds, so the mark may be too low. */
     if (raft_is_damaged(events->raft)) {
         request_fail(events->env, link, req->req_id, ERR_READONLY,
                      "bucket %u holds up reads in order: its log is corrupt at segment %" PRIu64
@@ -83,6 +102,8 @@ enum err stamps_promise(struct events *events, uint64_t position)
     return promise(events, position, false);
 }
 
+/* Writes the next bound early, in the batch that is about to be synced, once half of the last
+ * bound's margin is used up. The renewals stop when no reader has asked for a second. */
 void stamps_renew(struct events *events)
 {
     struct stamps *stamps = &events->stamps;
@@ -94,9 +115,11 @@ void stamps_renew(struct events *events)
         (void)write_readers_bound(events, reached);
 }
 
+/* Step 2. ERR_AGAIN: the log can't take a bound yet. ERR_FULL: the disk is full. */
 static enum err promise(struct events *events, uint64_t position, bool is_for_reader)
 {
-    /* Until an entry of this term is committed, a tail of an earlier one can come back. */
+    /* A new leader promises nothing until an entry of its term is committed. Before that,
+     * uncommitted events of an earlier term could still replace its log's tail. */
     if (!raft_takes_appends(events->raft))
         return ERR_AGAIN;
     uint64_t *high = high_of(events);
@@ -123,6 +146,8 @@ bool stamps_are_ahead(struct events *events)
     return stamps->resume_ns != 0;
 }
 
+/* A clock that is fast counts only up to the cluster's time, so that one wrong node can't move the
+ * positions ahead. */
 uint64_t stamps_time_ms(const struct events *events, uint64_t now_ns)
 {
     const uint64_t cluster_ms = env_cluster_time_ms(events->env, now_ns);
@@ -139,6 +164,7 @@ bool stamps_is_late(struct events *events, const struct msg_append_req *req)
     return position_place(events->stamps.lane, least, max_u64(req->count, 1)) > req->deadline;
 }
 
+/* Returns the proposal for a write of the leader's own, or 0 if the time is unknown or absurd. */
 static uint64_t own_proposal(const struct events *events)
 {
     const uint64_t time_ms = stamps_time_ms(events, events->env->ops->now_ns(events->env));
@@ -148,7 +174,8 @@ static uint64_t own_proposal(const struct events *events)
     return (time_ms * POSITIONS_PER_MS) - OWN_WRITES_BEHIND;
 }
 
-/* Any bound in the log may cover a promise of an earlier leader, or of an earlier process. */
+/* Returns the high-water mark, and resets it first if a new term has begun (step 3). Any bound in
+ * the log may cover a promise of an earlier leader or process. */
 static uint64_t *high_of(struct events *events)
 {
     struct stamps *stamps = &events->stamps;
@@ -164,8 +191,10 @@ static uint64_t *high_of(struct events *events)
     return &stamps->high;
 }
 
-/* An event above that bound would come after its effects on other nodes. A busy bucket's bound is
- * near, and not worth a longer failover. Nor does it help to wait where a clock was wrong. */
+/* Returns the nanoseconds until the clock reaches a quiet bucket's far bound, or 0 if the new
+ * leader needn't wait. An event above that bound would be ordered after its own effects on other
+ * nodes. A near bound isn't worth a longer failover. A bound beyond the widest margin comes from a
+ * wrong clock, and waiting wouldn't help. */
 static uint64_t rest_of_far_bound(const struct events *events)
 {
     const uint64_t high = wal_high(events->wal);
@@ -176,8 +205,10 @@ static uint64_t rest_of_far_bound(const struct events *events)
     return rest <= POSITION_BOUND_AHEAD_QUIET + POSITION_BOUND_AHEAD ? rest : 0;
 }
 
-/* Positions that have outrun the time come from another bucket's jump. A far bound would add to it
- * at the next change of a leader. */
+/* Makes sure that the log has a bound one margin beyond the position. The margin is the far one
+ * only if the bucket is quiet, and positions have advanced no faster than the time since the last
+ * bound. Faster ones come from a jump in another bucket, and a far bound would add to that jump at
+ * the next failover. */
 static enum err write_readers_bound(struct events *events, uint64_t position)
 {
     struct stamps *stamps = &events->stamps;
@@ -193,20 +224,20 @@ static enum err write_readers_bound(struct events *events, uint64_t position)
     return err;
 }
 
-/* ERR_AGAIN: it must wait for room; ERR_FULL. */
+/* ERR_AGAIN: the log takes no entry now. ERR_FULL: the disk is full. */
 static enum err write_bound(struct events *events, uint64_t bound)
 {
     const enum err err =
         events_may_write(events) ? events_find_room(events, WAL_BOUND_BYTES_MAX) : ERR_AGAIN;
     if (err != ERR_OK)
         return err;
-    (void)high_of(events); /* a single replica may have begun its term just now */
+    (void)high_of(events); /* A single replica may have begun its term just now. */
     (void)wal_append_bound(events->wal, bound);
     return ERR_OK;
 }
 
-/* It leaves when all that is in the log now is committed: the entry that began the term, the events
- * up to the position, and the bound. */
+/* Queues the reply. It leaves once the whole current log is committed: the entry that began the
+ * term, the events up to the position, and the bound. */
 static void answer(struct events *events, uint32_t link, const struct msg_close_req *req)
 {
     struct buf *out = answers_begin(&events->answers, link, req->req_id, req->strong);

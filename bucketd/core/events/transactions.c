@@ -1,4 +1,7 @@
-/* What the bucket tells the leader's part in transactions: requests, time, and lost links. */
+/* Connects the bucket to the leader's side of two-phase commits (../transactions): it passes on
+ * requests, the time, and lost links. Writes that wait for a locked key are served through the
+ * queue of appends, so this file retries that queue whenever one of them may be able to
+ * continue. */
 #include "bucketd/core/events/append.h"
 
 void transactions_on_request(struct appends *appends, uint32_t link, const struct msg *msg)
@@ -19,13 +22,14 @@ uint64_t transactions_turn(struct appends *appends, uint64_t now_ns)
         transactions->retry_ns = 0;
     if (retries || (!transactions->stalled && waiters_are_due(appends->transactions)))
         append_retry_waiting(appends);
-    /* The line may have written prepares. */
+    /* The writes that were just served may have added prepares, and so an earlier look_ns. */
     const uint64_t look_ns = min_u64(next_ns, transactions->look_ns);
     return transactions->retry_ns != 0 ? min_u64(look_ns, transactions->retry_ns) : look_ns;
 }
 
-/* Settle requests stay queued, because they are valid whoever has sent them. Queued appends are
- * dropped, or they would overtake those that the wait queue has dropped. */
+/* Drops the link's writes that wait for a locked key. If there were any, its queued appends are
+ * dropped too, because they would overtake those writes. Settle requests stay queued: they are
+ * valid whoever has sent them. */
 void transactions_link_lost(struct appends *appends, uint32_t link)
 {
     if (waiters_link_lost(&appends->transactions->line, link))

@@ -1,5 +1,13 @@
-/* Where a stream is to begin: by what a request asks, by the stream's own retention, and by
- * deletion.rules. The strictest wins. */
+/* Decides where a stream begins after an append or a deletion, that is, its first version that
+ * isn't trimmed. Three things can raise it, and the highest result wins:
+ * 1. The limit on the count in the configuration's deletion.rules.
+ * 2. The stream's own retention setting: MAXLEN, and a trim by MAXAGE that is due.
+ * 3. The request's own asks (proto/deletion.h), such as XADD's MAXLEN or MINID.
+ *
+ * With the option ACKED, 2 and 3 stop at the first event that a consumer group needs (ack_floor.h).
+ * The result is stored with the event, so replicas don't repeat the decision.
+ *
+ * The invariant is that a stream's beginning only rises, and never passes its next version. */
 #include "bucketd/core/events/events.h"
 
 #include <stdio.h>
@@ -14,13 +22,15 @@ static bool raise_first(struct events *events, uint32_t link, const struct msg_a
                         const struct rec_deletion_ask *ask, struct tx_stream *stream);
 static void tell_of_time(struct events *events, struct span stream, uint64_t number);
 
+/* Returns true if a MINID is so far beyond the stream's end that the client must mean a time. */
 static bool asks_for_time(const struct rec_deletion_ask *ask, uint64_t next)
 {
     return (ask->kind == DELETION_BELOW || (ask->flags & DELETION_LEADING) != 0) &&
            ask->number >= DELETION_TIME_MIN && ask->number > next;
 }
 
-/* An append ends the schedule before it, and may bring one of its own. */
+/* Returns true if the stream's last event is a schedule that hasn't fired. An event of this
+ * transaction cancels the stored schedule, and may be a schedule itself. */
 static bool ends_in_schedule(struct events *events, uint32_t partition,
                              const struct tx_stream *stream)
 {
@@ -54,8 +64,9 @@ bool trims_apply(struct events *events, uint32_t link, const struct msg_append_r
     return true;
 }
 
-/* Applies MAXLEN, and takes along a trim by MAXAGE that waits (write/max_age.c). A setting that
- * can't be read trims nothing. */
+/* Applies the stream's MAXLEN, and a trim by MAXAGE that waits for a write (write/max_age.c). A
+ * setting that can't be read trims nothing. Returns false if the request has failed or must
+ * wait. */
 static bool apply_setting(struct events *events, uint32_t link, const struct msg_append_req *req,
                           struct tx_stream *stream)
 {
@@ -83,8 +94,9 @@ static bool apply_setting(struct events *events, uint32_t link, const struct msg
     return raise_first(events, link, req, &ask, stream);
 }
 
-/* Where nobody can tell what is needed, the event is appended and nothing is trimmed: a committed
- * part can't be refused. */
+/* Applies one ask. Returns false if the request has failed or must wait. If the groups' needs can't
+ * be read, the event is appended and nothing is trimmed, because this may be a participant's write
+ * in a committed transaction, which can't be refused. */
 static bool raise_first(struct events *events, uint32_t link, const struct msg_append_req *req,
                         const struct rec_deletion_ask *ask, struct tx_stream *stream)
 {
@@ -145,7 +157,8 @@ enum err trims_find_first(struct events *events, uint32_t partition, const struc
     return err;
 }
 
-/* Once: a client that does this does it with every append. */
+/* Warns that a MINID was ignored, but only once: a client that sends one does so with every
+ * append. */
 static void tell_of_time(struct events *events, struct span stream, uint64_t number)
 {
     if (events->told_of_time)
