@@ -16,6 +16,10 @@
 #define LENGTH_BYTES 4U
 #define READ_BYTES   16384U
 
+#define ADVICE                                                                                     \
+    " explanation=\"no node of network.peers answers. If they were removed or have moved, "        \
+    "restart this node with the --peers that `sierradb cluster add` prints on any running node\""
+
 enum outcome {
     DECIDED,
     WAITS,  /* `why` says for what */
@@ -28,6 +32,7 @@ struct asking {
     struct msg_join_req request;
     struct buf in; /* the answer behind its length */
     struct buf why;
+    bool is_answered; /* by a node of the cluster, in this round */
 };
 
 static enum outcome ask_all(struct asking *asking);
@@ -47,8 +52,8 @@ void join_ask(const struct config *config, const struct log *log, struct msg_joi
     enum outcome outcome;
     for (unsigned round = 0; (outcome = ask_all(&asking)) == WAITS; round++) {
         if (round % LOG_ROUNDS == 0)
-            log_warn(log, "cluster.join_waits", "reason=\"%.*s\"", (int)asking.why.len,
-                     (char *)asking.why.ptr);
+            log_warn(log, "cluster.join_waits", "reason=\"%.*s\"%s", (int)asking.why.len,
+                     (char *)asking.why.ptr, asking.is_answered ? "" : ADVICE);
         usleep(PAUSE_US);
     }
     if (outcome == DECIDED)
@@ -66,6 +71,7 @@ static enum outcome ask_all(struct asking *asking)
     const struct config_peers *peers = &asking->config->network.peers;
     enum outcome all = DENIED;
     asking->why.len = 0;
+    asking->is_answered = false;
     for (unsigned i = 0; i < peers->count && all != DECIDED; i++) {
         struct buf name = {0};
         config_print_peer(&peers->list[i], &name);
@@ -189,6 +195,7 @@ static enum outcome judge(struct asking *asking)
         buf_printf(&asking->why, "its reply can't be read");
         return WAITS;
     }
+    asking->is_answered = true;
     if (!msg.u.join_reply.again)
         return DECIDED;
     buf_append_span(&asking->why, msg.u.join_reply.refusal);
