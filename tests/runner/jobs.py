@@ -146,6 +146,7 @@ def models() -> list[Step]:
         Step("model", CASES, "tests/model/run", needs=("install",), load=BACKGROUND),
         Step("model-positions", CASES, "tests/model/positions.py", load=BACKGROUND),
         Step("model-transactions", CASES, "tests/model/transactions.py", load=BACKGROUND),
+        Step("model-split", CASES, "tests/model/split.py", load=BACKGROUND),
         Step("model-large", CASES, "tests/model/run --only all-crash", needs=("install",), load=BACKGROUND),
     ]
 

@@ -40,6 +40,7 @@ def short() -> list[Step]:
            load=BACKGROUND),
         Step("model", CASES, "tests/model/run --only ACK_BEFORE_SYNC --only mapping", needs=("install",),
              load=BACKGROUND),
+        Step("model-split", CASES, "tests/model/split.py --only disks --only erasure", load=BACKGROUND),
         fuzz_replay(),
     ]
 
