@@ -5,6 +5,10 @@
 #include "common/buf.h"
 #include "common/err.h"
 
+/* A directory that has this file is a backup, not a data directory: its files may be hard links,
+ * which belong to other backups too. */
+#define DATADIR_BACKUP_FILE "backup.json"
+
 /* Replaces dir/name atomically: writes dir/name.new, syncs it, renames it, and syncs the directory.
  * After a crash, the file has either its old content or all of the new one. */
 enum err datadir_write_file(const char *dir, const char *name, struct span content,
