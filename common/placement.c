@@ -113,7 +113,7 @@ void placement_of_roster(const enum placement_rank *ranks, const struct roster *
     uint32_t wanted = 0, copies = (uint32_t)max_u64(factor, GROWN_COPIES_MIN);
     for (uint32_t node = 0; node < roster->count; node++)
         wanted += ranks[node] == RANK_WANTED;
-    if (wanted >= copies && roster_is_zoned(roster))
+    if (wanted >= copies && (roster->is_even || roster_is_zoned(roster)))
         placement_by_zones(ranks, roster, copies, bucket_count, ret_buckets);
     else
         placement_wanted(ranks, roster->count, factor, bucket_count, ret_buckets);

@@ -2,7 +2,8 @@
  * places, routes or counts replicas asks here. The result depends only on the arguments, so that
  * all nodes agree without asking each other.
  *
- * Without zones, buckets move only to a node that is added, never between older nodes. */
+ * The hash alone moves buckets only to a node that is added, never between older nodes, but it
+ * gives the nodes unequal shares. A list that has zones or is even corrects the shares. */
 #pragma once
 
 #include <stdbool.h>
@@ -52,7 +53,8 @@ struct placement {
 void placement_wanted(const enum placement_rank *ranks, uint32_t node_count, uint32_t factor,
                       uint32_t bucket_count, struct placement *ret_buckets);
 /* The same for the nodes of a list. Where its zones count and enough nodes are wanted, each
- * bucket's replicas are spread over the zones, and nodes hold and lead equally many. */
+ * bucket's replicas are spread over the zones, and nodes hold and lead equally many. In an even
+ * list whose zones don't count, the wanted nodes differ by one replica and one leader at most. */
 void placement_of_roster(const enum placement_rank *ranks, const struct roster *roster,
                          uint32_t factor, uint32_t bucket_count, struct placement *ret_buckets);
 bool placement_has(const struct placement *placement, uint32_t node);

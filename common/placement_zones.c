@@ -1,7 +1,8 @@
 /* Placement with zones, in three steps: buckets take nodes by score within a limit per zone,
- * replicas move until the nodes are level, and leaders are chosen.
+ * replicas move until the nodes are level, and leaders are chosen. An even list adds a fourth step,
+ * which levels the leaders, too. Where its zones don't count, all its nodes are in one zone.
  *
- * Nodes of all versions with DATA_FORMAT_ZONES must come to the same result. */
+ * Nodes of all versions that can read the list must come to the same result. */
 #include "common/placement_zones.h"
 
 #include <stdlib.h>
@@ -36,6 +37,9 @@ static void find_move(struct zoning *z, uint32_t bucket, uint32_t place);
 static void consider(struct zoning *z, uint32_t bucket, uint32_t place, uint32_t to);
 static void make_move(struct zoning *z, uint32_t bucket, uint32_t place);
 static bool choose_leader(struct zoning *z, uint32_t bucket, uint32_t leader);
+static void level_leaders(struct zoning *z);
+static bool shed_leadership(struct zoning *z, uint32_t from);
+static void pass_along(struct zoning *z, const uint32_t *via, uint32_t from, uint32_t to);
 
 void placement_by_zones(const enum placement_rank *ranks, const struct roster *roster,
                         uint32_t copies, uint32_t bucket_count, struct placement *ret_buckets)
@@ -53,6 +57,8 @@ void placement_by_zones(const enum placement_rank *ranks, const struct roster *r
         for (uint32_t bucket = 0; bucket < bucket_count; bucket++)
             again |= choose_leader(&z, bucket, ret_buckets[bucket].nodes[0]);
     }
+    if (roster->is_even)
+        level_leaders(&z);
 }
 
 static bool is_preferred(const struct zoning *z, uint32_t node)
@@ -68,17 +74,19 @@ static bool scores_higher(uint32_t bucket, uint32_t a, uint32_t b)
 /* The limit is the smallest that makes room for all replicas. */
 static void find_zones(struct zoning *z, const enum placement_rank *ranks)
 {
+    const bool is_zoned = roster_is_zoned(z->roster);
     uint32_t sizes[NODE_COUNT_MAX] = {0};
     for (uint32_t node = 0; node < z->roster->count; node++) {
         if (ranks[node] != RANK_WANTED)
             continue;
         uint32_t first = 0;
-        while (first < z->wanted_count && !roster_share_zone(z->roster, z->wanted[first], node))
+        while (is_zoned && first < z->wanted_count &&
+               !roster_share_zone(z->roster, z->wanted[first], node))
             first++;
         z->wanted[z->wanted_count++] = node;
         z->zones[node] = z->wanted[first];
         sizes[first]++;
-        z->prefers |= is_preferred(z, node);
+        z->prefers |= is_zoned && is_preferred(z, node);
     }
     ASSERT(z->wanted_count >= z->copies);
     for (uint32_t room = 0; room < z->copies; z->limit++) {
@@ -222,4 +230,58 @@ static bool choose_leader(struct zoning *z, uint32_t bucket, uint32_t leader)
     nodes[0] = chosen;
     z->leads[chosen]++;
     return chosen != leader;
+}
+
+/* A node may share no bucket with those that lead two fewer, so leadership must move along a chain
+ * of buckets: an augmenting path. When none is left, no choice of leaders is more even. If the
+ * nodes' replicas differ by one at most, and each may lead, their leaders then do so, too. */
+static void level_leaders(struct zoning *z)
+{
+    for (bool again = true; again;) {
+        again = false;
+        for (uint32_t i = 0; i < z->wanted_count; i++)
+            again |= z->leads[z->wanted[i]] >= 2 && shed_leadership(z, z->wanted[i]);
+    }
+}
+
+/* Searches for a chain from this node to one that leads two fewer, and uses the first one. */
+static bool shed_leadership(struct zoning *z, uint32_t from)
+{
+    uint32_t via[NODE_COUNT_MAX]; /* the bucket through which the search has reached each node */
+    bool is_reached[NODE_COUNT_MAX] = {0};
+    is_reached[from] = true;
+    for (bool has_grown = true; has_grown;) {
+        has_grown = false;
+        for (uint32_t bucket = 0; bucket < z->bucket_count; bucket++) {
+            const uint32_t *nodes = z->buckets[bucket].nodes;
+            for (uint32_t i = 1; i < z->copies && is_reached[nodes[0]]; i++) {
+                const uint32_t to = nodes[i];
+                if (is_reached[to] || (z->prefers && !is_preferred(z, to)))
+                    continue;
+                via[to] = bucket;
+                is_reached[to] = has_grown = true;
+                if (z->leads[to] + 2 <= z->leads[from]) {
+                    pass_along(z, via, from, to);
+                    return true;
+                }
+            }
+        }
+    }
+    return false;
+}
+
+/* Each node of the chain takes over the bucket through which it was reached. */
+static void pass_along(struct zoning *z, const uint32_t *via, uint32_t from, uint32_t to)
+{
+    z->leads[from]--;
+    z->leads[to]++;
+    while (to != from) {
+        uint32_t *nodes = z->buckets[via[to]].nodes;
+        uint32_t at = 1;
+        while (nodes[at] != to)
+            at++;
+        nodes[at] = nodes[0];
+        nodes[0] = to;
+        to = nodes[at];
+    }
 }

@@ -15,6 +15,6 @@ static inline uint64_t placement_score(uint32_t bucket, uint32_t node)
     return XXH3_64bits(key, sizeof key);
 }
 
-/* Over the nodes of RANK_WANTED. There are `copies` of them at least, and each has a zone. */
+/* Over the nodes of RANK_WANTED. There are `copies` of them at least. */
 void placement_by_zones(const enum placement_rank *ranks, const struct roster *roster,
                         uint32_t copies, uint32_t bucket_count, struct placement *ret_buckets);

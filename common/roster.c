@@ -7,6 +7,7 @@
 #include "common/address.h"
 #include "common/assert.h"
 #include "common/config_keys.h"
+#include "common/data_format.h"
 
 static bool is_later(const struct roster_entry *a, const struct roster_entry *b);
 
@@ -16,9 +17,10 @@ void roster_release(struct roster *roster)
     *roster = (struct roster){0};
 }
 
-void roster_add_birth(struct roster *roster, const struct config *config)
+void roster_add_birth(struct roster *roster, const struct config *config, uint64_t format)
 {
     const struct config_peers *peers = &config->network.peers;
+    roster->is_even |= format >= DATA_FORMAT_EVEN;
     for (uint32_t node = 0; node < config->node.count; node++) {
         struct roster_entry entry = {.listed = true};
         struct buf address = {0};
@@ -47,7 +49,7 @@ uint32_t roster_size(const struct roster *roster)
 
 uint64_t roster_hash(const struct roster *roster)
 {
-    uint64_t hash = 0;
+    uint64_t hash = roster->is_even;
     for (uint32_t node = 0; node < roster->count; node++) {
         const struct roster_entry *entry = &roster->entries[node];
         const uint64_t numbers[] = {entry->listed, entry->removed, entry->version,
@@ -145,7 +147,8 @@ bool roster_take(struct roster *roster, uint32_t node, const struct roster_entry
         struct roster_entry *more = reallocarray(roster->entries, node + 1, sizeof *more);
         ASSERT(more != NULL);
         memset(more + roster->count, 0, (node + 1 - roster->count) * sizeof *more);
-        *roster = (struct roster){.entries = more, .count = node + 1};
+        roster->entries = more;
+        roster->count = node + 1;
     }
     roster->entries[node] = *entry;
     return true;
@@ -153,7 +156,8 @@ bool roster_take(struct roster *roster, uint32_t node, const struct roster_entry
 
 bool roster_merge(struct roster *roster, const struct roster *other)
 {
-    bool changed = false;
+    bool changed = other->is_even && !roster->is_even;
+    roster->is_even |= other->is_even;
     for (uint32_t node = 0; node < other->count; node++) {
         if (other->entries[node].listed)
             changed |= roster_take(roster, node, &other->entries[node]);

@@ -2,7 +2,7 @@
  *
  * Any node may change it, and nodes pass it on to each other. Lists that have seen the same changes
  * are equal, whatever their order was. No safety rests on it: who may vote stands in each bucket's
- * log. A cluster that has never changed has no list. Pure. */
+ * log. A cluster without a list has the nodes and the placement of its bootstrap. Pure. */
 #pragma once
 
 #include "common/config.h"
@@ -31,11 +31,15 @@ struct roster_entry {
 struct roster {
     struct roster_entry *entries; /* by index */
     uint32_t count;               /* the highest index + 1 */
+    /* Nodes hold and lead equally many buckets even without zones (common/placement.h). The flag is
+     * never cleared, so a merged list has it if either list had it. It needs DATA_FORMAT_EVEN. */
+    bool is_even;
 };
 
 void roster_release(struct roster *roster);
-/* Adds the nodes that the cluster began with, in version 0. */
-void roster_add_birth(struct roster *roster, const struct config *config);
+/* Adds the nodes that the cluster began with, in version 0. The list is even if the store's data
+ * format allows that. */
+void roster_add_birth(struct roster *roster, const struct config *config, uint64_t format);
 /* NULL: that index isn't in the list. Valid until the next change. */
 const struct roster_entry *roster_find(const struct roster *roster, uint64_t node);
 /* How many nodes are in it, removed ones included. */
@@ -57,5 +61,5 @@ bool roster_lacks_zone(const struct roster *roster, const struct config *config)
 void roster_change(struct roster *roster, uint32_t node, struct roster_entry entry);
 /* Keeps the later one of the list's entry and this one. True: the list has changed. */
 bool roster_take(struct roster *roster, uint32_t node, const struct roster_entry *entry);
-/* The same for all entries of another list. */
+/* The same for all entries of another list, and for its flag. */
 bool roster_merge(struct roster *roster, const struct roster *other);

@@ -15,7 +15,8 @@ static inline void roster_pack(const struct roster *roster, struct buf *out)
                                                               .address = span_str(entry->address),
                                                               .removed = entry->removed,
                                                               .zone = span_str(entry->zone),
-                                                              .preferred = entry->preferred});
+                                                              .preferred = entry->preferred,
+                                                              .even = roster->is_even});
     }
 }
 
@@ -39,10 +40,13 @@ static inline bool roster_take_records(struct roster *roster, struct span record
                                      .removed = record.removed,
                                      .version = record.version,
                                      .directory = record.directory};
-        if (record.node < NODE_COUNT_MAX && record.version < ROSTER_NUMBER_MAX &&
-            record.directory < ROSTER_NUMBER_MAX && roster_set_address(&entry, record.address) &&
-            roster_set_zone(&entry, record.zone, record.preferred != 0))
-            changed |= roster_take(roster, (uint32_t)record.node, &entry);
+        if (record.node >= NODE_COUNT_MAX || record.version >= ROSTER_NUMBER_MAX ||
+            record.directory >= ROSTER_NUMBER_MAX || !roster_set_address(&entry, record.address) ||
+            !roster_set_zone(&entry, record.zone, record.preferred != 0))
+            continue;
+        changed |= roster_take(roster, (uint32_t)record.node, &entry);
+        changed |= record.even != 0 && !roster->is_even;
+        roster->is_even |= record.even != 0;
     }
     return changed;
 }

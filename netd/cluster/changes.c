@@ -89,7 +89,7 @@ static bool may_change(struct cluster *cluster, uint64_t but_node, struct buf *w
 static void begin_list(struct cluster *cluster)
 {
     if (!cluster_is_listed(cluster))
-        roster_add_birth(&cluster->roster, cluster->config.config);
+        roster_add_birth(&cluster->roster, cluster->config.config, cluster->config.format);
 }
 
 /* --- This node's zone --- */

@@ -83,7 +83,7 @@ static bool may_open(const struct node *node, struct buf *error)
 static enum err save_first_list(struct node *node, struct buf *error)
 {
     struct meta *meta = node->meta;
-    roster_add_birth(&meta->roster, node->config);
+    roster_add_birth(&meta->roster, node->config, meta->format);
     meta_on_roster(meta);
     if (meta_save(meta, error) != ERR_OK) {
         roster_release(&meta->roster);

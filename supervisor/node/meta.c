@@ -190,6 +190,7 @@ void meta_on_roster(struct meta *meta)
     meta->unsaved = true;
     json_object_del(meta->json, "directory");
     json_object_del(meta->json, "nodes");
+    json_object_del(meta->json, "even");
     if (meta->roster.count == 0)
         return;
     json_t *nodes = json_array();
@@ -210,7 +211,9 @@ void meta_on_roster(struct meta *meta)
     }
     json_object_set_new(meta->json, "directory", json_integer((json_int_t)meta->directory));
     json_object_set_new(meta->json, "nodes", nodes);
-    meta_raise_format(meta, DATA_FORMAT_GROWTH);
+    if (meta->roster.is_even)
+        json_object_set_new(meta->json, "even", json_true());
+    meta_raise_format(meta, meta->roster.is_even ? DATA_FORMAT_EVEN : DATA_FORMAT_GROWTH);
 }
 
 void meta_raise_format(struct meta *meta, uint64_t format)
@@ -245,7 +248,7 @@ void meta_make_member(struct meta *meta, const struct config *config)
                         json_pack("{s:I}", "factor", (json_int_t)config->replication.factor));
     set_cluster_name(meta, config);
     if (config->node.count > 1)
-        roster_add_birth(&meta->roster, config);
+        roster_add_birth(&meta->roster, config, meta->format);
     meta_on_roster(meta);
 }
 
@@ -421,6 +424,7 @@ static enum err take_nodes(struct meta *meta, const char *path, struct buf *erro
         roster_take(&meta->roster, (uint32_t)index, &entry);
     }
     meta->directory = (uint64_t)own;
+    meta->roster.is_even = json_is_true(json_object_get(meta->json, "even"));
     meta->listed = valid && roster_find(&meta->roster, meta->node_index) != NULL;
     if (meta->listed)
         return ERR_OK;

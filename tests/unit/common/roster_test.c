@@ -2,6 +2,7 @@
  * only where they must. */
 #include <stdio.h>
 
+#include "common/data_format.h"
 #include "common/placement.h"
 #include "proto/roster_records.h"
 #include "tests/unit/run.h"
@@ -53,6 +54,7 @@ static bool ends_alike(uint64_t seed)
     for (unsigned step = 0; step < STEPS; step++) {
         struct roster *list = &lists[below(&seed, HOLDERS)];
         uint32_t node = below(&seed, INDEXES);
+        list->is_even |= list->count > 0 && below(&seed, 4 * STEPS) == 0;
         if (below(&seed, 2) == 0)
             versions[node] = max_u64(versions[node], change(list, node, &seed));
         else
@@ -89,6 +91,30 @@ START_TEST(random_changes_end_in_one_list)
         if (!ends_alike(seed))
             ck_abort_msg("seed %lu", seed);
     }
+}
+END_TEST
+
+START_TEST(the_flag_for_even_placement_spreads_and_is_never_cleared)
+{
+    struct config config = {.node.count = 3, .node.index = 3};
+    struct roster older = {0};
+    struct roster newer = {0};
+    struct buf without = {0};
+    struct buf with = {0};
+    roster_add_birth(&older, &config, DATA_FORMAT_EVEN - 1);
+    roster_add_birth(&newer, &config, DATA_FORMAT_EVEN);
+    ck_assert(!older.is_even && newer.is_even && roster_hash(&older) != roster_hash(&newer));
+    roster_pack(&newer, &with);
+    ck_assert(roster_take_records(&older, buf_span(&with)) && older.is_even);
+    ck_assert(!roster_take_records(&older, buf_span(&with)));
+    older.is_even = false;
+    roster_change(&older, 3, entry_at("db3:9190"));
+    roster_pack(&older, &without);
+    ck_assert(roster_take_records(&newer, buf_span(&without)) && newer.is_even);
+    roster_release(&older);
+    roster_release(&newer);
+    buf_release(&without);
+    buf_release(&with);
 }
 END_TEST
 
@@ -215,6 +241,7 @@ int main(void)
     TCase *tcase = tcase_create("roster");
     tcase_set_timeout(tcase, 300);
     SLOW(tcase_add_test(tcase, random_changes_end_in_one_list));
+    tcase_add_test(tcase, the_flag_for_even_placement_spreads_and_is_never_cleared);
     tcase_add_test(tcase, what_is_no_entry_is_passed_over);
     tcase_add_test(tcase, the_longest_list_fits_a_frame);
     tcase_add_test(tcase, no_copy_moves_without_need);

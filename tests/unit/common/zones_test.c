@@ -1,4 +1,5 @@
-/* Placement with zones: its exact results, what it costs, and when zones don't count. */
+/* Placement with zones, and even placement: their exact results, what they cost, and when zones
+ * don't count. */
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -152,6 +153,143 @@ START_TEST(a_large_cluster_is_placed_quickly)
 }
 END_TEST
 
+/* --- Even lists --- */
+
+#define LIVES      300U
+#define LIFE_STEPS 24U
+#define FEW_NODES  40U
+
+static uint32_t below(uint64_t *state, uint32_t bound)
+{
+    *state = *state * 6364136223846793005ULL + 1442695040888963407ULL;
+    return (uint32_t)(*state >> 33U) % bound;
+}
+
+static struct nodes *nodes_new_even(uint32_t count)
+{
+    struct nodes *nodes = nodes_new("");
+    nodes->roster.is_even = true;
+    for (uint32_t node = 0; node < count; node++)
+        roster_change(&nodes->roster, node, (struct roster_entry){0});
+    return nodes;
+}
+
+/* Each bucket has its replicas on different wanted nodes, whose shares differ by one at most. */
+static bool places_evenly(struct nodes *nodes, uint32_t copies, uint32_t buckets)
+{
+    struct placement_share shares[NODE_COUNT_MAX] = {0};
+    uint32_t wanted = 0;
+    bool is_even = true;
+    placement_of_roster(nodes->ranks, &nodes->roster, copies, buckets, nodes->placed);
+    for (uint32_t node = 0; node < nodes->roster.count; node++) {
+        wanted += nodes->ranks[node] == RANK_WANTED;
+        for (uint32_t bucket = 0; bucket < buckets; bucket++) {
+            shares[node].holds += placement_has(&nodes->placed[bucket], node);
+            shares[node].leads += nodes->placed[bucket].nodes[0] == node;
+        }
+    }
+    ck_assert_uint_ge(wanted, copies);
+    uint32_t replicas = 0;
+    for (uint32_t node = 0; node < nodes->roster.count; node++) {
+        if (nodes->ranks[node] != RANK_WANTED)
+            continue;
+        replicas += shares[node].holds;
+        is_even &= shares[node].holds - buckets * copies / wanted <= 1 &&
+                   shares[node].leads - buckets / wanted <= 1;
+    }
+    return is_even && replicas == buckets * copies;
+}
+
+START_TEST(a_new_cluster_of_any_size_is_even)
+{
+    for (uint32_t count = 3; count <= 128; count += count < 25 ? 1 : test_stride()) {
+        struct nodes *nodes = nodes_new_even(count);
+        for (uint32_t buckets = 1; buckets <= 256; buckets += buckets < 8 ? 1 : buckets) {
+            for (uint32_t copies = 3; copies <= min_u64(count, buckets <= 32 ? 7 : 3); copies++) {
+                if (!places_evenly(nodes, copies, buckets))
+                    ck_abort_msg("%u nodes, %u buckets, %u replicas", count, buckets, copies);
+            }
+        }
+        nodes_free(nodes);
+    }
+}
+END_TEST
+
+/* A node joins with any index, perhaps with a zone, or is removed, kept or lost. */
+static void change_any(struct nodes *nodes, uint32_t copies, uint64_t *random)
+{
+    static const enum placement_rank leaves[] = {RANK_REMOVED, RANK_SILENT, RANK_GONE};
+    const uint32_t node = 1 + below(random, FEW_NODES - 1); /* node 0 stays, and has no zone */
+    struct roster_entry entry = {0};
+    uint32_t wanted = 0;
+    for (uint32_t i = 0; i < FEW_NODES; i++) {
+        if (roster_find(&nodes->roster, i) == NULL)
+            nodes->ranks[i] = RANK_NONE;
+        wanted += nodes->ranks[i] == RANK_WANTED;
+    }
+    const bool stays = nodes->ranks[node] != RANK_WANTED || wanted == copies;
+    nodes->ranks[node] = stays ? RANK_WANTED : leaves[below(random, 3)];
+    entry.removed = !stays && nodes->ranks[node] != RANK_SILENT;
+    if (below(random, 4) == 0)
+        roster_set_zone(&entry, span_str(below(random, 2) == 0 ? "x" : "y"), below(random, 2) == 0);
+    roster_change(&nodes->roster, node, entry);
+}
+
+START_TEST(a_cluster_stays_even_through_any_joins_and_removals)
+{
+    for (uint64_t life = 1; life <= LIVES; life += test_stride()) {
+        uint64_t random = life;
+        const uint32_t copies = below(&random, 4) == 0 ? 5 : 3;
+        const uint32_t buckets = 1 + below(&random, 64);
+        struct nodes *nodes = nodes_new_even(copies + below(&random, 20));
+        for (uint32_t step = 0; step < LIFE_STEPS; step++) {
+            change_any(nodes, copies, &random);
+            if (!places_evenly(nodes, copies, buckets))
+                ck_abort_msg("life %lu, step %u", life, step);
+        }
+        nodes_free(nodes);
+    }
+}
+END_TEST
+
+/* The flag may change who leads, but moves no replica, and keeps leaders in their zone. */
+START_TEST(real_zones_take_over_when_all_nodes_have_one)
+{
+    for (size_t i = 0; i < sizeof vectors / sizeof *vectors; i++) {
+        struct nodes *zoned = nodes_new(vectors[i].zones);
+        struct nodes *even = nodes_new(vectors[i].zones);
+        even->roster.is_even = true;
+        placement_of_roster(zoned->ranks, &zoned->roster, 3, 32, zoned->placed);
+        placement_of_roster(even->ranks, &even->roster, 3, 32, even->placed);
+        for (uint32_t bucket = 0; bucket < 32; bucket++) {
+            const struct roster_entry *entries = zoned->roster.entries;
+            const struct placement *before = &zoned->placed[bucket];
+            for (uint32_t k = 0; k < 3; k++)
+                ck_assert(placement_has(&even->placed[bucket], before->nodes[k]));
+            ck_assert(entries[even->placed[bucket].nodes[0]].preferred ==
+                      entries[before->nodes[0]].preferred);
+        }
+        nodes_free(zoned);
+        nodes_free(even);
+    }
+}
+END_TEST
+
+/* Nodes of later versions must agree with these. */
+START_TEST(all_versions_place_an_even_list_alike)
+{
+    uint32_t hash = 0;
+    for (uint32_t count = 3; count <= 24; count++) {
+        struct nodes *nodes = nodes_new_even(count);
+        placement_of_roster(nodes->ranks, &nodes->roster, 3, 32, nodes->placed);
+        for (uint32_t i = 0; i < 32 * 3; i++)
+            hash = hash * 31 + nodes->placed[i / 3].nodes[i % 3];
+        nodes_free(nodes);
+    }
+    ck_assert_uint_eq(hash, 1132426359U);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("zones");
@@ -162,5 +300,9 @@ int main(void)
     tcase_add_test(tcase, a_removed_node_needs_no_zone_but_a_silent_one_does);
     tcase_add_test(tcase, with_too_few_nodes_a_silent_one_keeps_its_replicas);
     tcase_add_test(tcase, a_large_cluster_is_placed_quickly);
+    tcase_add_test(tcase, a_new_cluster_of_any_size_is_even);
+    tcase_add_test(tcase, a_cluster_stays_even_through_any_joins_and_removals);
+    tcase_add_test(tcase, real_zones_take_over_when_all_nodes_have_one);
+    tcase_add_test(tcase, all_versions_place_an_even_list_alike);
     return run_case(tcase);
 }
