@@ -227,6 +227,17 @@ void node_die(struct node *node, enum node_end end)
     bury(node);
 }
 
+static void check_readers(const struct bucket *bucket)
+{
+    scans_check_invariants(&bucket->events.scans);
+    for (const struct query *query = bucket->events.queries; query != NULL; query = query->next) {
+        if (query->kind == QUERY_SCAN)
+            reader_check_invariants(&query->reader);
+    }
+    if (bucket->searches.is_in_chunk)
+        reader_check_invariants(&bucket->searches.reader);
+}
+
 /* The turn's end: what the core asks for, what leaves, whether it lives on. */
 static void end_turn(struct node *node)
 {
@@ -242,6 +253,7 @@ static void end_turn(struct node *node)
     }
     timer_table_check_invariants(&node->bucket->ledger.timers);
     runs_check_invariants(&node->bucket->runs);
+    check_readers(node->bucket);
     if (node->callbacks.on_turn != NULL)
         node->callbacks.on_turn(node->callbacks.ctx);
     if (node->crash_in_turns > 0 && --node->crash_in_turns == 0) {

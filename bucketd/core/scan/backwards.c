@@ -1,4 +1,11 @@
-/* All events of a bucket, the last stored one first (backwards.h). */
+/* The source of all events of a bucket, the last stored one first (backwards.h). It serves searches
+ * through all events. A source's number is the address of its current event, segment << 32 |
+ * offset, and only falls.
+ *
+ * The catalog divides the log into *parts*: segments, or the intact stretches of a corrupt one. The
+ * source takes the parts from the last to the first. Within a part, it merges the partitions' lists
+ * of offsets in descending order (merged.h). So it yields each indexed event once, and nothing of a
+ * corrupt stretch. */
 #include "bucketd/core/scan/backwards.h"
 
 #include "bucketd/core/scan/fetch.h"
@@ -18,7 +25,8 @@ enum err backwards_find(struct scans *scans, uint64_t number, struct backwards_e
     return ERR_OK;
 }
 
-/* Of the last part that has an event at or before `at`. A damaged segment may have several. */
+/* Starts the merge in the last part that has an event at or before `at`. A corrupt segment may have
+ * several parts. */
 static enum err open_merge(struct scans *scans, struct source *source)
 {
     const struct segments *segments = scans->segments;
@@ -39,13 +47,14 @@ static enum err open_merge(struct scans *scans, struct source *source)
     return ERR_NOTFOUND;
 }
 
+/* Continues at the last event at or before this place. */
 static void jump(struct scans *scans, struct source *source, uint32_t part, uint32_t offset)
 {
     source->at = backwards_number(scans->segments->list[part].number, offset);
     source_restart(source);
 }
 
-/* --- the table --- */
+/* --- struct source_ops (source.h) --- */
 
 static enum err seek(struct scans *scans, struct fetcher *fetcher, struct source *source,
                      uint64_t count)
@@ -83,7 +92,8 @@ static enum err skip_to_names(struct scans *scans, struct source *source, const 
     return err;
 }
 
-/* The beginning of a damaged part has no number of its own, so its events are read. */
+/* A jump to the beginning of a corrupt segment's part is refused, and the events are read instead.
+ * The offset 0 would stand for the segment's beginning, and so skip its earlier parts. */
 static enum err skip_to_place(struct scans *scans, struct source *source,
                               const struct log_place *place)
 {

@@ -1,12 +1,16 @@
 /* The search for an event id (by_id.h). It goes from the newest segment to the oldest:
  *
- *   1. Segments without a table of ids are asked through their summaries and indexes.
- *   2. A table names the segments that may have the id, and rules out all others that it covers.
- *   3. In such a segment, the table's offsets are tried if the segment wasn't written anew since.
- *      Unless one of them leads to the event, the segment's own index decides.
+ * 1. Segments that no lookup table covers are asked through their summaries and indexes.
+ * 2. A table (tables/tables.h) names the segments that may have the id's hash, and rules out all
+ *    others that it covers.
+ * 3. In such a segment, the table's offsets are tried if the segment wasn't rewritten since. Unless
+ *    one of them leads to the event, the segment's own index decides.
  *
  * A wrong "not found" would store an event twice. So a table rules a segment out only by an intact
- * page or filter without the hash, and never by what an offset leads to. */
+ * page or filter without the hash, and never by what an offset leads to.
+ *
+ * The catalog lists the log as *parts*. A part is a whole segment, unless corruption has split one.
+ * Tables are used only while none is split, so their segment numbers are also indexes of parts. */
 #include "bucketd/core/scan/by_id.h"
 
 #include "bucketd/core/index/format.h"
@@ -16,9 +20,9 @@ struct id_search {
     struct scans *scans;
     struct fetcher *fetcher;
     struct id_query query;
-    uint32_t left; /* the parts from this one on don't have it */
-    /* A page must come from the disk. The search goes on to find more of them, but its result is
-     * void. */
+    uint32_t left; /* The parts from this index on don't have the id. */
+    /* A page must come from the disk. The search continues, to request more missing pages for the
+     * same round trip, but its result is void. */
     bool waits;
 };
 
@@ -32,7 +36,7 @@ static enum err search_segments(struct id_search *search, uint32_t from,
 static enum err try_address(struct id_search *search, struct event_address place,
                             struct event_view *ret_event);
 
-/* An index that is rebuilt may reveal a hole. The parts have other numbers then, and no table is
+/* A rebuilt index may reveal a corrupt stretch. The parts then have other numbers, and no table is
  * used, so the search begins again. */
 enum err by_id_find(struct scans *scans, struct fetcher *fetcher, struct id_query query,
                     struct event_view *ret_event)
@@ -86,7 +90,8 @@ static enum err search_table(struct id_search *search, struct lookup_table *tabl
     return err;
 }
 
-/* ERR_NOTFOUND also where an offset can't be read: the index tells whether it matters. */
+/* Step 3. An offset that can't be read also gives ERR_NOTFOUND: the segment's index then tells
+ * whether that matters. */
 static enum err try_offsets(struct id_search *search, const struct table_hit *hit,
                             struct event_view *ret_event)
 {
@@ -110,7 +115,7 @@ static enum err try_offsets(struct id_search *search, const struct table_hit *hi
     return ERR_NOTFOUND;
 }
 
-/* Searches the parts from this one up to `left`, and lowers that. Returns as search_table does. */
+/* Step 1. Searches the parts from..left - 1, and lowers `left`. Returns as search_table does. */
 static enum err search_segments(struct id_search *search, uint32_t from,
                                 struct event_view *ret_event)
 {
@@ -129,7 +134,7 @@ static enum err search_segments(struct id_search *search, uint32_t from,
     return err == ERR_AGAIN ? ERR_NOTFOUND : err;
 }
 
-/* ERR_NOTFOUND: another event is there. */
+/* Returns ERR_NOTFOUND if another event is at this address. */
 static enum err try_address(struct id_search *search, struct event_address place,
                             struct event_view *ret_event)
 {

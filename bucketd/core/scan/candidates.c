@@ -1,10 +1,13 @@
-/* Unions of intersections over the index of tags (candidates.h). A search has two levels:
+/* Evaluates a query on the index of tags, as a union of intersections (candidates.h). A *term* is
+ * the hash of a tag or an event type. A *part* is a segment, or an intact stretch of a corrupt one.
+ * The search widens a *gap*, a range of the log in which nothing matches, until it meets a
+ * candidate or has spent its budget. It has two levels, and each is a leapfrog join:
  *
- *   1. Across segments. Where a table of terms covers them, each item's tags take turns to seek the
- *      next segment, until they agree on one. Elsewhere a summary may rule out its group.
- *   2. Within a segment, the lists of an item's terms take turns in the same way. If the table has
- *      the offsets of one of its tags, these are the candidates, and the segment's index stays
- * shut.
+ * 1. Across segments. Where a lookup table covers them, an item's tags take turns to seek the next
+ *    segment, until they agree on one. Elsewhere a summary may rule out its group of segments.
+ * 2. Within a segment, the lists of an item's terms take turns in the same way. If the table has
+ *    the offsets of one of the item's tags, these are the candidates, and the segment's index isn't
+ *    opened.
  *
  * A wrong "no candidate" would let a condition hold. So a table rules a segment out only by an
  * intact page or filter, and its offsets count only in the edition of the segment that they were
@@ -12,37 +15,40 @@
 #include "bucketd/core/scan/candidates.h"
 
 #include "bucketd/core/scan/fetch.h"
-#include "bucketd/core/scan/share.h"
+#include "bucketd/core/scan/postings.h"
+#include "common/assert.h"
 
-/* In the unit of filter_cost: of looking a term up, and of each offset that a seek compares. */
+/* The costs of looking a term up, and of each offset that a seek compares, in the unit of
+ * filter_cost. */
 #define COST_LOOKUP 100U
 #define COST_STEP   10U
-/* Whose lookups of a term overlap. */
+/* The lookups of a term in this many parts overlap their waits for memory. */
 #define EXPECTED_PARTS 32U
 
 struct term {
     uint64_t hash;
-    struct term_list list; /* in the part at hand; count 0: it has none */
+    struct term_list list; /* its offsets in the current part; count 0: it has none */
 };
 
-/* What the tables have told of an item. It outlasts a wait for the disk. */
+/* The state of an item's join across segments. It survives a wait for the disk. */
 struct join {
     bool has_begun;
-    int64_t from, next;   /* no segment from the one up to before the other has all of its tags */
+    int64_t from, next;   /* No segment from `from` up to, but not at, `next` has all its tags. */
     uint32_t turn;        /* the tag that is sought next */
-    uint32_t agreed;      /* so many tags in a row may be in `next` */
-    struct table_hit hit; /* the offsets that those have in common */
+    uint32_t agreed;      /* This many tags in a row may be in the segment `next`. */
+    struct table_hit hit; /* the offsets that those tags have in common */
 };
 
-/* Its terms are those of its tags, and then those of its names. Without tags it has none. */
+/* An item's terms are those of its tags, and then those of its names. An item without tags has no
+ * terms. */
 struct item {
     const struct span *names;
     uint32_t first_term, tag_count, name_count;
     struct join join;
-    /* Of the part at hand: */
+    /* The remaining fields describe the current part. */
     bool is_opened;
-    bool has_offsets; /* those of its join are all of its candidates */
-    uint32_t head;    /* no event before it matches; the part's end: none does */
+    bool has_offsets; /* join.hit has all of the item's candidates. */
+    uint32_t head;    /* No event before this offset matches; part_end: none does. */
     struct stretches stretches;
 };
 
@@ -52,7 +58,7 @@ struct walk {
     struct candidates *candidates;
     struct candidate_search *search;
     bool reverse;
-    uint64_t reads; /* scans_reads when it began */
+    uint64_t reads; /* scans_reads when the call began */
 };
 
 static void add_item(struct scans *scans, struct candidates *candidates,
@@ -86,7 +92,7 @@ static struct term *terms_of(const struct candidates *candidates, const struct i
     return BUF_ITEMS(struct term, &candidates->terms) + item->first_term;
 }
 
-/* No event begins at either end of a part. */
+/* Returns the offset that stands for the far end of a part. No event begins at either end. */
 static uint32_t part_end(bool reverse)
 {
     return reverse ? 0 : UINT32_MAX;
@@ -127,6 +133,7 @@ static bool is_out_of_bounds(const struct walk *walk, struct log_place place)
 void candidates_begin(struct scans *scans, struct candidates *candidates,
                       const struct filter *filter, bool reverse, uint64_t read_cost)
 {
+    ASSERT(filter->item_count > 0);
     candidates->filter = filter;
     candidates->reverse = reverse;
     candidates->read_cost = read_cost;
@@ -137,7 +144,8 @@ void candidates_begin(struct scans *scans, struct candidates *candidates,
         add_item(scans, candidates, &filter->items[i]);
 }
 
-/* An event must have one of the filter's own names, too. So they serve an item that has none. */
+/* An event must also have one of the filter's own names, if there are any. So these serve an item
+ * that has no names. */
 static void add_item(struct scans *scans, struct candidates *candidates,
                      const struct filter_item *wanted)
 {
@@ -172,12 +180,13 @@ enum err candidates_find(struct scans *scans, struct candidates *candidates,
     resume(&walk);
     const enum err err = walk_parts(&walk);
     if (err != ERR_OK)
-        return share_rebuilds(scans, candidates->gap_to.part, err) ? ERR_CHANGED : err;
+        return postings_rebuilds(scans, candidates->gap_to.part, err) ? ERR_CHANGED : err;
     search->place = candidates->gap_to;
     search->is_event = !search->is_exhausted && is_in_table(candidates, search->place);
     return ERR_OK;
 }
 
+/* Returns true if a table has given this place as the exact offset of an event. */
 static bool is_in_table(const struct candidates *candidates, struct log_place place)
 {
     for (uint32_t i = 0; candidates->has_lists && i < candidates->filter->item_count; i++) {
@@ -189,7 +198,8 @@ static bool is_in_table(const struct candidates *candidates, struct log_place pl
     return false;
 }
 
-/* A search that begins within the known gap goes on at its end. */
+/* A search that begins within the known gap continues at its end. Any other one starts a new
+ * gap. */
 static void resume(struct walk *walk)
 {
     struct candidates *candidates = walk->candidates;
@@ -210,7 +220,7 @@ static void resume(struct walk *walk)
     candidates->gap_from = candidates->gap_to = from;
 }
 
-/* Widens the gap as far as it can. */
+/* Widens the gap up to the next candidate, the bound, or the end of the budget. */
 static enum err walk_parts(struct walk *walk)
 {
     const struct log_place *to = &walk->candidates->gap_to;
@@ -232,7 +242,8 @@ static enum err walk_parts(struct walk *walk)
     }
 }
 
-/* Moves to its beginning, or past the parts that a table or a summary rules out. */
+/* Moves the gap's end to the beginning of the next part, or past the parts that a table or a
+ * summary rules out. */
 static enum err enter_next_part(struct walk *walk)
 {
     struct candidates *candidates = walk->candidates;
@@ -257,8 +268,8 @@ static enum err enter_next_part(struct walk *walk)
     return ERR_OK;
 }
 
-/* Moves as enter_next_part does. The pages that the items miss come in one round trip, together
- * with those of the further tables. */
+/* Moves the gap's end as enter_next_part does. The pages that the items miss come in one round
+ * trip, together with those of the further tables. */
 static enum err ask_table(struct walk *walk, struct lookup_table *table, uint32_t next)
 {
     struct candidates *candidates = walk->candidates;
@@ -286,8 +297,8 @@ static enum err ask_table(struct walk *walk, struct lookup_table *table, uint32_
     return ERR_OK;
 }
 
-/* Moves the item's join from a segment of the table to the first one that may have all of its tags,
- * or just past the table. It may stop earlier, also with ERR_AGAIN, and goes on when it is called
+/* Level 1. Moves the item's join from this segment to the first one that may have all of its tags,
+ * or just past the table. It may stop earlier, also with ERR_AGAIN, and continues when it is called
  * again. */
 static enum err join_tags(struct walk *walk, struct lookup_table *table, struct item *item,
                           uint32_t segment)
@@ -320,7 +331,7 @@ static enum err join_tags(struct walk *walk, struct lookup_table *table, struct 
     return ERR_OK;
 }
 
-/* Takes in the hit of the next tag. One without offsets allows any. */
+/* Intersects the join with the next tag's hit. A hit without offsets allows any offset. */
 static void join_hit(struct join *join, const struct table_hit *hit, bool reverse)
 {
     const struct table_hit before = join->hit;
@@ -362,12 +373,12 @@ static void expect_tables(const struct walk *walk, const struct lookup_table *wa
                 break;
             const enum err err = tables_seek(tables, table, terms_of(candidates, item)->hash,
                                              start.part, walk->reverse, &hit);
-            (void)err; /* the search asks again when it comes to this table */
+            (void)err; /* The search asks again when it comes to this table. */
         }
     }
 }
 
-/* ERR_NOTFOUND: each item has a tag that the group lacks. ERR_AGAIN. */
+/* Returns ERR_NOTFOUND if each item has a tag that the summary's segments lack. */
 static enum err ask_summary(struct walk *walk, struct index_summary *summary)
 {
     const struct candidates *candidates = walk->candidates;
@@ -385,8 +396,8 @@ static enum err ask_summary(struct walk *walk, struct index_summary *summary)
     return ERR_NOTFOUND;
 }
 
-/* A lookup in a part mostly waits for one line of a bloom filter. These waits overlap, for the
- * first term and a group of parts at a time. */
+/* A lookup in a part mostly waits for one cache line of a Bloom filter. Prefetching overlaps these
+ * waits, for the first term and a group of parts at a time. */
 static void expect_parts(const struct walk *walk, uint32_t next)
 {
     const struct candidates *candidates = walk->candidates;
@@ -400,8 +411,8 @@ static void expect_parts(const struct walk *walk, uint32_t next)
                              (uint32_t)min_u64((walk->reverse ? next : last) + 1, segments->count));
 }
 
-/* Moves the gap's end to the first of the items' heads. The pages that several items miss come in
- * one round trip. */
+/* Level 2. Moves the gap's end to the first of the items' heads. The pages that several items miss
+ * come in one round trip. */
 static enum err search_part(struct walk *walk)
 {
     struct candidates *candidates = walk->candidates;
@@ -430,7 +441,8 @@ static enum err search_part(struct walk *walk)
     return ERR_OK;
 }
 
-/* Its head is at or behind `from` afterwards, whatever the result. */
+/* Moves the item's head to its next candidate. The head is at or beyond `from` afterwards, whatever
+ * the result. */
 static enum err move_item(struct walk *walk, struct item *item, uint32_t from)
 {
     if (item->is_opened && comes_before(walk->reverse, from, item->head))
@@ -451,7 +463,7 @@ static enum err move_item(struct walk *walk, struct item *item, uint32_t from)
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* ERR_NOTFOUND: the part lacks one of its tags. */
+/* Opens the item's lists in the current part. ERR_NOTFOUND: the part lacks one of its tags. */
 static enum err open_item(struct walk *walk, struct item *item)
 {
     struct segments *segments = walk->scans->segments;
@@ -474,7 +486,8 @@ static enum err open_item(struct walk *walk, struct item *item)
     return ERR_OK;
 }
 
-/* Sets has_offsets. ERR_NOTFOUND: a table rules the part out. ERR_AGAIN. */
+/* Sets has_offsets if a table has the item's candidates in the current part. ERR_NOTFOUND: a table
+ * rules the part out. */
 static enum err open_by_table(struct walk *walk, struct item *item)
 {
     struct scans *scans = walk->scans;
@@ -511,7 +524,7 @@ static enum err seek_offsets(const struct walk *walk, struct item *item)
     return first != part_end(walk->reverse) ? ERR_OK : ERR_NOTFOUND;
 }
 
-/* Each list in turn seeks the head, until all agree on it. ERR_NOTFOUND: one has ended. */
+/* Lets each list in turn seek the head, until all agree on it. ERR_NOTFOUND: a list has ended. */
 static enum err intersect(struct walk *walk, struct item *item)
 {
     struct term *terms = terms_of(walk->candidates, item);

@@ -1,44 +1,50 @@
-/* Where in the log an event may match one of a filter's items, by the indexes alone.
+/* Finds the places in the log where an event may match a query, by the indexes alone. A query is a
+ * list of *items*, of which one must match. An item demands all of its tags, and one of its names
+ * (event types) if it has any.
  *
  * An item with tags is an intersection of lists of offsets (index/terms.h): one for each tag, and
- * the union of its names' lists. An item without tags may match wherever name.nidx has its names.
- * Tables of terms (tables/tables.h) lead to the segments with an item's tags, and summaries rule
- * out groups of the other segments. A candidate proves nothing: the event decides. */
+ * the union of its names' lists. An item without tags may match wherever the index of names has one
+ * of its names. Lookup tables (tables/tables.h) lead to the segments with an item's tags, and
+ * summaries rule out groups of the other segments.
+ *
+ * No matching event is ever skipped. But a candidate proves nothing: the event itself decides. */
 #pragma once
 
 #include "bucketd/core/scan/scan.h"
 #include "proto/filter.h"
 
-/* Zeroed is valid. Its memory is reused from one search to the next. */
+/* A zeroed struct is valid. Its memory is reused from one search to the next. */
 struct candidates {
     const struct filter *filter;
     bool reverse;
-    uint64_t read_cost; /* of each read of a file, in the unit of filter_cost */
-    struct buf items, terms;
+    uint64_t read_cost;      /* the cost of each read of a file, in the unit of filter_cost */
+    struct buf items, terms; /* struct item, struct term */
 
-    /* These outlast a wait for the disk, and are void when the segments have moved again. */
+    /* These fields survive a wait for the disk. They are valid while segments->moves equals
+     * `moves`. */
     uint64_t moves;
     bool has_gap, has_bound;
-    struct log_place gap_from, gap_to; /* nothing matches from the one up to before the other */
-    struct log_place bound;            /* nothing at or beyond it is wanted */
+    /* No event matches from gap_from up to, but not at, gap_to. */
+    struct log_place gap_from, gap_to;
+    struct log_place bound; /* No event at or beyond this place is wanted. */
 
-    bool has_lists; /* the items have learnt something of the part of gap_to, in this step */
+    bool has_lists; /* The items' lists are open for the part of gap_to, in this step. */
 };
 
 struct candidate_search {
-    struct log_place place; /* where it begins; afterwards the first that isn't ruled out */
-    bool stays_in_part;
-    uint64_t cost_max; /* beyond it, the search ends wherever it is */
-    uint64_t cost;     /* grows by what it has taken, beside reads; also after an error */
-    bool is_exhausted; /* set: all is ruled out, up to the bound or the end of the log */
-    bool is_event;     /* set: a table says that an event begins exactly at the place */
+    struct log_place place; /* in: where to begin; out: the first place that isn't ruled out */
+    bool stays_in_part;     /* The search must not leave the part in which it begins. */
+    uint64_t cost_max;      /* The search stops wherever it is once it has cost this much. */
+    uint64_t cost;          /* It grows by the search's cost without reads, even after an error. */
+    bool is_exhausted; /* out: everything is ruled out, up to the bound or the end of the log */
+    bool is_event;     /* out: a table says that an event begins exactly at `place` */
 };
 
-/* The filter has items, and is borrowed. */
+/* The filter must have items, and is borrowed. */
 void candidates_begin(struct scans *scans, struct candidates *candidates,
                       const struct filter *filter, bool reverse, uint64_t read_cost);
 void candidates_release(struct candidates *candidates);
-/* Forgets what it knows of the indexes, which may have changed. */
+/* Forgets the open lists, because the indexes may have changed. */
 static inline void candidates_restart(struct candidates *candidates)
 {
     candidates->has_lists = false;
@@ -49,7 +55,8 @@ static inline void candidates_set_bound(struct candidates *candidates, struct lo
     candidates->bound = bound;
 }
 
-/* It never crosses a damaged stretch of the log. ERR_AGAIN. ERR_CHANGED: an index was rebuilt, so
- * parts may have moved. Otherwise the errors of source.h. */
+/* Moves search->place to the next candidate. It never crosses a corrupt stretch of the log.
+ * ERR_CHANGED: an index was rebuilt, so parts may have moved. The other errors are those of
+ * source.h. */
 enum err candidates_find(struct scans *scans, struct candidates *candidates,
                          struct candidate_search *search) MUST_CHECK;

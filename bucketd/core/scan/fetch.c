@@ -1,28 +1,37 @@
-/* Decodes one event, and plans what is read with it (fetch.h). */
+/* Decodes the event at an address, and plans which other bytes are read with it (fetch.h).
+ *
+ * 1. If the pager's cursor has the record and has verified it before, it is decoded at once.
+ * 2. Otherwise the record's beginning is read for its length, then all of it, and its checksum is
+ *    verified. The bytes come from the log's tail in memory, or from the pager.
+ * 3. If the pager must read, plan_read widens the read to the next wanted events that lie close by.
+ *
+ * Guarantees: no event is returned whose checksum wasn't verified. An erased event's content is
+ * hidden until compaction removes it. A record that can't be read is reported through on_damage, so
+ * that it gets repaired. No read goes beyond the durable end of a segment. */
 #include "bucketd/core/scan/fetch.h"
 
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/segment.h"
 
-/* An event tells its length itself, so the first read of it guesses. */
+/* Only the record itself has its length, so the first read guesses it from recent events. */
 #define GUESS_BYTES_MIN 256u
 #define GUESS_BYTES_MAX (16u << 10)
 #define GUESS_DECAY     256u
-/* Neighbours are read as whole blocks from this size on. */
+/* A read of at least this size takes whole blocks, which the pager caches. */
 #define SEQUENTIAL_BYTES_MIN (32u << 10)
-/* Events that are read in one round trip, at most. */
+/* fetch_ahead requests at most this many events for one round trip. */
 #define AHEAD_MAX 64u
 
 _Static_assert(SOURCE_BATCH_MAX <= CURSOR_EXPECTED_MAX, "a whole batch is expected");
 
-/* The read of one event, with as many of the next `count` as lie close to it. */
+/* The read of one event, together with those of the next `count` that lie close to it. */
 struct plan {
-    struct page_planner planner; /* first */
+    struct page_planner planner; /* It must be the first member. */
     struct scans *scans;
-    const struct source *source; /* NULL: they follow it in the log */
-    uint64_t count;              /* 0: nothing is read with it */
+    const struct source *source; /* NULL: the next events are those that follow in the log. */
+    uint64_t count;              /* 0: nothing else is read. */
     struct event_address place;
-    bool is_sequential; /* the result */
+    bool is_sequential; /* plan_read has chosen whole blocks. */
     char path[48];
 };
 
@@ -45,7 +54,7 @@ void fetcher_release(struct fetcher *fetcher)
     run_search_release(&fetcher->slices);
 }
 
-/* The usual case: a record that was checked before. False: the bytes don't hold all of it. */
+/* Step 1, the usual case. Returns false if the bytes don't hold the whole record. */
 static inline __attribute__((always_inline)) bool
 decode_checked(struct fetcher *fetcher, struct span bytes, struct event_view *ret_event)
 {
@@ -68,7 +77,7 @@ enum err fetch_event(struct scans *scans, struct fetcher *fetcher, struct event_
                        : read_unchecked(scans, fetcher, place, ret_event);
     if (err == ERR_OK && erasures_count(&scans->deletions->waiting) > 0)
         deletions_hide(scans->deletions, ret_event);
-    if (err == ERR_NOTFOUND) /* an index names a file that is missing */
+    if (err == ERR_NOTFOUND) /* An index names a file that is missing. */
         err = ERR_CORRUPT;
     if (err == ERR_CORRUPT || err == ERR_IO)
         scans->on_damage(scans->ctx, place.segment);
@@ -160,6 +169,7 @@ enum err fetch_read(struct disk *disk, uint64_t segment, uint64_t offset, size_t
     return err;
 }
 
+/* Step 2. */
 static enum err read_unchecked(struct scans *scans, struct fetcher *fetcher,
                                struct event_address place, struct event_view *ret_event)
 {
@@ -190,7 +200,7 @@ static enum err read_unchecked(struct scans *scans, struct fetcher *fetcher,
     return err;
 }
 
-/* The first `len` bytes of the event. */
+/* Gets the first `len` bytes of the event's record. */
 static enum err get_bytes(struct fetcher *fetcher, struct plan *plan, size_t len,
                           const uint8_t **ret_bytes)
 {
@@ -201,6 +211,7 @@ static enum err get_bytes(struct fetcher *fetcher, struct plan *plan, size_t len
     return cursor_get(scans->pager, &fetcher->cursor, len, &plan->planner, ret_bytes);
 }
 
+/* Step 3. Returns false if the needed bytes lie beyond the segment's durable end. */
 static bool plan_read(struct page_planner *planner, struct page_request *request)
 {
     struct plan *plan = (struct plan *)planner;
@@ -222,7 +233,7 @@ static bool plan_read(struct page_planner *planner, struct page_request *request
         request->from -= request->from % CACHE_BLOCK_BYTES;
         request->to = align_up(request->to, CACHE_BLOCK_BYTES);
     }
-    /* Never what may still be written while it is read. */
+    /* Bytes beyond the durable end may be written while they are read. */
     request->to = min_u64(request->to, wal_durable_end(scans->wal, plan->place.segment));
     return request->offset + request->len <= request->to;
 }

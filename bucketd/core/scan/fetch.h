@@ -12,44 +12,48 @@
 /* Neighbours are read together up to this size. */
 #define FETCH_TOGETHER_BYTES_MAX (256u << 10)
 
-/* Where one event's bytes are found for as long as its view is used. Reused from event to event. */
+/* The buffers that hold an event's bytes while its view is in use. They are reused for each
+ * event. */
 struct fetcher {
-    /* What will be wanted after the event at hand: so many events, with that one. They are those of
-     * the source; without one, those that follow in the log. */
+    /* The hint for reading ahead: `count` events are wanted, including the current one. They are
+     * the source's next ones, or without a source those that follow in the log. */
     const struct source *source;
     uint64_t count;
-    bool reads_alone; /* what is read ahead wouldn't be used */
+    bool reads_alone; /* Nothing is read ahead, because it wouldn't be used. */
 
-    uint32_t record_len; /* of the last event, as it is stored */
+    uint32_t record_len; /* the stored size of the last event */
     struct page_cursor cursor;
     struct buf scratch;       /* decompressed data */
-    struct run_search slices; /* of a stream's source */
+    struct run_search slices; /* the sorted runs' records for a stream's source */
 };
 
-/* Gives memory beyond `keep` bytes for each buffer back. */
+/* Frees the memory beyond `keep` bytes in each buffer. */
 void fetcher_clear(struct fetcher *fetcher, size_t keep);
 void fetcher_release(struct fetcher *fetcher);
 
-/* Decodes the event at this place; one whose erasure waits has no content. ERR_AGAIN of the pager;
- * ERR_CORRUPT: the bytes are damaged. The view lives until the next fetch. */
+/* Decodes the event at this place. An erased event has no content in the view, even before
+ * compaction has removed it. The view is valid until the next fetch. ERR_AGAIN: the pager must read
+ * first. ERR_CORRUPT: the bytes are corrupt. */
 enum err fetch_event(struct scans *scans, struct fetcher *fetcher, struct event_address place,
                      struct event_view *ret_event) MUST_CHECK;
-/* The same without a source. count: so many may be wanted from it on, as they stand in the log. */
+/* Works as fetch_event, but without a source. `count` is how many events may be wanted from this
+ * one on, in the order of the log. */
 enum err fetch_alone(struct scans *scans, struct fetcher *fetcher, struct event_address place,
                      uint64_t count, struct event_view *ret_event) MUST_CHECK;
-/* Reads so many bytes of the log from this place on, if they are in the file. fetch_event then
- * needs no read for the events in them. Errors as of fetch_event. */
+/* Reads this many bytes of the log from this place on, if they are in the file. fetch_event then
+ * needs no read for the events among them. The errors are those of fetch_event. */
 enum err fetch_window(struct scans *scans, struct fetcher *fetcher, struct event_address place,
                       uint32_t bytes) MUST_CHECK;
-/* As fetch_event, from a record that the source has at hand, and has checked. ERR_CORRUPT. */
+/* Works as fetch_event, but on a sorted run's copy of the record, whose checksum the caller has
+ * verified. Returns ERR_CORRUPT if it can't be decoded. */
 enum err fetch_copy(struct scans *scans, struct fetcher *fetcher, struct span record,
                     struct event_view *ret_event) MUST_CHECK;
-/* After a seek: the offsets in the source's cursor will be fetched. */
+/* Announces the offsets in the source's cursor to the pager, after a seek. */
 void fetch_expect(struct scans *scans, struct fetcher *fetcher);
-/* After ERR_AGAIN: the source's next events are read in the same round trip. */
+/* Adds the source's next events to the round trip that an ERR_AGAIN has just started. */
 void fetch_ahead(struct scans *scans, struct fetcher *fetcher);
-/* After ERR_AGAIN: what fetch_alone would read is read in the same round trip. */
+/* Adds what fetch_alone would read to the round trip that an ERR_AGAIN has just started. */
 void fetch_alone_ahead(struct scans *scans, struct event_address place, uint64_t count);
-/* Reads a stretch of a data file at once; fewer bytes where the file ends. */
+/* Reads a stretch of a data file, and blocks meanwhile. Gives fewer bytes if the file ends. */
 enum err fetch_read(struct disk *disk, uint64_t segment, uint64_t offset, size_t len,
                     struct buf *bytes) MUST_CHECK;

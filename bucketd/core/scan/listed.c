@@ -1,17 +1,27 @@
-/* From the numbers of a partition's or a stream's events to their offsets (listed.h). */
+/* Translates the numbers of a partition's or a stream's events into offsets (listed.h). The log
+ * consists of *parts*: segments, or the intact stretches of a corrupt one. A part's index lists the
+ * offsets of the numbers part_first..part_first + part_count - 1, in ascending order.
+ *
+ * A seek finds the part with the current number, and copies the next few offsets into the source's
+ * cursor, never beyond the part or the range. If the part's index files are corrupt, the index is
+ * rebuilt from the segment, and the seek starts over. ERR_CORRUPT thus means corrupt data.
+ *
+ * The same lists tell which events are worth reading together, and turn an offset from the index of
+ * names back into a number, so that a filter can skip. */
 #include "bucketd/core/scan/listed.h"
 
-/* Events are neighbours if they lie within a page on average, or within so many times their size:
- * then the bytes between them are likely to be read soon, as the events of other partitions. */
+/* Events are neighbours if they lie within a page of each other on average, or within this many
+ * times their size. The bytes between them are other partitions' events, likely to be read soon. */
 #define DENSE_GAP_BYTES  4096U
 #define DENSE_GAP_EVENTS 16U
-/* One wide gap doesn't end the neighbours: so many further gaps are looked at. */
+/* The search for neighbours tolerates an excess of this many gaps, so one wide gap doesn't end
+ * it. */
 #define DENSE_SLACK 8U
 
 static enum err locate(struct scans *scans, const struct listing *listing, struct fetcher *fetcher,
                        struct source *source, struct index **ret_index);
 
-/* A part that has its offsets with it needs no index. */
+/* A part whose offsets come from a sorted run needs no index. */
 static enum err open_part(struct scans *scans, const struct source *source,
                           struct index **ret_index)
 {
@@ -19,7 +29,7 @@ static enum err open_part(struct scans *scans, const struct source *source,
     return cursor->offsets != NULL ? ERR_OK : segments_index(scans->segments, cursor->i, ret_index);
 }
 
-/* The offset of the event that comes so many after the one at hand. */
+/* Finds the offset of the event that comes `steps` after the current one. */
 static enum err offset_after(struct index *index, const struct listing *listing,
                              const struct source *source, uint32_t steps, uint32_t *ret_offset)
 {
@@ -28,7 +38,7 @@ static enum err offset_after(struct index *index, const struct listing *listing,
                               ret_offset);
 }
 
-/* How many events of the range the part has from the one at hand on. */
+/* Returns how many events of the range the part has, from the current one on. */
 static uint64_t left_in_part(const struct listing *listing, const struct source *source)
 {
     const struct source_cursor *cursor = &source->cursor;
@@ -50,14 +60,14 @@ enum err listed_seek(struct scans *scans, const struct listing *listing, struct 
         return err;
     cursor->count = 1;
     count = min_u64(min_u64(count, SOURCE_BATCH_MAX), left_in_part(listing, source));
-    /* An error is met again when its event is at hand. */
+    /* An error here is met again when its event is the current one. */
     while (cursor->count < count && offset_after(index, listing, source, cursor->count,
                                                  &cursor->positions[cursor->count]) == ERR_OK)
         cursor->count++;
     return ERR_OK;
 }
 
-/* Puts the offset of the event at hand into the cursor. */
+/* Puts the current event's offset into the cursor. */
 static enum err locate(struct scans *scans, const struct listing *listing, struct fetcher *fetcher,
                        struct source *source, struct index **ret_index)
 {
@@ -66,7 +76,7 @@ static enum err locate(struct scans *scans, const struct listing *listing, struc
     for (;;) {
         const uint32_t parts = segments->count;
         enum err err = listing->find_part(scans, fetcher, source);
-        if (segments->count != parts) { /* a damaged segment has come apart on the way */
+        if (segments->count != parts) { /* A rebuilt index has split a corrupt segment. */
             source_restart(source);
             continue;
         }
@@ -76,8 +86,8 @@ static enum err locate(struct scans *scans, const struct listing *listing, struc
             err = offset_after(*ret_index, listing, source, 0, &cursor->positions[0]);
         if (err != ERR_CORRUPT || !cursor->valid)
             return err;
-        /* Its files can't be opened, or a page of them is bad; each part is rebuilt at most once,
-         * since what is in memory is right: then the hole is in the data. */
+        /* The part's index files can't be opened, or have a bad page. A rebuilt index stays in
+         * memory, so each part is rebuilt at most once. If it fails too, the data is corrupt. */
         const struct index *used = segments->list[cursor->i].index;
         if (used != NULL && !index_in_files(used))
             return err;
@@ -125,7 +135,7 @@ enum err listed_skip_to_names(struct scans *scans, const struct listing *listing
         at = min_u64(at - 1, source->end) + 1;
         at = listing->ends_at_watermark ? min_u64(at, source->watermark) : at;
     }
-    if (at == source->at) /* the very first one, backwards */
+    if (at == source->at) /* Backwards, there is nothing before number 0. */
         return ERR_NOTFOUND;
     source->at = at;
     source->cursor.at = source->cursor.count = 0;

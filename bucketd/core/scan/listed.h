@@ -1,19 +1,22 @@
-/* What the sources of a partition and of a stream share: each segment's index lists their events by
- * their numbers. Errors are those of source.h. */
+/* The code that the sources of a partition and of a stream share. For both, each segment's index
+ * has a list of offsets, whose events have consecutive numbers: sequences or versions. The errors
+ * are those of source.h. */
 #pragma once
 
 #include "bucketd/core/scan/fetch.h"
 
+/* The two lookups in which a partition and a stream differ. */
 struct listing {
-    /* Moves the cursor to the part that holds the event at hand. An error with a valid cursor is
-     * that part's. */
+    /* Moves the cursor to the part that holds the current event. If it fails but leaves the cursor
+     * valid, the error comes from that part's index. */
     enum err (*find_part)(struct scans *, struct fetcher *, struct source *);
-    /* Of the i-th event of the cursor's part. */
+    /* Returns the offset of the i-th event of the cursor's part. */
     enum err (*offset_of)(struct index *, const struct source_cursor *, uint32_t i,
                           uint32_t *ret_offset);
-    bool ends_at_watermark; /* its numbers are sequences */
+    bool ends_at_watermark; /* The numbers are sequences, so the watermark limits them. */
 };
 
+/* Returns true if the cursor's part has the current event. */
 static inline bool listed_holds_at(const struct source *source)
 {
     const struct source_cursor *cursor = &source->cursor;
@@ -21,7 +24,7 @@ static inline bool listed_holds_at(const struct source *source)
            source->at - cursor->part_first < cursor->part_count;
 }
 
-/* These do the work of the functions of struct source_ops with the same names. */
+/* These three do the work of the members of struct source_ops with the same names. */
 enum err listed_seek(struct scans *scans, const struct listing *listing, struct fetcher *fetcher,
                      struct source *source, uint64_t count) MUST_CHECK;
 uint64_t listed_last_neighbour(struct scans *scans, const struct listing *listing,
@@ -30,7 +33,7 @@ enum err listed_skip_to_names(struct scans *scans, const struct listing *listing
                               struct source *source, const struct span *names,
                               uint32_t name_count) MUST_CHECK;
 
-/* Fetches the event at hand; after a miss, the next ones come in the same round trip. */
+/* Fetches the current event. If the pager must read, the next events join the same round trip. */
 static inline MUST_CHECK enum err listed_fetch(struct scans *scans, struct fetcher *fetcher,
                                                const struct source *source,
                                                struct event_view *ret_event)
@@ -41,7 +44,7 @@ static inline MUST_CHECK enum err listed_fetch(struct scans *scans, struct fetch
     return err;
 }
 
-/* The number of the first event in the cursor's part that stands at or behind an offset. */
+/* Finds the number of the first event in the cursor's part that lies at or after an offset. */
 enum err listed_number_at(struct scans *scans, const struct listing *listing,
                           const struct source *source, uint64_t offset,
                           uint64_t *ret_number) MUST_CHECK;

@@ -1,9 +1,22 @@
-/* The search behind a condition (match.h): a reader that goes backwards, and never rests. */
+/* The search behind an append's condition (match.h). Other appends wait for it, so it has a budget,
+ * and never rests.
+ *
+ * 1. If the request names an event as a hint, and that event matches, the search is done.
+ * 2. find_floor probes the partition backwards from its end, for an event at or below `after`. That
+ *    event bounds the search.
+ * 3. A reader goes backwards from the partition's end, uncommitted events included, and jumps from
+ *    candidate to candidate. It stops at the first match, or at the first event at or below
+ *    `after`.
+ *
+ * ERR_NOTFOUND lets the append pass, so it is returned only if the whole range was ruled out. A
+ * spent budget gives ERR_FAR, and netd then reads the range itself. A corrupt event, or a corrupt
+ * end of the log, gives an error. */
 #include "bucketd/core/scan/match.h"
 
 #include "bucketd/core/scan/partition.h"
+#include "common/assert.h"
 
-/* Each probe for `after` lies so many times as far from the end as the one before. */
+/* Each probe of step 2 lies this many times as far from the end as the one before. */
 #define PROBE_FACTOR 4U
 
 struct match {
@@ -13,7 +26,8 @@ struct match {
     uint64_t end; /* the partition's next sequence */
     uint64_t cost_max, read_cost;
     uint64_t cost;
-    /* The events from this sequence on may be above `after`. The one before lies at the place. */
+    /* The events from the sequence `first` on may be above `after`. The one before lies at
+     * `floor`. */
     uint64_t first;
     struct log_place floor;
 };
@@ -28,6 +42,7 @@ static enum err take_next(struct match *match, uint64_t *ret_sequence);
 enum err match_find(struct scans *scans, struct reader *reader, const struct match_request *request,
                     struct match_budget *budget, uint64_t *ret_sequence)
 {
+    ASSERT(request->filter->has_key);
     const uint64_t reads = scans_reads(scans);
     const bool counts_reads = budget->reads != UINT64_MAX;
     const uint64_t table_reads = scans->terms->count;
@@ -55,7 +70,7 @@ enum err match_find(struct scans *scans, struct reader *reader, const struct mat
     return err;
 }
 
-/* Whatever it costs: the asker has nothing else to offer. */
+/* Step 1. It has no budget, because the requester has no other way to prove a match. */
 static enum err judge_hint(struct match *match, uint64_t *ret_sequence)
 {
     const uint64_t hint = match->request->hint;
@@ -66,6 +81,7 @@ static enum err judge_hint(struct match *match, uint64_t *ret_sequence)
     return take_next(match, ret_sequence);
 }
 
+/* Steps 2 and 3. */
 static enum err find(struct match *match, uint64_t *ret_sequence)
 {
     const struct match_request *request = match->request;
@@ -92,13 +108,12 @@ static enum err find(struct match *match, uint64_t *ret_sequence)
     candidates_set_bound(&match->reader->candidates, match->floor);
     err = take_next(match, ret_sequence);
     match->cost += match->reader->cost + match->reader->owed;
-    bool follows_one = true;
-    return follows_one ? err : ERR_NOTFOUND;
+    return err;
 }
 
-/* Looks for an event at or below `after` by growing steps from the end, so a recent one costs the
- * same in a log of any size. That may take half of the budget. Without a floor, the search ends at
- * the first candidate that is so low, or at the first part that is known to be. */
+/* Step 2. The probes' distances grow, so a recent `after` costs the same in a log of any size. They
+ * may take half of the budget. Without a floor, step 3 ends at the first candidate at or below
+ * `after`, or at the first segment that is known to be. */
 static enum err find_floor(struct match *match)
 {
     for (uint64_t distance = 1; distance <= match->end; distance *= PROBE_FACTOR) {
@@ -131,6 +146,7 @@ static enum err is_above(struct match *match, uint64_t sequence, bool *ret_is_ab
     return err;
 }
 
+/* Starts the reader on the sequences from `from` down to `to`, above the position `after`. */
 static void begin(struct match *match, uint64_t from, uint64_t to, uint64_t cost_max)
 {
     struct reader *reader = match->reader;

@@ -1,4 +1,10 @@
-/* Merges the partitions' lists of offsets (merged.h). */
+/* A k-way merge that restores the log's order within one part, which is a segment or an intact
+ * stretch of a corrupt one (merged.h). The index has no list of all events, only an ascending list
+ * of offsets for each partition (postings.h).
+ *
+ * A heap holds the next offset of each list that isn't used up. Its top is therefore the next event
+ * in the log, or with `reverse` the previous one. Each event is taken exactly once, and no event is
+ * read for that. */
 #include "bucketd/core/scan/merged.h"
 
 #include <stdlib.h>
@@ -8,26 +14,27 @@
 #include "common/merge.h"
 
 struct merged {
-    struct merge merge;    /* of slots, by offset */
-    struct share shares[]; /* by slot; `at` is the event that is in the merge */
+    struct merge merge;      /* The heap's sources are slots, and its keys are offsets. */
+    struct postings lists[]; /* by slot; `at` is the event that is in the heap */
 };
 
 static struct merged *merged_of(struct scans *scans);
-static enum err step_share(struct share *share, bool reverse, uint32_t *ret_offset);
+static enum err step_list(struct postings *list, bool reverse, uint32_t *ret_offset);
 
-/* The index pages of all partitions come in the same round trips. */
+/* After a miss, the loop goes on, so that the index pages of all partitions come in the same round
+ * trips. */
 enum err merged_begin(struct scans *scans, uint32_t part, uint64_t offset, bool reverse)
 {
     struct merge *merge = &merged_of(scans)->merge;
     bool waits = false;
     merge_clear(merge);
-    for (uint32_t slot = 0; slot < share_slot_count(scans); slot++) {
-        struct share *share = &scans->merged->shares[slot];
+    for (uint32_t slot = 0; slot < postings_slot_count(scans); slot++) {
+        struct postings *list = &scans->merged->lists[slot];
         uint32_t first;
-        enum err err = share_find(scans, part, slot, offset, share);
+        enum err err = postings_find(scans, part, slot, offset, list);
         if (err == ERR_OK) {
-            share->at -= !reverse;
-            err = step_share(share, reverse, &first);
+            list->at -= !reverse;
+            err = step_list(list, reverse, &first);
         }
         if (err == ERR_OK)
             merge_add(merge, slot, merge_key(first, reverse));
@@ -36,7 +43,7 @@ enum err merged_begin(struct scans *scans, uint32_t part, uint64_t offset, bool 
             continue;
         }
         if (err != ERR_AGAIN && !waits)
-            return share_rebuilds(scans, part, err) ? ERR_CHANGED : err;
+            return postings_rebuilds(scans, part, err) ? ERR_CHANGED : err;
         waits = true;
         if (!index_has_partitions_open(scans->segments->list[part].index) ||
             pager_is_full(scans->pager))
@@ -52,11 +59,12 @@ bool merged_is_empty(const struct scans *scans)
 
 struct merged_event merged_first(const struct scans *scans, bool reverse)
 {
+    ASSERT(!merged_is_empty(scans));
     const struct merge_entry *first = BUF_ITEMS(struct merge_entry, &scans->merged->merge.heap);
-    const struct share *share = &scans->merged->shares[first->source];
+    const struct postings *list = &scans->merged->lists[first->source];
     return (struct merged_event){.offset = (uint32_t)merge_key(first->key, reverse),
-                                 .partition = share->partition,
-                                 .sequence = share->events.first_seq + share->at};
+                                 .partition = list->partition,
+                                 .sequence = list->events.first_seq + list->at};
 }
 
 void merged_take(struct scans *scans, struct source *source, uint64_t count)
@@ -64,19 +72,20 @@ void merged_take(struct scans *scans, struct source *source, uint64_t count)
     struct source_cursor *cursor = &source->cursor;
     struct merge *merge = &scans->merged->merge;
     enum err err = ERR_OK;
+    ASSERT(cursor->count == 0);
     while (err == ERR_OK && merge_count(merge) > 0 && cursor->count <= count &&
            cursor->count < SOURCE_BATCH_MAX) {
         const struct merge_entry *first = merge_first(merge);
         uint32_t offset;
         cursor->positions[cursor->count++] = (uint32_t)merge_key(first->key, source->reverse);
-        err = step_share(&scans->merged->shares[first->source], source->reverse, &offset);
+        err = step_list(&scans->merged->lists[first->source], source->reverse, &offset);
         if (err == ERR_OK)
             merge_move_first(merge, merge_key(offset, source->reverse));
         else if (err == ERR_NOTFOUND)
             merge_remove_first(merge);
         err = err == ERR_NOTFOUND ? ERR_OK : err;
     }
-    cursor->valid = err == ERR_OK; /* an error is met again when these events are done */
+    cursor->valid = err == ERR_OK; /* An error is met again after these events. */
 }
 
 bool merged_skip_in_cursor(struct source *source, const struct log_place *place)
@@ -113,16 +122,17 @@ static struct merged *merged_of(struct scans *scans)
 {
     if (scans->merged == NULL) {
         scans->merged =
-            calloc(1, sizeof *scans->merged + share_slot_count(scans) * sizeof(struct share));
+            calloc(1, sizeof *scans->merged + postings_slot_count(scans) * sizeof(struct postings));
         ASSERT(scans->merged != NULL);
     }
     return scans->merged;
 }
 
-/* ERR_NOTFOUND: it has no further event. Before its first one comes UINT32_MAX. */
-static enum err step_share(struct share *share, bool reverse, uint32_t *ret_offset)
+/* Moves to the list's next event, or returns ERR_NOTFOUND. `at` wraps around, so UINT32_MAX stands
+ * before the first event. */
+static enum err step_list(struct postings *list, bool reverse, uint32_t *ret_offset)
 {
-    share->at += reverse ? UINT32_MAX : 1;
-    return share->at < share->events.count ? share_offset(share, share->at, ret_offset)
-                                           : ERR_NOTFOUND;
+    list->at += reverse ? UINT32_MAX : 1;
+    return list->at < list->events.count ? postings_offset(list, list->at, ret_offset)
+                                         : ERR_NOTFOUND;
 }

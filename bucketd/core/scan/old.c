@@ -1,21 +1,33 @@
-/* Interleaves the partitions' old events (old.h). */
+/* Merges the partitions' old events (old.h). These were stored without a position, and lie before
+ * all others in the log. Their computed positions sort by sequence, and then by partition, which
+ * isn't the order of the log.
+ *
+ * 1. find_ends locates the first event with a stored position. Each partition's sequences before
+ *    that place are old.
+ * 2. A heap holds each partition's next old position within the range.
+ * 3. The partition at the heap's top is read through an ordinary source of a partition.
+ *
+ * The set of old events is final: a bucket is read in order only after a position or a bound is
+ * committed, and from then on every new event stores a position. old_check compares each fetched
+ * event with the expected position, so corruption gives an error, never a wrong order. */
 #include "bucketd/core/scan/old.h"
 
 #include <stdlib.h>
 
 #include "bucketd/core/scan/partition.h"
+#include "bucketd/core/scan/postings.h"
 #include "bucketd/core/scan/seek.h"
-#include "bucketd/core/scan/share.h"
 #include "common/assert.h"
 
-/* The partitions are at different places of the log, so what is read ahead for one of them waits in
- * the block cache. That pays for chunks of so many events, and with so much cache for each. */
+/* The partitions stand at different places of the log, so what is read ahead for one of them waits
+ * in the block cache. That pays only for chunks of this many events, and with this much cache for
+ * each partition. */
 #define AHEAD_EVENTS_MIN      64u
 #define AHEAD_CACHE_BYTES_MIN (2ull * FETCH_TOGETHER_BYTES_MAX)
 
 struct old_partition {
-    uint64_t end; /* its sequences below are old */
-    /* What its source has learnt in the step at hand; see struct source_cursor. */
+    uint64_t end; /* The partition's sequences below this are old. */
+    /* The fields of struct source_cursor that are saved within a step. */
     bool valid;
     uint32_t i;
     struct index_partition events;
@@ -74,12 +86,11 @@ enum err old_seek(struct scans *scans, struct old_events *old, struct fetcher *f
     return ERR_OK;
 }
 
-/* Old events are those before the first stored position. Since a position or a bound is committed,
- * no more of them come. */
+/* Step 1. */
 static enum err find_ends(struct scans *scans, struct old_events *old, struct source *source)
 {
     const struct segments *segments = scans->segments;
-    const uint32_t slots = share_slot_count(scans);
+    const uint32_t slots = postings_slot_count(scans);
     if (old->partitions == NULL) {
         old->partitions = calloc(slots, sizeof *old->partitions);
         ASSERT(old->partitions != NULL);
@@ -88,12 +99,12 @@ static enum err find_ends(struct scans *scans, struct old_events *old, struct so
     enum err err = seek_position(scans, POSITION_FLOOR, &source->bracket);
     const struct landmark first = source->bracket.above;
     const uint32_t part = first.position != 0 ? first.part : segments->count;
-    /* Events that are lost behind a stored position aren't old. */
+    /* A corrupt end of the log matters only if it may hide old events. */
     const bool end_unknown =
         source->end_unknown && (part == segments->count || segments->list[part].hole_before);
     for (uint32_t slot = 0; err == ERR_OK && slot < slots; slot++) {
-        err = share_next_sequence(scans, part, slot, first.offset, end_unknown,
-                                  &old->partitions[slot].end);
+        err = postings_next_sequence(scans, part, slot, first.offset, end_unknown,
+                                     &old->partitions[slot].end);
         scans_count_lookup(scans);
     }
     old->ends_known = err == ERR_OK;
@@ -101,15 +112,15 @@ static enum err find_ends(struct scans *scans, struct old_events *old, struct so
     return err;
 }
 
-/* Each partition begins with its first event in the range. */
+/* Step 2. */
 static void begin(struct scans *scans, struct old_events *old, const struct source *source)
 {
     const uint64_t sequence = position_old_sequence(source->at);
     merge_clear(&old->merge);
     old->source.reverse = source->reverse;
-    for (uint32_t slot = 0; slot < share_slot_count(scans); slot++) {
+    for (uint32_t slot = 0; slot < postings_slot_count(scans); slot++) {
         struct old_partition *p = &old->partitions[slot];
-        const uint32_t partition = share_partition(scans, slot);
+        const uint32_t partition = postings_partition(scans, slot);
         const uint64_t position = position_of_old(partition, sequence);
         const uint64_t first = source->reverse
                                    ? min_u64(sequence + (position <= source->at), p->end) - 1
@@ -121,7 +132,8 @@ static void begin(struct scans *scans, struct old_events *old, const struct sour
     }
 }
 
-/* Of the partition that is first. Backwards, UINT64_MAX comes after 0. */
+/* Moves the partition at the heap's top to this sequence. Backwards, UINT64_MAX comes after 0, and
+ * ends the partition. */
 static void go_on_at(struct old_events *old, uint64_t sequence)
 {
     if (sequence < old->partitions[merge_first(&old->merge)->source].end)
@@ -131,7 +143,8 @@ static void go_on_at(struct old_events *old, uint64_t sequence)
         merge_remove_first(&old->merge);
 }
 
-/* A whole source for each of up to 65,535 partitions would take too much memory. */
+/* Step 3. One source serves all partitions, because one for each of up to 65,535 would take too
+ * much memory. */
 static void load_source(struct old_events *old, bool reverse)
 {
     const struct merge_entry *first = merge_first(&old->merge);
@@ -169,7 +182,8 @@ enum err old_check(struct old_events *old, const struct source *source,
 {
     if (position_of(event->position, event->partition, event->sequence) == source->at)
         return ERR_OK;
-    old->ends_known = false; /* the first stored position couldn't be read when they were found */
+    /* The first stored position was unreadable when the ends were found. */
+    old->ends_known = false;
     return ERR_CORRUPT;
 }
 
@@ -196,7 +210,7 @@ enum err old_skip(struct scans *scans, struct old_events *old, struct source *so
     return err;
 }
 
-/* The first partition's source has skipped from this sequence on. */
+/* Updates the merge after the top partition's source has skipped ahead from the sequence `from`. */
 static void follow_skip(struct scans *scans, struct old_events *old, struct source *source,
                         uint64_t from)
 {

@@ -1,31 +1,32 @@
-/* The events that store no position, in the order of their computed ones (position_of_old): the
- * partitions take turns. Each is read by a source of its own kind. For ordered.c. */
+/* Yields a bucket's *old* events in the global order, for ordered.c. An old event was stored
+ * without a position. It has a computed one (position_of_old), which sorts by sequence and then by
+ * partition, so the partitions take turns. */
 #pragma once
 
 #include "bucketd/core/scan/fetch.h"
 #include "common/merge.h"
 
 struct old_events {
-    struct old_partition *partitions; /* by slot; NULL: nobody has asked for old events yet */
-    bool ends_known;                  /* and valid until parts move */
+    struct old_partition *partitions; /* by slot; NULL until the first read of old events */
+    bool ends_known; /* Each partition's `end` is known, while segments->moves equals `moves`. */
     uint64_t moves;
-    /* Of the step at hand. */
-    struct merge merge;   /* of slots, by position */
-    struct source source; /* of the first one's partition */
+    /* These two are valid only within the current step. */
+    struct merge merge;   /* The heap's sources are slots, and its keys are positions. */
+    struct source source; /* the source of the partition at the heap's top */
 };
 
 void old_release(struct old_events *old);
 
-/* As a source's seek; also prepares the fetcher. ERR_NOTFOUND: the range has no further old event.
- * ERR_CHANGED: call it again. */
+/* Works as a source's seek, and also prepares the fetcher. ERR_NOTFOUND: the range has no further
+ * old event. ERR_CHANGED: the caller must call it again. */
 enum err old_seek(struct scans *scans, struct old_events *old, struct fetcher *fetcher,
                   struct source *source) MUST_CHECK;
-/* ERR_CORRUPT: this isn't the event at hand. */
+/* Returns ERR_CORRUPT unless the fetched event is the source's current one. */
 enum err old_check(struct old_events *old, const struct source *source,
                    const struct event_view *event) MUST_CHECK;
-/* As a source's skip_to_names, within the partition of the event at hand. */
+/* Works as a source's skip_to_names, within the partition of the current event. */
 enum err old_skip_to_names(struct scans *scans, struct old_events *old, struct source *source,
                            const struct span *names, uint32_t name_count) MUST_CHECK;
-/* As its skip_to_place, likewise. */
+/* Works as a source's skip_to_place, within the partition of the current event. */
 enum err old_skip(struct scans *scans, struct old_events *old, struct source *source,
                   const struct log_place *place) MUST_CHECK;

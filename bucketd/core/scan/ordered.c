@@ -1,4 +1,22 @@
-/* A bucket's events in the order of their positions (ordered.h). */
+/* The source of a bucket's events in the order of their positions (ordered.h). Positions below
+ * POSITION_FLOOR are the computed ones of old events, and old.c serves them. For the others, the
+ * log is sorted by position:
+ *
+ * 1. seek_position finds the events on both sides of the range's beginning.
+ * 2. From there, merged.c yields the offsets of one *part* after the other, in the log's order. A
+ *    part is a segment, or an intact stretch of a corrupt one.
+ * 3. Each fetched event gives the source its number, `at`. After a skip, one event is read for
+ *    that.
+ *
+ * Guarantees:
+ * 1. Positions only move in the source's direction. An event that contradicts this gives
+ *    ERR_CORRUPT.
+ * 2. Corruption never leaves a silent gap. The scan starts before any corrupt event that may be in
+ *    the range, and crosses from one part to the next only if no event is missing between them.
+ * 3. The range ends at the watermark, so only committed events are returned.
+ *
+ * A step leaves its first and last event as *landmarks*, known locations of positions, with which
+ * the next chunk finds its start without a search. */
 #include "bucketd/core/scan/ordered.h"
 
 #include <stdlib.h>
@@ -8,12 +26,13 @@
 #include "bucketd/core/scan/seek.h"
 #include "common/assert.h"
 
-/* For the estimate of how many events were skipped. */
+/* The lowest event size for the estimate of how many events were skipped. */
 #define EVENT_BYTES_MIN 64u
 
-/* Steps don't nest, and keep nothing of this from one to the next. So all readers share it. */
+/* All readers share this state, because their steps don't nest, and none keeps it for the next
+ * step. */
 struct ordered {
-    bool is_old; /* the event at hand is */
+    bool is_old; /* The current event is an old one. */
     struct old_events old;
 };
 
@@ -41,7 +60,7 @@ void ordered_set_range(struct source *source, uint64_t from, uint64_t to, bool r
     source->passed = 0;
 }
 
-/* Also prepares the fetcher. */
+/* Finds the current event among the old or the other events, and prepares the fetcher. */
 static enum err seek(struct scans *scans, struct fetcher *fetcher, struct source *source,
                      uint64_t count)
 {
@@ -92,7 +111,8 @@ static enum err seek_stored(struct scans *scans, struct source *source, uint64_t
     return err;
 }
 
-/* Where the position falls into damage, the merge begins before that, and so runs into it. */
+/* Step 1. If the position falls into a corrupt stretch, the merge begins before that stretch, and
+ * so runs into it. */
 static enum err find_start(struct scans *scans, struct source *source)
 {
     const struct bracket *bracket = &source->bracket;
@@ -106,7 +126,7 @@ static enum err find_start(struct scans *scans, struct source *source)
     uint64_t offset = (uint64_t)start->offset + from_below;
     source->cursor.i = start->part;
     if (start->position == 0 && from_below) {
-        err = share_check_seam(scans, 0, source->end_unknown);
+        err = postings_check_seam(scans, 0, source->end_unknown);
     } else if (start->position == 0) {
         source->cursor.i = scans->segments->count - 1;
         offset = MERGED_END;
@@ -114,27 +134,28 @@ static enum err find_start(struct scans *scans, struct source *source)
     return err == ERR_OK ? merged_begin(scans, source->cursor.i, offset, source->reverse) : err;
 }
 
-/* Goes on in the next part. ERR_NOTFOUND: there is none. */
+/* Continues the merge in the next part. ERR_NOTFOUND: there is none. */
 static enum err cross_seam(struct scans *scans, struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
     const uint32_t later = cursor->i + !source->reverse;
     if (later == scans->segments->count)
         return ERR_NOTFOUND;
-    const enum err err = share_check_seam(scans, later, source->end_unknown);
+    const enum err err = postings_check_seam(scans, later, source->end_unknown);
     if (err != ERR_OK || later == 0)
         return err == ERR_OK ? ERR_NOTFOUND : err;
     cursor->i = later - source->reverse;
     return merged_begin(scans, cursor->i, source->reverse ? MERGED_END : 0, source->reverse);
 }
 
-/* `at` moves to the event. ERR_CHANGED: the source has come to the old events. */
+/* Step 3. ERR_CHANGED: a backward scan has come to the old events. */
 static enum err read_event(struct scans *scans, struct fetcher *fetcher, struct source *source,
                            struct event_view *ret_event)
 {
     const struct source_cursor *cursor = &source->cursor;
     const enum err err = fetch_event(scans, fetcher, source_place(scans, source), ret_event);
-    if (err == ERR_AGAIN && scans->ordered->is_old) /* other events have only neighbours */
+    /* Other events are read with their neighbours anyway. */
+    if (err == ERR_AGAIN && scans->ordered->is_old)
         fetch_ahead(scans, fetcher);
     if (err != ERR_OK)
         return err;
@@ -145,7 +166,7 @@ static enum err read_event(struct scans *scans, struct fetcher *fetcher, struct 
     return move_to(source, landmark_of(ret_event, cursor->i, cursor->positions[cursor->at]));
 }
 
-/* Errors as of read_event. */
+/* Makes the landmark's event the current one. Returns as read_event does. */
 static enum err move_to(struct source *source, struct landmark landmark)
 {
     if (source->reverse ? landmark.position > source->at : landmark.position < source->at)
@@ -173,7 +194,8 @@ static enum err skip_to_names(struct scans *scans, struct source *source, const 
     return err;
 }
 
-/* The last event that is skipped is read all the same: it tells how far the source has come. */
+/* Skips by the index of names. The last skipped event is read all the same, because only its
+ * position tells how far the source has come. */
 static enum err skip_stored(struct scans *scans, struct source *source, const struct span *names,
                             uint32_t name_count)
 {
@@ -185,7 +207,7 @@ static enum err skip_stored(struct scans *scans, struct source *source, const st
     enum err err = source_find_names(scans, source, names, name_count, &limit);
     if (err != ERR_OK)
         return err;
-    cursor->valid = false; /* the merge is needed for the way back from the limit */
+    cursor->valid = false; /* The merge is reused to find the last event before the limit. */
     err = merged_begin(scans, cursor->i, limit, !source->reverse);
     if (err == ERR_OK && merged_is_empty(scans))
         err = ERR_CORRUPT;
@@ -197,7 +219,7 @@ static enum err skip_stored(struct scans *scans, struct source *source, const st
         source_restart(source);
         return ERR_OK;
     }
-    if (err != ERR_OK) { /* event by event, then: the range may end before the damage */
+    if (err != ERR_OK) { /* Go event by event: the range may end before the corruption. */
         cursor->stretches = (struct stretches){0};
         return ERR_NOTFOUND;
     }
@@ -222,7 +244,7 @@ static enum err skip_to_place(struct scans *scans, struct source *source,
     return merged_skip_in_cursor(source, place) ? ERR_NOTFOUND : jump(scans, source, *place);
 }
 
-/* The first event from the place on is read, to know how far the source has come. */
+/* Jumps to the first event from the place on, and reads it for its position. */
 static enum err jump(struct scans *scans, struct source *source, struct log_place place)
 {
     struct source_cursor *cursor = &source->cursor;
@@ -236,7 +258,7 @@ static enum err jump(struct scans *scans, struct source *source, struct log_plac
         err = cross_seam(scans, source);
     if (err == ERR_OK)
         err = seek_probe(scans, cursor->i, merged_first(scans, source->reverse).offset, &first);
-    if (err == ERR_CORRUPT) { /* event by event, then: the range may end before the damage */
+    if (err == ERR_CORRUPT) { /* Go event by event: the range may end before the corruption. */
         cursor->i = from.part;
         return ERR_NOTFOUND;
     }
@@ -251,7 +273,7 @@ static enum err jump(struct scans *scans, struct source *source, struct log_plac
     return move_to(source, first) == ERR_CORRUPT ? ERR_CORRUPT : ERR_OK;
 }
 
-/* The order of old events isn't that of the log. */
+/* Old events can't be reached by their address, because their order isn't that of the log. */
 static bool skip_to_event(struct scans *scans, struct source *source,
                           const struct event_view *event, struct log_place place)
 {
@@ -268,7 +290,7 @@ static void leave(struct scans *scans, const struct source *source)
     remember(scans, source, source->reverse ? bracket->above : bracket->below);
 }
 
-/* What isn't committed may be cut. */
+/* Caches the landmark only if its event is committed: any other may still be truncated. */
 static void remember(struct scans *scans, const struct source *source, struct landmark landmark)
 {
     if (landmark.position >= POSITION_FLOOR && landmark.position <= source->watermark &&

@@ -1,16 +1,16 @@
-/* The source of all committed events of the bucket, by their positions. The old ones come first
- * (old.h). The others stand in the log in their order (merged.h).
+/* The source of all committed events of the bucket, in the order of their positions. Old events,
+ * which store no position, come first (old.h). The others lie in the log in that order (merged.h).
  *
- * Only an event itself tells its stored position, so a search for one (seek.h) reads events. */
+ * Only an event's own record has its position, so the search for one (seek.h) reads events. */
 #pragma once
 
 #include "bucketd/core/scan/fetch.h"
 
 extern const struct source_ops ordered_source;
 
-/* Makes it such a source, which sees the positions up to `reached`. */
+/* Makes `source` such a source for the inclusive range. It sees the positions up to `reached`. */
 void ordered_set_range(struct source *source, uint64_t from, uint64_t to, bool reverse,
                        uint64_t reached);
 
-/* What the bucket keeps for such sources. */
+/* Frees the state that all such sources of a bucket share. */
 void ordered_release(struct scans *scans);

@@ -1,30 +1,35 @@
-/* Appends come before readers that look at much and find nothing, but never so far that a reader
- * falls behind the log.
+/* Gives appends priority over readers that examine much and find nothing, but never so far that a
+ * reader falls behind the log.
  *
- * While a bucket stores events, such a reader ends its chunk early, and rests before it replies.
- * Its asker waits for that reply, so nobody else is held up. Where events arrive quickly, the rest
- * ends early, and chunks grow: each of them waits in line behind a whole frame of appends. */
+ * 1. A bucket is *busy* for BUSY_NS after a filtered chunk has noticed new events.
+ * 2. While it is busy, a chunk that has found nothing ends at a quarter of its usual budget.
+ * 3. That reader then *rests* before it replies, in proportion to the events that it has passed.
+ *    Its client waits for the reply before it asks again, so nobody else is held up.
+ * 4. The rest ends early once the bucket has stored 1/16 as many events as the chunk has passed.
+ *    Budgets also grow with the rate of appends, because each chunk queues behind a frame of them.
+ *
+ * By step 4, a reader gains on the end of the log at any rate of appends. A background reader (a
+ * search) isn't chasing that end, so it gets only steps 1 to 3, and rests even if it has found
+ * events. Pacing changes when a chunk ends, never which events it has. */
 #include "bucketd/core/scan/pace.h"
 
-/* The bucket counts as busy for so long after a reader has noticed new events. */
 #define BUSY_NS (100 * NS_PER_MS)
-/* A chunk without events may cost this share of what others may. */
+/* A busy bucket divides the budget of a chunk without events by this. */
 #define BUSY_COST_SHARE 4U
-/* A rest is longer behind whole segments that were skipped: a group notes in the log how far
- * it has come, and these syncs are in the way of appends, too. */
+/* A rest is longer after whole segments were skipped: a consumer group logs how far it has come,
+ * and these syncs delay appends too. */
 #define REST_NS_PER_EVENT 1000U
 #define REST_NS_MIN       (2 * NS_PER_MS)
 #define REST_NS_MAX       (50 * NS_PER_MS)
-/* A reader gets on at least so many times as fast as the bucket's events arrive. */
+/* A reader advances at least this many times as fast as the bucket's events arrive. */
 #define LEAD_TIMES 16U
-/* A chunk may cost as much as the events that arrive in this time, which is some times the way of a
- * request to a saturated bucket and back. But it holds the bucket for a few milliseconds at most.
- */
+/* A chunk may cost as much as examining the events that arrive in ARRIVALS_NS, which is several
+ * round trips to a saturated bucket. COST_MAX keeps a chunk to a few milliseconds. */
 #define ARRIVALS_NS  (100 * NS_PER_MS)
 #define ARRIVAL_COST 500U
 #define COST_MAX     (32ull * SCAN_CHUNK_BYTES * FILTER_COST_MAX)
 
-/* A moving average of the arrivals. */
+/* Updates the moving average of the events that are stored in ARRIVALS_NS. */
 static void note_arrivals(struct pace *pace, uint64_t now_ns)
 {
     const uint64_t passed_ns = now_ns - pace->seen_ns, arrived = *pace->stored - pace->seen;

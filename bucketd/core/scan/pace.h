@@ -1,11 +1,13 @@
-/* How much a reader with a filter may do for one chunk, and when it rests. */
+/* Decides how much work a filtered reader may do for one chunk, and when it rests in favour of
+ * appends. pace.c has the rules. */
 #pragma once
 
 #include "bucketd/core/scan/reader.h"
 
-/* Sets the reader's limits by how fast events arrive. */
+/* Sets the reader's cost_max and rests_at by the rate at which events arrive. */
 void pace_begin(struct scans *scans, struct reader *reader, bool gentle);
-/* Between two events. True: its chunk is full, and it is resumed as after a read of the disk. */
+/* Is called between two events. Returns true if the reader now rests: its chunk is complete, and it
+ * will be resumed as after a read of the disk. */
 bool pace_rests(struct scans *scans, struct reader *reader);
-/* Ends the rests that are over. Returns the next wanted time. */
+/* Resumes the readers whose rest is over. Returns the time at which it must run again. */
 uint64_t pace_turn(struct scans *scans);

@@ -1,8 +1,17 @@
-/* Where the events of a partition are (partition.h). */
+/* The source of a partition's events, in the order of their sequences (partition.h). The log
+ * consists of *parts*: segments, or the intact stretches of a corrupt one. Each part's index lists
+ * the offsets of a run of consecutive sequences.
+ *
+ * To find a sequence, the segments' checkpoints give an upper bound for its part. The parts below
+ * that are asked from the newest to the oldest, until one begins at or before the sequence.
+ * listed.c then takes the offsets from that part's list.
+ *
+ * Sequences have no gaps, so each one below the watermark was stored. If no part has it, or its
+ * offset leads to another event, the result is ERR_CORRUPT, never ERR_NOTFOUND. */
 #include "bucketd/core/scan/partition.h"
 
 #include "bucketd/core/scan/listed.h"
-#include "bucketd/core/scan/share.h"
+#include "bucketd/core/scan/postings.h"
 #include "common/partition_map.h"
 
 static enum err find_sequence(struct scans *scans, struct fetcher *fetcher, struct source *source);
@@ -22,6 +31,8 @@ enum err partition_seek(struct scans *scans, struct source *source)
     return listed_seek(scans, &listing, NULL, source, 1);
 }
 
+/* Moves the cursor to the part with the current sequence. A backward scan from beyond the watermark
+ * begins at the last visible event. */
 static enum err find_sequence(struct scans *scans, struct fetcher *fetcher, struct source *source)
 {
     (void)fetcher;
@@ -44,13 +55,13 @@ static enum err find_sequence(struct scans *scans, struct fetcher *fetcher, stru
     if (err != ERR_OK)
         return err;
     err = find_sequence_below(scans, source, below);
-    /* A damaged checkpoint may have led to the wrong segment. */
+    /* A corrupt checkpoint may have led to the wrong segment. */
     if (err == ERR_CORRUPT && !source->cursor.valid && below < scans->segments->count)
         err = find_sequence_below(scans, source, scans->segments->count);
     return err;
 }
 
-/* The newest of the parts before `below` that begins at or before the sequence. */
+/* Moves the cursor to the newest part before `below` that begins at or before the sequence. */
 static enum err find_sequence_below(struct scans *scans, struct source *source, uint32_t below)
 {
     struct source_cursor *cursor = &source->cursor;
@@ -70,13 +81,12 @@ static enum err find_sequence_below(struct scans *scans, struct source *source, 
         cursor->part_count = cursor->partition.count;
         cursor->valid = source->at >= cursor->part_first;
     }
-    /* Every sequence below the watermark was stored: one that isn't found lies in a damaged
-     * stretch. */
+    /* A sequence that isn't found lies in a corrupt stretch. */
     cursor->valid = listed_holds_at(source);
     return cursor->valid ? ERR_OK : ERR_CORRUPT;
 }
 
-/* --- the table --- */
+/* --- struct source_ops (source.h) --- */
 
 static enum err seek(struct scans *scans, struct fetcher *fetcher, struct source *source,
                      uint64_t count)
@@ -95,7 +105,8 @@ static enum err read_event(struct scans *scans, struct fetcher *fetcher, struct 
     return is_it ? ERR_OK : ERR_CORRUPT;
 }
 
-/* Who reads a part of a partition is likely to come back for the next one. */
+/* The read ignores `count`, because a client that reads one chunk of a partition is likely to ask
+ * for the next one. */
 static uint64_t last_neighbour(struct scans *scans, const struct source *source, uint64_t count,
                                uint32_t event_bytes)
 {
@@ -126,9 +137,9 @@ static enum err skip_to_place(struct scans *scans, struct source *source,
         const uint64_t offset = (uint64_t)place->offset + source->reverse;
         const bool is_near = source->cursor.valid && place->part == source->cursor.i;
         err = is_near ? listed_number_at(scans, &listing, source, offset, &sequence)
-                      : share_next_sequence(scans, place->part, slot, offset, source->end_unknown,
-                                            &sequence);
-        if (is_near && share_rebuilds(scans, place->part, err))
+                      : postings_next_sequence(scans, place->part, slot, offset,
+                                               source->end_unknown, &sequence);
+        if (is_near && postings_rebuilds(scans, place->part, err))
             return ERR_CHANGED;
     }
     if (err == ERR_OK)

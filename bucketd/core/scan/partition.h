@@ -1,11 +1,11 @@
-/* The source of a partition: its numbers are sequences. */
+/* The source of a partition's events (source.h). Its numbers are sequences. */
 #pragma once
 
 #include "bucketd/core/scan/source.h"
 
 extern const struct source_ops partition_source;
 
-/* Of one event, which is stored. */
+/* Returns a source for one event, which must be stored. */
 static inline struct source source_of_sequence(uint32_t partition, uint64_t sequence)
 {
     return (struct source){.ops = &partition_source,
@@ -15,5 +15,5 @@ static inline struct source source_of_sequence(uint32_t partition, uint64_t sequ
                            .watermark = sequence + 1};
 }
 
-/* Finds the event at hand, for those who don't read it as a reader does. */
+/* Seeks the source's current event, for callers that use no reader. */
 enum err partition_seek(struct scans *scans, struct source *source) MUST_CHECK;

@@ -1,9 +1,19 @@
-/* From positions to the sequences of a partition, and back (positions.h). */
+/* Scans a partition by positions (positions.h), with a source that counts sequences. Both ascend
+ * together.
+ *
+ * 1. positions_begin converts the range's first position into a sequence. For an old event, which
+ *    stores no position, that is arithmetic. Otherwise seek_position finds the place in the log,
+ *    and the partition's next sequence after that place is looked up.
+ * 2. positions_arrive checks each event that was read, and ends the scan beyond the range.
+ * 3. positions_end converts the sequence at which the scan has stopped back into a position.
+ *
+ * Near corruption, step 1 errs towards starting too early. The scan then drops the events before
+ * the range, or runs into the corrupt one and fails. It never skips an event of the range. */
 #include "bucketd/core/scan/positions.h"
 
 #include "bucketd/core/scan/partition.h"
+#include "bucketd/core/scan/postings.h"
 #include "bucketd/core/scan/seek.h"
-#include "bucketd/core/scan/share.h"
 #include "common/partition_map.h"
 
 static enum err find_sequence(struct scans *scans, struct source *source, uint64_t position,
@@ -31,7 +41,8 @@ enum err positions_begin(struct scans *scans, struct position_range *range, stru
     uint64_t sequence = 0;
     enum err err = find_sequence(scans, source, position, &sequence);
     sequence = min_u64(sequence, source->watermark);
-    /* The search may have jumped over lost events. Then the last of them can't be read. */
+    /* The search may have jumped over lost events. If so, the event before the result is one of
+     * them, and reading it fails. */
     if (err == ERR_OK && !source->reverse && sequence > 0 && scans->segments->holed)
         err = meet(scans, range, source->partition, sequence - 1, fetcher);
     if (err != ERR_OK)
@@ -42,7 +53,8 @@ enum err positions_begin(struct scans *scans, struct position_range *range, stru
     return ERR_OK;
 }
 
-/* Of the partition's first event at or above the position. Old events come first. */
+/* Finds the sequence of the partition's first event at or above the position. Old events come
+ * first. */
 static enum err find_sequence(struct scans *scans, struct source *source, uint64_t position,
                               uint64_t *ret_sequence)
 {
@@ -61,7 +73,7 @@ static enum err find_sequence(struct scans *scans, struct source *source, uint64
     return err;
 }
 
-/* Where the position falls into damage, the scan begins before that, and so runs into it. */
+/* If the position falls into a corrupt stretch, the scan begins before it, and so runs into it. */
 static enum err find_stored(struct scans *scans, struct source *source, uint64_t position,
                             uint64_t *ret_sequence)
 {
@@ -77,8 +89,9 @@ static enum err find_stored(struct scans *scans, struct source *source, uint64_t
     const bool from_below = seek_starts_below(bracket, position, source->reverse);
     const struct landmark *start = from_below ? &bracket->below : &bracket->above;
     if (start->position != 0)
-        return share_next_sequence(scans, start->part, slot, (uint64_t)start->offset + from_below,
-                                   source->end_unknown, ret_sequence);
+        return postings_next_sequence(scans, start->part, slot,
+                                      (uint64_t)start->offset + from_below, source->end_unknown,
+                                      ret_sequence);
     *ret_sequence = from_below ? 0 : source->watermark;
     return source->end_unknown && !from_below ? ERR_CORRUPT : ERR_OK;
 }
@@ -103,7 +116,8 @@ enum err positions_end(struct scans *scans, const struct position_range *range,
                        struct position_reached *reached)
 {
     const bool reverse = source->reverse;
-    /* Before the first event comes UINT64_MAX. */
+    /* `passed` is the last sequence that the scan has covered. It wraps to UINT64_MAX if there is
+     * none. */
     const uint64_t passed = reverse ? source->at + 1 : min_u64(source->at, source->watermark) - 1;
     struct position_range last = *range;
     if (passed >= source->watermark) {
@@ -113,7 +127,7 @@ enum err positions_end(struct scans *scans, const struct position_range *range,
         const enum err err = meet(scans, &last, source->partition, passed, fetcher);
         if (err != ERR_OK)
             return err;
-        /* Who follows the partition comes back for what is behind it. */
+        /* A subscriber will ask for the events after this one. */
         if (last.met.position >= POSITION_FLOOR && (reached->more || range->from > POSITION_FLOOR))
             seek_remember(scans, last.met);
     }
@@ -129,7 +143,7 @@ enum err positions_end(struct scans *scans, const struct position_range *range,
     return ERR_OK;
 }
 
-/* Reads one event for its position. */
+/* Reads one event for its position, and records it as the last one met. */
 static enum err meet(struct scans *scans, struct position_range *range, uint32_t partition,
                      uint64_t sequence, struct fetcher *fetcher)
 {

@@ -1,17 +1,33 @@
-/* Events from the places of a source (reader.h). */
+/* The loop behind every read (reader.h). For each event, reader_next does this:
+ *
+ * 1. `advance` moves the source to the next event that must be read. With a filter, it skips what
+ *    the indexes rule out: by the index of names, or by the candidates of a query (candidates.h).
+ * 2. The source fetches the event, and checks that it is the expected one.
+ * 3. An uncommitted event ends a forward scan, and a backward scan passes over it.
+ * 4. The filter judges the event itself. An index only ever proposes.
+ * 5. The source moves on, and the event is delivered if it is wanted.
+ *
+ * The source moves past an event only after steps 2 to 4 have succeeded. So any of them may return
+ * ERR_AGAIN, and be repeated after the disk has delivered, without losing or repeating an event.
+ * ERR_CHANGED means that an index was rebuilt or the source has moved, and restarts the loop.
+ *
+ * Each examined event, skip and read of a file adds to the chunk's cost. At cost_max, `count`
+ * becomes 0, and the chunk ends with ERR_FULL at the next event. */
 #include "bucketd/core/scan/reader.h"
 
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/scan/by_id.h"
 #include "bucketd/core/scan/pace.h"
-#include "bucketd/core/scan/share.h"
+#include "bucketd/core/scan/postings.h"
+#include "common/assert.h"
 #include "common/partition_map.h"
 
-/* A query's events are read alone, until so many have followed each other without a wide jump. */
+/* A query reads its events one by one, until this many have followed each other without a wide
+ * jump. Then it reads ahead. */
 #define STREAK_MIN      4U
 #define WIDE_JUMP_BYTES 4096U
-/* Events that a background reader reads at a time while appends arrive: its chunks are short then.
- */
+/* A background reader reads this many events at a time while appends arrive, because its chunks are
+ * short then. */
 #define BUSY_READ_EVENTS 128U
 
 static void begin_chunk(struct reader *reader, uint64_t count, uint64_t cost_max);
@@ -100,6 +116,7 @@ void reader_release_memory(struct reader *reader)
 
 void reader_enter(struct scans *scans, struct reader *reader)
 {
+    ASSERT(!reader->resting);
     pager_enter(scans->pager, &reader->wait);
     restart(scans, reader);
     scans->lookups = 0;
@@ -119,7 +136,7 @@ void reader_leave(struct scans *scans, struct reader *reader, enum err err)
 {
     if (reader->source.ops->leave != NULL)
         reader->source.ops->leave(scans, &reader->source);
-    if (err == ERR_AGAIN) /* many may wait, each with a part of a large event */
+    if (err == ERR_AGAIN) /* Many readers may wait, each with a piece of a large event. */
         fetcher_release(&reader->fetcher);
     pager_leave(scans->pager, err == ERR_AGAIN && !reader->resting);
 }
@@ -129,8 +146,10 @@ enum err reader_next(struct scans *scans, struct reader *reader, struct event_vi
     struct source *source = &reader->source;
     for (;;) {
         enum err err = advance(scans, reader);
-        if (err == ERR_OK)
+        if (err == ERR_OK) {
+            ASSERT(!source_must_seek(source));
             err = source->ops->read(scans, &reader->fetcher, source, ret_event);
+        }
         if (err == ERR_OK && reader->positions.is_used)
             err = positions_arrive(&reader->positions, source, ret_event);
         if (err == ERR_CHANGED)
@@ -153,6 +172,7 @@ enum err reader_next(struct scans *scans, struct reader *reader, struct event_vi
             continue;
         if (err != ERR_OK)
             return err;
+        ASSERT(!source_is_over(source));
         source_next(source);
         pager_progress(scans->pager);
         if (wanted) {
@@ -163,7 +183,8 @@ enum err reader_next(struct scans *scans, struct reader *reader, struct event_vi
     }
 }
 
-/* Moves the source to the next event that must be read. */
+/* Moves the source to the next event that must be read, and puts its offset into the cursor.
+ * Returns as reader_next does, or ERR_CHANGED. */
 static enum err advance(struct scans *scans, struct reader *reader)
 {
     struct source *source = &reader->source;
@@ -181,7 +202,7 @@ static enum err advance(struct scans *scans, struct reader *reader)
         if (err != ERR_OK)
             return err;
         if (reader->count == 0 && source->ops->spans_bucket)
-            return ERR_OK; /* only the event tells where the next chunk begins */
+            return ERR_OK; /* Only the event tells where the next chunk begins. */
         if (reader->count == 0 && source->ops->is_visible(scans, source))
             return ERR_FULL;
         if (reader->scans_ahead == 0)
@@ -205,7 +226,8 @@ static enum err seek(struct scans *scans, struct reader *reader)
     return err;
 }
 
-/* Partitions that skip one by one share the cost, so that each gets its turn within a chunk. */
+/* Skips by the index of names. ERR_NOTFOUND: the current event must be read. Partitions that skip
+ * one by one share the cost, so that each gets its turn within a chunk. */
 static enum err skip_to_names(struct scans *scans, struct reader *reader)
 {
     struct source *source = &reader->source;
@@ -218,7 +240,8 @@ static enum err skip_to_names(struct scans *scans, struct reader *reader)
     return err;
 }
 
-/* ERR_NOTFOUND: the event at hand must be read. A chunk ends only after it has moved. */
+/* Jumps to the query's next candidate. ERR_NOTFOUND: the current event must be read. The search's
+ * cost stays owed until the source has moved, so a chunk can't end where it began. */
 static enum err skip_to_candidate(struct scans *scans, struct reader *reader)
 {
     struct source *source = &reader->source;
@@ -241,7 +264,7 @@ static enum err skip_to_candidate(struct scans *scans, struct reader *reader)
     else if (err == ERR_OK)
         err = source->ops->skip_to_place(scans, source, to);
     if (err == ERR_OK) {
-        const uint32_t ways = source->ops->spans_bucket ? share_slot_count(scans) : 1;
+        const uint32_t ways = source->ops->spans_bucket ? postings_slot_count(scans) : 1;
         scans_note_progress(scans);
         add_cost(reader, (uint64_t)ways * FILTER_COST_JUMP + take_owed(scans, reader));
     } else if (err == ERR_CHANGED) {
@@ -254,10 +277,10 @@ static enum err skip_to_candidate(struct scans *scans, struct reader *reader)
     return err;
 }
 
-/* The last event was reached by its address. If the next candidate has one too, or there is none,
- * the source needn't seek the event in between. Otherwise it seeks as usual. ERR_AGAIN: the next
- * attempt goes on from the same place. A source that spans the bucket must seek in each attempt,
- * because all of those share their state. */
+/* Continues after an event that was reached by its address. If the next candidate has an address
+ * too, or there is none, the source needn't seek the event in between. Otherwise it seeks as usual.
+ * After ERR_AGAIN, the next step continues from the same place. A source that spans the bucket
+ * seeks in each step instead, because all such sources share their state. */
 static enum err follow_addresses(struct scans *scans, struct reader *reader)
 {
     struct source *source = &reader->source;
@@ -283,7 +306,7 @@ static enum err follow_addresses(struct scans *scans, struct reader *reader)
     return err == ERR_AGAIN ? err : ERR_OK;
 }
 
-/* search: only its place is set. Returns as candidates_find does. */
+/* The caller sets only search->place. Returns as candidates_find does. */
 static enum err find_candidate(struct scans *scans, struct reader *reader,
                                struct candidate_search *search)
 {
@@ -295,8 +318,8 @@ static enum err find_candidate(struct scans *scans, struct reader *reader,
     return err;
 }
 
-/* Reads the event for its number. Its bytes stay in the fetcher, so they are read only once.
- * ERR_NOTFOUND: the source hasn't moved. ERR_AGAIN. */
+/* Moves the source to the event at this place, which is read for its number. Its bytes stay in the
+ * fetcher, so they are read only once. ERR_NOTFOUND: the source hasn't moved. */
 static enum err skip_to_address(struct scans *scans, struct reader *reader, struct log_place place)
 {
     struct source *source = &reader->source;
@@ -320,7 +343,8 @@ static bool is_hidden(const struct reader *reader, const struct event_view *even
            (reader->skips_schedules && extensions_have_schedule(event->extensions));
 }
 
-/* Errors as of find_deletion. */
+/* Decides whether the event passes the query and isn't deleted. The errors are those of
+ * find_deletion. */
 static enum err judge_by_query(struct scans *scans, struct reader *reader,
                                const struct event_view *event, bool *ret_is_wanted)
 {
@@ -339,8 +363,8 @@ static enum err judge_by_query(struct scans *scans, struct reader *reader,
     return ERR_OK;
 }
 
-/* Whether an event that still has its content is trimmed, or about to be deleted. ERR_CHANGED: an
- * index was rebuilt, and the source must seek again. */
+/* Finds out whether an event that still has its content is trimmed, or about to be deleted.
+ * ERR_CHANGED: an index was rebuilt, and the source must seek again. */
 static enum err find_deletion(struct scans *scans, struct reader *reader,
                               const struct event_view *event, bool *ret_is_deleted)
 {
@@ -358,10 +382,10 @@ static enum err find_deletion(struct scans *scans, struct reader *reader,
     }
     if (err != ERR_OK)
         return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
-    /* Its deletion may lie in the damage. Another replica knows. */
+    /* The event's deletion may lie in a corrupt stretch. Another replica knows. */
     if ((holed || deletions->incomplete) && scans->has_replicas)
         return ERR_CORRUPT;
-    /* The merge of all partitions points into an index that may be closed by now. */
+    /* The merge of all partitions points into an index that the lookup may have closed. */
     reader->source.cursor.valid &= !reader->source.ops->spans_bucket;
     if (reader->sees_uncommitted)
         *ret_is_deleted =
@@ -388,13 +412,14 @@ static bool is_wanted(struct reader *reader, const struct event_view *event)
     return wanted;
 }
 
-/* Of reading the event, and comparing it. */
+/* Returns the cost of reading the event and comparing it with the filter. */
 static uint64_t cost_of(const struct filter *filter, const struct event_view *event)
 {
     return FILTER_COST_EVENT + event->metadata.len + event->payload.len + event->tags.len +
            filter_cost(filter, FILTER_EVENT(event));
 }
 
+/* Returns the cost that is owed, including that of the reads of files since the last call. */
 static uint64_t take_owed(const struct scans *scans, struct reader *reader)
 {
     const uint64_t reads = scans_reads(scans) - reader->reads;
@@ -404,7 +429,7 @@ static uint64_t take_owed(const struct scans *scans, struct reader *reader)
     return owed;
 }
 
-/* Of moving on. */
+/* Adds the cost of a move. Ends the chunk if the budget is spent. */
 static void add_cost(struct reader *reader, uint64_t cost)
 {
     reader->cost += cost;
@@ -438,6 +463,7 @@ enum err reader_find(struct scans *scans, struct reader *reader, const struct uu
     return err == ERR_OK ? by_id_find(scans, &reader->fetcher, query, ret_event) : err;
 }
 
+/* The first event is the one with the lowest offset among the partitions' first ones. */
 enum err reader_read_first(struct scans *scans, struct reader *reader, uint64_t segment,
                            struct event_view *ret_event)
 {

@@ -1,18 +1,31 @@
-/* Reading a bucket's events in some order.
+/* Reads a bucket's events in some order. A source (source.h) says where the next event lies, and a
+ * reader (reader.h) fetches and filters it.
  *
- *   source.h      where events are, in some order; each kind of source has a table of functions
- *   partition.c   the source of a partition, and stream.c that of a stream; both with listed.c
- *   ordered.c     that of all events by their positions, with old.c, seek.c and share.c
- *   backwards.c   that of all events from the end of the log; like ordered.c, with merged.c
+ *   partition.c   the source of a partition, and stream.c that of a stream; both use listed.c
+ *   ordered.c     the source of all events by position; it uses old.c, seek.c and merged.c
+ *   backwards.c   the source of all events from the end of the log; it uses merged.c
+ *   postings.c    the offsets of one partition's events in one part of the log
  *   positions.c   a range of a partition that is given in positions
  *   candidates.c  where events may match a query, by the index of tags
  *   fetch.c       decodes one event, from the log's tail or the pager
  *   by_id.c       finds an event by its id
- *   reader.c      turns a source into events: it filters them, and waits for the disk
  *   match.c       the search behind a condition, which runs at once
- *   pace.c        readers that find nothing rest while appends arrive
+ *   pace.c        makes readers that find nothing rest while appends arrive
+ *   invariants.c  asserts the invariants of this header and of reader.h
  *
- * This header has what all readers of a bucket share. */
+ * The folder's words:
+ * - A *part* is an entry of the catalog's list (index/catalog.h): a segment, or one intact stretch
+ *   of a corrupt segment. Compaction and repair replace parts, and then raise segments->moves. That
+ *   voids all part numbers and offsets that were learnt before.
+ * - A *chunk* is the events of one reply. It is read in one or more *steps*, between which the
+ *   reader waits for the disk.
+ * - A *landmark* is an event whose position and location are both known (seek.c).
+ * - An *old* event was stored without a position, and has a computed one (old.c).
+ *
+ * This header has the state that all readers of a bucket share. Its invariants hold between steps:
+ * 1. No step is in progress. Steps don't nest, so `merged` and `ordered` can serve all readers.
+ * 2. The landmarks are of committed events, and ascend both by position and by location.
+ * 3. Each reader in pace.resting has ended its chunk, and waits for no read. */
 #pragma once
 
 #include "bucketd/core/deletion/deletions.h"
@@ -21,23 +34,24 @@
 #include "bucketd/core/runs/runs.h"
 #include "bucketd/core/tables/tables.h"
 
+/* The rate of appends, and the readers that rest because of it (pace.c). */
 struct pace {
-    const uint64_t *stored; /* counts the bucket's events */
+    const uint64_t *stored; /* the bucket's count of stored events */
     TAILQ_HEAD(, reader) resting;
-    uint64_t seen, seen_ns; /* *stored when a reader with a filter last began, and when that was */
-    uint64_t arrivals;      /* events that are stored in ARRIVALS_NS, lately */
-    uint64_t busy_until_ns;
+    uint64_t seen, seen_ns; /* *stored when a filtered chunk last began, and that time */
+    uint64_t arrivals;      /* the moving average of the events stored in ARRIVALS_NS */
+    uint64_t busy_until_ns; /* Readers rest until then. */
 };
 
-/* Where events with known positions are, for seek.c. */
+/* The cache of landmarks, which shortens the search for a position (seek.c). */
 struct landmarks {
-    struct buf list; /* ascending */
-    uint64_t moves;  /* of the segments: it is void when they have moved again */
-    uint64_t clock;  /* counts those that were kept */
-    uint32_t hand;   /* where the last one was dropped */
+    struct buf list; /* struct kept_landmark, by ascending position */
+    uint64_t moves;  /* The list is valid while segments->moves has this value. */
+    uint64_t clock;  /* the number of insertions so far */
+    uint32_t hand;   /* the index of the last eviction */
 };
 
-/* The first group is set once. */
+/* The fields up to on_damage are set once, when the bucket opens. */
 struct scans {
     struct env *env;
     struct wal *wal;
@@ -46,46 +60,49 @@ struct scans {
     struct tables *ids, *terms;
     const struct deletions *deletions;
     struct pager *pager;
-    uint64_t cache_bytes;    /* of the pager's block cache */
-    struct format_salt salt; /* of the bucket */
-    bool has_replicas;       /* others may have what is damaged here */
+    uint64_t cache_bytes;    /* the size of the pager's block cache */
+    struct format_salt salt; /* the bucket's */
+    bool has_replicas;       /* Another replica may have what is corrupt here. */
     void *ctx;
-    void (*on_damage)(void *ctx, uint64_t segment); /* an event in it can't be read */
+    void (*on_damage)(void *ctx, uint64_t segment); /* Reports an event that can't be read. */
 
-    uint32_t layout;      /* counts segments that were replaced */
-    uint32_t event_bytes; /* about the largest of the events that were read from files lately */
+    uint32_t layout;      /* the number of segments that were rewritten */
+    uint32_t event_bytes; /* about the size of the largest event that was read from a file lately */
     struct pace pace;
     struct landmarks landmarks;
-    struct merged *merged;   /* NULL: nobody has read in the log's order yet */
-    struct ordered *ordered; /* NULL: nobody has read by positions yet */
-    uint32_t lookups;        /* in the step at hand, since its last progress */
+    struct merged *merged;   /* NULL until the first read in the order of the log */
+    struct ordered *ordered; /* NULL until the first read by position */
+    uint32_t lookups;        /* lookups of the current step since its last progress */
 };
 
-/* Counts reads of any file. */
+/* Returns the number of reads of any file so far. Readers take differences of it as their cost. */
 static inline uint64_t scans_reads(const struct scans *scans)
 {
     return scans->pager->reads;
 }
 
-/* The step has got something done that the next one needn't repeat. */
+/* Records work that the next step needn't repeat. The pager blocks the thread for a reader that
+ * makes no progress in many steps, so that every read ends. */
 static inline void scans_note_progress(struct scans *scans)
 {
     scans->lookups = 0;
     pager_progress(scans->pager);
 }
 
-/* It has got something done that the next one repeats, but from memory. */
+/* Records a lookup that the next step repeats, but from memory. More of them than in any earlier
+ * step count as progress too. */
 static inline void scans_count_lookup(struct scans *scans)
 {
     pager_found(scans->pager, ++scans->lookups);
 }
 
+/* Where an event's record begins. `position` is its offset in the segment's file. */
 struct event_address {
     uint64_t segment;
     uint32_t position;
 };
 
-/* The same by a part of the segments' list: void when the segments have moved again. */
+/* An event's address by the index of its part. It is void once segments->moves changes. */
 struct log_place {
     uint32_t part, offset;
 };

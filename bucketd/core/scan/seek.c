@@ -1,12 +1,35 @@
-/* The search for a position, and the landmarks that shorten it (seek.h). */
+/* Finds a position in the log by binary search (seek.h). The log is sorted by position, but only an
+ * event's own record has its position, so each comparison reads an event.
+ *
+ * A *landmark* is an event whose position and location are known. The *bracket* is the closest
+ * landmark below the wanted position, and the closest at or above it. A *part* is a segment, or an
+ * intact stretch of a corrupt one. A search does this:
+ *
+ * 1. It takes the closest landmarks from the caller's bracket and the bucket's cache. A client that
+ *    pages through the log starts where its last chunk has ended, so this is often enough.
+ * 2. It asks the segments' checkpoints which part has the position, and searches that part.
+ * 3. If that part lacks a side, it bisects the parts by one event of each, and then searches the
+ *    parts of the two sides.
+ *
+ * Within a part, the index lists offsets by partition (postings.h), and each list is bisected. The
+ * search ends early when a side is exact: its position is adjacent or equal to the wanted one.
+ *
+ * Invariants:
+ * 1. Both sides are events that were really read, and below.position < position <= above.position.
+ *    A checkpoint is only a guess, so a corrupt one costs time, but can't give a wrong result.
+ * 2. The bracket only narrows, and the caller keeps it. A search thus continues after ERR_AGAIN.
+ * 3. A corrupt event is passed over, and never becomes a side. If the position may lie at one, it
+ *    stays inside the bracket, and the scan that follows runs into it. */
 #include "bucketd/core/scan/seek.h"
 
-#include "bucketd/core/scan/share.h"
+#include "bucketd/core/scan/postings.h"
+#include "common/assert.h"
 
-/* Half of them are sure to be the newest ones. A chunk leaves two, so a thousand readers can take
- * turns. */
+/* The cache holds at most this many landmarks. Those of the last LANDMARKS_MAX / 2 insertions are
+ * never evicted. Each chunk inserts two, its start and its end, so about a thousand paging readers
+ * can take turns, and each still finds where it has stopped. */
 #define LANDMARKS_MAX 4096u
-/* A bracket of this size is read at once. Its bisection would take ten more reads. */
+/* A bracket of at most this size is read at once. Its bisection would take about ten more reads. */
 #define WINDOW_BYTES_MAX (12u << 10)
 
 struct kept_landmark {
@@ -19,7 +42,7 @@ struct search {
     uint64_t position;
     struct bracket *bracket;
     struct fetcher fetcher;
-    bool has_window; /* the fetcher has read all that lies within the bracket */
+    bool has_window; /* The fetcher has read all bytes within the bracket. */
 };
 
 static void recall(struct search *search);
@@ -30,7 +53,7 @@ static enum err search_guessed(struct search *search, uint32_t *ret_guess);
 static enum err search_parts(struct search *search, uint32_t guess);
 static uint32_t pick_part(uint32_t guess, uint32_t from, uint32_t below);
 static enum err search_part(struct search *search, uint32_t part, bool wants_one);
-static enum err find_readable(struct search *search, uint32_t part, struct share *share,
+static enum err find_readable(struct search *search, uint32_t part, struct postings *list,
                               uint32_t end, bool *ret_is_below);
 static enum err compare(struct search *search, uint32_t part, uint32_t offset, bool *ret_is_below);
 static enum err read_window(struct search *search);
@@ -45,6 +68,8 @@ enum err seek_position(struct scans *scans, uint64_t position, struct bracket *b
     recall(&search);
     const enum err err = is_exact(&search) ? ERR_OK : search_log(&search);
     fetcher_release(&search.fetcher);
+    ASSERT(bracket->below.position == 0 || bracket->below.position < position);
+    ASSERT(bracket->above.position == 0 || bracket->above.position >= position);
     return err;
 }
 
@@ -54,6 +79,7 @@ static bool is_in_one_part(const struct bracket *bracket)
            bracket->below.part == bracket->above.part;
 }
 
+/* Steps 2 and 3. */
 static enum err search_log(struct search *search)
 {
     const struct bracket *bracket = search->bracket;
@@ -71,8 +97,9 @@ static enum err search_log(struct search *search)
     return err;
 }
 
-/* The checkpoints name the part. It usually has both sides, so no other index is opened. The first
- * part is left to search_parts, which needs one read for a position before all events. */
+/* Step 2. The guessed part usually has both sides, so no other index is opened. A guess of the
+ * log's first part is left to search_parts, which needs just one read for a position before all
+ * events. */
 static enum err search_guessed(struct search *search, uint32_t *ret_guess)
 {
     const struct bracket *bracket = search->bracket;
@@ -87,7 +114,7 @@ static enum err search_guessed(struct search *search, uint32_t *ret_guess)
     return search_part(search, *ret_guess, false);
 }
 
-/* Begins with the closest of the landmarks that the bracket and the bucket have. */
+/* Step 1. Landmarks are dropped if parts have moved since they were taken. */
 static void recall(struct search *search)
 {
     struct scans *scans = search->scans;
@@ -105,6 +132,8 @@ static void recall(struct search *search)
         narrow(search, kept[i].landmark);
 }
 
+/* Replaces a side of the bracket if the landmark is closer. Old events all have the same position
+ * here, so of two equal ones the later replaces the lower side. */
 static void narrow(struct search *search, struct landmark landmark)
 {
     struct bracket *bracket = search->bracket;
@@ -124,7 +153,8 @@ static bool is_exact(const struct search *search)
            seek_is_right_above(search->bracket, search->position);
 }
 
-/* Reads one event in each of a few parts, until no part with events lies within the bracket. */
+/* Step 3. Reads one event in each of a few parts, until no part with readable events lies strictly
+ * between those of the two sides. The parts from..below - 1 are still in question. */
 static enum err search_parts(struct search *search, uint32_t guess)
 {
     const struct bracket *bracket = search->bracket;
@@ -146,7 +176,8 @@ static enum err search_parts(struct search *search, uint32_t guess)
     return err;
 }
 
-/* The guess and a neighbour prove each other, unless a checkpoint is damaged. */
+/* Returns the next part to try. The guess and one neighbour usually settle the search. If the guess
+ * is already refuted, its checkpoint was corrupt, and the parts are bisected. */
 static uint32_t pick_part(uint32_t guess, uint32_t from, uint32_t below)
 {
     if (guess + 1 < from || guess > below)
@@ -154,59 +185,61 @@ static uint32_t pick_part(uint32_t guess, uint32_t from, uint32_t below)
     return (uint32_t)min_u64(max_u64(guess, from), below - 1);
 }
 
-/* Bisects the list of each partition. Only events within the bracket are read, so the first list
- * takes most of the reads. wants_one: it ends with the first event that can be read, or with
- * ERR_NOTFOUND. */
+/* Bisects each partition's list of offsets in this part. Only events within the bracket are read,
+ * so the first list takes most of the reads. With wants_one, the function stops at the first
+ * readable event, and returns ERR_NOTFOUND if there is none. */
 static enum err search_part(struct search *search, uint32_t part, bool wants_one)
 {
     struct scans *scans = search->scans;
-    for (uint32_t slot = 0; slot < share_slot_count(scans) && !is_exact(search); slot++) {
-        struct share share = {0};
-        enum err err = share_find(scans, part, slot, 0, &share);
-        for (uint32_t low = 0, high = share.events.count; err == ERR_OK && low < high;) {
+    for (uint32_t slot = 0; slot < postings_slot_count(scans) && !is_exact(search); slot++) {
+        struct postings list = {0};
+        enum err err = postings_find(scans, part, slot, 0, &list);
+        for (uint32_t low = 0, high = list.events.count; err == ERR_OK && low < high;) {
             const uint32_t middle = wants_one ? low : low + (high - low) / 2;
             bool is_below = false;
-            share.at = middle;
-            err = find_readable(search, part, &share, high, &is_below);
+            list.at = middle;
+            err = find_readable(search, part, &list, high, &is_below);
             if (err == ERR_OK && (wants_one || is_exact(search)))
                 return ERR_OK;
             if (is_below)
-                low = share.at + 1;
+                low = list.at + 1;
             else
-                high = err == ERR_OK ? share.at : middle;
+                high = err == ERR_OK ? list.at : middle;
             err = err == ERR_NOTFOUND ? ERR_OK : err;
         }
         if (err == ERR_AGAIN)
             return err;
-        if (err != ERR_OK && share_rebuilds(scans, part, err))
+        if (err != ERR_OK && postings_rebuilds(scans, part, err))
             return ERR_CHANGED;
-        if (err != ERR_OK) /* the reader meets it again if it needs this part */
+        if (err != ERR_OK) /* The reader meets this error again if it needs the part. */
             break;
         scans_count_lookup(scans);
     }
     return wants_one ? ERR_NOTFOUND : ERR_OK;
 }
 
-/* Compares the share's event with the position. Where it is damaged, `at` moves on in growing
- * steps, up to the last one before `end`. ERR_NOTFOUND: none of these can be read. */
-static enum err find_readable(struct search *search, uint32_t part, struct share *share,
+/* Compares the list's event `at` with the position. If that event is corrupt, `at` moves on in
+ * doubling steps, at most to end - 1. ERR_NOTFOUND: none of the tried events is readable. */
+static enum err find_readable(struct search *search, uint32_t part, struct postings *list,
                               uint32_t end, bool *ret_is_below)
 {
     for (uint64_t step = 1;; step *= 2) {
         uint32_t offset;
-        enum err err = share_offset(share, share->at, &offset);
+        enum err err = postings_offset(list, list->at, &offset);
         if (err != ERR_OK)
             return err;
         scans_count_lookup(search->scans);
         err = compare(search, part, offset, ret_is_below);
         if (err == ERR_OK || err == ERR_AGAIN)
             return err;
-        if (share->at == end - 1)
+        if (list->at == end - 1)
             return ERR_NOTFOUND;
-        share->at = (uint32_t)min_u64(share->at + step, end - 1);
+        list->at = (uint32_t)min_u64(list->at + step, end - 1);
     }
 }
 
+/* Tells whether the event at this offset is below the position. An event outside the bracket needs
+ * no read, because the log is sorted. */
 static enum err compare(struct search *search, uint32_t part, uint32_t offset, bool *ret_is_below)
 {
     const struct landmark *below = &search->bracket->below, *above = &search->bracket->above;
@@ -227,7 +260,8 @@ static enum err compare(struct search *search, uint32_t part, uint32_t offset, b
     return ERR_OK;
 }
 
-/* Reads the whole bracket once it is small. ERR_AGAIN; the probes meet any other error again. */
+/* Reads the whole bracket once it is small. Only ERR_AGAIN is returned: the reads of single events
+ * meet any other error again. */
 static enum err read_window(struct search *search)
 {
     const struct landmark *below = &search->bracket->below, *above = &search->bracket->above;
@@ -265,12 +299,13 @@ enum err seek_probe(struct scans *scans, uint32_t part, uint32_t offset,
     return err;
 }
 
-/* --- the bucket's landmarks --- */
+/* --- the bucket's cache of landmarks: an array that is sorted by position --- */
 
 void seek_remember(struct scans *scans, struct landmark landmark)
 {
     struct landmarks *landmarks = &scans->landmarks;
     struct buf *list = &landmarks->list;
+    ASSERT(landmark.position >= POSITION_FLOOR && landmark.part < scans->segments->count);
     if (BUF_COUNT(struct kept_landmark, list) == LANDMARKS_MAX)
         drop_old_landmark(landmarks);
     const size_t i = find_kept(scans, landmark.position);
@@ -284,7 +319,8 @@ void seek_remember(struct scans *scans, struct landmark landmark)
     BUF_ITEMS(struct kept_landmark, list)[i] = (struct kept_landmark){landmark, ++landmarks->clock};
 }
 
-/* The first one at or above the position. All are dropped first if parts have moved. */
+/* Returns the index of the first landmark at or above the position. Empties the cache first if
+ * parts have moved. */
 static size_t find_kept(struct scans *scans, uint64_t position)
 {
     struct landmarks *landmarks = &scans->landmarks;
@@ -302,7 +338,8 @@ static size_t find_kept(struct scans *scans, uint64_t position)
     return low;
 }
 
-/* The hand goes round, so the old ones thin out evenly over the log. */
+/* Evicts one landmark from the full cache, by the clock algorithm: the hand goes round, and takes
+ * the next one that isn't among the newest half. So old landmarks thin out evenly over the log. */
 static void drop_old_landmark(struct landmarks *landmarks)
 {
     struct kept_landmark *kept = BUF_ITEMS(struct kept_landmark, &landmarks->list);
@@ -312,4 +349,22 @@ static void drop_old_landmark(struct landmarks *landmarks)
     struct kept_landmark *at = kept + landmarks->hand;
     memmove(at, at + 1, (LANDMARKS_MAX - 1 - landmarks->hand) * sizeof *at);
     landmarks->list.len -= sizeof *at;
+}
+
+void seek_check_invariants(const struct scans *scans)
+{
+    const struct landmarks *landmarks = &scans->landmarks;
+    const struct kept_landmark *kept = BUF_ITEMS(struct kept_landmark, &landmarks->list);
+    const size_t count = BUF_COUNT(struct kept_landmark, &landmarks->list);
+    ASSERT(count <= LANDMARKS_MAX);
+    if (count == 0 || landmarks->moves != scans->segments->moves)
+        return;
+    const struct landmark *last = &kept[count - 1].landmark;
+    ASSERT(last->part < scans->segments->count);
+    ASSERT(last->position <= wal_commit_reached(scans->wal) || scans->segments->holed);
+    for (size_t i = 1; i < count; i++) {
+        const struct landmark *a = &kept[i - 1].landmark, *b = &kept[i].landmark;
+        ASSERT(a->position < b->position);
+        ASSERT(a->part != b->part ? a->part < b->part : a->offset < b->offset);
+    }
 }

@@ -1,5 +1,10 @@
-/* What all kinds of sources share (source.h). */
+/* The moves that all kinds of sources share (source.h). A source walks over event numbers from `at`
+ * to `end`, forwards or backwards, and its cursor caches the offsets of the next few. A move never
+ * goes against the source's direction. It leaves the cursor empty, or with the one offset that the
+ * caller knows, so that no stale offset is read. */
 #include "bucketd/core/scan/source.h"
+
+#include "common/assert.h"
 
 void source_skip_to(struct source *source, uint64_t number)
 {
@@ -18,6 +23,7 @@ void source_skip_to(struct source *source, uint64_t number)
 void source_set_event(struct source *source, uint64_t number, struct log_place place)
 {
     struct source_cursor *cursor = &source->cursor;
+    ASSERT(source_has_left(source, number));
     source_restart(source);
     source->at = cursor->part_first = number;
     cursor->part_count = cursor->count = 1;
@@ -33,6 +39,8 @@ enum err source_find_names(struct scans *scans, struct source *source, const str
     const struct event_address place = source_place(scans, source);
     if (name_count == 0)
         return ERR_NOTFOUND;
+    /* The index is asked once for each segment. Without an index of names, the stretches include
+     * every offset, so nothing is skipped. */
     if (cursor->named != place.segment + 1) {
         if (segments_find_names(scans->segments, cursor->i, names, name_count,
                                 &cursor->stretches) == ERR_AGAIN)

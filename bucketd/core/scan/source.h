@@ -1,9 +1,16 @@
-/* A source yields where events are, in the order of their numbers: the sequences of a partition,
- * the versions of a stream, the positions of common/position.h, or addresses in the log. A further
- * order needs only a further table of functions.
+/* A source is an iterator over the locations of events. Each kind of source has its own order, and
+ * numbers its events in it: by the sequences of a partition, the versions of a stream, the
+ * positions of the bucket (common/position.h), or addresses in the log. A new order needs only a
+ * new struct source_ops. The reader (reader.h) does the rest.
  *
- * Errors: ERR_AGAIN of the pager; ERR_CORRUPT where the event may lie in a damaged part of the log.
- * A damaged index is rebuilt on the way. */
+ * The *current event* is the one with the number `at`. `seek` looks it up in the indexes, and puts
+ * its offset and those of the next few events into the cursor. `read` fetches it, and source_next
+ * moves on. The cursor is only a cache: after source_restart, `at` alone says where the source
+ * stands. A *part* is a segment, or an intact stretch of a corrupt one.
+ *
+ * Any function may return the pager's ERR_AGAIN, or ERR_CORRUPT if the event may lie in a corrupt
+ * stretch of the log. Corruption never gives ERR_NOTFOUND, except in backwards.h. A corrupt index
+ * is rebuilt on the way. */
 #pragma once
 
 #include "bucketd/core/scan/scan.h"
@@ -12,79 +19,84 @@ struct fetcher;
 struct source;
 
 struct source_ops {
-    const char *unit; /* what its numbers are called */
-    /* It has the committed events of all partitions. Only an event tells its own number, so `at` is
-     * a bound until the event at hand is read. */
+    const char *unit; /* the name of its numbers, for error messages */
+    /* The source covers the committed events of all partitions. No index has their numbers, so `at`
+     * is only a bound until the current event is read. */
     bool spans_bucket;
 
-    /* Finds the event at hand; where the range begins outside of what there is, `at` moves to the
-     * first one in it. Up to `count` offsets stand in the cursor then. ERR_NOTFOUND: there is none.
-     */
+    /* Finds the current event, and puts up to about `count` offsets into the cursor. If the range
+     * begins outside the stored events, `at` moves to the first one in the range. Returns
+     * ERR_NOTFOUND if there is none. */
     enum err (*seek)(struct scans *, struct fetcher *, struct source *, uint64_t count);
-    /* Fetches the event at hand. ERR_CORRUPT also where the index has led to another one.
-     * ERR_NOTFOUND: it is beyond the range. ERR_CHANGED: the source must seek again. */
+    /* Fetches the current event. ERR_CORRUPT also means that the index has led to another event.
+     * ERR_NOTFOUND: the event is beyond the range. ERR_CHANGED: the source must seek again. */
     enum err (*read)(struct scans *, struct fetcher *, struct source *,
                      struct event_view *ret_event);
-    /* The offset of the last event, of up to `count` from the one at hand on, that is worth reading
-     * with it, if each has about so many bytes. */
+    /* Returns the offset of the last event that is worth reading together with the current one. It
+     * considers up to `count` events of about event_bytes each. */
     uint64_t (*last_neighbour)(struct scans *, const struct source *, uint64_t count,
                                uint32_t event_bytes);
-    /* The event at hand is below the watermark, whatever it says. NULL with spans_bucket. */
+    /* Returns true if the current event is known to be below the watermark without reading it. NULL
+     * with spans_bucket. */
     bool (*is_visible)(const struct scans *, const struct source *);
 
-    /* Skips events whose segment tells that they have none of these names, up to the range's end.
-     * ERR_NOTFOUND: the event at hand may have such a name. *ret_ways is set where several
-     * partitions skip one by one. */
+    /* Skips the events that have none of these names (event types) according to their segment's
+     * index, at most to the range's end. ERR_NOTFOUND: the current event may have such a name.
+     * *ret_ways is the number of partitions that must each skip by themselves. */
     enum err (*skip_to_names)(struct scans *, struct source *, const struct span *names,
                               uint32_t name_count, uint32_t *ret_ways);
-    /* Moves to a place beyond the event at hand; NULL: beyond the range. ERR_NOTFOUND: it stands at
-     * an event that must be read now. ERR_CHANGED: an index was rebuilt. A source of sparse events
-     * has no such function. */
+    /* Moves to a place beyond the current event, or with NULL beyond the range. ERR_NOTFOUND: the
+     * source stands at an event that must be read now. ERR_CHANGED: an index was rebuilt. NULL for
+     * a stream, whose events are sparse in the log anyway. */
     enum err (*skip_to_place)(struct scans *, struct source *, const struct log_place *place);
-    /* Moves to an event beyond the one at hand that was read by its address, and so needs no index.
-     * False: it isn't one of the range. May be NULL: skip_to_place then finds the event. */
+    /* Moves to a later event that the caller has read by its address, so that no index is needed.
+     * Returns false if that event is outside the range. If this is NULL, skip_to_place serves. */
     bool (*skip_to_event)(struct scans *, struct source *, const struct event_view *event,
                           struct log_place place);
-    /* The reader's step ends. May be NULL. */
+    /* Is called when the reader's step ends. May be NULL. */
     void (*leave)(struct scans *, const struct source *);
 };
 
 #define FIRST_UNKNOWN UINT64_MAX
-/* Positions that are looked up together. */
+/* One seek looks up the offsets of at most this many events. */
 #define SOURCE_BATCH_MAX 16u
-/* Parts of a stream that are remembered on the way from its newest one to an older one. */
+/* A stream's source remembers this many parts while it walks back from the newest one. */
 #define SOURCE_PARTS_MAX 32u
 
+/* A stream's events in one part. */
 struct stream_part {
-    uint32_t i; /* in the segments' list */
+    uint32_t i; /* the part's index in the catalog's list */
     struct index_stream found;
 };
 
-/* What a source has learnt from the indexes. */
+/* What a source has learnt from the indexes in the current step. */
 struct source_cursor {
-    bool valid; /* `i`, its numbers, and `partition` or `stream`, are of the part at hand */
-    uint32_t i;
-    uint64_t part_first, part_count;
+    /* `i`, the part's numbers, and `partition` or `stream` describe the current part. */
+    bool valid;
+    uint32_t i;                      /* the current part's index in the catalog's list */
+    uint64_t part_first, part_count; /* The part has the numbers from part_first on. */
     struct index_partition partition;
     struct index_stream stream;
-    uint64_t last_version;      /* the stream's, committed or not; UINT64_MAX: not known */
-    uint64_t named;             /* number + 1 of the segment that `stretches` are of; 0: of none */
-    struct stretches stretches; /* where there may be events with one of the names */
-    unsigned count, at;         /* of the positions */
+    uint64_t last_version; /* the stream's last version, committed or not; UINT64_MAX: unknown */
+    uint64_t named;        /* 1 + the segment that `stretches` describes; 0: none */
+    struct stretches stretches; /* the ranges of offsets that may have one of the names */
+    /* positions[at] is the current event's; at == count: the cursor is used up */
+    unsigned count, at;
+    /* offsets in the part's file, in the source's direction */
     uint32_t positions[SOURCE_BATCH_MAX];
-    bool is_addressed; /* it has one event from skip_to_event, and knows nothing else */
-    /* Of a stream: */
-    uint64_t covered_versions; /* those below it lie in segments that runs cover; 0: not known */
-    const uint32_t *offsets;   /* of the part's events, if a slice lists them, and no index */
-    const uint8_t *copies;     /* the offsets lead into these bytes; NULL: into the part's file */
-    bool is_indexed;           /* the part was searched for in a run's segments */
-    unsigned later_count;      /* newer parts of the stream, the newest one first */
+    bool is_addressed; /* The cursor has one event from skip_to_event, and nothing else. */
+    /* The remaining fields are for streams. */
+    uint64_t covered_versions; /* Sorted runs cover the versions below this; 0: unknown. */
+    const uint32_t *offsets;   /* the part's offsets if they come from a run's slice; else NULL */
+    const uint8_t *copies;     /* the bytes that `offsets` point into; NULL: the part's file */
+    bool is_indexed;           /* The part was found by the index of a segment that a run covers. */
+    unsigned later_count;      /* `later` has this many newer parts, the newest one first. */
     struct stream_part later[SOURCE_PARTS_MAX];
 };
 
-/* An event whose position and place are known. */
+/* A landmark is an event whose position and location in the log are both known. */
 struct landmark {
-    uint64_t position; /* 0: there is no such event. POSITION_OLD_FIRST: it stores none */
+    uint64_t position; /* 0: there is no such event; POSITION_OLD_FIRST: it is an old event */
     uint32_t part, offset;
 };
 
@@ -94,32 +106,33 @@ static inline struct landmark landmark_of(const struct event_view *event, uint32
     return (struct landmark){max_u64(event->position, POSITION_OLD_FIRST), part, offset};
 }
 
-/* The closest events that are known around a position. */
+/* The closest known events on both sides of a position. */
 struct bracket {
-    struct landmark below, above; /* above: or at it */
-    uint64_t moves;               /* of the segments: both are void when they have moved again */
+    struct landmark below, above; /* below.position < the position <= above.position */
+    uint64_t moves;               /* Both are valid while segments->moves has this value. */
 };
 
 struct source {
     const struct source_ops *ops;
     uint32_t partition;
-    struct uuid partition_key; /* of a stream */
+    struct uuid partition_key; /* the stream's */
     struct span stream;        /* borrowed; empty in other sources */
     bool reverse;
-    uint64_t at, end;   /* the number of the event at hand, and of the last one that is wanted */
-    bool wrapped;       /* `at` was the last number that there is, and is done */
-    uint64_t watermark; /* a partition ends before this sequence; the order ends at it */
-    bool end_unknown;   /* events behind the watermark may be lost in damage */
-    /* The versions below it are trimmed, and are skipped. FIRST_UNKNOWN: it is looked up once. */
+    uint64_t at, end;   /* the numbers of the current event and of the last wanted one */
+    bool wrapped;       /* The source has passed the first or last possible number. */
+    uint64_t watermark; /* Visible sequences are below this, and positions at or below it. */
+    bool end_unknown;   /* Corruption may hide events beyond the watermark. */
+    /* A stream's versions below this are trimmed, and are skipped. FIRST_UNKNOWN makes the source
+     * look it up once. */
     uint64_t first;
-    bool avoids_runs; /* they have failed it */
+    bool avoids_runs; /* A sorted run has failed, so only the segments' indexes are used. */
     struct source_cursor cursor;
-    /* With spans_bucket: */
-    struct bracket bracket; /* it outlasts a restart */
-    uint64_t passed;        /* about so many events, read or skipped */
+    /* The remaining fields are for sources that search by position or span the bucket. */
+    struct bracket bracket; /* It survives source_restart. */
+    uint64_t passed;        /* an estimate of the events that were read or skipped */
 };
 
-/* Forgets what it knows of the indexes, which may have changed. Also before its first use. */
+/* Empties the cursor, because the indexes may have changed. A new source needs this call too. */
 static inline void source_restart(struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
@@ -129,27 +142,27 @@ static inline void source_restart(struct source *source)
     cursor->named = cursor->count = cursor->at = cursor->later_count = 0;
 }
 
-/* It has gone past the last number that is wanted. */
+/* Returns true if the source has passed the last wanted number. */
 static inline bool source_is_over(const struct source *source)
 {
     return source->wrapped ||
            (source->reverse ? source->at < source->end : source->at > source->end);
 }
 
-/* The number lies between that of the event at hand and the end of the range, inclusive. */
+/* Returns true if the number is still to come: it lies from `at` to `end`, both inclusive. */
 static inline bool source_has_left(const struct source *source, uint64_t number)
 {
     return source->reverse ? source->end <= number && number <= source->at
                            : source->at <= number && number <= source->end;
 }
 
-/* The cursor has no position of the event at hand: it must seek. */
+/* Returns true if the cursor lacks the current event's offset. */
 static inline bool source_must_seek(const struct source *source)
 {
     return source->cursor.at == source->cursor.count;
 }
 
-/* Of the event at hand, after a seek. */
+/* Returns the current event's address. The source must have sought it. */
 static inline struct event_address source_place(const struct scans *scans,
                                                 const struct source *source)
 {
@@ -171,14 +184,15 @@ static inline void source_next(struct source *source)
         source->at += source->reverse ? UINT64_MAX : 1;
 }
 
-/* Skips the events before this number; backwards it goes on with the one before that. Never beyond
- * the range or the watermark. */
+/* Forwards, moves to this number. Backwards, moves to the one below it. Either way the source goes
+ * at most one past its range, and not beyond the watermark. */
 void source_skip_to(struct source *source, uint64_t number);
 
-/* For skip_to_event: the event with this number is the one at hand. */
+/* Makes the event with this number and place the current one, for skip_to_event. */
 void source_set_event(struct source *source, uint64_t number, struct log_place place);
 
-/* The segment tells that the event at hand has none of these names, nor have those up to the offset
- * *ret_limit, as of stretches_next. ERR_NOTFOUND: it may have one. */
+/* Asks the segment's index of names about the current event. ERR_OK: no event from it up to the
+ * offset *ret_limit has one of these names (see stretches_next). ERR_NOTFOUND: the current event
+ * may have one. */
 enum err source_find_names(struct scans *scans, struct source *source, const struct span *names,
                            uint32_t name_count, uint64_t *ret_limit) MUST_CHECK;

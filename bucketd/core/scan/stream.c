@@ -1,13 +1,25 @@
-/* Where the events of a stream are (stream.h).
+/* The source of a stream's events, in the order of their versions (stream.h). Two structures know
+ * where they lie:
+ * - Each segment's index lists the stream's offsets in it. Such a list is the cursor's *part*.
+ * - Sorted runs cover the older segments. A run has one *slice* for each stream: its range of
+ *   versions, and for the newest ones an *item*, which is a copy of the event or its address.
  *
- * The way begins at the stream's newest part, which alone tells who owns it and where it ends, and
- * leads back through the segments that no run covers. Below those, the runs' slices have each
- * event or its address, or tell which segments to search. */
+ * To find a version:
+ * 1. Find the stream's newest part, or else its newest slice. Only that tells the stream's
+ *    partition key, its last version, and where it is trimmed.
+ * 2. Walk back through the segments that no run covers. The parts on the way are remembered, so
+ *    that a forward scan returns through them without searching again.
+ * 3. Below those segments, take the slice's item. If there is none, search the run's segments.
+ *
+ * Runs are derived data. If one fails, or an item leads to another event, the source sets
+ * avoids_runs, and starts over with the indexes alone. Versions have no gaps, so a version that is
+ * missing between the stream's ends gives ERR_CORRUPT, never ERR_NOTFOUND. */
 #include "bucketd/core/scan/stream.h"
 
 #include "bucketd/core/scan/listed.h"
+#include "common/assert.h"
 
-/* These return ERR_CHANGED where the runs can't be used. */
+/* These functions return ERR_CHANGED if the runs can't be used. */
 static enum err find_part(struct scans *scans, struct run_search *search, struct source *source);
 static enum err find_newest(struct scans *scans, struct run_search *search, struct source *source);
 static enum err find_newest_in_runs(struct scans *scans, struct run_search *search,
@@ -33,7 +45,7 @@ static enum err find_in(struct scans *scans, struct source *source,
                                  range, &source->cursor.i, &source->cursor.stream);
 }
 
-/* Moves the cursor to the part that holds the version. */
+/* Moves the cursor to the part that holds the current version, if necessary without the runs. */
 static enum err find_version(struct scans *scans, struct fetcher *fetcher, struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
@@ -67,6 +79,7 @@ static enum err find_part(struct scans *scans, struct run_search *search, struct
     return err;
 }
 
+/* Step 1. ERR_NOTFOUND: the range has no event, or the stream belongs to another partition key. */
 static enum err find_newest(struct scans *scans, struct run_search *search, struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
@@ -77,13 +90,13 @@ static enum err find_newest(struct scans *scans, struct run_search *search, stru
     cursor->is_indexed = false;
     cursor->offsets = NULL;
     cursor->copies = NULL;
-    /* Until all segments are checked, a run may have content that they have lost. */
+    /* Until all segments are checked after a start, a run may have content that they have lost. */
     runs_begin_search(scans->runs, search, source->partition, source->stream,
                       !source->avoids_runs && scans->segments->unchecked == 0);
     enum err err = segments_find_stream_from(scans->segments, search->covered, source->partition,
                                              source->stream, scans->segments->count, &cursor->i,
                                              &cursor->stream, &holed);
-    /* The slices of a whole stream come in the same round trip. */
+    /* A load of the whole stream requests its slices in the same round trip. */
     if (err == ERR_AGAIN && source->at == 0 && runs_search(scans->runs, search, 0, &hit) != ERR_OK)
         return err;
     if (err == ERR_NOTFOUND && search->covered > 0)
@@ -92,7 +105,7 @@ static enum err find_newest(struct scans *scans, struct run_search *search, stru
         return err;
     if (!uuid_equal(&found->partition_key, &source->partition_key))
         return ERR_NOTFOUND;
-    /* The stream may have been trimmed there. Another replica knows. */
+    /* A corrupt stretch may hide a trim of the stream. Another replica knows. */
     if (holed && scans->deletions->possible && scans->has_replicas)
         return ERR_CORRUPT;
     if (!skip_trimmed(scans, source))
@@ -101,7 +114,7 @@ static enum err find_newest(struct scans *scans, struct run_search *search, stru
     cursor->last_version = holed ? UINT64_MAX : last;
     if (source->at <= last)
         return ERR_OK;
-    if (holed) /* a newer version may lie there */
+    if (holed) /* A corrupt stretch may hide a newer version. */
         return ERR_CORRUPT;
     if (!source->reverse)
         return ERR_NOTFOUND;
@@ -109,7 +122,7 @@ static enum err find_newest(struct scans *scans, struct run_search *search, stru
     return last < source->end ? ERR_NOTFOUND : ERR_OK;
 }
 
-/* The cursor stands at a part without events then, behind the covered ones. */
+/* Leaves the cursor at a part without events, just after the versions that the runs cover. */
 static enum err find_newest_in_runs(struct scans *scans, struct run_search *search,
                                     struct source *source)
 {
@@ -124,8 +137,8 @@ static enum err find_newest_in_runs(struct scans *scans, struct run_search *sear
     return ERR_OK;
 }
 
-/* Narrows the range to what is left of its stream. False: nothing of the range is. A source keeps
- * what it has met first, as it does with its watermark. */
+/* Narrows the range to the versions that aren't trimmed. Returns false if none is left. A source
+ * keeps the first answer, as it keeps its watermark, so that one chunk sees one state. */
 static bool skip_trimmed(struct scans *scans, struct source *source)
 {
     const uint64_t first = source->cursor.stream.first;
@@ -138,8 +151,8 @@ static bool skip_trimmed(struct scans *scans, struct source *source)
     return !source_is_over(source);
 }
 
-/* The version lies behind the part at hand: in the next one that was met on the way here, or before
- * that. */
+/* Moves to a version after the current part. It lies in the next remembered part, or between the
+ * two. */
 static enum err step_to_later(struct scans *scans, uint32_t covered, struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
@@ -159,9 +172,9 @@ static enum err step_to_later(struct scans *scans, uint32_t covered, struct sour
                                            .below_version = later->found.first_version});
 }
 
-/* The version lies before the part at hand. If it is near, each segment on the way is asked once,
- * and the parts are remembered for a source that comes back through them. Otherwise it is searched
- * for. Where the way reaches the runs, the cursor stays, and knows which versions they cover. */
+/* Step 2, for a version before the current part. If it is near, each segment on the way is asked
+ * once, and the parts are remembered. Otherwise it is searched for. If the walk reaches the runs,
+ * the cursor stays, and covered_versions says which versions they have. */
 static enum err step_to_earlier(struct scans *scans, struct run_search *search,
                                 struct source *source)
 {
@@ -192,12 +205,14 @@ static enum err step_to_earlier(struct scans *scans, struct run_search *search,
     }
     if (err != ERR_OK)
         return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
-    if (!source->reverse || cursor->later_count == 0)
+    if (!source->reverse || cursor->later_count == 0) {
+        ASSERT(cursor->later_count < SOURCE_PARTS_MAX);
         cursor->later[cursor->later_count++] = here;
+    }
     return ERR_OK;
 }
 
-/* The slice has an item for the version, or knows between which segments and versions it lies. */
+/* Step 3. The slice has an item for the version, or bounds the segments and versions to search. */
 static enum err find_covered(struct scans *scans, struct run_search *search, struct source *source)
 {
     const struct source_cursor *cursor = &source->cursor;
@@ -209,7 +224,7 @@ static enum err find_covered(struct scans *scans, struct run_search *search, str
         return take_items(scans, search, hit, source);
     struct version_range range = {(uint32_t)hit->run->from, (uint32_t)hit->run->to,
                                   hit->slice.begin, hit->slice.next};
-    /* It has just left a segment of this run. */
+    /* If the cursor has just left a segment of this run, that narrows the search. */
     const struct index_stream *left = &cursor->stream;
     const bool is_inside = cursor->is_indexed && cursor->i >= range.from && cursor->i < range.below;
     if (is_inside && source->at < left->first_version) {
@@ -223,14 +238,15 @@ static enum err find_covered(struct scans *scans, struct run_search *search, str
     return find_in(scans, source, &range);
 }
 
-/* Two copies, or two addresses in one file. */
+/* Returns true for two copies, or for two addresses in one edition of a segment. */
 static bool are_alike(const struct run_address *a, const struct run_address *b)
 {
     return a->zero != 0 ? b->zero != 0
                         : b->zero == 0 && a->segment == b->segment && a->edition == b->edition;
 }
 
-/* The items around the version's that are like it become the cursor's part. */
+/* Makes the version's item and its like neighbours the cursor's part. If their segment was
+ * rewritten since, the addresses are void, and its index is asked instead. */
 static enum err take_items(struct scans *scans, struct run_search *search,
                            const struct run_hit *hit, struct source *source)
 {
@@ -277,7 +293,7 @@ static enum err offset_of(struct index *index, const struct source_cursor *curso
 
 static const struct listing listing = {.find_part = find_version, .offset_of = offset_of};
 
-/* --- the table --- */
+/* --- struct source_ops (source.h) --- */
 
 static enum err seek(struct scans *scans, struct fetcher *fetcher, struct source *source,
                      uint64_t count)
@@ -285,7 +301,7 @@ static enum err seek(struct scans *scans, struct fetcher *fetcher, struct source
     return listed_seek(scans, &listing, fetcher, source, count);
 }
 
-/* Where a slice's item doesn't lead to the event, the segments have the last word. */
+/* If a slice's item doesn't lead to the event, the segments' indexes decide. */
 static enum err read_event(struct scans *scans, struct fetcher *fetcher, struct source *source,
                            struct event_view *ret_event)
 {
@@ -317,7 +333,8 @@ static bool is_visible(const struct scans *scans, const struct source *source)
     return wal_next_seq(scans->wal, source->partition) <= source->watermark;
 }
 
-/* Only what is committed may be skipped: other events may take the versions of the rest. */
+/* Skips only within a part whose events are all committed. After a truncation, other events could
+ * take the versions of uncommitted ones. */
 static enum err skip_to_names(struct scans *scans, struct source *source, const struct span *names,
                               uint32_t name_count, uint32_t *ret_ways)
 {

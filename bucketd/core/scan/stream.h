@@ -1,4 +1,4 @@
-/* The source of a stream: its numbers are versions. */
+/* The source of a stream's events (source.h). Its numbers are versions. */
 #pragma once
 
 #include "bucketd/core/scan/source.h"

@@ -1,5 +1,12 @@
-/* Where the partitions stand at a place in the log (share.h). */
-#include "bucketd/core/scan/share.h"
+/* Translates between places in the log and sequences of partitions (postings.h). A part, which is a
+ * segment or an intact stretch of a corrupt one, has for each partition an ascending list of
+ * offsets. The list's events have consecutive sequences from first_seq on. So a binary search for
+ * an offset gives a sequence.
+ *
+ * Sequences have no gaps in an intact log. That is how postings_check_seam proves that a corrupt
+ * stretch between two parts hides no event: each partition's first sequence after it has its
+ * predecessor before it. */
+#include "bucketd/core/scan/postings.h"
 
 #include "bucketd/core/log/decode.h"
 #include "bucketd/core/scan/partition.h"
@@ -10,61 +17,61 @@ static enum err guess_next_part(struct scans *scans, uint32_t part, uint32_t par
 static enum err find_part(struct scans *scans, uint32_t partition, uint64_t sequence,
                           uint32_t *ret_part);
 
-uint32_t share_slot_count(const struct scans *scans)
+uint32_t postings_slot_count(const struct scans *scans)
 {
     const struct wal_config *config = wal_settings(scans->wal);
     return slot_count(config->bucket, config->bucket_count, config->partition_count);
 }
 
-uint32_t share_partition(const struct scans *scans, uint32_t slot)
+uint32_t postings_partition(const struct scans *scans, uint32_t slot)
 {
     const struct wal_config *config = wal_settings(scans->wal);
     return partition_at(config->bucket, slot, config->bucket_count);
 }
 
-enum err share_find(struct scans *scans, uint32_t part, uint32_t slot, uint64_t offset,
-                    struct share *ret_share)
+enum err postings_find(struct scans *scans, uint32_t part, uint32_t slot, uint64_t offset,
+                       struct postings *ret_list)
 {
-    struct share share = {.partition = share_partition(scans, slot)};
-    enum err err = segments_index(scans->segments, part, &share.index);
+    struct postings list = {.partition = postings_partition(scans, slot)};
+    enum err err = segments_index(scans->segments, part, &list.index);
     if (err == ERR_OK)
-        err = index_find_partition(share.index, share.partition, &share.events);
+        err = index_find_partition(list.index, list.partition, &list.events);
     if (err != ERR_OK && err != ERR_NOTFOUND)
         return err;
-    share.at = offset > UINT32_MAX ? share.events.count : 0;
-    for (uint32_t behind = offset > 0 ? share.events.count : 0; share.at < behind;) {
-        const uint32_t middle = share.at + (behind - share.at) / 2;
+    list.at = offset > UINT32_MAX ? list.events.count : 0;
+    for (uint32_t behind = offset > 0 ? list.events.count : 0; list.at < behind;) {
+        const uint32_t middle = list.at + (behind - list.at) / 2;
         uint32_t found;
-        err = share_offset(&share, middle, &found);
+        err = postings_offset(&list, middle, &found);
         if (err != ERR_OK)
             return err;
         if (found < offset)
-            share.at = middle + 1;
+            list.at = middle + 1;
         else
             behind = middle;
     }
-    *ret_share = share;
+    *ret_list = list;
     return ERR_OK;
 }
 
-bool share_rebuilds(struct scans *scans, uint32_t part, enum err err)
+bool postings_rebuilds(struct scans *scans, uint32_t part, enum err err)
 {
     const struct index *index = scans->segments->list[part].index;
     return err == ERR_CORRUPT && (index == NULL || index_in_files(index)) &&
            segments_rebuild(scans->segments, part, &part) == ERR_OK;
 }
 
-enum err share_next_sequence(struct scans *scans, uint32_t part, uint32_t slot, uint64_t offset,
-                             bool end_unknown, uint64_t *ret_sequence)
+enum err postings_next_sequence(struct scans *scans, uint32_t part, uint32_t slot, uint64_t offset,
+                                bool end_unknown, uint64_t *ret_sequence)
 {
-    const uint32_t partition = share_partition(scans, slot);
+    const uint32_t partition = postings_partition(scans, slot);
     for (uint32_t i = part; i < scans->segments->count;) {
-        struct share share;
-        enum err err = share_find(scans, i, slot, i == part ? offset : 0, &share);
+        struct postings list;
+        enum err err = postings_find(scans, i, slot, i == part ? offset : 0, &list);
         if (err != ERR_OK)
-            return share_rebuilds(scans, i, err) ? ERR_CHANGED : err;
-        if (share.events.count > 0) {
-            *ret_sequence = share.events.first_seq + share.at;
+            return postings_rebuilds(scans, i, err) ? ERR_CHANGED : err;
+        if (list.events.count > 0) {
+            *ret_sequence = list.events.first_seq + list.at;
             return ERR_OK;
         }
         if (i == part)
@@ -80,8 +87,9 @@ enum err share_next_sequence(struct scans *scans, uint32_t part, uint32_t slot, 
     return ERR_OK;
 }
 
-/* The first part behind this one that has events of the partition, as the segment's checkpoint
- * says: the partition may have been idle for long. Where that doesn't tell, it is the next one. */
+/* Finds the next part that has events of the partition, which may have been idle for many segments.
+ * The segment's checkpoint gives the partition's next sequence, and that is looked up. If this
+ * fails, the result is simply the next part. */
 static enum err guess_next_part(struct scans *scans, uint32_t part, uint32_t partition,
                                 uint32_t *ret_part)
 {
@@ -97,6 +105,7 @@ static enum err guess_next_part(struct scans *scans, uint32_t part, uint32_t par
     return ERR_OK;
 }
 
+/* Finds the part that has this sequence. */
 static enum err find_part(struct scans *scans, uint32_t partition, uint64_t sequence,
                           uint32_t *ret_part)
 {
@@ -110,18 +119,18 @@ static enum err find_part(struct scans *scans, uint32_t partition, uint64_t sequ
     return err;
 }
 
-/* A damaged segment is marked as a hole on both sides, wherever its damage is. The sequences tell
- * whether a hole hides events. */
-enum err share_check_seam(struct scans *scans, uint32_t part, bool end_unknown)
+/* A corrupt segment is marked as a hole on both sides, wherever its corruption is. Only the
+ * sequences tell whether a hole hides events. */
+enum err postings_check_seam(struct scans *scans, uint32_t part, bool end_unknown)
 {
     if (!scans->segments->list[part].hole_before)
         return ERR_OK;
-    for (uint32_t slot = 0; slot < share_slot_count(scans); slot++) {
+    for (uint32_t slot = 0; slot < postings_slot_count(scans); slot++) {
         uint64_t sequence = 0;
         uint32_t before;
-        enum err err = share_next_sequence(scans, part, slot, 0, end_unknown, &sequence);
+        enum err err = postings_next_sequence(scans, part, slot, 0, end_unknown, &sequence);
         if (err == ERR_OK && sequence > 0)
-            err = find_part(scans, share_partition(scans, slot), sequence - 1, &before);
+            err = find_part(scans, postings_partition(scans, slot), sequence - 1, &before);
         if (err != ERR_OK)
             return err;
         if (sequence > 0 && before >= part)
