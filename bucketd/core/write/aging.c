@@ -3,8 +3,9 @@
  * An event's age is the time for which its bucket has been running since the event's commit. Only
  * monotonic clocks measure it, so no wall clock can make a trim early.
  *
- * 1. Every replica notes when it sees each part of the log committed (timers/ages.h). A failover
- *    therefore loses no time.
+ * 1. Every replica notes when it sees the log committed up to each *point*, which is a position, or
+ *    an entry's index in a log without positions. Such a note is a *mark* in the table of ages
+ *    (timers/ages.h). A failover therefore loses no time.
  * 2. The leader now and then writes its table of ages into the log, as a *record*. A restarted
  *    process, a new replica and a restored store go on from the last record.
  * 3. While all replicas are down, no age grows. A crash of all also loses the time since the last
@@ -67,7 +68,7 @@ uint64_t aging_turn(struct writer *writer, uint64_t now_ns)
         aging->record_at_ms = now_ms + RECORD_MS_MIN;
     }
     if (now_ms >= aging->record_at_ms) {
-        /* Whatever makes a replica the leader brings a turn. */
+        /* A follower needs no timer: a turn follows anyway when it becomes the leader. */
         if (!groups_may_decide(writer->consumers))
             return UINT64_MAX;
         const uint64_t interval_ms =
@@ -79,7 +80,7 @@ uint64_t aging_turn(struct writer *writer, uint64_t now_ns)
     return retains ? (aging->record_at_ms - AGE_CLOCK_OFFSET_MS) * NS_PER_MS : UINT64_MAX;
 }
 
-/* On a full disk there is no record, and the stop loses time as a crash would. */
+/* A full disk takes no record. The stop then loses time, as a crash would. */
 void aging_stop(struct writer *writer)
 {
     struct aging *aging = &writer->aging;

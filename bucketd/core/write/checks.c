@@ -1,5 +1,15 @@
-/* What one partition key's events must be, and what they may demand. An append and a key of a
- * prepare are checked alike. */
+/* Validates an append for one partition key, and runs its checks in order. Each key of a two-phase
+ * commit's prepare is checked in the same way.
+ *
+ * 1. checks_validate unpacks the events into the scratch memory. It rejects what is malformed or
+ *    too large, without looking at stored data. Requests come from another process, so nothing in
+ *    them is asserted.
+ * 2. checks_conditions compares the request with the end of the log: guards, conditions, the limit
+ *    of timers, acknowledgements, expected versions, and last what a deletion takes. The first
+ *    check that fails sends the reply.
+ *
+ * No check writes to the log. So a refused request leaves no trace, and a check that must wait for
+ * the disk is repeated from the start. */
 #include "bucketd/core/write/write.h"
 
 #include <stdlib.h>
@@ -16,13 +26,12 @@ static bool repeats_an_id(struct append_scratch *scratch, uint32_t count);
 static int compare_ids(const void *a, const void *b);
 static void reserve_scratch(struct append_scratch *scratch, uint32_t count);
 
-/* What comes from netd is trusted no more than it must be. */
 bool checks_validate(struct writer *writer, uint32_t link, const struct msg_append_req *req)
 {
     struct events *events = writer->events;
     if (query_partition(events, link, req->req_id, req->partition) == NULL)
         return false;
-    /* What is looked up may have been stored under other limits. */
+    /* A mere lookup may be for events that were stored under higher limits. */
     const bool looks_up = (req->flags & APPEND_LOOKS_UP) != 0;
     const char *problem =
         checks_unpack(events, req, looks_up ? UINT64_MAX : writer->event_bytes_max);
@@ -179,7 +188,7 @@ static const char *event_problem(const struct msg_append_req *req,
     return NULL;
 }
 
-/* Adds the event's tags to those of its transaction. */
+/* Checks one event's tags, and adds their number to the transaction's. */
 static const char *tags_problem(struct span tags, uint32_t *tags_in_all)
 {
     _Static_assert(TRANSACTION_TAGS_MAX == 100000, "the text names it");
@@ -190,7 +199,8 @@ static const char *tags_problem(struct span tags, uint32_t *tags_in_all)
     return *tags_in_all > TRANSACTION_TAGS_MAX ? "a transaction has at most 100000 tags" : NULL;
 }
 
-/* One that replaces another needs no room. */
+/* Checks the limit of timers. A schedule that replaces its stream's earlier one needs no new
+ * timer. */
 static bool schedules_fit(struct writer *writer, uint32_t link, const struct msg_append_req *req)
 {
     const struct events *events = writer->events;
@@ -227,7 +237,7 @@ static int compare_ids(const void *a, const void *b)
     return memcmp(a, b, sizeof(struct uuid));
 }
 
-/* What it has isn't kept. */
+/* Grows the scratch's arrays for this many events. Their contents are lost. */
 static void reserve_scratch(struct append_scratch *scratch, uint32_t count)
 {
     if (count <= scratch->cap)

@@ -1,6 +1,14 @@
-/* Conditions: a transaction is stored only if no event that passes a filter has come after some
- * position (docs/internals/replication.md 5.12). All other appends wait while one is checked, so
- * the search has a budget. Where that is spent, netd reads and asks again. */
+/* Checks a transaction's conditions (docs/internals/replication.md 5.12). A condition is a filter
+ * on one partition key, and a position `after`. It holds if no event above that position passes the
+ * filter. The leader searches its whole log, uncommitted events included, and stores the
+ * transaction before it checks another one. So no event can come between the check and the write.
+ *
+ * Each condition gives one of four results:
+ * - No event matches, and the condition holds.
+ * - An event matches. The refusal, ERR_CHANGED, waits for a proof that this replica still leads.
+ * - The search has spent its budget, which exists because all other appends wait meanwhile. The
+ *   reply is ERR_FAR. netd then reads the range itself, and asks again with a later `after`.
+ * - Something can't be read. That is an error, and never counts as "no match". */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>
@@ -57,7 +65,8 @@ struct span conditions_strip(struct span keys, struct buf *scratch)
     return buf_span(scratch);
 }
 
-/* Before any search, so that one condition's match doesn't hide a mistake in another. */
+/* Validates all conditions before any search, so that one's match doesn't hide a mistake in
+ * another. */
 static bool are_valid(struct events *events, uint32_t link, const struct msg_append_req *req)
 {
     const uint64_t highest = max_u64(stamps_high(events), POSITION_FLOOR);
@@ -77,7 +86,8 @@ static bool are_valid(struct events *events, uint32_t link, const struct msg_app
     return true;
 }
 
-/* A later leader may have stored that position, so this refusal needs the proof, too. */
+/* A newer leader may have stored that position, so this refusal also waits for a proof of
+ * leadership. */
 static void refuse_after(struct events *events, uint32_t link, uint64_t req_id, uint64_t after)
 {
     struct buf text = {0};
@@ -92,7 +102,8 @@ static void refuse_after(struct events *events, uint32_t link, uint64_t req_id, 
     buf_release(&text);
 }
 
-/* Ends as match_find does, or with ERR_INVALID. *position: the match's, if it has a label. */
+/* Returns as match_find does, or ERR_INVALID. If the condition has a label, *position is set to the
+ * match's position. */
 static enum err find_match(struct events *events, const struct msg_append_req *req,
                            const struct rec_condition *condition, uint64_t *position)
 {
@@ -130,8 +141,8 @@ static enum err find_position(struct events *events, const struct msg_append_req
     return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
 }
 
-/* The answer leaves when the log is committed up to here, so a read can reach its watermark. That
- * read also sees the deletions that the search has seen. ERR_FAR decides nothing, and needs no
+/* The reply leaves once the log is committed up to here, so a read can reach its watermark. That
+ * read also sees the deletions that the search has seen. ERR_FAR decides nothing, and so needs no
  * proof of leadership. */
 static void refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
                    struct msg_fail_reply reply, enum err verdict)

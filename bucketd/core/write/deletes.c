@@ -1,5 +1,17 @@
-/* Deletions on the leader: what they ask is resolved against the end of the log, and
- * becomes a part of their event in `$deletions` (proto/deletion.h). */
+/* Resolves a deletion on the leader: XDEL, DEL, XTRIM, XCFGSET and their like. A deletion is an
+ * append of one event to the partition's stream `$deletions` (proto/deletion.h). netd sends what
+ * the client asked for, and deletes_check completes the event:
+ *
+ * 1. It turns the request into exact versions, against the end of the log. Replicas and later
+ *    restarts thus apply the same deletion without deciding anything.
+ * 2. A deletion that changes nothing stores no event. It stores only its acknowledgements, if it
+ *    has any.
+ * 3. Deleted events that are pending in consumer groups are acknowledged in the same entry. The
+ *    work for that is bounded, and the leader finds any others afterwards (consumers/deleted.c).
+ * 4. The result is attached to the event, and described as JSON in its metadata.
+ *
+ * The event only hides what it deletes. Compaction removes the content later, so a start reads
+ * again the deletions that aren't carried out yet (deletes_load). */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>
@@ -11,12 +23,12 @@
 #include "common/stream_name.h"
 #include "proto/receipts.h"
 
-/* What one deletion reads for the pending events of ordered groups: events that it doesn't take,
- * and bytes in all. The leader finds further ones afterwards (consumers/deleted.c). */
+/* Step 3 reads pending events of ordered groups. It stops after this many that the deletion doesn't
+ * take, or after this many bytes. */
 #define MISSES_MAX     2000U
 #define READ_BYTES_MAX (16U << 20)
 
-/* The search for the pending events that a deletion takes. */
+/* The search for the pending events that a deletion takes (step 3). */
 struct taking {
     struct events *events;
     struct decision *decision;
@@ -146,7 +158,8 @@ enum err deletes_acknowledge(struct writer *writer, uint32_t link, const struct 
     return ERR_OK;
 }
 
-/* refusal: as in answers.h. */
+/* Replies to a deletion that stores no event. With `refusal`, the reply also waits for a proof of
+ * leadership (answers.h), because nothing in the log proves that it is current. */
 static void answer_without_event(struct events *events, uint32_t link, uint64_t req_id,
                                  bool refusal)
 {
@@ -158,6 +171,7 @@ static void answer_without_event(struct events *events, uint32_t link, uint64_t 
     answers_end(&events->answers);
 }
 
+/* Step 1. */
 static enum err resolve(struct writer *writer, uint32_t partition,
                         const struct rec_deletion_ask *ask, struct deletion *ret_deletion)
 {
@@ -183,7 +197,7 @@ static enum err resolve(struct writer *writer, uint32_t partition,
 
 /* --- consumer groups --- */
 
-/* Its events count as acknowledged. False: some may be left. */
+/* Step 3: acknowledges the deleted events in every group. Returns false if some may be left. */
 static bool acknowledge(struct writer *writer, uint32_t partition, const struct deletion *deletion)
 {
     struct decision *decision = &writer->consumers->decision;
@@ -202,6 +216,7 @@ static bool acknowledge(struct writer *writer, uint32_t partition, const struct 
     return is_complete;
 }
 
+/* A group on the stream itself knows its pending events by version, so nothing is read. */
 static bool take_by_version(struct taking *taking, const struct chain *chain)
 {
     const struct deletion *deletion = taking->deletion;
@@ -220,7 +235,8 @@ static bool take_by_version(struct taking *taking, const struct chain *chain)
     return true;
 }
 
-/* A chain has the events of a stream in the order of their versions. */
+/* A group on a virtual key knows its pending events by sequence, so each is read. Its chain mixes
+ * the streams of one partition key, but has each stream's events in the order of their versions. */
 static bool take_by_reading(struct taking *taking, const struct chain *chain)
 {
     const struct deletion *deletion = taking->deletion;
@@ -253,7 +269,8 @@ static bool take_by_reading(struct taking *taking, const struct chain *chain)
     return true;
 }
 
-/* Returns the next pending event to be read. versions: those that the walk may still meet. */
+/* Returns the next pending event to read after one that isn't taken. Now and then it leaps to the
+ * next deleted version. `versions` are those that the walk may still meet. */
 static const struct pending *pass_over(struct taking *taking, const struct chain *chain,
                                        const struct pending *pending, struct bisection *versions)
 {
@@ -265,7 +282,7 @@ static const struct pending *pass_over(struct taking *taking, const struct chain
                                                                   : pending;
 }
 
-/* False: the entry has no room for it. */
+/* Acknowledges one pending event. Returns false if the log entry has no space for that. */
 static bool take(struct taking *taking, const struct chain *chain, const struct pending *pending)
 {
     if (taking->decision->changes.bytes.len >= wal_entry_max(taking->events->wal) / 8)
@@ -277,13 +294,14 @@ static bool take(struct taking *taking, const struct chain *chain, const struct 
     return true;
 }
 
-/* --- for those who read `$deletions` --- */
+/* --- step 4, for the readers of `$deletions` --- */
 
 void deletes_describe(struct events *events, struct span deletes, struct wal_event *event)
 {
     struct buf *text = &events->append.description;
     struct deletion deletion;
-    /* That may add entries, and so it can't be left to the search for room. */
+    /* The metadata names the event's own entry. A single replica adds entries when it begins its
+     * term, so that must happen first. */
     if (raft_is_alone(events->raft))
         (void)raft_begin_alone(events->raft);
     struct retention_change change = {0};
@@ -295,7 +313,7 @@ void deletes_describe(struct events *events, struct span deletes, struct wal_eve
         text, "{\"entry\":%" PRIu64 ",\"streams\":[",
         receipt_of(wal_last_idx(events->wal) + 1, divided_idx, events->config->bucket_count));
     event->deletes = deletes;
-    if (deletes.len == 0) /* the stream has had no event yet */
+    if (deletes.len == 0) /* The stream has had no event yet. */
         describe_one(text, &(struct deletion){.stream = change.stream,
                                               .partition_key = change.partition_key});
     while (deletion_next(&deletes, &deletion)) {
@@ -329,8 +347,10 @@ static void describe_one(struct buf *text, const struct deletion *deletion)
     buf_printf(text, deletion->versions.len > 0 ? "]}" : "}");
 }
 
-/* --- a start --- */
+/* --- at a start --- */
 
+/* Reads each partition's `$deletions` from the first event that compaction hasn't finished, up to
+ * the last committed one. If a repair may bring an unreadable one back, `incomplete` is set. */
 void deletes_load(struct events *events)
 {
     struct deletions *deletions = events->deletions;
@@ -371,7 +391,8 @@ void deletes_load(struct events *events)
                   "sierradb verify shows which part of the log is corrupt");
 }
 
-/* The watermark behind the last of these events of `$deletions`. In doubt, the end of the log. */
+/* Returns the sequence after the last of `count` events of `$deletions`, or in doubt the
+ * partition's end. */
 static uint64_t end_of_deletions(struct events *events, uint32_t partition, uint64_t count)
 {
     const struct uuid key = deletions_key(partition);
@@ -382,14 +403,16 @@ static uint64_t end_of_deletions(struct events *events, uint32_t partition, uint
     return wal_next_seq(events->wal, partition);
 }
 
-/* No repair will bring it back, so the other erasures don't wait for it. Nobody is told that it was
- * carried out: it can't be listed either. */
+/* Returns true if no repair can bring a deletion back, because there is no other replica. The other
+ * erasures then don't wait for it. Nobody is told that it was carried out, since it can't be listed
+ * either. */
 static bool is_lost(const struct events *events, enum err err)
 {
     return err == ERR_CORRUPT && raft_is_alone(events->raft);
 }
 
-/* Of a partition's `$deletions`, where damage may hide newer events. */
+/* Finds the next version of a partition's `$deletions` as far as it is readable. Corruption may
+ * hide newer events. */
 static enum err readable_end(struct events *events, uint32_t partition, uint64_t *ret_next)
 {
     struct index_stream found = {0};

@@ -1,5 +1,11 @@
-/* Whether a request's events are stored already. They are looked up by their ids before any
- * condition is checked, so a repeated request gets its first answer, whatever came since.
+/* Finds out whether a request's events are stored already, which makes appends idempotent. The
+ * events are looked up by their ids before any condition is checked, so a repeated request gets its
+ * first reply, whatever was stored since. The results are:
+ * - A duplicate: all ids are stored, as one transaction with the same order, key and content.
+ * - A conflict, ERR_EXISTS: some id is stored, but not in that way. So is a request whose request
+ *   id (idempotency key) is found to have stored other events in its streams.
+ * - ERR_REPEAT: an event records a command of ECOMMIT that another request has committed.
+ * - A new request: none of its ids is stored. A lookup that fails is never taken for this.
  *
  * An id that netd drew at random can only have been stored by a copy of the same request. Such a
  * request names a position that the bucket had committed before the first copy was sent, and only
@@ -94,7 +100,7 @@ void duplicates_refuse(struct events *events, uint32_t link, const struct msg_ap
                        enum err err, const struct duplicate *found)
 {
     if (err == ERR_READ) {
-        /* What can't be read may be the first try of this request. */
+        /* The unreadable data may be this request's first try, so a retry's outcome is unknown. */
         bool retry = (req->flags & APPEND_RETRY) != 0 && !request_defer_corrupt(events->env);
         if (retry)
             order_break(&events->order, req);
@@ -124,6 +130,7 @@ void duplicates_refuse(struct events *events, uint32_t link, const struct msg_ap
     }
 }
 
+/* Looks up the i-th event by its id, and then by its alternative id if netd has sent one. */
 static enum err find_event(struct events *events, const struct msg_append_req *req, uint32_t i,
                            struct event_view *ret_stored)
 {
@@ -140,9 +147,10 @@ static enum err find_event(struct events *events, const struct msg_append_req *r
     return reader_find(&events->scans, reader, &other, 0, req->count - i, ret_stored);
 }
 
-/* An EERASE derives the id of its record from what it erases. In a copy, that id may belong to the
- * placeholder of the source's record, which has erased nothing here. The record then gets the next
- * id of a fixed series, where a retry finds it. Each copy of a copy uses up one more. */
+/* Looks up the record of an EERASE, whose id is derived from what it erases. In a store that was
+ * copied from another, that id may belong to the placeholder of the source's record, which has
+ * erased nothing here. The record then takes the next id of a fixed series, where a retry finds it.
+ * Each copy of a copy uses up one more. */
 static enum err find_erasure(struct events *events, const struct msg_append_req *req,
                              struct event_view *ret_stored)
 {
@@ -157,8 +165,10 @@ static enum err find_erasure(struct events *events, const struct msg_append_req 
     }
 }
 
-/* None of the request's ids is stored. ERR_EXISTS: its request id has given another one to an event
- * in one of its streams. An event that records a command doesn't take its id from the request's. */
+/* Handles a request none of whose ids is stored. Event ids are derived from the request id, so an
+ * earlier request with the same one has left predictable ids in its streams. Returns ERR_EXISTS if
+ * one of those is stored. An event that records a command is skipped, because its id isn't derived
+ * so. */
 static enum err find_earlier_request(struct events *events, const struct msg_append_req *req,
                                      struct duplicate *found)
 {
@@ -186,7 +196,8 @@ static enum err find_earlier_request(struct events *events, const struct msg_app
     return append_must_wait(events, err) ? ERR_AGAIN : ERR_READ;
 }
 
-/* With ERR_OK, `event` gets the id that was found, so that the refusal names it. */
+/* Looks for such ids in the event's stream. With ERR_OK, `event` gets the id that was found, so
+ * that the refusal names it. */
 static enum err find_in_stream(struct events *events, const struct msg_append_req *req,
                                struct rec_new_event *event)
 {
@@ -218,7 +229,7 @@ static int compare_streams(const void *a, const void *b)
     return span_compare((*one)->stream, (*other)->stream);
 }
 
-/* The stored event has a command's id. ERR_OK: this very request has stored it. */
+/* Judges a stored event that has a command's id. ERR_OK: this very request has stored it. */
 static enum err judge_command(const struct command_record *asked, const struct event_view *stored)
 {
     struct command_record record;
@@ -228,22 +239,23 @@ static enum err judge_command(const struct command_record *asked, const struct e
     return is_own ? ERR_OK : ERR_REPEAT;
 }
 
-/* Only the events count: guards and acknowledgements on other keys decide whether the same events
- * are stored as one entry or in two phases. An append of one key also repeats its own part of a
- * larger transaction. */
+/* Compares the numbers of events. Only events count, because guards and acknowledgements on other
+ * keys decide whether the same events are stored as one entry or in two phases. An append of one
+ * key also counts as a repeat of that key's events in a larger transaction. */
 static bool same_size(const struct msg_append_req *req, const struct event_view *stored)
 {
     const uint32_t in_all = stored->events_in_all != 0 ? stored->events_in_all : stored->count;
     return stored->count == req->count && (req->events_in_all == 0 || req->events_in_all == in_all);
 }
 
-/* An export shows an event that has lost its content in this way, and a copy stores it so. */
+/* An export shows an erased event in this form, and an import stores it so. */
 #define IS_PLACEHOLDER(event)                                                                      \
     ((event)->metadata.len + (event)->payload.len + (event)->tags.len == 0 &&                      \
      span_equal((event)->name, span_str(ERASED_NAME)))
 
-/* A late retry must not bring erased content back, and a later export may lack content that an
- * earlier one had. Of a deletion, the leader wrote a part. */
+/* Compares only the streams if either event lacks its content: a late retry must not bring erased
+ * content back, and a later export may lack what an earlier one had. The same holds for a
+ * deletion's event, which the leader has completed. */
 static bool same_content(const struct rec_new_event *asked, const struct event_view *stored)
 {
     if ((stored->more & (MORE_EMPTIED | MORE_DELETES)) != 0 || IS_PLACEHOLDER(stored) ||
@@ -256,7 +268,8 @@ static bool same_content(const struct rec_new_event *asked, const struct event_v
            same_schedule(asked->extensions, stored->extensions);
 }
 
-/* A retry with a delay is due later than its first try. */
+/* The times aren't compared, because a retry with a relative delay is due later than its first
+ * try. */
 static bool same_schedule(struct span asked, struct span stored)
 {
     struct schedule one;

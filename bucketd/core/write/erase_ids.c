@@ -1,9 +1,17 @@
-/* Which of the events that XDEL, XDELEX and XACKDEL name are erased, and what each id is told.
+/* Selects the events that XDEL, XDELEX and XACKDEL erase, and each id's outcome for the reply. The
+ * named versions ascend. For each one:
  *
- * A schedule and its copy are one event that is stored twice, and producers and workers each know
- * only one of its ids. So either takes the other with it. XDELEX and XACKDEL also take the replaced
- * and cancelled schedules directly before an event, which no group delivers. Replies count only
- * what was named. */
+ * 1. XACKDEL skips it unless it is pending in the group, and otherwise acknowledges it.
+ * 2. With ACKED, it stays if a consumer group still needs it (ack_floor.h).
+ * 3. Otherwise it is listed for erasure, even if it is trimmed: its content may still be on a disk.
+ * 4. A scheduled event is stored twice: as the *schedule*, and in the next version as the *copy*
+ *    that fires. Producers know one id, and workers the other. So either takes the other with it.
+ * 5. XDELEX and XACKDEL also take the replaced and cancelled schedules directly before the event,
+ *    which no group delivers.
+ *
+ * Those two commands then move the stream's beginning past its leading erased events, so that a
+ * queue doesn't grow. Replies count only what was named. The resulting list ascends, without
+ * repeats. */
 #include "bucketd/core/write/write.h"
 
 #include <xxhash.h>
@@ -11,27 +19,28 @@
 #include "bucketd/core/events/ack_floor.h"
 #include "bucketd/core/log/event.h"
 
-/* Erased events that one deletion moves its stream's start over. The next one goes on. */
+/* One deletion moves its stream's beginning past at most this many events. The next one goes on. */
 #define PASSED_MAX 100000U
-/* Room in the log's entry for each version in a list that grows by older schedules. The others go
- * when the stream's start comes to them. */
+/* Step 5 lets the list grow to one version for this many bytes of the largest log entry. Further
+ * schedules are erased when the stream's beginning comes to them. */
 #define LISTED_BYTES 64U
 
 enum state { STATE_EVENT, STATE_SCHEDULE, STATE_ERASED };
 
-/* What is kept of an event while the next one is read. */
+/* What is kept of an event while its neighbour is read. */
 struct sight {
     enum state state;
-    uint64_t time_ms; /* its timestamp; of a schedule, when it is due */
-    uint64_t content; /* a hash; of a schedule, that of its copy */
-    bool may_be_copy; /* as each copy, it is alone in its transaction, with a time-based id */
+    uint64_t time_ms; /* its timestamp, or for a schedule when it is due */
+    uint64_t content; /* a hash, which is the same for a schedule and its copy */
+    /* Like every copy, it is alone in its transaction, and has a time-based id. */
+    bool may_be_copy;
 };
 
 struct selection {
     struct events *events;
     const struct rec_deletion_ask *ask;
     struct deletion *deletion;
-    struct decision *decision; /* its group is the one that acknowledges; NULL: none does */
+    struct decision *decision; /* Its group is the one that acknowledges, or NULL. */
     struct ack_floor floor;
     uint32_t reads;
 };
@@ -48,8 +57,9 @@ static enum err look(struct selection *selection, uint64_t version, struct sight
 static enum err look_beside(struct selection *selection, uint64_t version, struct sight *ret_sight);
 static enum err pass_erased(struct selection *selection);
 
-/* An erased event has no content to compare. Where its header fits a copy, it counts as one:
- * erasing a schedule that was replaced when it was overdue does less harm than keeping content. */
+/* Returns true if `next` is the copy of `schedule`. An erased event has no content to compare, and
+ * counts as the copy if its header fits. That may erase a schedule that was replaced when it was
+ * overdue, which does less harm than keeping content. */
 static bool is_copy(const struct sight *schedule, const struct sight *next)
 {
     return schedule->state == STATE_SCHEDULE && next->state != STATE_SCHEDULE &&
@@ -57,7 +67,7 @@ static bool is_copy(const struct sight *schedule, const struct sight *next)
            (next->state == STATE_ERASED ? next->may_be_copy : next->content == schedule->content);
 }
 
-/* The first version that may still be listed. */
+/* Returns the first version that may still be added to the list. */
 static uint64_t listed_end(const struct selection *selection)
 {
     const struct span versions = buf_span(&selection->events->append.versions);
@@ -97,7 +107,7 @@ enum err erase_ids_select(struct writer *writer, uint32_t partition,
         enum deletion_outcome outcome = OUTCOME_NO_EVENT;
         const enum err err =
             select_version(&selection, deletion_version(ask->versions, i), &outcome);
-        /* The other events that must come from the disk are read in the same round trip. */
+        /* The loop goes on after a miss, so that the other events come in the same round trip. */
         if (append_must_wait(events, err) && !pager_is_full(events->scans.pager))
             continue;
         if (err != ERR_OK)
@@ -113,7 +123,8 @@ enum err erase_ids_select(struct writer *writer, uint32_t partition,
                                                                         : ERR_OK;
 }
 
-/* The outcome tells netd that this leader knows such a request. */
+/* Erases all versions below `below`. The one outcome tells netd that this leader has understood
+ * DELETION_LEADING. */
 static void select_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion)
 {
     deletion->erased_below = min_u64(below, deletion->next);
@@ -123,6 +134,7 @@ static void select_below(struct append_scratch *scratch, uint64_t below, struct 
     *buf_extend(&scratch->outcomes, 1) = OUTCOME_ERASED;
 }
 
+/* Returns the stream's own group that XACKDEL names, or NULL. */
 static const struct group *find_group(const struct selection *selection)
 {
     const struct ack_floor *floor = &selection->floor;
@@ -136,8 +148,8 @@ static const struct group *find_group(const struct selection *selection)
     return NULL;
 }
 
-/* The deletion lists those that may have content on some disk. Trimmed ones may, too, but clients
- * don't see them. */
+/* Steps 1 to 5 for one version. Clients don't see a trimmed event, so its outcome stays
+ * OUTCOME_NO_EVENT. */
 static enum err select_version(struct selection *selection, uint64_t version,
                                enum deletion_outcome *ret_outcome)
 {
@@ -184,8 +196,8 @@ static enum err select_version(struct selection *selection, uint64_t version,
     return ERR_OK;
 }
 
-/* Compaction may empty a trimmed schedule at any time, so no event that clients see goes with one.
- */
+/* Tells whether a schedule's copy follows it. Compaction may empty a trimmed schedule at any time,
+ * so a visible copy never goes with a trimmed one. */
 static enum err find_copy(struct selection *selection, uint64_t version, const struct sight *own,
                           bool *ret_has_copy)
 {
@@ -200,13 +212,13 @@ static enum err find_copy(struct selection *selection, uint64_t version, const s
     return err;
 }
 
-/* Those before an event that goes with this deletion, or has gone. */
+/* Lists the schedules directly before this version that go with it (steps 4 and 5). */
 static enum err list_schedules(struct selection *selection, uint64_t version,
                                const struct sight *own)
 {
     const bool dequeues = (selection->ask->flags & DELETION_DEQUEUES) != 0;
     if (dequeues && version == selection->deletion->first && own->state != STATE_ERASED)
-        return ERR_OK; /* pass_erased takes all below it */
+        return ERR_OK; /* pass_erased takes all versions below it. */
     const uint64_t listed = deletion_version_count(buf_span(&selection->events->append.versions));
     const uint64_t listed_max =
         min_u64(wal_entry_max(selection->events->wal) / LISTED_BYTES, DELETION_VERSIONS_MAX);
@@ -225,6 +237,7 @@ static enum err list_schedules(struct selection *selection, uint64_t version,
     return ERR_OK;
 }
 
+/* Reads an event. One whose erasure is logged but not carried out counts as erased. */
 static enum err look(struct selection *selection, uint64_t version, struct sight *ret_sight)
 {
     struct events *events = selection->events;
@@ -252,7 +265,8 @@ static enum err look(struct selection *selection, uint64_t version, struct sight
     return ERR_OK;
 }
 
-/* An event that is trimmed or wasn't named doesn't hold up an erasure by being corrupt. */
+/* Works as `look`, for an event that is trimmed or wasn't named. If it is corrupt, it counts as an
+ * ordinary event, and so doesn't block the erasure. */
 static enum err look_beside(struct selection *selection, uint64_t version, struct sight *ret_sight)
 {
     const enum err err = look(selection, version, ret_sight);
@@ -262,8 +276,8 @@ static enum err look_beside(struct selection *selection, uint64_t version, struc
     return ERR_OK;
 }
 
-/* The stream begins behind its leading erased events, and the schedules among them. One number then
- * stands for all of them. */
+/* Moves the stream's beginning past its leading erased events, and the schedules among them. One
+ * number, erased_below, then stands for all of them. */
 static enum err pass_erased(struct selection *selection)
 {
     struct deletion *deletion = selection->deletion;
@@ -279,7 +293,8 @@ static enum err pass_erased(struct selection *selection)
         if (sight.state == STATE_ERASED)
             deletion->first = at + 1;
     }
-    /* Nothing but ended schedules, as far as one deletion looks: none would get past them. */
+    /* Only ended schedules were seen, as far as one deletion looks. They are passed, or no deletion
+     * would ever get beyond them. */
     if (at == end && end < deletion->next && deletion->first == deletion->first_before)
         deletion->first = end;
     if (deletion->first > deletion->first_before)

@@ -1,23 +1,31 @@
-/* Decides which idle retention settings the leader evicts, and loads those of refilled streams on
- * every replica. timers/retentions.h states the algorithm.
+/* Keeps the retention settings of empty streams from filling the memory. Such a setting is *idle*.
+ * The leader *evicts* it by logging it in an event of `$deletions`, under an id that follows from
+ * the stream, and every replica then drops it. When the stream is refilled, every replica loads the
+ * setting again by that id, in the background. timers/retentions.h has the details.
  *
- * An eviction is a permanent record, unless it is also the trim that empties the stream. So a few
- * idle settings always stay in memory, and a stream that has come back before gets time to do so
- * again. */
+ * An eviction is a permanent record, unless it is also the trim that empties the stream. So the
+ * leader evicts only if all of these hold:
+ * 1. At least IDLE_SETTINGS_MAX settings are idle.
+ * 2. The stream wasn't refilled before, or has had time to be refilled again.
+ * 3. No replica of version 0.4.0 was heard lately.
+ *
+ * The removal of an evicted setting, a *tombstone*, is evicted at once. */
 #include "bucketd/core/write/write.h"
 
 #define IDLE_SETTINGS_MAX 4096U
-/* The setting of a refilled stream stays for this many times its age, and at least for so long. */
+/* The setting of a refilled stream stays for this many times its MAXAGE, which counts as a day at
+ * most. It stays at least for LINGER_MS_MIN. */
 #define LINGER_AGES    10U
 #define LINGER_MS_MIN  3600000U
 #define LOADS_PER_TURN 64U
 #define LOAD_RETRY_NS  (5000 * NS_PER_MS)
-/* A replica of version 0.4.0 that has been silent for so long may be gone. */
+/* A replica of version 0.4.0 that has been silent for this long may be gone. */
 #define OLD_PEER_NS (60000 * NS_PER_MS)
 
 static uint64_t load(struct writer *writer, uint64_t now_ns);
 
-/* Twice the limit of timers bounds the table, however many streams linger. */
+/* Rule 2. It ends when as many settings are idle as there may be timers, which bounds the table at
+ * twice that limit. */
 static bool lingers(const struct writer *writer, const struct retention_timer *retention)
 {
     return retention->was_refilled &&
@@ -35,7 +43,8 @@ uint64_t evictions_turn(struct writer *writer, uint64_t now_ns)
                    evictor->has_deferred ? evictor->paused_until_ns : UINT64_MAX);
 }
 
-/* Such a replica would keep the evicted settings, and still have them after its upgrade. */
+/* Rule 3. A replica of version 0.4.0 would keep the evicted settings, and still have them after its
+ * upgrade. */
 void evictions_on_tick(struct writer *writer, const struct msg_tick *tick)
 {
     struct env *env = writer->events->env;
@@ -88,7 +97,8 @@ enum err evictions_store(struct writer *writer, const struct retention_timer *re
     return err;
 }
 
-/* Returns the next wanted time. The end of a read brings a turn. */
+/* Loads the settings of refilled streams, and returns the next wanted time. The end of a read
+ * brings a turn by itself. */
 static uint64_t load(struct writer *writer, uint64_t now_ns)
 {
     struct events *events = writer->events;

@@ -1,12 +1,19 @@
-/* Applies the ages of deletion.rules, a segment at a time. aging.c measures the ages.
+/* Trims streams by the ages in deletion.rules, a segment at a time. aging.c measures the ages, in
+ * *points*: positions, or entry indexes in a log without positions.
  *
- * Once an hour the leader walks the streams of the segments whose last event has become old enough,
- * and trims those of a rule up to the segment's end. Each replica leaves a segment after a sixth of
- * the shortest age.
+ * 1. Once an hour, each replica takes a *look*. It starts a new segment if the open one has events
+ *    older than a sixth of the shortest age. So a segment spans little time.
+ * 2. After its look, the leader takes each rule in turn, and *walks* the streams of each segment
+ *    whose last event has the rule's age. It trims the rule's streams up to the segment's end, by
+ *    events in `$deletions`, a few hundred streams in a step.
+ * 3. A replica that was filled later, or a rule that was added later, meets segments that span more
+ *    time. Once an event in such a segment has outlived its age by a fifth, a walk trims the events
+ *    that are old enough.
+ * 4. A trim of a locked key joins the wait queue, and the next look returns to its segment.
  *
- * A replica that was filled later, or a rule that was added later, meets segments that span more
- * time. Once an event in such a segment has outlived its age by a fifth, a walk trims the part that
- * is old enough. So events live for 1 to 1.25 times their age. */
+ * No event is trimmed before its age, and events live for at most about 1.25 times their age. The
+ * progress is only in memory. A new leader starts at the first segment, which is safe because
+ * trimming a stream twice changes nothing. */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>
@@ -14,11 +21,11 @@
 #include "common/json_quote.h"
 #include "common/partition_map.h"
 
-/* Streams that are looked at in one step, and so the most that one deletion trims. */
+/* One step looks at this many streams, so one deletion trims at most as many. */
 #define STEP_STREAMS 256U
 #define REST_NS      (2 * NS_PER_MS)
-/* A segment is left after the first of these fractions of an age, and is overdue after the second.
- */
+/* A new segment begins after 1/6 of an age (step 1), and an event is overdue 1/5 after its age
+ * (step 3). */
 #define SEGMENT_PARTS 6U
 #define OVERDUE_PARTS 5U
 
@@ -53,7 +60,7 @@ void expiry_init(struct writer *writer, uint64_t now)
         expiry->next_ns = UINT64_MAX;
         return;
     }
-    /* Shorter ages than a day are for tests. */
+    /* The interval is an hour. Only tests have ages below a day, and get a shorter one. */
     expiry->every_ns = min_u64(expiry->shortest_ms, RETENTION_DAY_MS) * NS_PER_MS / 24;
     expiry->looked_ns = expiry->next_ns = now;
 }
@@ -67,7 +74,7 @@ uint64_t expiry_turn(struct writer *writer, uint64_t now)
         return UINT64_MAX;
     if (now < expiry->next_ns && !has_news(writer))
         return expiry->next_ns;
-    /* What it has decided under another term may have been cut. */
+    /* Trims that were logged in another term may have been truncated, so the progress is reset. */
     if (expiry->term != wal_term(events->wal) || !raft_leads(events->raft)) {
         memset(expiry->done_below, 0, sizeof expiry->done_below);
         memset(expiry->done_until, 0, sizeof expiry->done_until);
@@ -89,7 +96,7 @@ uint64_t expiry_turn(struct writer *writer, uint64_t now)
     if (err != ERR_OK && err != ERR_AGAIN) {
         log_warn(events->env->log, "deletion.rule_waits", "segment=%" PRIu64 " error=%s",
                  expiry->cursor.segment, err_name(err));
-        /* Nothing repairs a single node's segment, and later ones must not wait for good. */
+        /* Nothing repairs a single node's segment, and later segments must not wait for good. */
         if (err == ERR_CORRUPT && raft_is_alone(events->raft))
             end_walk(expiry);
         else
@@ -101,8 +108,8 @@ uint64_t expiry_turn(struct writer *writer, uint64_t now)
     return expiry->next_ns;
 }
 
-/* A leader doesn't wait for the hour if it is new, if events have turned out to be older, or if
- * the newest segment has been left and can now be walked. */
+/* Returns true if the leader shouldn't wait for the hour: it is new, events have turned out to be
+ * older, or the segment that it has closed can now be walked. */
 static bool has_news(const struct writer *writer)
 {
     const struct expiry *expiry = &writer->expiry;
@@ -113,7 +120,7 @@ static bool has_news(const struct writer *writer)
             (expiry->left_below != 0 && wal_durable(events->wal).segment >= expiry->left_below));
 }
 
-/* Between two looks. */
+/* Returns the time between two looks. It is shorter while a trim waits for a locked key. */
 static uint64_t rest_ns(const struct writer *writer)
 {
     const struct expiry *expiry = &writer->expiry;
@@ -124,7 +131,7 @@ static uint64_t rest_ns(const struct writer *writer)
     return expiry->every_ns;
 }
 
-/* Leaves the newest segment if it has old events. Returns false if no rule may be applied now. */
+/* Step 1. Returns false if no rule may be applied now. */
 static bool look(struct writer *writer, uint64_t now)
 {
     struct events *events = writer->events;
@@ -156,7 +163,8 @@ static uint64_t point_before(const struct events *events, uint64_t segment)
     return UINT64_MAX;
 }
 
-/* ERR_AGAIN: the log takes nothing now, or pages must come from the disk. */
+/* Starts the current rule's next walk, moves on to the next rule, or trims one batch of streams.
+ * ERR_AGAIN: the log takes nothing now, or pages must come from the disk. */
 static enum err step(struct writer *writer)
 {
     struct events *events = writer->events;
@@ -197,8 +205,8 @@ static enum err step(struct writer *writer)
     return ERR_OK;
 }
 
-/* Returns whether the rule at hand is to walk this segment now, and sets how far. Only positions
- * tell which part of a segment is old enough. */
+/* Returns whether the current rule is to walk this segment now, and sets how far. Only positions
+ * tell which events of a segment are old enough, so step 3 needs them. */
 static bool choose_walk(struct writer *writer, uint64_t segment, uint64_t age_ms)
 {
     struct events *events = writer->events;
@@ -215,7 +223,8 @@ static bool choose_walk(struct writer *writer, uint64_t segment, uint64_t age_ms
            overdue > point_before(events, segment);
 }
 
-/* The rule waits for the segment's first event, or for the next mark if it has passed that. */
+/* Reports it if the rule's next trim is later than the wall clock suggests. That trim is of the
+ * segment's first event, or of the next mark in the table of ages if that event is old enough. */
 static void note_delay(struct writer *writer, uint64_t segment, uint64_t age_ms)
 {
     struct events *events = writer->events;
@@ -242,8 +251,8 @@ static void end_walk(struct expiry *expiry)
         expiry->done_below[expiry->rule]++;
 }
 
-/* Adds the deletions of the next streams to the lists of their partitions. ERR_NOTFOUND: these were
- * the segment's last ones. */
+/* Adds the trims of the next streams to the lists of their partitions. ERR_NOTFOUND: these were the
+ * segment's last streams. */
 static enum err gather(struct writer *writer, struct stream_cursor *cursor, struct buf *lists)
 {
     struct events *events = writer->events;
@@ -251,7 +260,7 @@ static enum err gather(struct writer *writer, struct stream_cursor *cursor, stru
     const uint64_t bytes_max = expiry_deletes_max(events);
     struct pager *pager = events->scans.pager;
     uint64_t bytes = 0;
-    uint32_t missed = 0; /* streams whose pages are read in one round trip */
+    uint32_t missed = 0; /* streams that wait for pages, which come in one round trip */
     for (uint32_t i = 0; i < STEP_STREAMS && bytes < bytes_max && !pager_is_full(pager); i++) {
         pager_found(pager, i - missed);
         const struct stream_cursor before = *cursor;
@@ -273,7 +282,7 @@ static enum err gather(struct writer *writer, struct stream_cursor *cursor, stru
         if (first <= ends.first || first > ends.next)
             continue;
         err = await_turn(writer, cursor, first);
-        if (err == ERR_BUSY) { /* the next step begins with this stream */
+        if (err == ERR_BUSY) { /* The next step begins with this stream. */
             *cursor = before;
             break;
         }
@@ -307,8 +316,9 @@ static enum err find_first(struct writer *writer, const struct stream_cursor *cu
     return err;
 }
 
-/* A transaction relies on what it holds. The line may drop the trim, so the next look comes back to
- * this segment. Errors as of store_await_turn. */
+/* Step 4. A prepared transaction relies on its locked keys, so they can't be trimmed. The wait
+ * queue may drop the trim, so the segment is noted for the next look. Returns as store_await_turn
+ * does. */
 static enum err await_turn(struct writer *writer, const struct stream_cursor *cursor,
                            uint64_t first)
 {

@@ -1,16 +1,25 @@
-/* A leader serves the timers that are due in small batches, one for each flush, so that appends go
- * on between them. Nothing runs while none is due. */
+/* Serves timers on the leader: schedules (schedules.c) and trims by MAXAGE (max_age.c). Each kind
+ * has a heap by due time, a clock, and a function that serves one timer.
+ *
+ * firing_turn serves the due timers in their order, one small batch at a time. The next batch waits
+ * until the last one is durable, so appends go on between them. Nothing runs while none is due.
+ *
+ * No timer is served before its clock has reached it, and none is dropped. One that can't be served
+ * stays in the heap, and is retried: soon if the log is busy, later if the disk is full, and after
+ * seconds if its events can't be read. Timers are derived from the log, so a new leader continues
+ * where the old one stopped. */
 #include "bucketd/core/write/write.h"
 
 #define BATCH_TIMERS_MAX 64U
 #define BATCH_BYTES_MAX  (256U << 10)
-/* Beyond so many entries that await a quorum, the log is left to clients. */
+/* No timer is served while more entries than this await a quorum. The log is then left to
+ * clients. */
 #define UNCOMMITTED_MAX 16384U
 #define RETRY_NS        (10 * NS_PER_MS)
 #define FULL_RETRY_NS   (200 * NS_PER_MS)
 #define UNREADABLE_MS   5000U
 #define WARN_EVERY_NS   (600000 * NS_PER_MS)
-/* The clock may be set meanwhile. */
+/* The longest sleep. It is short because the clock may be set meanwhile. */
 #define SLEEP_MS_MAX 60000U
 
 uint64_t firing_time_ms(const struct writer *writer)
@@ -46,7 +55,7 @@ uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers
 {
     struct events *events = writer->events;
     const struct wal *wal = events->wal;
-    /* Whatever ends one of these waits brings a turn. */
+    /* Each of these waits ends with an event that brings a turn, so no timer is needed. */
     if (!timers_are_set(timers) || !raft_leads(events->raft) || raft_is_damaged(events->raft) ||
         firing->wait.pending ||
         wal_durable_idx(wal) < min_u64(firing->last_idx, wal_last_idx(wal)) ||

@@ -1,4 +1,15 @@
-/* Guards: what a transaction demands of streams that it needn't write (enum guard_kind). */
+/* Checks a transaction's *guards*: what it expects of streams that it needn't write, and of earlier
+ * commands. Each is compared with the end of the leader's log, committed or not:
+ *
+ * - GUARD_VERSION and GUARD_WATCH: the stream's next version is `length`. WATCH also notices that
+ *   all of its events were deleted.
+ * - GUARD_EMPTY: the stream has no visible event.
+ * - GUARD_INTACT and GUARD_KEY_INTACT: nothing of the stream, or of the partition key, was erased
+ *   since the client read it at the partition's watermark `length`. In doubt, this one fails.
+ * - GUARD_COMMAND: no other request has recorded the command (duplicates.c).
+ *
+ * The first guard that fails refuses the whole transaction. The refusal waits for a proof that this
+ * replica still leads, because a newer leader's log could satisfy the guard. */
 #include "bucketd/core/write/write.h"
 
 static enum err judge(struct events *events, const struct msg_append_req *req,
@@ -28,7 +39,7 @@ bool guards_check(struct events *events, uint32_t link, const struct msg_append_
     return true;
 }
 
-/* Adds what it has found to the refusal. */
+/* Returns ERR_OK if the guard holds, and adds what it has found to the refusal. */
 static enum err judge(struct events *events, const struct msg_append_req *req,
                       const struct rec_guard *guard, struct msg_fail_reply *refusal)
 {
@@ -49,7 +60,8 @@ static enum err judge(struct events *events, const struct msg_append_req *req,
     return holds ? ERR_OK : ERR_CHANGED;
 }
 
-/* A token beyond the log's end is of another partition or store. An erasure there was cut. */
+/* A watermark beyond the log's end is from another partition or store, or from a log that was
+ * truncated since. The guard then fails. */
 static bool is_intact(const struct events *events, const struct msg_append_req *req,
                       const struct rec_guard *guard)
 {
@@ -75,7 +87,7 @@ static void refuse(struct events *events, uint32_t link, const struct msg_append
     }
     events->counts.conflicts += err == ERR_CHANGED;
     refusal->text = span_str(err_text(err));
-    /* Without a label, netd would take a watermark for the sign of a condition. */
+    /* netd takes a watermark in a refusal without a label for the sign of a failed condition. */
     if (refusal->label != 0 || err == ERR_REPEAT)
         refusal->watermark = wal_next_seq(events->wal, (uint32_t)req->partition);
     checks_refuse(events, link, refusal, true);

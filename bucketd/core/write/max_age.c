@@ -1,8 +1,9 @@
-/* Applies XCFGSET's MAXAGE. aging.c measures the ages, and its clock is that of the timers.
+/* Trims streams by the MAXAGE of XCFGSET. Each such stream has a timer. aging.c measures the ages,
+ * and its clock is that of these timers.
  *
- * The leader looks at a stream when its first event expires. A record in `$deletions` is permanent
- * and can be larger than the event, so the leader writes as few as the *slack* allows, which is a
- * tenth of the age, or a second:
+ * The leader looks at a stream when its first event expires. A trim is recorded as an event of
+ * `$deletions`, which is permanent and can be larger than the trimmed event. So the leader writes
+ * as few records as the *slack* allows, which is a tenth of the age, and at least a second:
  *
  * 1. A stream's first trim is recorded at once.
  * 2. Later ones wait for up to the slack. An append to the stream takes them along at no cost
@@ -10,7 +11,7 @@
  * 3. With ACKED, a stream whose first event a group needs has no timer. It is *blocked* by that
  *    group, and a sweep wakes it once the group has moved on. Sweeps run only after groups have
  *    changed, and read nothing.
- * 4. When a stream is empty, its setting may be evicted (evictions.c).
+ * 4. When a stream is empty, its setting may be evicted from memory (evictions.c).
  *
  * No event is trimmed before its age, and none stays for longer than the slack after it, unless a
  * group needs it. */
@@ -24,7 +25,8 @@
 #define SLACK_MS_MIN 1000U
 /* One record trims at most this many streams. */
 #define RECORD_STREAMS_MAX 64U
-/* A sweep checks this many streams in a turn. It then rests for each one, and at least so long. */
+/* A sweep checks this many streams in a turn. It then rests for a time for each stream, plus the
+ * minimum. */
 #define SWEEP_STEP         2048U
 #define SWEEP_REST_EACH_NS 5000U
 #define SWEEP_REST_NS_MIN  (100 * NS_PER_MS)
@@ -34,7 +36,7 @@ struct trim_record {
     struct retention_timer *streams[RECORD_STREAMS_MAX];
     uint32_t count;
     struct buf deletes;
-    bool evicts; /* It then has one stream, and the id of that eviction. */
+    bool evicts; /* The record is an eviction: it has one stream, and the event id `id`. */
     struct uuid id;
 };
 
@@ -101,6 +103,7 @@ static void add_trim(struct trim_record *record, struct retention_timer *retenti
     expiry_write_trim(&record->deletes, stream->name, stream->key, &stream->ends, first);
 }
 
+/* Returns true if a group hasn't reached the event with this number, or has it pending. */
 static bool part_needs(const struct part *part, uint64_t number)
 {
     return part != NULL && (part->next <= number || part_find(part, number) != NULL);
@@ -158,6 +161,7 @@ static uint64_t sweep(struct writer *writer, uint64_t now_ns)
     return now_ns;
 }
 
+/* Serves a stream's timer, as a timer_server (write.h). */
 static enum err serve(struct writer *writer, struct pager_wait *wait, struct timer *timer,
                       uint64_t time_ms, uint64_t *bytes)
 {
@@ -182,7 +186,7 @@ static enum err serve(struct writer *writer, struct pager_wait *wait, struct tim
     return ERR_OK;
 }
 
-/* Either adds the stream to the record, or says what it waits for. */
+/* Either adds the stream to the record, or sets what its timer waits for. */
 static enum err look(struct writer *writer, struct retention_timer *retention, uint64_t time_ms,
                      struct trim_record *record)
 {
@@ -222,8 +226,8 @@ static enum err look(struct writer *writer, struct retention_timer *retention, u
     return ERR_OK;
 }
 
-/* A trim that waits is renewed after half of the slack, so that the next append finds more to take
- * along. */
+/* Handles a stream whose first event has expired (steps 1 to 3). A trim that waits is renewed after
+ * half of the slack, so that the next append finds more to take along. */
 static enum err look_at_expired(struct writer *writer, struct retention_timer *retention,
                                 const struct stream_ref *stream, const struct event_view *oldest,
                                 uint64_t time_ms, struct trim_record *record)
@@ -261,8 +265,9 @@ static enum err look_at_expired(struct writer *writer, struct retention_timer *r
     return err == ERR_AGAIN ? err : ERR_OK;
 }
 
-/* A schedule that waits is needed too, and only an event or a deletion ends it. Where ACKED has
- * held the event back only for want of reads, no group is found, and the stream is polled. */
+/* Step 3: finds the group that blocks the stream. A schedule that hasn't fired blocks it too, and
+ * only an event or a deletion ends that. If ACKED has held the event back only because its reads
+ * were used up, no group is found, and the stream is polled. */
 static void wait_for_groups(struct events *events, struct retention_timer *retention,
                             const struct stream_ref *stream, uint64_t sequence, uint64_t time_ms)
 {
@@ -296,8 +301,9 @@ static void wait_for_groups(struct events *events, struct retention_timer *reten
                          is_schedule ? UINT64_MAX : time_ms + slack_ms_of(retention));
 }
 
-/* Adds the waiting trims of the partition. A stream that has none left, or can't be read, stops
- * waiting, and keeps its timer. A record names one age, so streams of another keep waiting. */
+/* Adds the partition's other waiting trims to the record. A stream that has none left, or can't be
+ * read, stops waiting, and keeps its timer. A record names one age, so streams with another keep
+ * waiting. */
 static enum err take_along(struct writer *writer, struct trim_record *record)
 {
     struct events *events = writer->events;
@@ -328,7 +334,8 @@ static enum err take_along(struct writer *writer, struct trim_record *record)
     return ERR_OK;
 }
 
-/* The table frees an evicted setting, and makes an emptied one due. */
+/* Stores the record, and sets its streams' timers. The table of timers itself frees an evicted
+ * setting, and makes the timer of an emptied stream due. */
 static enum err store_record(struct writer *writer, const struct trim_record *record,
                              uint64_t time_ms)
 {

@@ -1,11 +1,15 @@
-/* The lookups of queued appends, made only for their misses (read_ahead.h). The requests aren't
- * validated yet, so nothing here may rely on more than their packing. */
+/* Prefetches the index pages that queued appends will need (read_ahead.h). When one append's check
+ * misses a page, this file makes the lookups of that append and of those behind it: event ids,
+ * streams, and the streams of guards. The pager notes each miss, and reads them all in one round
+ * trip.
+ *
+ * The results are dropped, so a mistake here costs time, but can't change any reply. The requests
+ * aren't validated yet, so nothing here may rely on more than their packing. */
 #include "bucketd/core/write/read_ahead.h"
 
 #include "proto/request_ids.h"
 
-/* These bound the work of one attempt: it looks at so many appends, and at so many events and
- * guards of each. */
+/* One attempt looks at this many appends, and at this many events and guards of each. */
 #define APPENDS_MAX 128U
 #define ITEMS_MAX   16U
 
@@ -42,7 +46,8 @@ void read_ahead(struct events *events, const struct msg_append_req *req,
     pager_end_repeated(pager);
 }
 
-/* An append has one partition key, and a prepare has a list of them. False: a page was missed. */
+/* Makes the lookups of an append's one key, or of all keys of a prepare. Returns false if a page
+ * was missed. */
 static bool look_up(struct events *events, const struct msg_append_req *req)
 {
     struct lookups lookups = {.events = events};
@@ -95,7 +100,8 @@ static void look_up_earlier_request(struct lookups *lookups, const struct msg_ap
         look_up_id(lookups, &earlier.ids[i], 0);
 }
 
-/* Counts an item. One that the pager has no room for is looked up in a later attempt. */
+/* Counts an event or a guard, and returns whether to look it up. If the pager takes no further
+ * miss, that is left to a later attempt. */
 static bool may_go_on(struct lookups *lookups)
 {
     const bool is_full = pager_is_full(lookups->events->scans.pager);
@@ -103,7 +109,7 @@ static bool may_go_on(struct lookups *lookups)
     return lookups->items++ < ITEMS_MAX && !is_full;
 }
 
-/* False: the stream has no events, or was looked up just before. */
+/* Returns false if the stream has no events, or was looked up just before. */
 static bool look_up_stream(struct lookups *lookups, uint64_t partition, struct span stream)
 {
     struct index_stream found;

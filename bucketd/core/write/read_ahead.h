@@ -11,9 +11,9 @@
 /* A request in the queue of appends. */
 struct waiting_append {
     struct queued_request request;
-    bool is_read; /* its lookups have once ended without a miss, and aren't made ahead again */
+    bool is_read; /* Its lookups have ended without a miss once, and aren't repeated here. */
 };
 
-/* The attempt at hand has missed a page for `req`, which need not be in the queue. */
+/* Call it when the current attempt has missed a page for `req`, which need not be in the queue. */
 void read_ahead(struct events *events, const struct msg_append_req *req,
                 struct request_queue *waiting);

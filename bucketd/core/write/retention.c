@@ -1,5 +1,12 @@
-/* The retention of one stream. XCFGSET is a deletion whose event also changes the setting in the
- * table of timers. Appends apply MAXLEN (events/trims.c), and max_age.c applies MAXAGE. */
+/* Changes the retention setting of one stream. XCFGSET is a deletion (deletes.c), whose event also
+ * carries the new setting as an extension. Every replica applies that to its table of timers, so
+ * the setting is as durable as an event. Deleting the whole stream removes its setting in the same
+ * way.
+ *
+ * A first setting is refused if the bucket has no timer to spare, or if the stream doesn't exist:
+ * it has no events, and no consumer group of its own.
+ *
+ * Appends then apply MAXLEN (events/trims.c), and max_age.c applies MAXAGE. */
 #include "bucketd/core/write/write.h"
 
 #include "bucketd/core/events/ack_floor.h"

@@ -1,14 +1,24 @@
-/* When a schedule is due, the leader appends a copy of its event, with the real type. That is an
- * append like any other, so it ends the schedule (timers/table.h), and retention applies to it. */
+/* Fires schedules. A *schedule* is a stored event that has a due time, and hides its real type. It
+ * waits for as long as it is its stream's last event (timers/table.h).
+ *
+ * When it is due, the leader appends a *copy* with the real type, a new id and the next version.
+ * That is an append like any other: it waits for a locked key, retention applies to it, and it ends
+ * the schedule. A schedule therefore fires exactly once, across crashes and leader changes: either
+ * the copy is in the log, or the schedule still waits.
+ *
+ * After a start, the table of timers first works off its backlog. No schedule fires until then,
+ * because a later event may have cancelled it. */
 #include "bucketd/core/write/write.h"
 
 #include "bucketd/core/log/event.h"
 #include "common/stream_name.h"
 
-/* After a start, requests and the recovery of other buckets need the processors more. */
+/* If the clock goes back by more than this, all timers are reset to their due times. */
 #define CLOCK_BACK_MS_MAX 5000U
-#define BACKLOG_REST_NS   (2 * NS_PER_MS)
-/* After a miss, the events of so many further schedules come in the same round trip. */
+/* The rest between two portions of the backlog. After a start, requests and the recovery of other
+ * buckets need the CPUs more. */
+#define BACKLOG_REST_NS (2 * NS_PER_MS)
+/* After a miss, the events of up to this many due schedules come in the same round trip. */
 #define READ_AHEAD_MAX 64U
 #define KEEP_BYTES     (64U << 10)
 
@@ -24,7 +34,7 @@ static enum err read_event(struct events *events, const struct schedule_timer *s
                       schedule->sequence, ret_event);
 }
 
-/* A schedule that was put off by a clock which has since gone back would wait for that long. */
+/* A schedule that was postponed before the clock went back would otherwise wait for that long. */
 static uint64_t read_clock(struct writer *writer)
 {
     const uint64_t time_ms = firing_time_ms(writer);
@@ -61,6 +71,7 @@ enum err schedules_resume(struct writer *writer, const struct own_write *write)
     return fire(writer, &events->append.reader.wait, &schedule->base.timer, time_ms, &bytes);
 }
 
+/* Serves a schedule's timer, as a timer_server (write.h). */
 static enum err fire(struct writer *writer, struct pager_wait *wait, struct timer *timer,
                      uint64_t time_ms, uint64_t *bytes)
 {
@@ -133,7 +144,8 @@ static enum err prepare_copy(struct writer *writer, const struct schedule_timer 
     return follows ? ERR_OK : ERR_CORRUPT;
 }
 
-/* The heap shows only its first timer, so the others are taken out for a moment. */
+/* Requests the pages that the next due schedules need. The heap shows only its first timer, so the
+ * others are taken out for a moment. */
 static void read_ahead(struct events *events, uint64_t time_ms)
 {
     struct timers *timers = &events_timers(events)->schedules.by_time;

@@ -1,4 +1,13 @@
-/* Puts checked events into the log: those of appends, of committed parts, and the bucket's own. */
+/* Writes checked events into the log: those of appends, a participant's writes in a committed
+ * transaction, and the bucket's own writes, such as trims by age.
+ *
+ * A write has two phases. store_find_room may refuse it: the log is corrupt, the entry is too
+ * large, or the disk is full. It keeps enough space free to settle every open prepare. store_events
+ * then can't fail. It assigns positions, appends one entry, and updates the indexes and the other
+ * derived state at once, so the next append's checks see these events. The entry is synced and
+ * committed later, and replies wait for that.
+ *
+ * Own writes respect the locks of prepared transactions, as appends do (store_await_turn). */
 #include "bucketd/core/write/write.h"
 
 #include <xxhash.h>
@@ -59,6 +68,8 @@ uint64_t store_events(struct writer *writer, const struct msg_append_req *req)
     struct append_scratch *scratch = &events->append;
     uint32_t partition = (uint32_t)req->partition, count = (uint32_t)req->count;
     uint64_t first_seq = wal_next_seq(events->wal, partition);
+    /* A single event's id also serves as its transaction's id. A key that follows from the stream's
+     * name is stored as nil. */
     const bool is_single = count == 1 && req->events_in_all == 0;
     const struct uuid *id = is_single ? &scratch->events[0].event_id : &req->transaction_id;
     const struct uuid *key =
@@ -106,6 +117,7 @@ enum err store_own(struct writer *writer, uint32_t partition, const struct uuid 
     return ERR_OK;
 }
 
+/* Besides asking the wait queue, this keeps one waiting write in own_wait, for `status`. */
 enum err store_await_turn(struct writer *writer, const struct own_write *write)
 {
     struct own_wait *wait = &writer->own_wait;
@@ -121,7 +133,7 @@ enum err store_await_turn(struct writer *writer, const struct own_write *write)
         memcpy(wait->name, write->stream.ptr, write->stream.len);
         wait->write.stream.ptr = wait->name;
     }
-    /* Without another try by then, there is nothing left to write. */
+    /* The write counts as given up unless it is tried again by then. */
     if (id == wait->id)
         wait->until_ns =
             now_ns +

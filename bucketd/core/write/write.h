@@ -1,45 +1,54 @@
-/* Events on their way into the log: those of appends, of committed parts, and the bucket's own.
+/* The leader's write path. It stores three kinds of events: those of appends, a participant's
+ * writes in a committed transaction, and the bucket's *own writes*, which no client has asked for.
  *
- *   checks.c      what they must be, and the order of their conditions
- *   duplicates.c  those that are stored already
- *   conditions.c  what they demand of their key: no match of a query since some position
- *   store.c       room for them, and their encoding; the turn of the bucket's own
- *   deletes.c     XDEL, DEL and XTRIM
- *   erase_ids.c   which of the events that a deletion names are erased
- *   aging.c       how old events are
- *   expiry.c      what goes by the ages in deletion.rules
- *   firing.c      when timers are served
- *   retention.c   XCFGSET
- *   max_age.c     what goes by the age that it sets
- *   evictions.c   which settings of empty streams leave memory
- *   schedules.c   the copies of scheduled events */
+ * An append passes checks_validate, duplicates_find, checks_conditions, store_find_room and
+ * store_events, in this order (events/append.c). The checks see the whole log, committed or not,
+ * and leave their findings in the append's scratch memory (events/scratch.h). They write nothing to
+ * the log, so a check that must wait for the disk is simply repeated.
+ *
+ *   checks.c      validates a request, and runs its checks in order
+ *   duplicates.c  recognises events that are stored already
+ *   guards.c      checks what a transaction expects of streams that it needn't write
+ *   conditions.c  checks that no event has matched a query since some position
+ *   store.c       finds disk space, and writes the entry
+ *   deletes.c     resolves XDEL, DEL and XTRIM
+ *   erase_ids.c   selects the events that a deletion by ids erases
+ *   retention.c   resolves XCFGSET
+ *   aging.c       measures how old events are
+ *   expiry.c      trims by the ages in deletion.rules
+ *   max_age.c     trims by a stream's MAXAGE
+ *   evictions.c   moves the settings of empty streams out of memory
+ *   firing.c      serves the timers that are due
+ *   schedules.c   appends a scheduled event when it is due */
 #pragma once
 
 #include "bucketd/core/consumers/consumers.h"
 #include "bucketd/core/events/evicted.h"
 #include "bucketd/core/timers/ages.h"
 
+/* The progress of the trims by deletion.rules (expiry.c). A *look* at the segments starts a pass
+ * over all rules, and a *walk* goes through the streams of one segment for one rule. */
 struct expiry {
-    uint64_t shortest_ms; /* of the ages */
-    uint64_t every_ns, next_ns;
-    uint64_t looked_ns;  /* when the last look at the segments began */
-    bool is_outdated;    /* Events have turned out to be older than that look knew. */
+    uint64_t shortest_ms;       /* the shortest age of any rule; UINT64_MAX: no rule has one */
+    uint64_t every_ns, next_ns; /* the interval between looks, and the next wanted time */
+    uint64_t looked_ns;         /* when the last look began */
+    bool is_outdated;           /* Events have turned out to be older than that look knew. */
     uint64_t left_below; /* The last look has asked the log to leave the segments below this one. */
-    /* The leader's: */
+    /* The remaining fields are used only by a leader. */
     uint64_t term;
-    uint64_t done_below[RETENTION_RULES_MAX]; /* for each rule: segments that it has trimmed */
-    uint64_t held_in[RETENTION_RULES_MAX];    /* 1 + the first of them with a held key; 0: none */
-    uint32_t rule;                            /* at hand; as many as there are: none */
-    bool walks;                               /* the cursor is in a segment */
+    uint64_t done_below[RETENTION_RULES_MAX]; /* for each rule: it has trimmed the segments below */
+    uint64_t held_in[RETENTION_RULES_MAX]; /* 1 + the first of those with a locked key; 0: none */
+    uint32_t rule; /* the current rule; the number of rules means that none is */
+    bool walks;    /* A walk is in progress, at `cursor`. */
     struct stream_cursor cursor;
-    struct pager_wait wait; /* for the pages of its next step */
+    struct pager_wait wait; /* for the pages of the walk's next step */
     /* A segment may be only partly old enough. A walk then trims up to this position; otherwise it
      * is 0. */
     uint64_t walks_until;
     uint64_t done_until[RETENTION_RULES_MAX]; /* each rule has trimmed up to this position */
 };
 
-/* All times are of aging_clock_ms. */
+/* The ages of the log's events (aging.c). All times are of aging_clock_ms. */
 struct aging {
     struct age_table table;
     uint64_t retains_since_ms; /* 0: this process has had no retention yet */
@@ -51,18 +60,19 @@ struct aging {
 
 enum own_kind { OWN_SCHEDULE, OWN_MAX_AGE, OWN_RULE };
 
-/* What the bucket writes to a stream unasked. */
+/* A write to a stream that the bucket makes by itself: a schedule's copy, or a trim by age. */
 struct own_write {
     enum own_kind kind;
     uint32_t partition;
     struct uuid key;
     struct span stream;
-    uint64_t first; /* OWN_RULE: where the stream is to begin */
+    uint64_t first; /* with OWN_RULE: the stream's new first version */
 };
 
-/* One of them that waits for its key, for status. It stays until it is written or given up. */
+/* An own write that waits for a locked key, as `status` shows it. It stays until it is written or
+ * given up. */
 struct own_wait {
-    struct own_write write; /* its stream is `name` */
+    struct own_write write; /* Its `stream` points to `name`. */
     uint64_t id, since_ns, until_ns;
     uint8_t name[STREAM_ID_LEN_MAX];
 };
@@ -72,7 +82,7 @@ struct transactions;
 /* The leader's work on one kind of timer. */
 struct firing {
     struct pager_wait wait;
-    uint64_t last_idx; /* that it has written */
+    uint64_t last_idx; /* the last entry that it has written */
     uint64_t rest_until_ns, warn_at_ns;
     uint64_t time_ms; /* Only schedules note what their clock has said last. */
 };
@@ -96,7 +106,7 @@ struct writer {
     uint64_t transaction_bytes_max;
     struct expiry expiry;
     struct aging aging;
-    /* The line of those that wait for keys (../transactions), as store_await_turn. */
+    /* Joins the queue for locked keys (../transactions). It returns as store_await_turn does. */
     enum err (*admit)(struct transactions *transactions, const struct own_write *write);
     struct transactions *transactions;
     struct own_wait own_wait;
@@ -104,105 +114,113 @@ struct writer {
     struct firing schedules, ages;
     struct age_sweep sweep;
     struct evictor evictor;
-    struct buf copy; /* of the schedule that fires */
+    struct buf copy; /* the packed copy of the schedule that fires */
 };
 
 /* --- store.c --- */
-/* Room for the request's entry. With any error but ERR_AGAIN the request is failed. */
-/* later: what must be left for its own settlement. */
+/* Makes sure that the log can take an entry of `bound` bytes, and keeps `later` bytes free for the
+ * settlement of this prepare. ERR_AGAIN: the request must wait. Any other error has failed it. */
 enum err store_find_room(struct events *events, uint32_t link, const struct msg_append_req *req,
                          uint64_t bound, uint64_t later) MUST_CHECK;
-/* False: no segment takes such an entry, and the request is failed. */
+/* Returns false, and fails the request, if such an entry is too large for any segment. */
 bool store_fits_segment(struct events *events, uint32_t link, uint64_t req_id, uint64_t bound);
 void store_fail_damaged(struct events *events, uint32_t link, uint64_t req_id);
-/* Writes the events in the scratch, for which there is room. Returns the first one's sequence. */
+/* Writes the scratch's events, after store_find_room. Returns the first one's sequence. */
 uint64_t store_events(struct writer *writer, const struct msg_append_req *req);
-/* Those events as appended_event records; valid until the next call. */
+/* Packs the scratch's events as appended_event records, which are valid until the next call. */
 struct span store_pack_events(struct events *events, uint32_t count);
-/* False: the holds can't be read, and the request is failed. */
+/* Returns false, and fails the request, if corruption hides which keys are locked. */
 bool store_knows_holds(struct events *events, uint32_t link, uint64_t req_id);
-/* Leading, after events_may_write: stores an event that nobody has asked for, with the next version
- * of its stream. ERR_AGAIN: not now. */
+/* Stores one event of the leader's own, with the next version of its stream. The caller has checked
+ * events_may_write. ERR_AGAIN: it must try again later. */
 enum err store_own(struct writer *writer, uint32_t partition, const struct uuid *key,
                    struct wal_event *event) MUST_CHECK;
-/* The bucket's own writes queue for a locked key as appends do. ERR_OK: it may be written now.
- * ERR_HELD: not now. Mostly it is in the line then, which calls the `resume` of its kind in its
- * turn. But the line drops it where an append would fail, so its owner asks again after a while.
- * ERR_BUSY: the same, and the line has no room for it. */
+/* Makes an own write queue for a locked key, as appends do. ERR_OK: it may be written now.
+ * ERR_HELD: it must wait. The wait queue then usually calls the `resume` function of its kind. But
+ * the queue drops it where an append would fail, so the caller must also retry after a while.
+ * ERR_BUSY: the same, but the queue is full. */
 enum err store_await_turn(struct writer *writer, const struct own_write *write) MUST_CHECK;
-/* The same for each try of one write; never 0. */
+/* Returns an id that is the same for each try of one write, and never 0. */
 uint64_t store_own_id(const struct own_write *write);
 #define OWN_RETRY_MS      100U
 #define OWN_RULE_RETRY_MS 60000U
 
-/* --- checks.c: with false the request is failed, or waits for the disk --- */
-/* Unpacks the events into the scratch, and checks all that doesn't depend on what is stored. */
+/* --- checks.c: false means that the request has failed, or waits for the disk --- */
+/* Unpacks the events into the scratch, and checks all that doesn't depend on stored data. */
 bool checks_validate(struct writer *writer, uint32_t link, const struct msg_append_req *req);
-/* The same without an answer or a limit for all events. Returns what is wrong; NULL: nothing. */
+/* Does the same without a reply, and without the limit on a transaction's size. Returns what is
+ * wrong, or NULL. */
 const char *checks_unpack(struct events *events, const struct msg_append_req *req,
                           uint64_t event_bytes_max);
 bool checks_size(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t bytes);
-/* All that one key demands of what is stored, also one without events. Gives versions. */
+/* Checks all that one partition key's request expects of stored data, even if it has no events, and
+ * assigns the events' versions. */
 bool checks_conditions(struct writer *writer, uint32_t link, const struct msg_append_req *req);
+/* Fails a transaction's prepare or commit whose position would lie above its deadline. */
 bool checks_deadline(struct events *events, uint32_t link, const struct msg_append_req *req);
-/* Takes the next key off a prepare's list, and makes *part an append of that key alone. Its other
- * fields stay. False: there is none, or it is malformed. */
+/* Takes the next key off a prepare's list, and makes *part an append of that key alone. The other
+ * fields of *part stay. Returns false if there is no further key, or it is malformed. */
 bool checks_next_key(const struct events *events, struct span *keys, struct msg_append_req *part);
 
 /* --- guards.c --- */
-/* False: the request is answered, or waits for the disk. */
+/* Returns false if the request is refused, or waits for the disk. */
 bool guards_check(struct events *events, uint32_t link, const struct msg_append_req *req);
 
 /* --- duplicates.c --- */
-/* For GUARD_COMMAND. ERR_OK: it holds. ERR_REPEAT: the command was recorded at *position.
- * ERR_EXISTS: an event that records no command has its id. ERR_AGAIN, ERR_READ. */
+/* Checks a GUARD_COMMAND. ERR_OK: no other request has recorded the command. ERR_REPEAT: one has,
+ * at *position. ERR_EXISTS: an event that records no command has the id. ERR_AGAIN and ERR_READ:
+ * the lookup must wait, or has failed. */
 enum err duplicates_find_command(struct events *events, const struct rec_guard *guard,
                                  uint64_t *position);
 struct duplicate {
-    const struct uuid *event_id; /* the first one that is stored */
+    const struct uuid *event_id; /* the first of the request's ids that is stored */
     struct uuid transaction_id;
     uint64_t first_seq;
-    uint64_t position; /* with ERR_REPEAT */
+    uint64_t position; /* with ERR_REPEAT: where the command was recorded */
 };
-/* With other replicas, a request may arrive after its own retry. */
+/* Returns true if the request's events may be stored already. In a cluster that is always so,
+ * because a first try may arrive after its own retry. */
 static inline bool duplicates_are_possible(const struct events *events,
                                            const struct msg_append_req *req)
 {
     return (req->flags & (APPEND_RETRY | APPEND_GIVEN_ID | APPEND_LOOKS_UP)) != 0 ||
            !raft_is_alone(events->raft);
 }
-/* ERR_OK: the events in the scratch are stored, as one entry of the same content, and now have its
- * versions and positions. ERR_EXISTS: an id is something else's. ERR_NOTFOUND, ERR_READ, ERR_AGAIN.
- */
+/* Looks the scratch's events up by their ids. ERR_OK: all are stored, as one entry with the same
+ * content, and the scratch now has its versions and positions. ERR_NOTFOUND: none is stored.
+ * ERR_EXISTS: an id belongs to something else. ERR_REPEAT: another request has recorded the same
+ * command. ERR_AGAIN and ERR_READ: a lookup must wait, or has failed. */
 enum err duplicates_find(struct events *events, const struct msg_append_req *req,
                          struct duplicate *found) MUST_CHECK;
-/* Fails the request after ERR_EXISTS or ERR_READ. */
+/* Fails the request after ERR_EXISTS, ERR_REPEAT or ERR_READ. */
 void duplicates_refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
                        enum err err, const struct duplicate *found);
 
 /* --- conditions.c --- */
-/* False: the request is failed, or waits for the disk. */
+/* Returns false if the request has failed, or waits for the disk. */
 bool conditions_check(struct events *events, uint32_t link, const struct msg_append_req *req);
-/* A prepare's keys as the log keeps them, perhaps in `scratch`. The hold protects what the
- * conditions have found, and no erasure would reach the tags that they name. */
+/* Returns a prepare's keys without their conditions, as the log keeps them. The result may lie in
+ * `scratch`. The locks protect what the conditions have found, and an erasure couldn't remove the
+ * tags that they name. */
 struct span conditions_strip(struct span keys, struct buf *scratch);
 
 /* --- deletes.c --- */
-/* What is wrong with what a request asks to delete; NULL: nothing. events: its own. */
+/* Returns what is wrong with the request's deletions, or NULL. `events` are the request's. */
 const char *deletes_problem(const struct msg_append_req *req, const struct rec_new_event *events);
-/* APPEND_DELETES: completes the request's event. False: the request is answered. */
+/* Resolves a request with APPEND_DELETES, and completes its event. Returns false if the request has
+ * had its reply, or waits for the disk. */
 bool deletes_check(struct writer *writer, uint32_t link, const struct msg_append_req *req);
-/* For a deletion that `only_acknowledges`: answers it, or returns ERR_AGAIN. */
+/* Stores a deletion that `only_acknowledges`, and replies. ERR_AGAIN: it must wait for the log. */
 enum err deletes_acknowledge(struct writer *writer, uint32_t link,
                              const struct msg_append_req *req) MUST_CHECK;
-/* Gives these deletions to the event that is stored next, and its metadata, which tells of them. */
+/* Attaches these deletions to the event that is stored next, and describes them in its metadata. */
 void deletes_describe(struct events *events, struct span deletes, struct wal_event *event);
-/* Reads the committed deletions that aren't carried out yet. */
+/* At a start, reads the committed deletions that compaction hasn't carried out yet. */
 void deletes_load(struct events *events);
 
 /* --- erase_ids.c --- */
-/* Completes a deletion of DELETION_EVENTS, with its outcomes in the scratch, and what it
- * acknowledges in the consumers' decision. */
+/* Completes a deletion of the kind DELETION_EVENTS. It puts each version's outcome into the
+ * scratch, and the acknowledgements into the consumers' decision. */
 enum err erase_ids_select(struct writer *writer, uint32_t partition,
                           const struct rec_deletion_ask *ask, struct deletion *deletion) MUST_CHECK;
 
@@ -214,7 +232,8 @@ uint64_t aging_turn(struct writer *writer, uint64_t now_ns);
 /* Writes a last record, so that a graceful stop loses no time. The log may have no room for it yet,
  * so each turn of a stopping bucket calls this again. */
 void aging_stop(struct writer *writer);
-/* Returns the point up to which events have this age, or 0. */
+/* Returns the point up to which events have this age, or 0. A point is a position, or an entry's
+ * index while the log has no positions. */
 uint64_t aging_old_until(const struct writer *writer, uint64_t age_ms, uint64_t now_ms);
 /* Returns when the event at this point has this age. For an uncommitted one, that is the earliest
  * possible time. */
@@ -232,42 +251,45 @@ uint64_t aging_delay_ms(const struct writer *writer);
 void expiry_init(struct writer *writer, uint64_t now);
 /* Returns the next wanted time. */
 uint64_t expiry_turn(struct writer *writer, uint64_t now);
-/* Each `resume` needs events_may_write, and reads with the wait of appends. ERR_AGAIN: it is to be
- * repeated as an append would be. After any other result it leaves the line. */
+/* The wait queue calls a `resume` function when an own write's key is free. Each needs
+ * events_may_write, and reads with the wait of appends. After ERR_AGAIN it is repeated as an append
+ * would be. After any other result the write leaves the queue. */
 enum err expiry_resume(struct writer *writer, const struct own_write *write) MUST_CHECK;
-/* The trims that a rule or a setting has asked for, in one partition. */
+/* The trims that one rule or retention setting demands in one partition. */
 struct rule_trim {
     uint32_t partition;
     struct span deletes, rule;
     const struct uuid *event_id; /* Only an eviction has an id of its own, and extensions. */
     struct span extensions;
 };
-/* No stream is added to `deletes` of this length. Their description may take seven times as many
- * bytes, and a segment must hold both. */
+/* Returns the length of `deletes` at which no further stream is added. The description in the
+ * event's metadata may take seven times as many bytes, and a segment must hold both. */
 static inline uint64_t expiry_deletes_max(const struct events *events)
 {
     return wal_entry_max(events->wal) / 16;
 }
+/* Appends to the list a deletion that makes `first` the stream's first version. */
 void expiry_write_trim(struct buf *list, struct span stream, const struct uuid *key,
                        const struct stream_ends *ends, uint64_t first);
-/* Records the trims, as store_own does. */
+/* Stores the trims as one event of `$deletions`. It returns as store_own does. */
 enum err expiry_store(struct writer *writer, const struct rule_trim *trim) MUST_CHECK;
 
 /* --- firing.c --- */
-/* False: the request is failed, because the bucket can't take so many further timers. */
+/* Returns false, and fails the request, if the bucket can't take this many further timers. */
 bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t count);
-/* Deals with a timer that is due: it ends, or is set for later. Adds the bytes that it has written.
- * ERR_AGAIN: the disk must deliver, or the log must have room; ERR_FULL. */
+/* Serves a timer that is due, which then ends or is set for later. It adds the bytes that it has
+ * written to *bytes. ERR_AGAIN: it must wait for the disk or the log. ERR_FULL: the disk is
+ * full. */
 typedef enum err timer_server(struct writer *writer, struct pager_wait *wait, struct timer *timer,
                               uint64_t time_ms, uint64_t *bytes);
-/* The cluster's time, which schedules and the bucket's own events need; 0: not known yet. */
+/* Returns the time for schedules and the bucket's own events, or 0 if it isn't known yet. */
 uint64_t firing_time_ms(const struct writer *writer);
 /* Returns the time by which one kind of timer is due. */
 typedef uint64_t timer_clock(struct writer *writer);
-/* Leading: serves some of the timers that are due. Returns the next wanted time. */
+/* On a leader, serves one batch of the timers that are due. Returns the next wanted time. */
 uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers *timers,
                      timer_clock *clock, timer_server *serve);
-/* The timer's events can't be read: it is tried again much later. */
+/* Sets a timer whose events can't be read for some seconds later, and warns now and then. */
 void firing_put_off(struct writer *writer, struct firing *firing, struct timers *timers,
                     struct timer *timer, uint64_t time_ms);
 
@@ -277,8 +299,8 @@ uint64_t schedules_turn(struct writer *writer);
 enum err schedules_resume(struct writer *writer, const struct own_write *write) MUST_CHECK;
 
 /* --- retention.c --- */
-/* If the deletion sets or ends its stream's retention, adds that to the extensions in the scratch.
- * False: the request is failed. */
+/* If the deletion sets or ends its stream's retention, adds that to the scratch's extensions.
+ * Returns false if the request has failed, or waits for the disk. */
 bool retention_check(struct writer *writer, uint32_t link, const struct msg_append_req *req,
                      const struct rec_deletion_ask *ask, const struct deletion *deletion);
 
