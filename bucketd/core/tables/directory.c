@@ -1,12 +1,19 @@
-/* The directory of the tables: which files a start takes, and the removal of all others.
+/* Decides which files of lookup tables a start uses, and removes all others.
  *
  * A crash may have left the inputs of a merge beside its output, or a file that was being written.
- * A start reads only the tables and one checkpoint for each, whatever the number of segments. */
+ * A start uses a file only if all of these hold:
+ * 1. It has a complete table's name, and its header and directory are intact.
+ * 2. It belongs to this cluster, bucket and disk, and covers only sealed segments.
+ * 3. Its hash chain is the log's at the end of those segments, so it describes the same events.
+ * 4. No wider table covers it.
+ *
+ * Tables are derived data, so rejecting a file is always safe. A start reads one checkpoint of the
+ * log for each table, whatever the number of segments. */
 #include "bucketd/core/tables/tables.h"
 
 struct listing {
     const struct tables *tables;
-    struct buf paths; /* of this kind's files, each with its terminator */
+    struct buf paths; /* the paths of this kind's files, each with its terminator */
 };
 
 static enum err list_files(struct listing *listing, struct disk *disk);
@@ -14,8 +21,8 @@ static void take(struct tables *tables, const char *path);
 static bool fits(const struct tables *tables, const struct table_file *file);
 static bool is_kept(const struct tables *tables, const char *const *kept, const char *path);
 
-/* Names ascend. So of the tables that begin with the same segment, the widest comes last and
- * replaces the others. Its other inputs come after it, and are already covered. */
+/* The listing is sorted by name. So of the tables that begin with the same segment, the widest
+ * comes last and replaces the others. Its other inputs come after it, and are already covered. */
 bool tables_open(struct tables *tables)
 {
     struct listing listing = {.tables = tables};
@@ -85,7 +92,7 @@ static void take(struct tables *tables, const char *path)
         table_file_release(&file);
 }
 
-/* The chain proves that the log has the same events, however often its files were written anew. */
+/* Conditions 2 and 3. Compaction doesn't change the chain, so a table outlives it. */
 static bool fits(const struct tables *tables, const struct table_file *file)
 {
     const struct segments *segments = tables->segments;

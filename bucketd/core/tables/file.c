@@ -1,4 +1,14 @@
-/* The header, the directory and the pages of a table's file (file.h). */
+/* Reads and verifies the file of a lookup table (file.h; format.h has the layout). The file has
+ * pages of entries that are sorted by table_key, and a *fence* for each page: its first key. The
+ * fences stay in memory, so a lookup bisects them and reads one page.
+ *
+ * Every section is verified before it is used:
+ * 1. Opening checks the header's CRC and the file's size, then the CRCs of the directory and the
+ *    filter.
+ * 2. Each read of a page checks its CRC, its count, and that it begins with its fence. The CRC is
+ *    salted with the table's id and the page's offset, so a page from elsewhere fails.
+ * 3. table_reader_next, which merges and background checks use, also verifies that a lookup would
+ *    find each entry. */
 #include "bucketd/core/tables/file.h"
 
 #include <inttypes.h>
@@ -9,7 +19,7 @@
 #include "common/assert.h"
 #include "common/crc32c.h"
 
-/* A reader reads so many pages at a time. */
+/* A table_reader reads this many pages at a time. */
 #define WINDOW_PAGES 16U
 
 static enum err read_header(struct disk *disk, struct file *handle, struct table_file *file);
@@ -254,7 +264,8 @@ void table_reader_release(struct table_reader *reader)
     *reader = (struct table_reader){0};
 }
 
-/* A lookup would find each entry of this page. */
+/* Returns true if a lookup would find each entry of this page: the keys ascend and stay below the
+ * next fence, no group is too large, and the filter has each hash. */
 static bool is_in_order(const struct table_file *file, uint32_t number,
                         const struct table_page *page)
 {

@@ -25,24 +25,24 @@
 
 #define TABLE_MAGIC   0x4c42415442445253ULL /* "SRDBTABL" */
 #define TABLE_VERSION 1U
-/* Tables share the directory of the sorted runs. A version that doesn't know them removes them from
- * there, so they can't keep the hash of a tag that it erases. */
+/* Tables share the directory of the sorted runs. A release that doesn't know tables removes them
+ * from there, so no table keeps the hash of a tag that such a release has erased. */
 #define TABLES_DIR "segments/runs"
-/* The names of tables, and of those that are being written, contain this. */
+/* The name of every table contains this, even while it is being written. */
 #define TABLE_SUFFIX   ".table"
 #define TABLE_PATH_LEN 64U
 
 enum table_kind {
-    TABLE_IDS,   /* of events, deleted ones included */
-    TABLE_TERMS, /* of tags and of tagged events' types (index/terms.h) */
+    TABLE_IDS,   /* event ids, those of deleted events included */
+    TABLE_TERMS, /* tags, and the types of tagged events (index/terms.h) */
 };
 #define TABLE_KINDS 2U
 
-/* Which table of which log a file holds. */
+/* Identifies the table, and the log that it belongs to. */
 struct table_id {
     struct uuid cluster_id;
     uint64_t bucket, disk_id;
-    uint32_t from, to; /* it covers the segments from..to - 1 */
+    uint32_t from, to; /* The table covers the segments from..to - 1. */
     uint32_t kind;
     uint32_t reserved;
 };
@@ -50,50 +50,53 @@ struct table_id {
 struct table_header {
     uint64_t magic;
     uint32_t version;
-    uint32_t crc; /* of this struct with this field 0 */
+    uint32_t crc; /* the CRC of this struct with this field set to 0 */
     struct table_id id;
-    uint64_t chain; /* of the log at the end of its segments, whichever editions they are of */
+    uint64_t chain; /* the log's hash chain at the end of the segments; compaction keeps it */
     uint64_t entries;
     uint32_t pages;
-    uint32_t directory_crc; /* of the table_segments and the fences */
-    uint32_t filter_lines;  /* 0: it has no filter */
+    uint32_t directory_crc; /* the CRC of the table_segments and the fences */
+    uint32_t filter_lines;  /* 0: the table has no filter */
     uint32_t filter_crc;
 };
 _Static_assert(sizeof(struct table_header) == 96, "fixed layout");
 
 #define TABLE_SEGMENTS_MAX (1U << 16)
 struct table_segment {
-    uint32_t edition; /* the low bits of the segment's: in another edition, offsets are stale */
+    uint32_t edition; /* the low bits of the segment's edition; in another one, offsets are stale */
     uint32_t entries;
-    uint32_t terms; /* TABLE_TERMS: its index had so many. Fewer now means that some were erased */
-    /* The bits of its entries' `more` that are known. The others are 0. The index of a small
-     * segment has fewer than 48 bits of an id's hash. */
+    /* With TABLE_TERMS, the segment's index had this many terms. Fewer now means that some were
+     * erased. */
+    uint32_t terms;
+    /* The bits of `more` that are known in this segment's entries. The others are 0. The index of a
+     * small segment has fewer than 48 bits of an id's hash. */
     uint16_t more_mask;
     uint16_t reserved;
 };
 _Static_assert(sizeof(struct table_segment) == 16, "fixed layout");
 
 #define TABLE_GROUP_MAX 8U
-/* Only the segment's index has the offsets. Such an entry matches whatever its `more` is. */
+/* An entry with this offset says that only the segment's index has the offsets. It matches whatever
+ * its `more` is. */
 #define TABLE_NO_OFFSET 0U
 struct table_entry {
     uint32_t hash;    /* the top 32 bits of the key's hash */
     uint16_t more;    /* the next 16 bits */
     uint16_t segment; /* counted from the table's first */
-    uint32_t offset;  /* of the event in data.evts */
+    uint32_t offset;  /* the event's offset in data.evts */
 };
 _Static_assert(sizeof(struct table_entry) == 12, "fixed layout");
 
 #define TABLE_PAGE_ENTRIES 340U
 struct table_page {
-    uint32_t crc; /* of the rest */
+    uint32_t crc; /* the CRC of the rest of the page */
     uint32_t count;
     uint64_t reserved;
     struct table_entry entries[TABLE_PAGE_ENTRIES];
 };
 _Static_assert(sizeof(struct table_page) == FORMAT_BLOCK, "fixed layout");
 
-/* The parts of a key's hash that an entry has. */
+/* These return the two pieces of a key's hash that an entry stores. */
 static inline uint32_t table_hash_of(uint64_t hash)
 {
     return (uint32_t)(hash >> 32);
@@ -104,6 +107,7 @@ static inline uint16_t table_more_of(uint64_t hash)
     return (uint16_t)(hash >> 16);
 }
 
+/* Returns the sort key of an entry: its hash, and then its segment. */
 static inline uint64_t table_key(uint32_t hash, uint32_t segment)
 {
     return (uint64_t)hash << 32 | segment;

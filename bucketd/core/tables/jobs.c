@@ -1,17 +1,26 @@
-/* Plans the jobs on a bucket's tables, does them, and applies their results (jobs.h).
+/* Plans the background jobs on a bucket's lookup tables, runs them, and applies their results
+ * (jobs.h). The scheduler runs one job at a time. For each kind, a plan_ function chooses the work
+ * on the bucket's thread, a _piece function does it on another thread, and an on_ function applies
+ * the result back on the bucket's thread.
  *
- * A job reads the list of tables and the top of the stack. Both change only while no job runs, so a
- * lookup that finds corruption just marks its table as dropped. */
+ * Invariants:
+ * 1. A job reads the list of tables and the top of the stack of merges. Both change only while no
+ *    job runs, so they need no lock. A lookup that finds corruption just marks its table as
+ *    dropped.
+ * 2. A merge's output replaces its inputs only once it is complete, and only if none of its
+ *    segments was dropped meanwhile. So no table keeps the hash of an erased tag.
+ * 3. The merges on the stack cover ascending, disjoint ranges, and each one's inputs are
+ *    adjacent. */
 #include "bucketd/core/tables/jobs.h"
 
 #include "common/assert.h"
 
-/* A new table holds the entries of its segments in memory: about this part of the index cache. */
+/* A new table holds the entries of its segments in memory, up to about 1/32 of the index cache. */
 #define MEMORY_PART      32U
 #define MEMORY_BYTES_MIN (256U << 10)
 #define MEMORY_BYTES_MAX (4U << 20)
-/* A merge begins only if it leaves so many reserves free. Otherwise tables would be built and
- * removed in turn. */
+/* A merge begins only if it leaves this many disk reserves free. Otherwise tables would be built
+ * and removed in turn. */
 #define ROOM_RESERVES 4U
 
 static bool has_files(const struct scheduler *scheduler);
@@ -72,7 +81,7 @@ static struct lookup_table *table_of(const struct table_jobs *jobs, const struct
     return tables->list[i];
 }
 
-/* While the log has no holes, a segment's number is that of its part. */
+/* While the log has no corrupt stretch, a segment's number is also its index in the catalog. */
 static bool is_indexed(const void *ctx, uint32_t segment)
 {
     const struct segments *segments = ctx;
@@ -247,7 +256,7 @@ static enum err choose_merge(struct table_jobs *jobs)
     return err;
 }
 
-/* A table of a few segments is small beside the reserve. */
+/* A new table of a few segments is small beside the reserve, so only merged tables count. */
 static bool has_room(const struct table_jobs *jobs, const struct table_plan *plan)
 {
     uint64_t wanted = ROOM_RESERVES * jobs->scheduler.config.reserve_bytes;
@@ -325,7 +334,7 @@ static void on_unreadable(struct table_jobs *jobs, const struct table_input *inp
         tables_on_damage(jobs->tables, table_of(jobs, input->reader.file), err);
     } else if (err == ERR_CORRUPT && !segments->holed && is_indexed(segments, i)) {
         const enum err rebuilt = segments_rebuild(segments, i, &i);
-        (void)rebuilt; /* The next try meets it again. */
+        (void)rebuilt; /* If this fails, the next try meets the error again. */
     }
 }
 

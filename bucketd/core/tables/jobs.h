@@ -1,8 +1,9 @@
-/* The background work on a bucket's tables of one kind, which a scheduler starts
+/* The background work on a bucket's lookup tables of one kind. A scheduler starts one job at a time
  * (merges/scheduler.h):
  *
  *   merge   writes the next piece of a table; plan.h chooses the merge
- *   check   reads a piece of a table
+ *   check   reads a piece of a table, to find corruption
+ *   sweep   removes the files that are no longer needed
  *
  * The merges form a stack, and only the top one runs. A merge of newer segments is pushed if it is
  * much narrower, so new segments get their tables during a merge that takes minutes. A merge that
@@ -13,7 +14,7 @@
 #include "bucketd/core/tables/merge.h"
 #include "bucketd/core/tables/tables.h"
 
-/* A merge is at least so many times as wide as the one that interrupts it. */
+/* A merge is at least this many times as wide as the one that interrupts it. */
 #define TABLE_STACK_RATIO 8U
 #define TABLE_STACK_MAX   6U
 
@@ -50,9 +51,10 @@ static inline bool table_jobs_are_merging(const struct table_jobs *jobs)
            (jobs->depth > 0 || jobs->planned_at != segments->sealed + 1);
 }
 
-/* Tells that the segment's index has so many terms from now on, or UINT32_MAX if that isn't known.
- * Compaction only takes terms away, so a table that was made from another count has the hashes of
- * erased tags. Returns true if it drops that table, or a merge that may have read the old index. */
+/* Reports that the segment's index has this many terms from now on, or UINT32_MAX if that isn't
+ * known. Compaction only takes terms away, so a table that was made from another count has the
+ * hashes of erased tags. Returns true if it drops that table, or a merge that may have read the old
+ * index. */
 bool table_jobs_drop_erased(struct table_jobs *jobs, uint32_t segment, uint32_t terms);
 
 /* Returns what scheduler_swept does, but also counts the dropped tables that are still listed. */

@@ -1,4 +1,11 @@
-/* Turns the keys in a segment's index files into a table's entries (load.h). */
+/* Turns the keys in a sealed segment's index files into the entries of a lookup table (load.h). A
+ * key is an event id, or a *term*: the hash of a tag or an event type. The index yields its keys in
+ * ascending order of their hashes, so the entries need no sorting.
+ *
+ * An entry has 48 bits of the hash, and an event's offset. The entries with the same top 32 bits
+ * form a *group*. A group of more than TABLE_GROUP_MAX collapses into one entry without an offset,
+ * which sends a lookup to the segment's own index. Either way every key of the segment has an
+ * entry, which is what makes a table's "not here" final. */
 #include "bucketd/core/tables/load.h"
 
 #include "bucketd/core/index/ids.h"
@@ -8,7 +15,7 @@
 struct loader {
     struct buf *entries;
     uint64_t hash_mask;
-    size_t group_at; /* the first entry of the last group */
+    size_t group_at; /* the index of the last group's first entry */
     uint64_t last_term;
 };
 
@@ -39,7 +46,7 @@ enum err table_load_segment(struct disk *disk, enum table_kind kind, const struc
     }
     if (err != ERR_OK)
         return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
-    /* A lookup uses no offset of a segment whose header it can't read either. */
+    /* If the header is unreadable, lookups can't read the edition either, and so use no offset. */
     const bool has_header = wal_header_peek(disk, salt, &header) == ERR_OK;
     *ret_segment = (struct table_segment){
         .edition = has_header ? (uint32_t)header.edition : UINT32_MAX,
@@ -68,7 +75,7 @@ static enum err load_terms(struct disk *disk, const struct format_salt *salt, st
     return err;
 }
 
-/* A rare term gets the offsets of its events, and any other one only its segment. */
+/* A rare term gets the offsets of its events. A frequent one gets one entry without an offset. */
 static enum err add_term(struct index *index, uint32_t number, struct loader *loader)
 {
     struct term_list list;
@@ -91,7 +98,7 @@ static enum err add_term(struct index *index, uint32_t number, struct loader *lo
     return err;
 }
 
-/* The hashes ascend. A group that gets too large becomes one entry without an offset. */
+/* Appends an entry. The hashes must ascend. */
 static void add(void *ctx, uint64_t hash, uint32_t offset)
 {
     struct loader *loader = ctx;

@@ -1,4 +1,15 @@
-/* The pages as they come, then the directory and the filter, then the header (merge.h). */
+/* Writes a lookup table by a k-way merge (merge.h; format.h has the layout). The inputs are
+ * adjacent tables or segments, each sorted by hash. The work is cut into pieces, which run as jobs:
+ *
+ * 1. The first piece opens the inputs, and sizes the fences and the filter by their entries.
+ * 2. Each piece fills pages from the input with the lowest hash, and of those the oldest. So the
+ *    output is sorted by hash and then by segment. A *group*, the entries with one hash in one
+ *    segment, is never split across pages.
+ * 3. Each piece appends its pages to a temporary file, and syncs it.
+ * 4. The last piece adds the directory, the filter and the header, and renames the file.
+ *
+ * A crash therefore leaves either no table, or a complete one. Every input entry is copied exactly
+ * once, which add_directory asserts by their number. */
 #include "bucketd/core/tables/merge.h"
 
 #include <stdio.h>
@@ -9,7 +20,7 @@
 #include "common/assert.h"
 #include "common/crc32c.h"
 
-/* A page that isn't the last one has at least so many entries. */
+/* Every page but the last has at least this many entries. */
 #define PAGE_ENTRIES_MIN (TABLE_PAGE_ENTRIES - TABLE_GROUP_MAX + 1)
 
 static enum err open_inputs(struct table_merge *merge, struct disk *disk);
@@ -22,6 +33,8 @@ static enum err add_directory(struct table_merge *merge, struct disk *disk);
 static enum err write_piece(struct table_merge *merge, struct disk *disk, uint32_t first_page,
                             bool is_last);
 
+/* Returns the input with the lowest next hash, or NULL if all have ended. The first one wins a
+ * tie. */
 static struct table_input *lowest_input(struct table_merge *merge)
 {
     struct table_input *lowest = NULL;
@@ -73,7 +86,7 @@ void table_merge_release(struct table_merge *merge)
     *merge = (struct table_merge){0};
 }
 
-/* Fills in the output's id and segments. */
+/* Reads each input's first entries, and fills in the output's id and segments. */
 static enum err open_inputs(struct table_merge *merge, struct disk *disk)
 {
     struct table_file *output = &merge->output;
@@ -135,7 +148,7 @@ static void begin_output(struct table_merge *merge)
     snprintf(merge->new_path, sizeof merge->new_path, "%.*s.new", TABLE_PATH_LEN - 5, output->path);
 }
 
-/* Copies whole groups while they fit. */
+/* Fills one page with whole groups. */
 static enum err fill_page(struct table_merge *merge, struct disk *disk, struct table_page *page)
 {
     struct table_file *output = &merge->output;
@@ -179,8 +192,8 @@ static enum err next_page(struct table_merge *merge, struct disk *disk, struct t
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* Completes the header, and adds what follows the pages to them. If the next segment has lost its
- * checkpoint, the chain stays 0, and the table serves until the next start. */
+/* Completes the header, and appends the directory and the filter to the piece. If the next segment
+ * has lost its checkpoint, the chain stays 0, and the table serves only until the next start. */
 static enum err add_directory(struct table_merge *merge, struct disk *disk)
 {
     struct table_file *output = &merge->output;

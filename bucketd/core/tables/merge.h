@@ -11,31 +11,33 @@
 
 struct table_input {
     struct table_range range;
-    struct table_reader reader; /* its file is NULL if the input is a segment */
+    struct table_reader reader; /* Its file is NULL if the input is a segment. */
     struct buf loaded;          /* the entries of a segment */
-    /* The entries at hand; there are none when the input has ended. */
+    /* The input's next entries. at == end means that it has ended. */
     const struct table_entry *at, *end;
 };
 
-/* The first group of fields is the caller's, and the rest begins as zeros. */
+/* The caller sets the first group of fields, and zeroes the rest. */
 struct table_merge {
-    struct table_id id; /* as planned */
-    /* No further segment is loaded once their entries take so much, so the table may end early. */
+    struct table_id id; /* the planned table */
+    /* No further segment is loaded once the entries take this much memory, so the table may be
+     * narrower than planned. */
     uint64_t memory_bytes;
     uint64_t filter_bytes_max;
-    struct table_input inputs[TABLE_INPUTS_MAX]; /* `range` and `reader.file` */
+    struct table_input inputs[TABLE_INPUTS_MAX]; /* The caller sets `range` and `reader.file`. */
     uint32_t input_count;
 
     struct table_file output;
-    char new_path[TABLE_PATH_LEN]; /* until it is complete; empty before the first piece */
-    struct buf pages;              /* struct table_page: those that aren't written yet */
-    uint64_t copied;               /* entries */
+    char new_path[TABLE_PATH_LEN]; /* the name until it is complete; empty before the first piece */
+    struct buf pages;              /* the pages of the current piece */
+    uint64_t copied;               /* the number of entries so far */
     bool is_complete;
-    uint64_t piece_bytes;             /* what the last piece has read */
-    const struct table_input *failed; /* the one that couldn't be read, after an error */
+    uint64_t piece_bytes;             /* the bytes that the last piece has read */
+    const struct table_input *failed; /* after an error: the input that was unreadable, or NULL */
 };
 
-/* Writes about so many bytes. After an error, or to give up, the caller releases the merge and
- * removes its file. When it is complete, the caller may take `output`. */
+/* Writes the next piece, of about this many bytes. After an error, or to give up, the caller
+ * releases the merge and removes its file. Once is_complete is set, the caller may take
+ * `output`. */
 enum err table_merge_piece(struct table_merge *merge, struct disk *disk, uint64_t bytes) MUST_CHECK;
 void table_merge_release(struct table_merge *merge);

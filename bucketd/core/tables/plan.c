@@ -1,7 +1,16 @@
-/* The rules of plan.h. */
+/* Chooses the next merge of lookup tables, as a pure function of their ranges of segments (plan.h).
+ * A table's *width* is its number of segments, and a *gap* is a run of sealed segments without a
+ * table. The first rule that applies wins:
+ *
+ * 1. A gap is wider than TABLE_GAP_MAX, and TABLE_TIER adjacent tables have similar widths: merge
+ *    that tier. This keeps the number of tables logarithmic while a long backlog is worked off.
+ * 2. There is a gap: build a table from the first few segments of the newest one.
+ * 3. A table is less than TABLE_RATIO times as wide as its newer neighbour: merge them.
+ *
+ * A plan always covers adjacent segments, and stays within planning->within and width_max. */
 #include "bucketd/core/tables/plan.h"
 
-/* The tables of a tier are together so many times as wide as the widest of them. */
+/* The tables of a tier are together at least this many times as wide as the widest of them. */
 #define TIER_GROWTH 6U
 
 static bool find_gap(const struct table_planning *planning, struct table_range *ret_gap);
@@ -21,7 +30,7 @@ static bool is_allowed(const struct table_planning *planning, struct table_range
            width_of(range) <= planning->width_max;
 }
 
-/* Adds the table before those of the plan, if it is adjacent. */
+/* Adds the table before those of the plan. Returns false if there is no adjacent one. */
 static bool extend(const struct table_planning *planning, struct table_plan *plan)
 {
     if (plan->first == 0 || planning->tables[plan->first - 1].to != plan->range.from)
@@ -45,7 +54,7 @@ bool table_plan_next(const struct table_planning *planning, struct table_plan *r
     return true;
 }
 
-/* The newest gap at whose start a table can be built. */
+/* Finds the newest gap at whose start a table can be built. */
 static bool find_gap(const struct table_planning *planning, struct table_range *ret_gap)
 {
     uint32_t to = planning->within.to;
@@ -61,7 +70,8 @@ static bool find_gap(const struct table_planning *planning, struct table_range *
     return false;
 }
 
-/* Moves the gap's start past segments whose index is in memory, where it may stay. */
+/* Moves the gap's start past segments whose index is only in memory, where it may stay for good.
+ * Returns false if no table can be built in the gap. */
 static bool trim_gap(const struct table_planning *planning, struct table_range *gap)
 {
     const bool is_inner = gap->to < planning->within.to;
@@ -74,7 +84,7 @@ static bool trim_gap(const struct table_planning *planning, struct table_range *
     return false;
 }
 
-/* The segments at the start of the range that one new table can take. */
+/* Returns how many segments at the start of the range one new table can take. */
 static uint32_t count_indexed(const struct table_planning *planning, struct table_range range)
 {
     uint32_t count = 0;
@@ -84,6 +94,7 @@ static uint32_t count_indexed(const struct table_planning *planning, struct tabl
     return count;
 }
 
+/* Rule 1. */
 static bool find_tier(const struct table_planning *planning, struct table_plan *plan)
 {
     for (uint32_t end = planning->count; end >= TABLE_TIER; end--) {
@@ -102,7 +113,8 @@ static bool find_tier(const struct table_planning *planning, struct table_plan *
     return false;
 }
 
-/* The newest table whose predecessor is too narrow, with all that are too narrow for their sum. */
+/* Rule 3. Finds the newest table whose predecessor is too narrow, and adds further predecessors
+ * while they are too narrow for the sum. */
 static bool find_narrow(const struct table_planning *planning, struct table_plan *plan)
 {
     for (uint32_t i = planning->count; i-- > 1;) {

@@ -12,12 +12,12 @@
 
 #define TABLE_RATIO 4U
 #define TABLE_TIER  8U
-/* The segments that one new table takes. Only a table that closes a gap may have fewer. */
+/* A new table takes this many segments. Only a table that closes a gap may have fewer. */
 #define TABLE_BUILD_MIN 2U
 #define TABLE_BUILD_MAX 4U
-/* The tables that one merge takes. */
+/* One merge takes at most this many tables. */
 #define TABLE_INPUTS_MAX 16U
-/* A gap of more segments is wide. */
+/* A gap of more segments than this is wide. */
 #define TABLE_GAP_MAX 8U
 
 /* The segments from..to - 1. */
@@ -37,15 +37,15 @@ struct table_planning {
      * table reaches across either end. */
     struct table_range within;
     uint32_t width_max;
-    /* The segment's index is in files. */
+    /* Returns true if the segment's index is in files. */
     bool (*is_indexed)(const void *ctx, uint32_t segment);
     const void *ctx;
 };
 
 struct table_plan {
     struct table_range range;
-    uint32_t first, count; /* the tables that it merges; none: it reads the segments' indexes */
+    uint32_t first, count; /* the tables to merge; count 0: the segments' indexes are read */
 };
 
-/* False: there is nothing to do. */
+/* Returns false if there is nothing to do. */
 bool table_plan_next(const struct table_planning *planning, struct table_plan *ret_plan);

@@ -1,4 +1,15 @@
-/* The list of a bucket's tables of one kind, and lookups in it (tables.h). */
+/* The list of a bucket's lookup tables of one kind, and lookups in it (tables.h). A table maps the
+ * hashes of ids or tags to events in a range of sealed segments. Its entries are sorted by hash and
+ * then by segment. A lookup does this:
+ *
+ * 1. It asks the table's Bloom filter, and a small cache of hashes that the table lacks.
+ * 2. It bisects the fences, the first keys of the pages, and reads that page.
+ * 3. It collects the offsets of the nearest segment that has the hash.
+ *
+ * A lookup gives ERR_NOTFOUND only by verified data. If a page can't be read, the table is dropped,
+ * and ERR_CHANGED sends the caller to the segments' own indexes. A dropped table stays in the list,
+ * unused, until no job can be reading it. tables_check_invariants asserts that the tables ascend,
+ * don't overlap, and keep their filters within their share of the index cache. */
 #include "bucketd/core/tables/tables.h"
 
 #include <inttypes.h>
@@ -6,9 +17,9 @@
 #include "bucketd/core/tables/load.h"
 #include "common/assert.h"
 
-/* The filters take at most this part of the index cache. */
+/* The filters take at most 1/6 of the index cache. */
 #define FILTERS_PART 6U
-/* Lookups go to random pages, so it pays to cache them only if their table is at most this part. */
+/* Lookups go to random pages, so caching them pays only for a table of at most 1/4 of the cache. */
 #define CACHED_TABLE_PART 4U
 
 static enum err seek_in_pages(struct tables *tables, const struct lookup_table *table,
@@ -106,7 +117,7 @@ enum err tables_seek(struct tables *tables, struct lookup_table *table, uint64_t
     return ERR_CHANGED;
 }
 
-/* The entries of one hash may go on in the next page, or in the one before. */
+/* Steps 2 and 3. The entries of one hash may continue in the next page, or in the one before. */
 static enum err seek_in_pages(struct tables *tables, const struct lookup_table *table,
                               uint64_t hash, uint64_t key, bool backward, struct table_hit *hit)
 {
@@ -163,7 +174,7 @@ static uint32_t count_below(const struct table_page *page, uint64_t key)
     return low;
 }
 
-/* Collects the matching entries of the nearest group that has any. */
+/* Collects the matching entries of the nearest segment that has any. */
 static enum err seek_in_page(const struct table_file *file, const struct table_page *page,
                              uint64_t hash, uint64_t key, bool backward, struct table_hit *hit)
 {
@@ -255,7 +266,7 @@ void tables_add(struct tables *tables, const struct table_file *file)
     update_sums(tables);
 }
 
-/* The filters of the narrower tables after it then fit into the rest. */
+/* The limit leaves enough of the filters' share for the narrower tables after this one. */
 uint64_t tables_filter_bytes_max(const struct tables *tables)
 {
     return filters_bytes_max(tables) / TABLE_RATIO * (TABLE_RATIO - 1);
@@ -272,7 +283,8 @@ struct table_id tables_id_of(const struct tables *tables, struct table_range ran
                              .kind = tables->kind};
 }
 
-/* Also frees the filters that don't fit. The newest tables keep theirs: they are the smallest. */
+/* Recomputes the sizes, and frees the filters that don't fit. The newest tables keep theirs,
+ * because they are the smallest. */
 static void update_sums(struct tables *tables)
 {
     uint64_t filter_bytes = 0, memory_bytes = 0;
