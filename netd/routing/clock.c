@@ -1,13 +1,25 @@
-/* Proposals of positions, and the median of the nodes' wall clocks. */
+/* The clock from which netd proposes positions (clock.h), and the cluster's time.
+ *
+ * The *time* is the latest moment that the wall clocks of a majority of the nodes have reached, so
+ * a minority of wrong clocks can't move it:
+ * 1. Each gossip message carries its sender's wall clock. That is stored as an offset from this
+ *    machine's monotonic clock. Of a node's last few offsets the largest counts, because it was
+ *    delayed least.
+ * 2. find_median sorts the other nodes' offsets, and keeps the two between which this node's own
+ *    clock would be the median. The time is the own clock, clamped to those two.
+ *
+ * A *proposal* is the first number in a bucket's lane (common/position.h) that is not below the
+ * time and is above clock->position, which it then raises. That field only rises, so proposals
+ * ascend and lie above every position that this netd has seen, whatever the wall clocks do. */
 #include "netd/routing/clock.h"
 
 #include <stdlib.h>
 
 #include "common/assert.h"
 
-/* 2200-01-01. Later times would leave too few positions below POSITION_MAX. */
+/* This is 2200-01-01. Later times would leave too few positions below POSITION_MAX. */
 #define TIME_NS_MAX (UINT64_C(7258118400) * 1000000000U)
-/* Stands for a wall clock that counts as 0. */
+/* The offset of a wall clock that counts as 0. */
 #define OFFSET_NONE INT64_MIN
 
 static void find_median(struct node_clock *clock, uint64_t monotonic_ns);
@@ -16,7 +28,7 @@ static int64_t best_offset(const struct clock_samples *samples);
 static uint64_t time_at(int64_t offset_ns, uint64_t monotonic_ns);
 static int compare_descending(const void *a, const void *b);
 
-/* Of a gossip on its way: a longer one ends the session. */
+/* Returns the longest possible delay of a gossip message. A longer one ends the session. */
 static uint64_t delay_ns_max(const struct node_clock *clock)
 {
     return clock->config->heartbeat.timeout_ms * 1000000;
@@ -43,7 +55,7 @@ void node_clock_hear(struct node_clock *clock, uint32_t node, uint64_t wall_ns,
     if (wall_ns == 0)
         return;
     if (time_at(best_offset(samples), monotonic_ns) > wall_ns + delay_ns_max(clock))
-        samples->count = 0; /* it was set back */
+        samples->count = 0; /* That node's clock was set back. */
     samples->offsets_ns[samples->count++ % NODE_CLOCK_SAMPLES] =
         (int64_t)min_u64(wall_ns, INT64_MAX) - (int64_t)monotonic_ns;
     clock->stale = true;
@@ -114,8 +126,8 @@ int64_t node_clock_skew_ns(struct node_clock *clock, uint32_t node, struct clock
     return (int64_t)min_u64(its_ns, INT64_MAX) - (int64_t)time_ns;
 }
 
-/* Leaves this node's clock out, which is read for each proposal. A majority is either `majority`
- * other nodes, or this node and one fewer. */
+/* Step 2. This node's clock is left out, because it is read anew for each proposal. A majority is
+ * either `majority` other nodes, or this node and one fewer. */
 static void find_median(struct node_clock *clock, uint64_t monotonic_ns)
 {
     int64_t offsets[NODE_COUNT_MAX];
@@ -130,7 +142,7 @@ static void find_median(struct node_clock *clock, uint64_t monotonic_ns)
     qsort(offsets, others, sizeof offsets[0], compare_descending);
     const bool has_majority = 2 * (heard + 1) > others + 1;
     if (!has_majority && clock->needs_no_majority)
-        others = heard; /* the unheard ones are sorted last */
+        others = heard; /* The nodes that were never heard are sorted last. */
     clock->stale = false;
     clock->is_known = has_majority || clock->needs_no_majority;
     clock->alone = others == 0;

@@ -1,13 +1,21 @@
-/* See credit.h. */
+/* Flow control for reads from other nodes (credit.h). Each read has a *price*, the expected size of
+ * its reply, which is owed until the reply comes. A read may be sent while the owed bytes stay
+ * within a limit. The limit adapts like a TCP congestion window:
+ *
+ * 1. A quick reply that came while the limit was binding raises it by that read's price.
+ * 2. A slow reply lowers it by the reply's size.
+ * 3. Each second, the part above the minimum is cut to twice the recent peak of owed bytes.
+ *
+ * One read is always allowed, so reads never stall. The limit has a fixed minimum and maximum. */
 #include "netd/routing/credit.h"
 
 #include "common/limits.h"
 #include "netd/routing/times.h"
 
 #define LIMIT_BYTES_MIN SCAN_CHUNK_BYTES
-/* Well below what the other node queues for one bucket. */
+/* The growth of the limit stays well below what the other node queues for one bucket. */
 #define LIMIT_BYTES_MAX (PEER_QUEUE_BYTES / 2)
-/* However small the last replies were, the next ones may be large. */
+/* The lowest prices. However small the last replies were, the next ones may be large. */
 #define GET_BYTES_MIN  (1U << 10)
 #define SCAN_BYTES_MIN (32U << 10)
 
@@ -39,6 +47,8 @@ void credit_on_reply(struct credit *credit, uint32_t price, bool is_scan, const 
         return;
     const uint64_t bytes = reply->tag == TAG_events_reply ? reply->u.events_reply.events.len
                                                           : reply->u.group_reply.found.len;
+    /* The expected size jumps up to a large reply, and decays by an eighth with each smaller
+     * one. */
     uint32_t *usual = &credit->usual_bytes[is_scan];
     *usual = (uint32_t)max_u64(bytes, *usual - *usual / 8);
     if (took_ms >= CREDIT_SLOW_MS)
@@ -52,7 +62,7 @@ void credit_give_back(struct credit *credit, uint32_t price)
     credit->owed_bytes -= price;
 }
 
-/* A limit that isn't used says nothing about the link any more. */
+/* Rule 3. A limit that isn't used says nothing about the link any more. */
 void credit_tick(struct credit *credit, uint64_t now_ms)
 {
     if (now_ms < credit->decay_ms)

@@ -1,4 +1,15 @@
-/* Ends the calls whose deadline has passed, and those that have queued too long (impatience.h). */
+/* Ends the router's calls that have waited too long. It runs at each tick, for each bucket:
+ *
+ * 1. route_expire fails the calls whose deadline has passed, whether queued or in flight.
+ *    route_fail reports "outcome unknown" for a write that may be stored.
+ * 2. route_shed refuses queued calls early with ERR_BUSY, if the bucket is overloaded. impatience.h
+ *    has the policy: a call has spent half of its time in the queue, or longer than clients wait.
+ *
+ * Shedding takes only calls that were never sent, so ERR_BUSY always means that nothing was stored.
+ * It never interrupts a scan that has begun.
+ *
+ * A failed call's owner may cancel or submit other calls from its callback. So the walks keep their
+ * place in route->expiry, which route_remove adjusts. */
 #include <stdio.h>
 
 #include "netd/routing/internal.h"
@@ -15,7 +26,8 @@ static struct call *walk_on(struct route *route)
     return call;
 }
 
-/* The owner of a call that fails may cancel others, and what it submits isn't looked at. */
+/* Starts a walk over the calls that are in the list now. Those that are submitted during the walk
+ * aren't visited. */
 static struct call *begin_walk(struct route *route, const struct call_list *list)
 {
     route->expiry.next = list->first;
@@ -35,10 +47,11 @@ void route_expire(struct route *route, uint64_t now_ms, bool all)
     expire(route, &route->fresh.unasked, now_ms, all);
 }
 
-/* Fails the calls whose deadline has passed. Most calls stand in the order of their deadlines, so
- * the search ends at the first one that has time left. With `all` it looks at every call: some have
- * less time than those before them. Calls without a deadline wait for ever: a subscription follows
- * its bucket whenever it comes back. */
+/* Fails the list's calls whose deadline has passed. Most calls stand in the order of their
+ * deadlines, so the search ends at the first one that has time left. With `all` it looks at every
+ * call, because some have less time than those before them. Calls without a deadline wait for ever:
+ * a subscription follows its bucket whenever it comes back. A now_ms of UINT64_MAX means that the
+ * bucket is down. */
 static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all)
 {
     for (struct call *call = begin_walk(route, list); call != NULL; call = walk_on(route)) {
@@ -81,7 +94,8 @@ void route_shed(struct route *route)
         drop_unwanted(route);
 }
 
-/* All of a connection's at once, so that its pipeline gets no hole. */
+/* Refuses the appends whose clients have given up, and lone ones that have waited longer than
+ * clients do. A connection's appends all go at once, so that its pipeline gets no hole. */
 static void drop_unwanted(struct route *route)
 {
     for (struct call *call = begin_walk(route, &route->appends); call != NULL;
@@ -95,9 +109,10 @@ static void drop_unwanted(struct route *route)
     }
 }
 
-/* Looks at the calls that were left waiting when an answer made room: the others wait for a replica
- * that is away, and not for a busy one. Returns how long the oldest had waited. A reply that has
- * begun is finished, and an append that was sent before may be stored. */
+/* Sheds calls from one queue, and returns how long the oldest has waited. Only calls that were
+ * passed over when a reply made room count: the others wait for a replica that is unreachable, not
+ * for a busy one. A scan that has begun is finished, and an append that was sent before stays,
+ * because it may be stored. */
 static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answered_ms)
 {
     const uint64_t now_ms = route->router->now_ms;
@@ -114,9 +129,10 @@ static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answ
         const enum wait_verdict verdict = impatience_judge(
             &route->impatience, waited_ms, call->deadline_ms - min_u64(now_ms, call->deadline_ms));
         if (verdict == WAIT_GOES_ON || (verdict == WAIT_OUTLASTS_CLIENTS && call_is_append(call)))
-            break; /* drop_unwanted sees to those appends */
+            break; /* drop_unwanted handles these appends. */
         if (verdict == WAIT_TOOK_HALF ||
-            call->msg.tag != TAG_scan_order_req) /* netd/order/places.h sees to those */
+            /* netd/order/places.h limits these reads instead. */
+            call->msg.tag != TAG_scan_order_req)
             fail_overloaded(route, call);
     }
     return longest_ms;

@@ -1,7 +1,18 @@
-/* Reads for conditions, and the appends of one key that wait for such reads.
+/* Helps a leader with conditions that it refuses as too costly, with ERR_FAR (far.h). A condition
+ * demands that no event above the position `after` passes a filter.
  *
- * ERR_FAR is an answer like any other to its frame, so the numbers of the epoch have no hole. The
- * append comes back as a new one, behind those that were submitted meanwhile. */
+ * 1. Every append with conditions gets on_answer as its callback, in place of its owner's.
+ * 2. On ERR_FAR, each condition's filter is run as an ordinary scan, up to at least the watermark
+ *    of the refusal.
+ * 3. Without a match, `after` moves up to what was read. With one, `after` moves to just below it,
+ *    the condition names it as a hint, and the remaining conditions aren't read.
+ * 4. The append is submitted again with these conditions, until it has another reply, or its
+ *    deadline has passed.
+ *
+ * The revised conditions are equivalent to the original ones, because committed events never begin
+ * to match. So this file decides nothing: the leader alone does. ERR_FAR is a reply like any other
+ * to its frame, and the append comes back as a new one, behind those that were submitted
+ * meanwhile. */
 #include "netd/routing/far.h"
 
 #include <stdlib.h>
@@ -9,16 +20,16 @@
 #include "common/partition_map.h"
 #include "netd/routing/internal.h"
 
-/* An append with conditions, from when it is submitted until its owner has the answer. */
+/* An append with conditions, from its submission until its owner has the reply. */
 struct far_append {
-    struct far_reader reader; /* first: its end leads here */
+    struct far_reader reader; /* It must be the first member, because on_read casts it. */
     LIST_ENTRY(far_append) in_router;
     struct router *router;
     struct call *call;
-    /* The owner's, which the call gets back. */
+    /* The owner's callback and conditions, which the call gets back. */
     void (*done)(struct call *call, const struct msg *reply);
     struct span conditions;
-    struct buf revised; /* what it is sent with after a read */
+    struct buf revised; /* the conditions that it is sent with after a read */
 };
 
 static void take_condition(struct far_reader *reader);
@@ -48,7 +59,8 @@ void far_read(struct far_reader *reader, struct router *router, const struct far
                                          .bytes = SCAN_CHUNK_BYTES,
                                          .watermark = UINT64_MAX,
                                          .need = request->watermark,
-                                         .mode = READ_FEED, /* the leader checks the rest */
+                                         /* Prepares aren't awaited: the leader checks the rest. */
+                                         .mode = READ_FEED,
                                          .omit = PART_METADATA | PART_PAYLOAD | PART_TAGS,
                                          .by_position = 1}}};
     take_condition(reader);
@@ -142,8 +154,9 @@ static void on_chunk(struct call *call, const struct msg *reply)
     reader->done(reader, NULL);
 }
 
-/* False: the read must go on. A match may be erased before the leader looks at it. What lies behind
- * it is unread, so such a condition keeps the usual budget. */
+/* Step 3. Returns false if the read must go on. A match may be erased before the leader looks at
+ * it. The events after it are unread, so such a condition doesn't get the larger budget of
+ * was_read. */
 static bool advance(struct far_reader *reader, const struct msg_events_reply *chunk)
 {
     struct rec_condition *condition = &reader->condition;
@@ -177,7 +190,8 @@ static void on_answer(struct call *call, const struct msg *reply)
     call->done(call, reply);
 }
 
-/* An earlier copy that is unanswered stays so: the append keeps `maybe`, and APPEND_RETRY. */
+/* Step 4. An earlier copy of the append may still be unanswered, so it keeps `maybe`, and is sent
+ * with APPEND_RETRY. */
 static void on_read(struct far_reader *reader, const struct msg *failure)
 {
     struct far_append *append = (struct far_append *)reader;

@@ -1,9 +1,10 @@
-/* Conditions that their leader won't check, because it would have to read too much (ERR_FAR;
- * docs/internals/replication.md 5.12). Pure.
+/* Reads for conditions that their leader won't check, because it would have to read too much
+ * (ERR_FAR; docs/internals/replication.md 5.12). The module is pure.
  *
- * Their queries run as ordinary reads, which hold up no append. Committed history only loses
- * matches, so each condition can be moved behind what was read. The leader is then asked again,
- * and it alone decides: it checks what is left, or looks at the match that was found. */
+ * The conditions' queries run as ordinary reads, which hold up no append. Committed history only
+ * loses matches, so each condition's `after` can be moved up to what was read. The leader is then
+ * asked again, and it alone decides: it checks what is left, or looks at the match that was
+ * found. */
 #pragma once
 
 #include "netd/routing/call.h"
@@ -12,26 +13,27 @@ struct router;
 
 /* Reads for the conditions of one partition key, one after the other, up to the first match. */
 struct far_reader {
-    struct call call; /* first: its answer leads here */
+    struct call call; /* It must be the first member, because its callback casts it. */
     struct router *router;
-    /* failure: NULL, or ERR_FAR if the time is over, or the error of a read. The reader may be
-     * released, or begun again, from within. */
+    /* `failure` is NULL, or ERR_FAR if the deadline has passed, or the error of a read. The
+     * callback may release the reader, or begin it again. */
     void (*done)(struct far_reader *reader, const struct msg *failure);
-    struct buf revised; /* with `done`: the conditions to ask with; its owner may take it */
+    struct buf revised; /* in `done`: the conditions to ask with; the owner may take them */
     bool has_match;
-    struct span left; /* those behind the one at hand */
+    struct span left; /* the conditions after the current one */
     struct rec_condition condition;
 };
 
 struct far_request {
     struct span conditions; /* at least one; valid until `done` */
     uint32_t partition;
-    uint64_t watermark; /* of the refusal; 0: the leader is asked for its own */
+    uint64_t watermark; /* the refusal's; 0: the leader is asked for its own */
     uint64_t deadline_ms;
     void (*done)(struct far_reader *reader, const struct msg *failure);
 };
 
-/* The reader is zeroed, or has ended. `done` never comes from within. */
+/* Starts the reads. The reader must be zeroed, or have ended. `done` is never called before this
+ * function returns. */
 void far_read(struct far_reader *reader, struct router *router, const struct far_request *request);
-/* Also one that is under way. */
+/* Frees the reader's memory, and cancels its read if one is under way. */
 void far_reader_release(struct far_reader *reader);

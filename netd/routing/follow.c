@@ -1,4 +1,12 @@
-/* Which replica of a bucket sends its new events to this netd. */
+/* Chooses the replica of a bucket that pushes its new events to this netd, for subscriptions. That
+ * replica is *followed*, and its stream of new events is its *tail*.
+ *
+ * route_follow_best runs whenever the replicas' states may have changed. If another replica is now
+ * the best (replicas.c), it switches: on_bucket_lost tells the subscriptions that the old tail has
+ * ended, and on_bucket_up makes them subscribe again, and read what they have missed.
+ *
+ * At most one replica is followed at a time, and the router drops the tails of all others. Every
+ * reply to a follow_req comes from the followed replica. */
 #include "common/partition_map.h"
 #include "netd/routing/internal.h"
 
@@ -20,9 +28,9 @@ void route_follow_best(struct route *route)
         callbacks->on_bucket_up(callbacks->ctx, route->bucket);
 }
 
-/* Asks the new replica again what the old one hasn't answered yet: an answer of the old one would
- * be taken for one of the new one, whose tail would then never come. The old one is told to send no
- * more of its tail. */
+/* Queues the follow_reqs that the old replica hasn't answered again, for the new one. A late reply
+ * of the old one would be taken for one of the new one, whose tail would then never come. The old
+ * replica is told to stop its tail. */
 static void leave_followed(struct route *route, struct target *old)
 {
     const struct config *config = route->router->config;
@@ -44,6 +52,7 @@ static void leave_followed(struct route *route, struct target *old)
     target_unfollow(old, FOLLOW_BUCKET);
 }
 
+/* FOLLOW_BUCKET is ended only if it was requested, because older releases don't know it. */
 void target_unfollow(struct target *target, uint32_t partition)
 {
     if (partition == FOLLOW_BUCKET) {

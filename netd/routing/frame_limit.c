@@ -1,17 +1,26 @@
-/* Compares the latency of appends under both limits (frame_limit.h). */
+/* Chooses the limit of frames of appends in flight, by measuring (frame_limit.h). It is either
+ * FRAME_LIMIT_LOW, or one frame for each CPU: the *high* limit.
+ *
+ * 1. Time is cut into windows of 50 ms. Each window's mean latency of appends follows from Little's
+ *    law: the integral of the open appends over time, divided by the appends that were sent.
+ * 2. Every 20th window is a *trial*, which runs with the limit that isn't in use.
+ * 3. The high limit wins a trial if its latency is at least 10 % lower than the low one's.
+ * 4. A counter goes up with each win, and down with each loss. The high limit is used once it
+ *    reaches WINS_MAX, and the low one once it is back at 0, so that noise doesn't flip the choice.
+ *
+ * The limit affects only speed. A machine with at most two CPUs has no trials. */
 #include "netd/routing/frame_limit.h"
 
 #include "common/bytes.h"
 
-/* The last of so many windows is the trial, and is compared with the window before it. */
+/* The last of every WINDOWS windows is the trial, and is compared with the window before it. */
 #define WINDOW_NS 50000000ULL
 #define WINDOWS   20U
 /* Fewer appends in a window prove nothing. */
 #define APPENDS_MIN 50U
-/* The high limit wins a trial if its latency is at most this share of the other's. */
+/* The high limit wins a trial if its latency is at most this percentage of the low one's. */
 #define WIN_PERCENT 90U
-/* The limit becomes high at so many wins, and low again at none. */
-#define WINS_MAX 3U
+#define WINS_MAX    3U
 
 static void end_window(struct frame_limit *limit);
 static void judge_trial(struct frame_limit *limit);

@@ -1,5 +1,22 @@
-/* Notes what this netd acknowledges, asks leaders for their watermarks, and holds reads until it is
- * known what they need. */
+/* Makes reads from any replica as fresh as their callers ask (fresh.h). A *watermark* is the number
+ * of a partition's committed events. A read carries one as its `need`, and a replica answers only
+ * when it has reached that.
+ *
+ * 1. Read your writes (CONSISTENCY_NODE): each reply to a write is noted before the client sees it,
+ *    in a small hash table of *cells*, by stream and by event id. A read needs its cell's
+ *    watermark. A collision only raises that.
+ * 2. Linearizable reads: the leader is asked for its watermark, after the read has arrived. All
+ *    waiting reads share these questions, in *rounds*.
+ * 3. A read of a whole bucket has no `need`. While a write that it could show is recent, it goes to
+ *    the *witness*: the replica that answered the last round as the leader, provided that no other
+ *    has acknowledged a write since. Without a witness, it waits for a round.
+ *
+ * A write is *recent* for three election timeouts. After that, every replica that is in sync has
+ * it. A new netd counts its own start as a recent write of everything (WRITE_FORGOTTEN), because it
+ * can't know what its predecessor has acknowledged.
+ *
+ * The invariant is that a `need` may be too high, which only delays a read, but is never too low.
+ * The one exception is in fresh_on_refusal. */
 #include "netd/routing/fresh.h"
 
 #include <stdio.h>
@@ -12,38 +29,39 @@
 /* A leader that is cut off steps down within one election timeout, and a replica that hears no
  * leader is in sync for one more. The third is for heartbeats and the drift of clocks. */
 #define RECENT_TIMEOUTS 3U
-/* Of all partitions together. They fit the processor's cache, and far fewer writes are on their way
- * to the local replicas at a time. */
+/* The number of cells for all partitions together. They fit the CPU's cache, and far fewer writes
+ * are on their way to the local replicas at a time. */
 #define CELLS          8192U
 #define CELL_COUNT_MIN 4U
 
-/* The numbers are watermarks of the partition. */
+/* The state of one partition. Its numbers are watermarks. */
 struct fresh_partition {
-    struct call question; /* first: its answer leads here */
+    struct call question; /* It must be the first member, because on_told casts it. */
     struct route *route;
-    uint64_t told; /* by the leader, in the last round that asked */
-    bool is_told;  /* in that round */
-    bool is_held;  /* by then: the bucket had prepared parts, which a follower may not know yet */
-    bool is_known; /* `all` covers what earlier netds have acknowledged */
-    uint64_t last; /* reads of the partition as a whole need it */
-    uint64_t all;  /* every read needs it, whatever its cell says */
-    /* The most that a read has needed. Later ones that a replica answers need it, too: else they
-     * could pass that one, and their connection would see time go back. */
+    uint64_t told; /* the leader's, from the last round that asked */
+    bool is_told;  /* That round has had its reply. */
+    bool is_held;  /* The bucket had open prepares then, which a follower may not know yet. */
+    bool is_known; /* `all` covers what earlier netds have acknowledged. */
+    uint64_t last; /* the highest noted write; reads of the whole partition need it */
+    uint64_t all;  /* Every read needs this, whatever its cell says. */
+    /* The most that any read has needed. Later reads that a replica answers need it too. Otherwise
+     * they could overtake that read, and their connection would see time go back. */
     uint64_t wanted;
-    uint64_t raised_ms; /* when `last` rose */
+    uint64_t raised_ms; /* when `last` last rose */
 };
 
-/* The last write of the name that was written last, and of all other names with this cell. A read
- * waits for a stranger's write only if two of them have met here within a moment. */
+/* A cell has the watermark of the name that was written last (`own`), and the highest of all other
+ * names that hash to it. So a read waits for an unrelated write only if two other names have met
+ * here within a moment. */
 struct fresh_cell {
     uint64_t hash, own, others;
 };
 
 /* What a read is about. */
 struct subject {
-    uint64_t *need; /* in its request; NULL: it is about the whole bucket */
+    uint64_t *need; /* the field in its request; NULL: it reads the whole bucket */
     struct fresh_partition *partition;
-    struct span name; /* of a stream, or an event's id; empty: the whole partition */
+    struct span name; /* a stream's name or an event's id; empty: the whole partition */
 };
 
 static struct subject subject_of(struct route *route, struct call *call);
@@ -113,7 +131,7 @@ void fresh_add_read(struct route *route, struct call *call)
     admit(route, call);
 }
 
-/* For a read of the whole bucket, the leader is asked about any partition. */
+/* For a read of the whole bucket, a round asks about the first partition. Any one would do. */
 static struct subject subject_of(struct route *route, struct call *call)
 {
     struct msg *msg = &call->msg;
@@ -170,6 +188,7 @@ static void admit(struct route *route, struct call *call)
     route_mark(route);
 }
 
+/* Returns true if the read must wait for the leader's word. */
 static bool needs_round(const struct fresh *fresh, const struct call *call,
                         const struct subject *subject)
 {
@@ -180,8 +199,8 @@ static bool needs_round(const struct fresh *fresh, const struct call *call,
     return fresh->recent_until_ms[WRITE_FORGOTTEN] != 0 && !subject->partition->is_known;
 }
 
-/* Of a read of the whole bucket. One in the order of positions asks the leaders where it ends, so
- * it misses no event. */
+/* Returns true if a read of the whole bucket could show a recent write. A read in the global order
+ * asks the leaders where it ends, and so misses no event: only an erasure matters to it. */
 static bool shows_recent_write(const struct fresh *fresh, const struct call *call)
 {
     const enum write_kind kind = call->msg.tag == TAG_scan_order_req ? WRITE_ERASURE
@@ -190,6 +209,7 @@ static bool shows_recent_write(const struct fresh *fresh, const struct call *cal
     return fresh->recent_until_ms[WRITE_FORGOTTEN] != 0 || fresh->recent_until_ms[kind] != 0;
 }
 
+/* Sets what the read needs, and queues it for a replica. */
 static void pass(struct route *route, struct call *call, const struct subject *subject)
 {
     struct fresh_partition *partition = subject->partition;
@@ -209,7 +229,7 @@ static void pass(struct route *route, struct call *call, const struct subject *s
     route_add_read(route, call);
 }
 
-/* Those that needn't wait any more, in their order. */
+/* Passes on the list's reads that needn't wait for a round any more, in their order. */
 static void pass_unbound(struct route *route, struct call_list *list)
 {
     for (struct call *call = list->first, *next; call != NULL; call = next) {
@@ -240,8 +260,9 @@ void fresh_on_send(struct route *route, struct call *call)
         *subject.need = max_u64(call->need, subject.partition->wanted);
 }
 
-/* A replica that lacks a write which isn't recent has lost its quorum. Such a one serves what it
- * has after replication.stale_after_ms, also to the clients of a node that has written. */
+/* A replica that still lacks a write which is no longer recent has lost its quorum. It serves what
+ * it has after replication.stale_after_ms, also to the clients of a node that has written. So the
+ * partition's notes are forgotten. */
 void fresh_on_refusal(struct target *target, struct call *call, enum err err)
 {
     struct route *route = target->route;
@@ -249,7 +270,7 @@ void fresh_on_refusal(struct target *target, struct call *call, enum err err)
     const struct subject subject = subject_of(route, call);
     struct fresh_partition *partition = subject.partition;
     if (call->at_witness && (call->tried & target_bit(target)) != 0) {
-        call->at_witness = false; /* its files are corrupt */
+        call->at_witness = false; /* The witness's files are corrupt. */
     } else if (call->at_witness) {
         fresh_on_lost(target);
     } else if (subject.need != NULL && err == ERR_NOT_READY && partition->last != 0 &&
@@ -267,7 +288,7 @@ void fresh_on_lost(struct target *target)
 
 /* --- rounds --- */
 
-/* A round that is under way may have missed a write, so a read waits for the next one. */
+/* A round that is under way may have missed a write, so a new read waits for the next one. */
 bool fresh_begin_round(struct route *route)
 {
     struct fresh *fresh = &route->fresh;
@@ -323,8 +344,8 @@ static void on_told(struct call *question, const struct msg *reply)
         end_round(route);
 }
 
-/* A read that the leader has told nothing for fails if it is linearizable. Any other tries again,
- * as long as the write that it waits for is recent. */
+/* Releases the round's reads. If the leader has told nothing for one, it fails if it is
+ * linearizable. Any other read tries again, as long as the write that it waits for is recent. */
 static void end_round(struct route *route)
 {
     struct fresh *fresh = &route->fresh;
@@ -347,8 +368,8 @@ static void end_round(struct route *route)
     pass_unbound(route, &fresh->unasked);
 }
 
-/* The loop's time may be old when an answer is read, as after a pause: so a tick starts the time
- * for which a write is recent. */
+/* The time for which a write is recent starts at the next tick, because the loop's time may be old
+ * when a reply is read, as after a pause. */
 void fresh_tick(struct route *route, uint64_t now_ms)
 {
     struct fresh *fresh = &route->fresh;
@@ -370,14 +391,15 @@ void fresh_tick(struct route *route, uint64_t now_ms)
         end_round(route);
 }
 
-/* --- answers --- */
+/* --- replies --- */
 
 void fresh_on_answer(struct target *target, struct call *call, const struct msg *reply)
 {
     struct route *route = target->route;
     struct fresh *fresh = &route->fresh;
     if (call->done == on_told && reply->tag == TAG_number_reply) {
-        /* Another writer may be a later leader, whose answer has overtaken this one. */
+        /* A replica that has acknowledged a write meanwhile may be a later leader, whose reply has
+         * overtaken this one. */
         fresh->witness = (fresh->writers & ~target_bit(target)) == 0 ? target : NULL;
     } else if (call_is_append(call) && reply->tag == TAG_append_reply) {
         note_write(target, WRITE_EVENTS);
@@ -398,7 +420,8 @@ void fresh_on_answer(struct target *target, struct call *call, const struct msg 
     }
 }
 
-/* A deletion changes what any id shows, so it has no cell. */
+/* Notes an append's streams and ids. A deletion can change what any id shows, so it raises
+ * `all`. */
 static void note_append(struct route *route, const struct msg_append_req *req,
                         const struct msg_append_reply *reply)
 {
@@ -415,7 +438,8 @@ static void note_append(struct route *route, const struct msg_append_req *req,
     }
 }
 
-/* The answer doesn't name their streams, so they have no cells. */
+/* Notes a participant's writes in a two-phase commit. The reply doesn't name their streams, so they
+ * raise `all`. */
 static void note_parts(struct route *route, struct span parts)
 {
     const uint32_t partition_count = route->router->config->partition.count;
@@ -428,7 +452,7 @@ static void note_parts(struct route *route, struct span parts)
     }
 }
 
-/* A consumer may look up the stream of an event that it got from the leader. */
+/* Notes the events that a consumer got from the leader, because it may now read their streams. */
 static void note_deliveries(struct route *route, struct span events)
 {
     struct rec_stored_event event;

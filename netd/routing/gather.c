@@ -1,12 +1,22 @@
-/* See gather.h. */
+/* Delays a frame of appends for up to 0.1 ms, so that the clients who were just answered can join
+ * it and share its sync (gather.h).
+ *
+ * 1. When a frame is answered, as many appends are expected as it had, plus those already queued.
+ * 2. The next frame leaves once that many are queued, or GATHER_NS_MAX has passed.
+ * 3. A wait that timed out was in vain. The next 1, 3, 7, … up to 255 frames then leave at once,
+ *    and each successful wait halves that number.
+ *
+ * So no append is delayed by more than GATHER_NS_MAX on purpose, and slow clients cost that
+ * rarely. */
 #include "netd/routing/gather.h"
 
 #include "netd/routing/times.h"
 
-/* With more, some are read while others are synced, and waiting gains nothing. */
+/* No frame waits for more appends than this. With more clients, some are read while others are
+ * synced, and waiting gains nothing. */
 #define EXPECTED_MAX 8u
-/* Clients that are far away, or think, cost this wait once in so many frames. One less than a power
- * of two. */
+/* Clients that are far away, or think, cost a wait once in this many frames. It must be one less
+ * than a power of two. */
 #define AT_ONCE_MAX 255u
 
 static void judge(struct gather *gather, bool in_time);
@@ -42,8 +52,8 @@ bool gather_waits(struct gather *gather, uint64_t queued, uint64_t now_ns)
     return waits;
 }
 
-/* Where they don't come in time, this is tried less and less often. The same if this process didn't
- * get the processor back in time: on a busy machine a wait may take some milliseconds. */
+/* Step 3. A wait also counts as in vain if this process didn't get the CPU back in time: on a busy
+ * machine, that may take milliseconds. */
 static void judge(struct gather *gather, bool in_time)
 {
     gather->vain = in_time ? gather->vain / 2 : (gather->vain * 2 + 1) & AT_ONCE_MAX;

@@ -1,11 +1,21 @@
-/* See impatience.h. */
+/* The policy for load shedding (impatience.h). Four times a second, impatience_tick adapts two
+ * limits to what has happened since its last run:
+ *
+ * 1. The longest wait in the queue. If several clients have given up, and more than a quarter as
+ *    many as were answered, it becomes a third of the time that they waited. Otherwise it grows
+ *    slowly, and is lifted when it reaches WAIT_MS_MAX.
+ * 2. The number of reads in flight. It is halved while requests are queued and replies take too
+ *    long, down to a sixteenth. It doubles again when the queue is gone, or replies are quick.
+ *
+ * Whatever these limits are, a request is refused once it has spent half of its time in the
+ * queue. */
 #include "netd/routing/impatience.h"
 
 #include "common/buf.h"
 #include "netd/routing/times.h"
 
 #define SHIFT_MAX 4U
-/* The limit of the wait doubles in about 20 s. */
+/* The longest wait grows by 1/128 at each tick, so it doubles in about 20 s. */
 #define GROWTH_PART 128U
 
 static bool impatience_allows(const struct impatience *impatience, uint64_t waited_ms)

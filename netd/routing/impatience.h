@@ -1,5 +1,5 @@
 /* Load shedding: how long a request may be queued. The router's calls, ordered reads and
- * transactions share this policy. Pure.
+ * transactions share this policy. The module is pure.
  *
  * The oldest request is served first. In a queue that is longer than the deadlines, each one would
  * leave just before its deadline, take its share of the disk or the link, and then expire. So a
@@ -10,21 +10,20 @@
  * up, requests are refused sooner, and that limit recovers slowly.
  *
  * A read in flight can't be dropped when its client gives up. So fewer are sent while they take
- * long.
- */
+ * long. */
 #pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Zeroed at first. */
+/* A zeroed struct is the initial state. */
 struct impatience {
-    uint64_t wait_ms_max; /* in the queue; 0: no limit */
-    unsigned shift;       /* the limits of reads in flight are halved so often */
-    /* Since the last judgement: */
+    uint64_t wait_ms_max; /* the longest wait in the queue; 0: no limit */
+    unsigned shift;       /* The limits of reads in flight are halved this many times. */
+    /* These four fields count since the last adjustment. */
     uint32_t answered, given_up;
-    uint64_t took_ms, waited_ms; /* sums: in flight until the answer; in all until given up */
-    uint64_t judge_ms;
+    uint64_t took_ms, waited_ms; /* sums of the times in flight, and until clients gave up */
+    uint64_t judge_ms;           /* the time of the next adjustment */
 };
 
 static inline void impatience_on_answer(struct impatience *impatience, uint64_t took_ms)
@@ -35,8 +34,8 @@ static inline void impatience_on_answer(struct impatience *impatience, uint64_t 
 
 enum wait_verdict {
     WAIT_GOES_ON,
-    WAIT_OUTLASTS_CLIENTS, /* many clients have given up after a shorter time */
-    WAIT_TOOK_HALF,        /* of the time until its deadline */
+    WAIT_OUTLASTS_CLIENTS, /* Many clients have given up after a shorter time. */
+    WAIT_TOOK_HALF,        /* Half of the time until its deadline has passed. */
 };
 
 #define WAIT_NO_DEADLINE UINT64_MAX
@@ -44,7 +43,7 @@ enum wait_verdict {
 /* Judges a queued request, whose deadline is in left_ms. */
 enum wait_verdict impatience_judge(const struct impatience *impatience, uint64_t waited_ms,
                                    uint64_t left_ms);
-/* A request is cancelled while others are queued. */
+/* Reports that a request was cancelled while others were queued. */
 void impatience_on_given_up(struct impatience *impatience, uint64_t waited_ms);
-/* is_queued: requests wait for their turn. */
+/* Adjusts the limits. is_queued says that requests wait for their turn. */
 void impatience_tick(struct impatience *impatience, bool is_queued, uint64_t now_ms);

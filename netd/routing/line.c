@@ -1,8 +1,13 @@
-/* Appends that wait in their leader's line for a key that a transaction holds.
+/* Tracks the appends that wait in their leader's wait queue ("line") for a key that a transaction
+ * has locked. The leader says so with the reply `waits`.
  *
- * They have left their frames, so later appends go on. The leader keeps each connection's order,
- * but only while it has the line. So they belong to the epoch in which they were sent: the next
- * one, which another leader may take, begins with them. */
+ * Such an append leaves its frame, so that later appends can go on, and stays in route->line until
+ * its real reply comes. The leader keeps each connection's order, but only while it has that queue.
+ *
+ * If the leader is lost, or has refused an append, line_recall sends them all again. It puts them
+ * before all later appends, in the order of their submission, and begins a new *epoch*. Appends are
+ * numbered within an epoch, and a leader refuses those of an older one, so a delayed copy can't
+ * change the order. Each recalled append that had no reply is marked as perhaps stored. */
 #include "netd/routing/internal.h"
 
 void line_add(struct target *target, struct call *call)
@@ -24,14 +29,15 @@ void line_recall(struct route *route)
     }
     for (struct call *call = route->line.first; call != NULL; call = call->next) {
         if (!call->in_flight)
-            continue; /* refused, and counted already */
+            continue; /* It was refused, and is counted as queued already. */
         call->in_flight = false;
         call->maybe = true;
         route->queued_bytes += call->bytes;
         route->queued_appends++;
         route->router->stats.resent++;
     }
-    /* An older append of the same frame may have come back, too. */
+    /* An older append of the same frame may have been refused too, so the lists are merged by
+     * arrival. */
     struct call_list merged = {0};
     while (route->line.first != NULL) {
         struct call *call = route->appends.first;

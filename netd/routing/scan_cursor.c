@@ -1,7 +1,9 @@
-/* The three kinds of scan requests. */
+/* Builds the request for the next chunk of a scan from its cursor (scan_cursor.h). Streams,
+ * partitions and buckets each have their own message, with mostly the same fields. This is a plain
+ * copy: the cursor's owner advances `from`, and the router sets req_id. */
 #include "netd/routing/scan_cursor.h"
 
-/* What all of them have. */
+/* The fields that all three requests have. */
 #define RANGE_OF(cursor)                                                                           \
     .from = (cursor)->from, .to = (cursor)->to, .reverse = (cursor)->reverse,                      \
     .count = (cursor)->count, .bytes = (cursor)->bytes, .omit = (cursor)->omit,                    \

@@ -1,8 +1,20 @@
-/* Reads that are answered from what a bucket's process shows in memory (proto/shelf.h). */
+/* Answers reads from the read cache ("shelf"), without waking another process. The local bucketd
+ * writes the newest events of recently read streams into shared memory, and netd maps that
+ * read-only (proto/shelf.h).
+ *
+ * 1. route_add_read sets a read aside if the cache could answer it: a stream's version or an
+ *    unfiltered scan, while the local process is up, and unless the read must go to the leader.
+ * 2. Before the turn's flush, router_take_shown tries these reads in their order. The cache itself
+ *    checks that it is current, and has the watermark that the read needs.
+ * 3. A read that it can't answer joins the ordinary queue, so a miss only costs time.
+ *
+ * A read is not answered here if that would overtake an earlier one of its client. The node's clock
+ * learns the cache's position before any client sees its events, so later appends come after them.
+ * Other nodes' scans are answered in the same way. */
 #include "common/partition_map.h"
 #include "netd/routing/internal.h"
 
-/* Memory kept for the next events. */
+/* The buffer for events keeps at most this much memory. */
 #define EVENTS_KEEP (1u << 20)
 
 static bool answer(struct route *route, struct call *call, uint64_t now_ns, struct msg *ret_reply);
@@ -31,8 +43,8 @@ static bool may_show(const struct route *route, const struct call *call)
            (msg->tag == TAG_version_req || is_plain_scan(msg));
 }
 
-/* The events of a scan are fetched from memory while the call before it is answered. The first call
- * has none before it, so its events are fetched now. */
+/* A scan's events are prefetched into the CPU's cache while the call before it is answered. The
+ * first call has none before it, so its events are prefetched now. */
 void route_add_read(struct route *route, struct call *call)
 {
     struct call_list *list =
@@ -66,7 +78,7 @@ struct call *router_take_shown(struct router *router, uint64_t now_ns, struct ms
     return NULL;
 }
 
-/* As the bucket would, it tells its `reached` ahead of the answer. */
+/* Answers another node's scan. Like the bucket, it sends `reached` ahead of the reply. */
 static bool answer_node(struct route *route, const struct msg *msg, uint64_t now_ns,
                         struct buf *replies)
 {
@@ -94,7 +106,8 @@ struct span router_show_to_node(struct router *router, uint32_t bucket, struct s
 {
     struct route *route = &router->routes[bucket];
     struct span left = requests;
-    const uint8_t *kept = requests.ptr, *at = requests.ptr; /* what is between is for the process */
+    /* The requests from `kept` up to `at` are left for the process. */
+    const uint8_t *kept = requests.ptr, *at = requests.ptr;
     struct msg msg;
     if (!route->has_shelf || !runs_here(route))
         return requests;

@@ -1,6 +1,15 @@
-/* Tells a replica that stands still from one that is only slow. A call that is sent again costs its
- * work and its bytes twice, so that happens only where nothing shows that the first copy is getting
- * on. */
+/* Tells a replica that is stalled from one that is only slow, and takes calls back from a stalled
+ * one. Its process may hang while its node lives. A call that is sent again costs its work and its
+ * bytes twice, so that happens only if nothing shows that the first copy is advancing.
+ *
+ * A replica is *silent* if a call has had no reply for SILENCE_MS_MAX. These extend that time:
+ * - Late replies, or pieces of a large one, keep arriving. The replica then only has a backlog.
+ * - The call waits for a locked key.
+ * - The call needs the leader, and followers confirm that they still hear it. Nobody else could
+ *   take the call, so it waits for its whole timeout.
+ *
+ * A silent replica is avoided for a while, and its calls are queued again in their order. Resending
+ * is always safe, because appends have ids. So a wrong verdict costs only time. */
 #include "netd/routing/internal.h"
 
 static struct target *find_silent(const struct route *route, bool as_leader, uint64_t now_ms);
@@ -8,7 +17,8 @@ static uint64_t patience_ms(const struct target *target, uint64_t now_ms);
 
 void route_take_back_silent(struct route *route, uint64_t now_ms)
 {
-    /* The leader at which appends wait may have been replaced while it stood still. */
+    /* The leader at which appends wait for locked keys may have been replaced while it was
+     * stalled. */
     if (route->line.first != NULL && route->leader != 0 &&
         route->leader != route->line_target->node + 1) {
         route->line_is_void = true;
@@ -29,7 +39,8 @@ void route_take_back_silent(struct route *route, uint64_t now_ms)
     route_take_back(route, silent);
 }
 
-/* By the calls that only a leader answers, or by the others. */
+/* Returns a replica with an overdue call, or NULL. With as_leader it looks at the calls that only a
+ * leader answers, and otherwise at the rest. */
 static struct target *find_silent(const struct route *route, bool as_leader, uint64_t now_ms)
 {
     struct target *target = route->frame_target;
@@ -49,7 +60,7 @@ static struct target *find_silent(const struct route *route, bool as_leader, uin
     return NULL;
 }
 
-/* While its followers hear it, nobody else could take a leader's calls. */
+/* Returns how long a call to a leader may go without a reply. */
 static uint64_t patience_ms(const struct target *target, uint64_t now_ms)
 {
     const struct route *route = target->route;

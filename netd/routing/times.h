@@ -4,56 +4,58 @@
 
 /* --- choosing a replica (route.c, replicas.c) --- */
 
-/* How long a call rests that a bucket refused with "not now". */
+/* The pause before a call is sent again that a bucket has refused with "not now". */
 #define REFUSED_PAUSE_MS 10U
-/* How long a replica isn't asked again after it has refused, if there are others. */
+/* After these refusals, a replica isn't asked again for this long, if there are others. */
 #define NOT_LEADER_REST_MS 20U
 #define NOT_READY_REST_MS  50U
 #define NO_QUORUM_REST_MS  100U
+/* A replica's word that it sees no quorum counts for this long. */
 #define NO_QUORUM_HOLDS_MS 1000U
-/* A replica that has kept a read waiting in vain is behind. It is asked last for so long. */
+/* A replica that has kept a read waiting in vain is lagging, and is asked last for this long. */
 #define LAGGING_MS 3000U
-/* Searches are gentle for so long after an append. */
+/* Filtered scans and searches are asked to yield to appends for this long after a frame. */
 #define GENTLE_MS 10U
 /* A replica that has refused or dropped a subscription is asked again after this time. */
 #define FOLLOW_REST_MS 2000U
-/* A read that took so long has queued, at the replica or on the link. While such replies come, what
- * stands behind them is only late. Quick ones prove nothing: they may pass a read that is stuck. */
+/* A read that took this long has queued, at the replica or on the link. While such replies come,
+ * the calls behind them are only late. Quick replies prove nothing: they may pass a read that is
+ * stuck. */
 #define QUEUED_MS 500U
 /* After a start the links to other nodes take about a second, and an election one more. During this
  * time a missing leader is no reason to refuse appends. */
 #define APPEAR_MS 3000U
-/* If none of a bucket's replicas can be reached for so long, this node sees no quorum. A shorter
+/* If none of a bucket's replicas can be reached for this long, this node sees no quorum. A shorter
  * time may be a broken link that is being made again. */
 #define UNREACHED_MS 2000U
 
 /* --- turns and frames (router.c, gather.c, window.c) --- */
 
-/* After this time a process that has ended is usually there again, or its node knows the new
- * leader. */
+/* A process that has exited is usually back after this time, or its node knows the new leader. */
 #define LOST_REST_MS 100U
-/* After this time a frame no longer counts towards the limit of frames in flight. */
-#define WORKING_MS_MAX         3U
+/* A frame older than this no longer counts towards the limit of frames in flight. */
+#define WORKING_MS_MAX 3U
+/* All calls are checked for their deadlines this often, not only the first of each queue. */
 #define EXPIRE_ALL_INTERVAL_MS 250U
-/* So long a new netd holds appends for a bucket that starts slowly, or for absent nodes. */
+/* A new netd holds appends for at most this long, for a slow bucket or for absent nodes. */
 #define CLOCK_WAIT_MS_MAX 2000U
-/* A frame waits so long after the last replies. Clients in the same network are back by then. */
+/* A frame waits this long after the last replies. Clients in the same network are back by then. */
 #define GATHER_NS_MAX 100000U
 /* A frame of appends to another node should take this long. */
 #define FRAME_MS 300U
 
-/* --- replicas that stand still (silence.c) --- */
+/* --- stalled replicas (silence.c) --- */
 
-/* If a bucket has other replicas, one that doesn't answer for so long is treated as dead, even if
+/* If a bucket has other replicas, one that doesn't answer for this long is treated as dead, even if
  * its node lives. */
 #define SILENCE_MS_MAX 1500U
-/* A replica answers a read that waits for a hold when that is 5 s overdue. */
+/* The same for a read that waits for a lock, which a replica answers when that is 5 s overdue. */
 #define SILENCE_AT_GATE_MS_MAX 8000U
-/* A late reply shows that a replica is back. Without one, it is tried again after this time. */
+/* A silent replica is tried again after this time, or as soon as a late reply shows it is back. */
 #define AVOIDED_MS 10000U
-/* Followers tell with each heartbeat of their node whom they hear. */
+/* A follower's word on whom it hears counts for this long. It comes with its node's heartbeats. */
 #define CONFIRMED_MS 2500U
-/* A frame that hasn't moved for so long may never. */
+/* A frame without progress for this long raises the doubt of router_is_unsure. */
 #define UNSURE_MS 500U
 
 /* --- overload (credit.c, deadlines.c, impatience.c) --- */
@@ -62,12 +64,15 @@
 #define CREDIT_QUICK_MS 200U
 #define CREDIT_SLOW_MS  400U
 #define CREDIT_DECAY_MS 1000U
-/* The router's time may be a tick old when a call is submitted. */
+/* A call counts as passed over by a reply that came this long after its submission. The router's
+ * time may be a tick old when a call is submitted. */
 #define PASSED_OVER_MS 100U
-/* A shorter queue of appends isn't worth searching. */
+/* The queue of appends is searched for clients that have given up once it is this long. */
 #define UNWANTED_AFTER_MS 1000U
+/* The limits of impatience.c are adjusted this often. */
 #define JUDGE_INTERVAL_MS 250U
-/* No client's timeout is shorter: such a request was cancelled for another reason. */
+/* No client's timeout is shorter, so a request that ends sooner was cancelled for another
+ * reason. */
 #define GIVE_UP_MS_MIN 200U
 /* The bounds of the wait that clients are expected to accept. */
 #define WAIT_MS_MIN 100U

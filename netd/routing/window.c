@@ -1,4 +1,12 @@
-/* See window.h. */
+/* Sizes the frames of appends that travel to other nodes (window.h). A frame's duration is modelled
+ * as a fixed time, for the disk and the distance, plus a time for its bytes.
+ *
+ * 1. The fixed time is the duration of the last frame of the minimum size, or of any quicker one.
+ * 2. After each frame, the limit is set so that the bytes would take FRAME_MS plus half of the
+ *    fixed time.
+ * 3. The limit grows to at most four times the last frame's size, and never falls below BYTES_MIN.
+ *
+ * The limit affects only latency. A frame always takes at least one append. */
 #include "netd/routing/window.h"
 
 #include "common/buf.h"
@@ -13,7 +21,7 @@ uint64_t window_bytes(const struct window *window)
     return window->bytes != 0 ? window->bytes : BYTES_FIRST;
 }
 
-/* A quick frame proves only that a few times as much would be quick enough. */
+/* A quick frame proves only that a few times as many bytes would be quick enough. */
 void window_on_frame(struct window *window, uint64_t bytes, uint64_t took_ms)
 {
     if (took_ms < window->fixed_ms || (window->bytes == BYTES_MIN && bytes <= BYTES_MIN))
