@@ -1,4 +1,5 @@
-/* What the parts of this folder share. */
+/* The state that the modules of the global order share: the router, the loop's time, and the list
+ * of waiters that can continue. */
 #pragma once
 
 #include "netd/order/waiter.h"
@@ -7,13 +8,13 @@
 struct order_base {
     struct router *router;
     uint32_t bucket_count;
-    uint64_t timeout_ms; /* of each call */
+    uint64_t timeout_ms; /* the time limit of each call */
     uint64_t now_ms;
-    struct order_waiters ready; /* order_run wakes them */
-    uint64_t merged_scans;      /* they share MERGED_SCANS_BYTES */
+    struct order_waiters ready; /* order_run wakes these. */
+    uint64_t merged_scans;      /* the number of open scans, which share MERGED_SCANS_BYTES */
 };
 
-/* call->msg is set. */
+/* Submits a call whose `msg` is set, with the usual deadline. */
 static inline void order_submit(struct order_base *base, uint32_t bucket, struct call *call,
                                 void (*done)(struct call *call, const struct msg *reply))
 {

@@ -1,4 +1,11 @@
-/* Sorts the rows by transaction to find where each one ends (boundaries.h). */
+/* Finds where a page of events can end without splitting a transaction (boundaries.h). Transactions
+ * may interleave, so each one spans an interval of rows, from its first to its last.
+ *
+ * 1. The rows are sorted by transaction id, which gives each interval's end.
+ * 2. A sweep over the rows keeps the farthest end among the intervals that have begun. The page may
+ *    end after a row exactly if that end is reached there.
+ *
+ * The result is the last such place within `wanted` rows, or else the first one after them. */
 #include "netd/order/boundaries.h"
 
 #include <stdlib.h>
@@ -28,7 +35,8 @@ size_t boundaries_find(const struct page_row *rows, size_t count, size_t wanted,
     return kept;
 }
 
-/* The first row of each transaction gets the number of the row behind its last one. */
+/* Step 1. Sets `ends` of each transaction's first row to the index after its last row, or to
+ * SIZE_MAX if further events are awaited. */
 static void find_ends(const struct page_row *rows, size_t count, bool awaits_rest, size_t *ends)
 {
     struct member *members = calloc(count + 1, sizeof *members);

@@ -1,5 +1,13 @@
-/* Each step is that of the reader whose front is lower: its next event, or how far it has looked.
- */
+/* A two-way merge, by position, of a filtered read and the deletion log (deletions.h). Each of the
+ * two readers has a *next position*: that of its next event, or else how far it has looked.
+ *
+ * A peek returns the step of the reader whose next position is lower. If that reader has to wait,
+ * so does the merge, because it may still find an earlier event. So positions ascend, and no
+ * deletion is delivered before an event that precedes it. Records that the first reader finds
+ * itself are dropped, so none comes twice.
+ *
+ * A record's metadata is JSON that the leader wrote, with one object for each stream. take_record
+ * copies only the objects of the wanted category, and skips a record that has none. */
 #include "netd/order/deletions.h"
 
 #include <stdlib.h>
@@ -9,7 +17,8 @@
 #include "common/stream_name.h"
 #include "proto/deletion.h"
 
-/* Each stream of a record begins so (proto/deletion.h). No JSON string has these bytes. */
+/* Each stream's object in a record begins with this (proto/deletion.h). No JSON string can contain
+ * these bytes, because its quotes would be escaped. */
 #define STREAM_BEGIN "{\"stream\":"
 
 static struct filter *new_filter(void);
@@ -56,15 +65,15 @@ enum order_step deletion_merge_peek(struct deletion_merge *merge, uint64_t wante
                                     const struct rec_stored_event **ret_event)
 {
     const enum order_step step = peek_events(merge, wanted, ret_event);
-    if (merge->peeked < merge->log_front)
+    if (merge->peeked < merge->log_next)
         return step;
     const enum order_step log_step = peek_log(merge, wanted);
-    if (merge->log_front > merge->peeked ||
-        (merge->log_front == merge->peeked && log_step != ORDER_READY))
-        /* The other reader's step has ended the life of the event. */
+    if (merge->log_next > merge->peeked ||
+        (merge->log_next == merge->peeked && log_step != ORDER_READY))
+        /* The other reader's peek has invalidated the event, so it is fetched again. */
         return step == ORDER_READY ? reader_peek(merge->events, wanted, ret_event) : step;
     merge->lowest = &merge->log;
-    merge->peeked = merge->log_front;
+    merge->peeked = merge->log_next;
     *ret_event = &merge->record;
     return log_step;
 }
@@ -80,7 +89,7 @@ uint64_t deletion_merge_from(const struct deletion_merge *merge)
     return max_u64(merge->popped, min_u64(reader_from(merge->events), reader_from(&merge->log)));
 }
 
-/* By their types, buckets skip the parts of the log that have none. */
+/* The filter names the records' types, because buckets can skip by types what has none of them. */
 static struct filter *new_filter(void)
 {
     static const char types[][8] = {DELETION_NAME_ERASED, DELETION_NAME_DELETED,
@@ -97,7 +106,7 @@ static struct filter *new_filter(void)
     return filter;
 }
 
-/* Records that pass its own filters would come twice. */
+/* Peeks at the filtered read, and drops the log's records that pass its filters. */
 static enum order_step peek_events(struct deletion_merge *merge, uint64_t wanted,
                                    const struct rec_stored_event **ret_event)
 {
@@ -118,12 +127,13 @@ static enum order_step peek_log(struct deletion_merge *merge, uint64_t wanted)
     while ((step = reader_peek(&merge->log, wanted, &record)) == ORDER_READY &&
            !take_record(merge, record))
         reader_pop(&merge->log);
-    merge->log_front =
+    merge->log_next =
         step == ORDER_READY ? stored_event_position(record) : reader_from(&merge->log);
     return step;
 }
 
-/* False: it tells of no stream that is wanted. Each stream is followed by a comma, or by `]}`. */
+/* Copies a record with only its wanted streams, and returns false if it has none. Each stream's
+ * object is followed by a comma, or by `]}`. */
 static bool take_record(struct deletion_merge *merge, const struct rec_stored_event *record)
 {
     const uint8_t *end = record->metadata.ptr + record->metadata.len;
@@ -149,13 +159,14 @@ static bool take_record(struct deletion_merge *merge, const struct rec_stored_ev
     return has_any;
 }
 
-/* Returns `end` if there is none. */
+/* Returns the start of the next stream's object, or `end`. */
 static const uint8_t *find_stream(const uint8_t *from, const uint8_t *end)
 {
     const uint8_t *found = memmem(from, (size_t)(end - from), STREAM_BEGIN, strlen(STREAM_BEGIN));
     return found != NULL ? found : end;
 }
 
+/* Returns true if the object's stream is of the category. A prefix `{partition key}` is ignored. */
 static bool is_wanted(const struct deletion_merge *merge, struct span stream)
 {
     const struct span category = buf_span(&merge->category);

@@ -1,8 +1,9 @@
-/* Merges the deletion log into a filtered read, forwards. The log has a reader of its own, so that
- * buckets serve each of the two from their indexes. Pure.
+/* Merges the deletion log, the streams `$deletions`, into a filtered forward read of the global
+ * order. The log has a reader of its own, so that buckets can serve each of the two from their
+ * indexes. The module is pure.
  *
- * A record loses its payload, which says who deleted. For a category, it names only the streams of
- * that category. So it shows nothing that the key's own permission doesn't cover. */
+ * A record of the log loses its payload, which says who deleted. For a category, it names only the
+ * streams of that category. So it shows nothing that the key's own permission doesn't cover. */
 #pragma once
 
 #include "netd/order/reader.h"
@@ -10,21 +11,22 @@
 
 struct deletion_merge {
     struct order_reader *events, log;
-    struct order_reader *lowest; /* of the two: the last step was its step */
+    struct order_reader *lowest; /* the reader whose step was returned last */
     struct filter *filter;
-    struct buf category; /* as in a JSON string; empty: all streams */
-    uint64_t log_front;  /* the log has nothing to give below this position */
-    uint64_t peeked, popped;
+    struct buf category;     /* escaped as in a JSON string; empty: all streams */
+    uint64_t log_next;       /* The log has no record to deliver below this position. */
+    uint64_t peeked, popped; /* the position last peeked; 1 + the one last popped */
     struct rec_stored_event record;
-    struct buf metadata; /* of that record */
+    struct buf metadata; /* the filtered metadata of that record */
 };
 
-/* events: it was given this range, doesn't omit streams and keys, and outlives the merge. */
+/* `events` is a reader for this range. It must not omit streams or keys, and must outlive the
+ * merge. */
 struct deletion_merge *deletion_merge_new(struct order_reader *events, struct order_range range,
                                           const struct key *key);
-/* NULL: nothing. */
+/* Accepts NULL. */
 void deletion_merge_free(struct deletion_merge *merge);
-/* These are as in reader.h. */
+/* These three work as reader_peek, reader_pop and reader_from do. */
 enum order_step deletion_merge_peek(struct deletion_merge *merge, uint64_t wanted,
                                     const struct rec_stored_event **ret_event);
 void deletion_merge_pop(struct deletion_merge *merge);

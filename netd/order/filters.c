@@ -1,4 +1,10 @@
-/* One filter can't say "this category and that pattern", so there are two. */
+/* Builds the two filters of an ordered read (filters.h): one from its key, such as $ce-order, and
+ * one from the client's options. One filter can't say "this category and that pattern", so an event
+ * must pass both.
+ *
+ * Buckets apply the first filter, and netd the second, so their order affects only speed. The first
+ * is the one that the buckets' index of tags can serve, or else the key's. If only one is needed,
+ * it is the first, and the second is NULL. */
 #include "netd/order/filters.h"
 
 #include "common/assert.h"
@@ -9,7 +15,6 @@ struct order_filters order_filters_new(const struct key *key, struct span words)
     struct order_filters filters = {0};
     struct buf of_key = {0};
     key_pack_filter(key, &of_key);
-    /* Buckets apply the first one, so it is the one that their index of tags serves. */
     const bool words_first = of_key.len == 0 || (filter_list_is_query(words) && !key_is_tag(key));
     enum err err = filter_new(buf_span(&of_key), &filters.list[words_first]);
     ASSERT(err == ERR_OK);

@@ -1,5 +1,15 @@
-/* A reader's clues stay in the index while it keeps up, so an event that it wants costs no change
- * of the index. */
+/* Lets filtered readers of the live hub sleep through the events that they don't want
+ * (idle_readers.h). Their filters are in an index of *clues* (proto/clues.h), which finds the
+ * filters that may match an event. So a new event costs one lookup, however many readers sleep.
+ *
+ * The hub has merged all events below `next`. Later ones have arrived up to `newest`.
+ * 1. A reader falls asleep only if no unmerged event may be for it: reader->news is below `next`.
+ * 2. Each arriving event that may be for it raises reader->news, and wakes it.
+ * 3. A reader that wakes moves its range up to `next` at once. By 1 and 2, it skips only events
+ *    that its filters reject.
+ *
+ * A reader's clues stay in the index while it keeps up, so a wanted event doesn't change the
+ * index. */
 #include "netd/order/idle_readers.h"
 
 static void wake(struct idle_reader *reader, uint64_t next, struct order_waiters *list);

@@ -1,5 +1,16 @@
-/* Each bucket's new events wait in a queue until all other buckets are known to have none before
- * them. Then they move to the merged events, which have an index by position. */
+/* The live hub (live.h): it merges the new events of all buckets by position, once for all readers.
+ *
+ * 1. Each bucket pushes its committed events in order, and they wait in that bucket's queue.
+ * 2. A bucket is *covered* up to its last event. It is covered further by a *promise* of its leader
+ *    to store nothing up to some position, once the events before that promise have arrived.
+ * 3. All queued events up to the lowest coverage move to `merged`, in order, and `next` moves past
+ *    them. An index by position lets each reader find its place.
+ * 4. If events stay queued because some bucket is quiet, a *round* asks all buckets to promise the
+ *    newest event's position. Rounds are spaced, so that they cost little under load.
+ *
+ * The invariant is that `merged` has every event with first <= position < next, in order, and that
+ * no further one can appear there. Whenever events may have been missed, such as after a change of
+ * the replica or an overflow, skip_to moves both bounds past them. Readers then scan the logs. */
 #include "netd/order/live.h"
 
 #include <stdlib.h>
@@ -8,19 +19,19 @@
 #include "common/merge.h"
 #include "proto/deletion.h"
 
-/* Of all queues. Beyond it they are dropped, and the readers scan. */
+/* The limit of all queues together. Beyond it they are dropped, and the readers scan. */
 #define QUEUED_BYTES_MAX (16U << 20)
 #define QUEUE_KEEP_BYTES (64U << 10)
-/* Of merged events, this much stays when there is twice as much. */
+/* When the merged events exceed twice this size, the oldest are dropped down to it. */
 #define MERGED_BYTES (2U << 20)
-/* A client that polls with BLOCK finds the hub still following. */
+/* The hub stays subscribed this long without readers, for clients that poll with BLOCK. */
 #define LINGER_MS 1000U
 #define RETRY_MS  200U
-/* Rounds are spaced so that a netd sends about so many close_req a millisecond at most. */
+/* Rounds are spaced so that a netd sends at most about this many close_req a millisecond. */
 #define CLOSES_PER_MS 4U
-/* With so few buckets, the round after one for a single event begins at once. */
+/* Up to this many buckets, a round that follows one for a single event begins at once. */
 #define UNSPACED_BUCKETS_MAX 8U
-/* Events that nobody waits for get a round after this time, or when there are so many. */
+/* Events that nobody waits for get a round after this time, or when they take this many bytes. */
 #define UNAWAITED_MS    100U
 #define UNAWAITED_BYTES (1U << 20)
 
@@ -28,33 +39,33 @@ enum feed_state {
     FEED_IDLE,
     FEED_ASKED,
     FEED_LIVE,
-    FEED_LOST, /* it is asked again when the bucket is up, or at the next retry */
+    FEED_LOST, /* It is asked again when the bucket is up, or at the next retry. */
 };
 
-/* One bucket. */
+/* The subscription to one bucket. */
 struct feed {
-    struct call call; /* first: its answer leads here */
+    struct call call; /* It must be the first member, because on_followed casts it. */
     struct live *live;
     enum feed_state state;
-    uint64_t reached; /* its events up to here have arrived, or lie before live->first */
-    uint64_t covered; /* the same, by a promise: it has no further one up to here */
+    uint64_t reached; /* Its events up to here have arrived, or lie before live->first. */
+    uint64_t covered; /* The same, extended by promises (step 2). */
     struct buf queue;
-    size_t taken; /* of `queue`, during a merge */
+    size_t taken; /* the bytes of `queue` that the current merge has taken */
 };
 
 struct merged_event {
     uint64_t position;
-    size_t at; /* in live->merged */
+    size_t at; /* its offset in live->merged */
 };
 
 struct live {
     struct order_base *base;
     struct promises *promises;
     uint64_t readers;
-    uint64_t stop_at_ms; /* without readers */
+    uint64_t stop_at_ms; /* when the subscriptions end, if there is no reader */
     uint64_t retry_at_ms;
     bool is_following;
-    bool has_news;                /* for live_run */
+    bool has_news;                /* live_run has something to do. */
     struct order_waiters waiters; /* readers that have all merged events, and don't sleep */
     struct idle_readers idle_readers;
 
@@ -63,14 +74,14 @@ struct live {
     struct buf merged, index;
     struct merge merge;
     uint64_t queued_bytes;
-    uint64_t newest;     /* of the queued events */
-    uint64_t stalled_ms; /* since then nothing was merged, if any is queued */
+    uint64_t newest;     /* the highest position that has arrived */
+    uint64_t stalled_ms; /* If events are queued, nothing was merged since this time. */
 
     struct {
         struct order_waiter waiter;
-        uint64_t target; /* 0: none is under way */
+        uint64_t target; /* the position to close; 0: no round is under way */
         uint64_t due_ms;
-        uint64_t events; /* merged since the last one began */
+        uint64_t events; /* the events that were merged since the last round began */
     } round;
     struct feed feeds[];
 };
@@ -197,9 +208,9 @@ uint64_t live_lag_ms(const struct live *live, uint64_t now_ms)
     return lags ? now_ms - min_u64(live->stalled_ms, now_ms) : 0;
 }
 
-/* --- following --- */
+/* --- the subscriptions to the buckets --- */
 
-/* After a change of replica, a message may repeat events. */
+/* Step 1. After a change of replica, a message may repeat events, or begin after a gap. */
 void live_on_tail(struct live *live, uint32_t bucket, const struct msg_order_tail *tail)
 {
     struct feed *feed = &live->feeds[bucket];
@@ -258,7 +269,7 @@ void live_tick(struct live *live)
         live_on_bucket_up(live, bucket);
 }
 
-/* It has no deadline: the bucket is followed whenever it comes back. */
+/* The request has no deadline: the bucket is subscribed to whenever it comes back. */
 static void follow(struct feed *feed)
 {
     feed->state = FEED_ASKED;
@@ -280,7 +291,7 @@ static void on_followed(struct call *call, const struct msg *reply)
     skip_to(live, feed->reached + 1);
 }
 
-/* Events before this position may be missing here. */
+/* Gives up the events before this position, because some may be missing. */
 static void skip_to(struct live *live, uint64_t position)
 {
     live->has_news = true;
@@ -354,7 +365,7 @@ static void on_promise(void *ctx)
     live->has_news = true;
 }
 
-/* Up to where all buckets' events have arrived. */
+/* Step 2. Returns the position up to which all buckets' events have arrived. */
 static uint64_t find_covered(struct live *live)
 {
     uint64_t covered = POSITION_MAX;
@@ -384,7 +395,8 @@ static void forget_oldest(struct live *live)
     buf_consume(&live->merged, bytes);
 }
 
-/* Old events go before new ones come, so that readers that keep up get all. */
+/* Step 3. Old events are dropped before new ones are added, so that readers that keep up get
+ * all. */
 static void merge_up_to(struct live *live, uint64_t last)
 {
     if (live->merged.len > 2 * (size_t)MERGED_BYTES)
@@ -413,7 +425,8 @@ static void merge_up_to(struct live *live, uint64_t last)
     order_waiters_move(&live->waiters, &live->base->ready, NULL);
 }
 
-/* With its next event, if that is at most `last`. Otherwise its queue drops what was taken. */
+/* Adds the bucket's next event to the heap, if its position is at most `last`. Otherwise the
+ * bucket's queue drops what was taken. */
 static void add_to_merge(struct live *live, uint32_t bucket, uint64_t last)
 {
     struct feed *feed = &live->feeds[bucket];
@@ -433,8 +446,8 @@ static void add_to_merge(struct live *live, uint32_t bucket, uint64_t last)
     feed->taken = 0;
 }
 
-/* One at a time. It lasts until its target is merged: a promise may be ahead of the replica that is
- * followed, whose events then bring the news. */
+/* Step 4. One round runs at a time. It lasts until its target is merged, because a promise may be
+ * ahead of the replica that pushes the events. */
 static void run_round(struct live *live)
 {
     const uint64_t now_ms = live->base->now_ms;

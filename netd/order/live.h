@@ -1,10 +1,10 @@
-/* The live hub: follows all buckets while it has readers, and merges their new events once for all
- * of them. It asks the buckets that lag to close the newest event, in rounds: at once if a
- * reader waits for that, and otherwise now and then. Pure.
+/* The *live hub* subscribes to all buckets while it has readers, and merges their new events once
+ * for all of them. It asks the buckets that lag to promise that they store nothing below the newest
+ * event: at once if a reader waits for that, and otherwise now and then. The module is pure.
  *
- * It keeps the last few MiB of merged events: all those from live_first up to live_next. A reader
- * that is further back reads history up to live_first, so the seam has no gap. Where the hub misses
- * events, or would have to hold too many, live_first jumps ahead. */
+ * The hub keeps the last few MiB of merged events: all those from live_first up to live_next. A
+ * reader that is further back scans the logs up to live_first, so it misses nothing between the
+ * two. If the hub misses events, or would have to hold too many, live_first jumps ahead. */
 #pragma once
 
 #include "netd/order/promises.h"
@@ -19,24 +19,27 @@ void live_free(struct live *live);
 /* --- for readers --- */
 void live_attach(struct live *live);
 void live_detach(struct live *live);
-/* For a reader that has kept up, or for one that joins: that one is shown nothing from before a
- * deletion, which may have erased it. */
+/* Returns the lowest position that a reader may take from the hub. A reader that hasn't kept up
+ * gets nothing from before the last deletion, which may have erased it. */
 uint64_t live_first(const struct live *live, bool has_kept_up);
+/* Returns the position below which all events are merged. */
 uint64_t live_next(const struct live *live);
-/* The first event at or after a position of at least live_first. False: there is none yet. *place
- * is the hub's own, and saves a search. The event is valid until the next order_run. */
+/* Finds the first event at or after a position, which must be at least live_first. Returns false if
+ * there is none yet. *place is a hint that the hub keeps, to save a search. The event is valid
+ * until the next order_run. */
 bool live_find(const struct live *live, uint64_t position, size_t *place,
                struct rec_stored_event *ret_event);
-/* Until live_next moves. */
+/* Makes the waiter wait until live_next moves. */
 void live_wait(struct live *live, struct order_waiter *waiter);
-/* Until it has moved over an event that passes the filters, or over the end of the range. */
+/* Makes a reader wait until live_next has moved over an event that may pass its filters, or over
+ * the end of its range. */
 void live_sleep(struct live *live, struct idle_reader *idle,
                 const struct filter *const filters[static 2]);
-/* Before a reader that may have slept changes its range, ends, or stops taking events. */
+/* Call it before a reader that may have slept changes its range, ends, or stops taking events. */
 void live_forget(struct live *live, struct idle_reader *idle);
-/* It follows all buckets, and has no event that it can't merge yet. */
+/* Returns true if the hub is subscribed to all buckets, and has merged all that has arrived. */
 bool live_is_current(const struct live *live);
-/* For how long readers have been kept from an event that has arrived. */
+/* Returns how long readers have been kept from an event that has arrived. */
 uint64_t live_lag_ms(const struct live *live, uint64_t now_ms);
 
 /* --- from the router --- */
@@ -45,8 +48,8 @@ void live_on_bucket_lost(struct live *live, uint32_t bucket);
 void live_on_bucket_up(struct live *live, uint32_t bucket);
 
 /* --- from order.c --- */
-/* Merges what has arrived, and begins a round if one is due. */
+/* Merges what has arrived, and begins a round of promises if one is due. */
 void live_run(struct live *live);
 void live_tick(struct live *live);
-/* When live_run has a round to begin; 0: it has none. */
+/* Returns when live_run must begin a round, or 0. */
 uint64_t live_due_ms(const struct live *live);

@@ -1,5 +1,18 @@
-/* Each bucket has a chunk that is being merged, and may have the next one at hand or on its way. A
- * bucket without an event stays in the merge with the position from which one may still come. */
+/* A k-way merge of all buckets' logs by position (merged_scan.h). Each bucket is a *source*, with a
+ * chunk that is being merged, and perhaps the next one at hand or requested.
+ *
+ * A heap orders the sources by their next event. A source without an event stays in the heap, under
+ * the lowest position at which it may still have one. When such a source is on top, the merge
+ * waits:
+ * 1. If its replica has more events, the next chunk is requested.
+ * 2. If its replica's log has ended, its leader is asked for a *promise* to store nothing up to the
+ *    highest known position (promises.h). The source then skips to that position, or first reads
+ *    the events before the promise that its replica lacked.
+ * 3. If the range reaches beyond all that is known, it is cut at the end of the store.
+ *
+ * The invariant is that an event is returned only from the top of the heap, so no bucket has an
+ * earlier one, or can ever store one. A reverse scan mirrors this, and also needs a promise for its
+ * starting position. */
 #include "netd/order/merged_scan.h"
 
 #include <stdlib.h>
@@ -9,52 +22,56 @@
 #include "common/merge.h"
 #include "netd/routing/scan_cursor.h"
 
+/* All scans of a netd share this much memory. One gets between the minimum and the maximum
+ * below. */
 #define MERGED_SCANS_BYTES    (32U << 20)
 #define MERGED_SCAN_BYTES_MAX (4U << 20)
-/* With many buckets it is more: a request for less costs more than its events. */
+/* The maximum is at least this for each bucket, because a smaller request costs more than its
+ * events. */
 #define BUCKET_BYTES_MAX      (128U << 10)
 #define MERGED_SCAN_BYTES_MIN (32U << 10)
-/* Asked of each bucket beyond its share of the wanted events: they aren't spread evenly. */
+/* Each bucket is asked for this many events beyond its share, because they aren't spread evenly. */
 #define SPARE_EVENTS 8U
-/* A shorter read is rather a look-up than a page. */
+/* A scan that has returned fewer events is a lookup rather than a page, and isn't paused. */
 #define PAGE_EVENTS_MIN 32U
-/* Less than a replica may be behind, so what another node has erased is shown no longer. */
+/* A paused scan is used for at most this long. That is less than a replica may lag, so it shows
+ * what another node has erased no longer than a new scan could. */
 #define FRESH_MS 500U
 
 enum source_state {
-    SOURCE_MORE,   /* it can be asked for the next chunk */
-    SOURCE_LATER,  /* the same, but it has promised to have nothing before cursor.from */
-    SOURCE_ASKED,  /* it was asked */
-    SOURCE_OPEN,   /* its replica's log ends within the range: it needs a promise */
-    SOURCE_FAILED, /* scan->failure says why */
+    SOURCE_MORE,   /* It can be asked for the next chunk. */
+    SOURCE_LATER,  /* The same, but it has promised to have nothing before cursor.from. */
+    SOURCE_ASKED,  /* A chunk is requested. */
+    SOURCE_OPEN,   /* Its replica's log ends within the range, so it needs a promise. */
+    SOURCE_FAILED, /* scan->failure says why. */
     SOURCE_DONE,
 };
 
 struct source {
-    struct call call; /* first: its answer leads here */
+    struct call call; /* It must be the first member, because on_chunk casts it. */
     struct merged_scan *scan;
     enum source_state state;
-    struct scan_cursor cursor; /* what is behind the chunks */
-    uint64_t reached;          /* by its last answer */
-    bool is_whole;             /* reverse: a replica at cursor.need has all events of the range */
+    struct scan_cursor cursor; /* the range after the chunks at hand */
+    uint64_t reached;          /* its replica's last position, by the last reply */
+    bool is_whole; /* In reverse: a replica at cursor.need has all events of the range. */
     struct buf chunk, ahead;
-    struct chunk_events events; /* of `chunk` */
+    struct chunk_events events; /* the rest of `chunk` */
 };
 
 struct merged_scan {
     struct order_base *base;
     struct promises *promises;
-    struct order_waiter *waiter; /* NULL: it is paused */
+    struct order_waiter *waiter; /* NULL: the scan is paused */
     struct buf filter;
-    struct order_range range;      /* what is left */
-    uint64_t wanted, held, coming; /* events */
-    uint64_t taken, taken_before;  /* events: in all, and by earlier pages */
-    uint64_t after;                /* no event is left between this and range.from */
-    uint64_t begun_ms, erasures;   /* the router's count then */
+    struct order_range range;      /* the rest of the range */
+    uint64_t wanted, held, coming; /* numbers of events: wanted, in chunks, and requested */
+    uint64_t taken, taken_before;  /* events returned in all, and by earlier pages */
+    uint64_t after;                /* No event lies between this position and range.from. */
+    uint64_t begun_ms, erasures;   /* the time and router_erasures at the start */
     enum consistency consistency;
     bool has_begun;
-    /* The newest event that was known when a log first ended; 0: none has. Beyond it the end of the
-     * store is looked for, so that a read doesn't chase the writers. */
+    /* The newest position that was known when a log first ended, or 0. Beyond it the scan looks for
+     * the end of the store, so that it doesn't chase the writers. */
     uint64_t known_end;
     struct store_end end;
     struct order_failure failure;
@@ -118,7 +135,7 @@ void merged_scan_free(struct merged_scan *scan)
     free(scan);
 }
 
-/* One that has looked for the end of the store has cut its range there. */
+/* A scan that has looked for the end of the store has cut its range there, and can't be reused. */
 bool merged_scan_pause(struct merged_scan *scan)
 {
     scan->waiter = NULL;
@@ -157,7 +174,7 @@ static bool is_in_range(const struct order_range *range, uint64_t position)
     return range->reverse ? position >= range->to : position <= range->to;
 }
 
-/* Of its next event, or the first one that this may have. */
+/* Returns the position of the source's next event, or the first one at which it may have one. */
 static uint64_t position_at(const struct source *source)
 {
     return source->events.has_head ? stored_event_position(&source->events.head)
@@ -226,7 +243,7 @@ uint64_t merged_scan_share_bytes(const struct order_base *base)
     return max_u64(min_u64(share, most), MERGED_SCAN_BYTES_MIN);
 }
 
-/* Backwards from the end, no scan is of use before that is known. */
+/* Requests the first chunks. Backwards from the end of the store, that end must be found first. */
 static void begin(struct merged_scan *scan)
 {
     const struct order_range *range = &scan->range;
@@ -246,7 +263,8 @@ static void begin(struct merged_scan *scan)
     }
 }
 
-/* The bucket reads the next chunk while this one is merged, unless enough events are at hand. */
+/* Moves on to the source's next chunk. The one after it is requested now, unless enough events are
+ * at hand. */
 static void take_ahead(struct source *source)
 {
     const struct merged_scan *scan = source->scan;
@@ -260,7 +278,8 @@ static void take_ahead(struct source *source)
         ask(source);
 }
 
-/* An event comes before a source that may have one at the same position: no two events have. */
+/* Returns the source's key in the heap. An event comes before a source that may have one at the
+ * same position, because no two events share a position. */
 static uint64_t key_of(const struct source *source)
 {
     const uint64_t position = position_at(source);
@@ -268,7 +287,8 @@ static uint64_t key_of(const struct source *source)
            !source->events.has_head;
 }
 
-/* The merge waits for this source. ORDER_READY: something has changed, look again. */
+/* Makes progress on the source that the merge waits for (steps 1 to 3). ORDER_READY: something has
+ * changed, and the caller must look again. */
 static enum order_step advance(struct source *source)
 {
     struct merged_scan *scan = source->scan;
@@ -288,7 +308,7 @@ static enum order_step advance(struct source *source)
         scan->known_end = highest;
     if (source->cursor.from > scan->known_end && (upper > highest || scan->end.round != 0))
         return find_end(scan);
-    /* The other buckets whose logs have ended will need the same. */
+    /* The other buckets whose logs have ended will need a promise too, so all are asked at once. */
     bool has_moved = false;
     for (uint32_t bucket = 0; bucket < scan->base->bucket_count; bucket++) {
         struct source *open = &scan->sources[bucket];
@@ -304,7 +324,7 @@ static enum order_step advance(struct source *source)
                                       scan->waiter);
 }
 
-/* Their promises end at about the same position. */
+/* Asks all sources that were postponed, because their promises end at about the same position. */
 static void ask_later_ones(struct merged_scan *scan)
 {
     for (uint32_t bucket = 0; bucket < scan->base->bucket_count; bucket++) {
@@ -314,7 +334,7 @@ static void ask_later_ones(struct merged_scan *scan)
     }
 }
 
-/* Cuts the range at the end of the store. */
+/* Step 3. */
 static enum order_step find_end(struct merged_scan *scan)
 {
     const enum order_step step = promises_end(scan->promises, &scan->end, scan->waiter);
@@ -333,7 +353,7 @@ static enum order_step find_end(struct merged_scan *scan)
     return ORDER_READY;
 }
 
-/* False: the bucket hasn't closed the position at which the source stands. */
+/* Step 2. Returns false if the bucket hasn't promised the position at which the source stands. */
 static bool use_promise(struct source *source)
 {
     const struct promise promise = promises_get(source->scan->promises, source_bucket(source));
@@ -352,7 +372,8 @@ static bool use_promise(struct source *source)
     return true;
 }
 
-/* A bucket that is asked again has more than its share of the events: it gets a larger one. */
+/* Requests a chunk. A bucket that is asked again has more than its share of the events, so it is
+ * asked for twice as many. */
 static void ask(struct source *source)
 {
     struct merged_scan *scan = source->scan;
@@ -364,7 +385,8 @@ static void ask(struct source *source)
     cursor->count = min_u64(max_u64(share + (share / 8) + SPARE_EVENTS, 2 * cursor->count), wanted);
     cursor->bytes =
         min_u64(merged_scan_share_bytes(scan->base) / 2 / bucket_count, SCAN_CHUNK_BYTES);
-    /* The first chunk comes from a replica that is fresh enough, and no later one from an older. */
+    /* The first chunk comes from a replica that is fresh enough, and no later one from a staler
+     * one. */
     source->call.consistency = source->reached == 0 ? scan->consistency : CONSISTENCY_ANY;
     if (scan->consistency != CONSISTENCY_ANY)
         cursor->need = max_u64(cursor->need, source->reached);
@@ -389,7 +411,8 @@ static void on_chunk(struct call *call, const struct msg *reply)
         order_waiter_join(scan->waiter, &scan->base->ready);
 }
 
-/* Backwards, a chunk counts only if nothing can come between its first event and the start. */
+/* In reverse, a chunk counts only if no event can still come between its first one and the
+ * start. */
 static void take_chunk(struct source *source, const struct msg_events_reply *chunk)
 {
     struct merged_scan *scan = source->scan;

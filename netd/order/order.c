@@ -1,4 +1,11 @@
-/* Wakes the waiters, and gives the live hub its turns. */
+/* Drives the modules of the global order (order.h). None of them calls its users back directly.
+ * They move a waiter to the list base.ready instead, and order_run wakes those, in turn with the
+ * live hub's merges, until neither has anything left to do. So a user may do anything when it is
+ * woken, even free itself.
+ *
+ * The file also keeps up to ORDER_PAUSED_MAX scans between a client's pages. A paused scan is only
+ * a cache: it is reused if it would give the same events as a new one, and a tick frees it once it
+ * is no longer fresh. */
 #include "netd/order/order.h"
 
 void order_init(struct order *order, struct router *router, const struct config *config,
@@ -37,7 +44,7 @@ struct merged_scan *order_open_scan(struct order *order, struct order_range rang
     return merged_scan_new(&order->base, order->promises, range, filter, omit, consistency, waiter);
 }
 
-/* None is evicted for it: with many clients, each would read ahead in vain. */
+/* No other scan is evicted for this one: with many clients, each would read ahead in vain. */
 void order_pause_scan(struct order *order, struct merged_scan *scan)
 {
     unsigned i = 0;

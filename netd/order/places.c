@@ -1,7 +1,17 @@
-/* See places.h. */
+/* A semaphore for ordered reads, with a FIFO queue and an adaptive number of slots (places.h). A
+ * read is AWAITED, and then either TAKEN or REFUSED. At each tick:
+ *
+ * 1. If the router has a queue of reads, the slots shrink to 3/4 of those in use, and count as
+ *    *scarce* for a while. If it has credit to spare, they grow by one, up to PLACES_MAX.
+ * 2. A read that has held its slot for too long loses it, but goes on.
+ * 3. A read that has waited too long is refused, by the policy of routing/impatience.h.
+ *
+ * There is always at least one slot, and step 2 frees each, so no read waits for ever. Slots affect
+ * only when a read runs, never what it returns. */
 #include "netd/order/places.h"
 
-#define PLACES_MAX          32U
+#define PLACES_MAX 32U
+/* Step 2 takes a slot after the first time, or after the second while slots are scarce. */
 #define TAKEN_MS_MAX        100U
 #define SCARCE_TAKEN_MS_MAX 1000U
 #define SCARCE_MS           2000U
@@ -43,7 +53,6 @@ void places_leave(struct places *places, struct place *place, bool is_answered)
     let_in(places);
 }
 
-/* The number of places follows what the router can take, one step at each tick. */
 void places_tick(struct places *places)
 {
     const uint64_t now_ms = places->base->now_ms;

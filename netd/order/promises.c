@@ -1,4 +1,16 @@
-/* Sends close_req: one at a time to each bucket for promises, and in rounds to all for heads. */
+/* Collects the leaders' promises about the ends of their logs (promises.h). It sends close_req in
+ * two ways:
+ *
+ * 1. To *close* a position in one bucket: the leader promises to store nothing at or below it. One
+ *    request per bucket is in flight, for the highest position that any bucket has reached. If
+ *    somebody needs a higher one meanwhile, another request follows.
+ * 2. To learn the *heads*, the last positions of all buckets. These questions go out in *rounds*,
+ *    and each reply waits for a proof of leadership. A search for the end of the store uses only a
+ *    round that began after it, so it covers every append that was acknowledged before.
+ *
+ * A promise is durable at its leader, and stays true for good. So a bucket's `closed` only rises,
+ * and nothing here is ever invalidated. A failure is passed to the waiters, and is not retried
+ * here. */
 #include "netd/order/promises.h"
 
 #include <stdlib.h>
@@ -7,7 +19,7 @@
 
 /* A close_req to one bucket. */
 struct question {
-    struct call call; /* first: its answer leads here */
+    struct call call; /* It must be the first member, because the callbacks cast it. */
     struct promises *promises;
     bool is_open;
 };
@@ -16,24 +28,25 @@ struct bucket_end {
     struct promise promise;
     uint64_t wanted; /* the highest position that somebody needs closed */
     struct question close, head;
-    struct order_waiters waiters; /* for `close` */
+    struct order_waiters waiters; /* They wait for `close`. */
 };
 
-/* No bucket has a position between these two. */
+/* No bucket has a position between these two: the last one before the leaders' terms began, and the
+ * first one since. */
 struct start_gap {
-    uint64_t last, next; /* next is UINT64_MAX while no event has followed */
+    uint64_t last, next; /* `next` is UINT64_MAX while no event has followed. */
 };
 
 struct promises {
     struct order_base *base;
     uint64_t highest;
-    struct start_gap gap; /* by the last round of heads that succeeded */
+    struct start_gap gap; /* from the last round of heads that succeeded */
     struct {
-        uint64_t begun;           /* the number of the last round */
-        uint32_t open;            /* its questions without an answer */
-        bool is_empty;            /* by its answers so far */
-        struct start_gap gap;     /* the same */
-        struct order_waiters now; /* for it */
+        uint64_t begun; /* the number of the latest round */
+        uint32_t open;  /* its questions without a reply */
+        bool is_empty;  /* These two are by its replies so far. */
+        struct start_gap gap;
+        struct order_waiters now; /* They wait for this round, and `next` for the next one. */
         struct order_waiters next;
         uint64_t answered; /* the last round that succeeded */
         bool was_empty;
@@ -88,7 +101,8 @@ void promises_learn(struct promises *promises, uint32_t bucket, uint64_t reached
     keep(promises, bucket, (struct promise){.closed = reached, .last = reached});
 }
 
-/* A page may end just below the event with which the next one begins. */
+/* A page may end just below the event with which the next one begins, so that position isn't in the
+ * gap. */
 uint64_t promises_last_reached(const struct promises *promises, uint64_t position)
 {
     const struct start_gap *gap = &promises->gap;
@@ -128,7 +142,7 @@ enum order_step promises_close(struct promises *promises, uint32_t bucket, uint6
     return ORDER_PENDING;
 }
 
-/* The waiter ends up with the last bucket that is open, whose answer is likely to come last. */
+/* The waiter ends up on the last bucket that is still open, whose reply is likely to come last. */
 enum order_step promises_close_all(struct promises *promises, uint64_t position,
                                    struct order_waiter *waiter)
 {
@@ -168,7 +182,7 @@ enum order_step promises_end(struct promises *promises, struct store_end *end,
     return step == ORDER_READY ? promises_close_all(promises, end->position, waiter) : step;
 }
 
-/* Position 0 asks for the head. */
+/* The position 0 closes nothing, and asks for the head. */
 static void ask(struct question *question, uint32_t bucket, uint64_t position,
                 void (*done)(struct call *call, const struct msg *reply))
 {
@@ -202,6 +216,7 @@ static void on_closed(struct call *call, const struct msg *reply)
         ask_close(promises, bucket);
 }
 
+/* Keeps the promise if it reaches further than the known one, and wakes the bucket's waiters. */
 static void keep(struct promises *promises, uint32_t bucket, struct promise promise)
 {
     struct bucket_end *end = &promises->buckets[bucket];
@@ -243,7 +258,7 @@ static void on_head(struct call *call, const struct msg *reply)
         end_round(promises, NULL);
 }
 
-/* Those that wait for the next round begin it when they are woken. */
+/* The waiters for the next round are woken too, and begin it themselves. */
 static void end_round(struct promises *promises, const struct order_failure *failure)
 {
     for (uint32_t bucket = 0; bucket < promises->base->bucket_count; bucket++) {

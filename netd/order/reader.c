@@ -1,8 +1,21 @@
-/* The choice between history and the live hub, and the filters that buckets don't apply. */
+/* A reader of the global order (reader.h). Its whole state is range.from, the next position. Each
+ * peek chooses where the next event comes from:
+ *
+ * 1. From the live hub, if the reader follows new events and the hub still has that position.
+ * 2. Otherwise from a scan of the buckets' logs. A follower's scan ends just below the hub's first
+ *    position, and the choice is then made again.
+ *
+ * Both deliver every event from range.from on, in order, so a switch neither loses nor repeats one.
+ * For the same reason a scan can be dropped at any time, as it is after a pause.
+ *
+ * Buckets apply the first filter to a scan. This file applies the second, and both to the hub's
+ * events. A filtered reader that finds nothing records that range as a *gap*, which the next reader
+ * with the same filters skips. */
 #include "netd/order/reader.h"
 
 #include "common/assert.h"
 
+/* A reader whose user takes nothing for this long frees its scan. */
 #define PAUSE_MS_MAX 200U
 
 static enum order_step peek_any(struct order_reader *reader, uint64_t wanted,
@@ -12,8 +25,8 @@ static enum order_step peek_live(struct order_reader *reader,
 static void begin_gap(struct order_reader *reader);
 static void end_gap(struct order_reader *reader);
 static void leave_hub(struct order_reader *reader);
-static void open_history(struct order_reader *reader);
-static void close_history(struct order_reader *reader);
+static void open_scan(struct order_reader *reader);
+static void close_scan(struct order_reader *reader);
 
 void reader_init(struct order_reader *reader, struct order *order,
                  const struct reader_config *config)
@@ -31,7 +44,7 @@ void reader_release(struct order_reader *reader)
         order_pause_scan(reader->order, reader->scan);
         reader->scan = NULL;
     }
-    close_history(reader);
+    close_scan(reader);
     leave_hub(reader);
     end_gap(reader);
     order_waiter_leave(&reader->waiter);
@@ -44,7 +57,7 @@ void reader_release(struct order_reader *reader)
 void reader_follow(struct order_reader *reader)
 {
     ASSERT(!reader->follows && !reader->config.range.reverse);
-    close_history(reader);
+    close_scan(reader);
     live_attach(reader->order->live);
     reader->follows = true;
 }
@@ -57,7 +70,7 @@ bool reader_could_follow(const struct order_reader *reader)
 
 void reader_seek(struct order_reader *reader, struct order_range range)
 {
-    close_history(reader);
+    close_scan(reader);
     leave_hub(reader);
     end_gap(reader);
     reader->config.range = range;
@@ -105,7 +118,7 @@ void reader_pause(struct order_reader *reader)
         reader_alarm(reader);
         return;
     }
-    close_history(reader);
+    close_scan(reader);
     leave_hub(reader);
     order_waiter_leave(&reader->waiter);
 }
@@ -126,13 +139,13 @@ static enum order_step peek_any(struct order_reader *reader, uint64_t wanted,
             if (reader->follows &&
                 range->from >= live_first(reader->order->live, reader->has_kept_up))
                 return peek_live(reader, ret_event);
-            open_history(reader);
+            open_scan(reader);
         }
         const enum order_step step = merged_scan_peek(reader->scan, wanted, ret_event);
         range->from = merged_scan_next(reader->scan);
         if (step != ORDER_END || !reader->follows)
             return step;
-        close_history(reader);
+        close_scan(reader);
     }
 }
 
@@ -160,7 +173,7 @@ static struct gap_reader gap_reader_of(const struct order_reader *reader)
     return (struct gap_reader){.filters = {reader->config.filters[0], reader->config.filters[1]}};
 }
 
-/* Backwards, only the buckets remember gaps. */
+/* Skips a known gap at the start of the range. In reverse, only the buckets remember gaps. */
 static void begin_gap(struct order_reader *reader)
 {
     struct order_range *range = &reader->config.range;
@@ -185,7 +198,7 @@ static void leave_hub(struct order_reader *reader)
     reader->has_kept_up = false;
 }
 
-static void open_history(struct order_reader *reader)
+static void open_scan(struct order_reader *reader)
 {
     const struct reader_config *config = &reader->config;
     struct order *order = reader->order;
@@ -198,7 +211,7 @@ static void open_history(struct order_reader *reader)
         config->omit & ~filter_parts(config->filters[1]), config->consistency, &reader->waiter);
 }
 
-static void close_history(struct order_reader *reader)
+static void close_scan(struct order_reader *reader)
 {
     merged_scan_free(reader->scan);
     reader->scan = NULL;

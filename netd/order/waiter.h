@@ -1,8 +1,8 @@
-/* Who waits for something in this folder. Pure.
+/* Lets the users of this folder wait without being called back from within. The module is pure.
  *
- * Nothing here calls its users back from within. A function that can't finish returns
- * ORDER_PENDING, and its waiter is woken later, by order_run; then the user calls it again. So a
- * user that is woken may do anything, also free itself. It may be woken in vain. */
+ * A function that can't finish returns ORDER_PENDING. Its waiter is woken later, by order_run, and
+ * the user then calls the function again. So a user that is woken may do anything, even free
+ * itself. It may be woken in vain. */
 #pragma once
 
 #include <sys/queue.h>
@@ -12,18 +12,18 @@
 enum order_step {
     ORDER_READY,
     ORDER_PENDING,
-    ORDER_FAILED, /* the waiter's failure says why */
-    ORDER_END,    /* of a range */
+    ORDER_FAILED, /* The waiter's failure says why. */
+    ORDER_END,    /* The range has ended. */
 };
 
 #define ORDER_FAILURE_LEN 200
 
 struct order_failure {
     enum err err;                 /* ERR_OK: there is none */
-    char text[ORDER_FAILURE_LEN]; /* names the bucket */
+    char text[ORDER_FAILURE_LEN]; /* It names the bucket. */
 };
 
-/* A zeroed one waits for nothing. */
+/* A zeroed waiter waits for nothing. */
 struct order_waiter {
     LIST_ENTRY(order_waiter) link;
     bool is_listed;
@@ -34,11 +34,11 @@ struct order_waiter {
 
 LIST_HEAD(order_waiters, order_waiter);
 
-/* From now on it waits for nothing else. */
+/* Moves the waiter to this list. It is in at most one. */
 void order_waiter_join(struct order_waiter *waiter, struct order_waiters *list);
 void order_waiter_leave(struct order_waiter *waiter);
-/* failure: NULL, or what each of them is told. */
+/* Moves all waiters to another list. Each is given the failure, unless that is NULL. */
 void order_waiters_move(struct order_waiters *from, struct order_waiters *to,
                         const struct order_failure *failure);
-/* Of a bucket's answer that isn't the expected one. */
+/* Describes a bucket's reply that isn't the expected one. */
 struct order_failure order_failure_of(uint32_t bucket, const struct msg *reply);

@@ -1,4 +1,12 @@
-/* See admission.h. A key is known only while a pass has a place at it, or waits for one. */
+/* A counting semaphore for each partition key, with a FIFO queue (admission.h). A transaction's
+ * *pass* takes a slot at each of its keys in turn, and is admitted when it has all. All passes take
+ * their keys in one order, so they can't deadlock.
+ *
+ * A key's limit starts at LIMIT_FIRST. It grows by one when an admitted pass ends quickly while
+ * others wait, and shrinks by one when a pass ends slowly, down to LIMIT_MIN. A key is in the index
+ * only while a pass has a slot at it, so memory is bounded by the transactions under way.
+ *
+ * Admission only saves work. The leaders' locks alone make transactions correct. */
 #include "netd/transactions/admission.h"
 
 #include <stdlib.h>
@@ -6,12 +14,12 @@
 
 #include "common/assert.h"
 
-/* One that holds the key, and one that waits for it at its leader. */
+/* The lowest limit allows one transaction that holds the key, and one that waits at its leader. */
 #define LIMIT_MIN   2U
 #define LIMIT_FIRST 4U
 
 struct contested {
-    struct hash_entry entry; /* first */
+    struct hash_entry entry; /* It must be the first member. */
     struct uuid key;
     uint32_t places, limit;
     TAILQ_HEAD(, pass) queue;
@@ -51,7 +59,7 @@ void admission_leave(struct admission *admission, struct pass *pass, uint64_t no
     }
 }
 
-/* False: it waits at a key. */
+/* Takes the pass's next slots. Returns false if it must wait at a key. */
 static bool advance(struct admission *admission, struct pass *pass, uint64_t now_ms)
 {
     for (; pass->taken < pass->key_count; pass->taken++) {
@@ -68,6 +76,7 @@ static bool advance(struct admission *admission, struct pass *pass, uint64_t now
     return true;
 }
 
+/* Gives the key's free slots to the passes that wait. Frees the key if none is taken. */
 static void let_in(struct admission *admission, struct contested *contested, uint64_t now_ms)
 {
     while (contested->places < contested->limit && !TAILQ_EMPTY(&contested->queue)) {
@@ -82,7 +91,7 @@ static void let_in(struct admission *admission, struct contested *contested, uin
     free(contested);
 }
 
-/* Adds it if it isn't there. */
+/* Returns the state of the pass's key with this index, and adds it if it isn't there. */
 static struct contested *find(struct admission *admission, const struct pass *pass, uint32_t at)
 {
     const struct uuid *key = &pass->keys[at].record.partition_key;

@@ -1,4 +1,14 @@
-/* See job.h. */
+/* Runs the coordinator's jobs as rounds of calls to buckets (job.h). job_begin_round starts a
+ * round, and each job_call submits one request to the router. The router resends it as needed, and
+ * answers it exactly once, at the latest with an error at the round's deadline. Each reply goes to
+ * on_answer, and after the last one on_end runs.
+ *
+ * Invariants:
+ * 1. A job has one round at a time, so its array of calls moves only while none is pending.
+ * 2. The router never replies from within job_call, so a round can't end while calls are added.
+ * 3. Freeing a job cancels its pending calls, and no callback follows.
+ * 4. coordinator->bytes is the sum of all jobs' bytes. New transactions wait while it is too
+ *    high. */
 #include "netd/transactions/job.h"
 
 #include <stdlib.h>
@@ -10,7 +20,7 @@
 #define JOBS_BYTES_MAX (128U << 20)
 
 struct job_call {
-    struct call call; /* first: its answer leads here */
+    struct call call; /* It must be the first member, because on_done casts it. */
     struct coordinator_job *job;
     uint32_t index;
 };

@@ -1,4 +1,11 @@
-/* The operator's requests: one call to each bucket's leader. */
+/* The operator's two requests about two-phase commits. Each is one round with a call to every
+ * bucket's leader, and reports each bucket's result by itself, so one that is down hides nothing of
+ * the others.
+ *
+ * - coordinator_list_holds lists the open prepares, which lock keys.
+ * - coordinator_settle commits or aborts a transaction by decree, without looking for its commit
+ *   record. It is for a record that is lost. A bucket without that prepare does nothing, so the
+ *   request may be repeated. A wrong decree breaks atomicity, which is why each one is logged. */
 #include "netd/transactions/job.h"
 
 #include <stdlib.h>
@@ -9,7 +16,7 @@ struct holds_query {
     struct coordinator_job job;
     struct holds_request request;
     struct bucket_holds *buckets;
-    struct buf *lists; /* by bucket */
+    struct buf *lists; /* each bucket's hold_info records */
 };
 
 static struct coordinator_job *ask_all(struct coordinator *coordinator,

@@ -1,4 +1,15 @@
-/* Sorts a transaction's keys, chooses the commit key, and packs one prepare for each bucket. */
+/* Plans a two-phase commit over several partition keys (plan.h):
+ *
+ * 1. The keys are sorted by bucket, and then by value. Every transaction takes its locks in this
+ *    one order, so transactions can't deadlock.
+ * 2. The last key with events is the *commit key*. Its append will be the commit record, and
+ *    recovery finds that by the id of its first event.
+ * 3. Each bucket with keys or acknowledgements gets one prepare. The commit key is prepared without
+ *    its events, so that its guards and conditions are checked and it is locked.
+ * 4. If the last prepare would have only the commit key, it is left out. The commit's append makes
+ *    the same checks.
+ *
+ * The plan owns copies of all records, so the request's memory may go after plan_init. */
 #include "netd/transactions/plan.h"
 
 #include <stdlib.h>
@@ -34,7 +45,7 @@ void plan_init(struct plan *plan, const struct coordinator_config *config,
         if (prepare.count > 0 || prepare.acks.len > 0)
             plan->prepares[plan->prepare_count++] = prepare;
     }
-    /* If the commit key comes last and alone, its append waits as its prepare would. */
+    /* Step 4. */
     if (plan->prepare_count > 0 && only_commits(plan, &plan->prepares[plan->prepare_count - 1]))
         plan->prepare_count--;
     for (uint32_t i = 0; i < plan->prepare_count; i++)
@@ -74,7 +85,7 @@ void plan_release(struct plan *plan)
     free(plan->keys);
 }
 
-/* Only the commit key's record is copied here. */
+/* Steps 1 and 2. Only the commit key's record is copied here, and pack_keys copies the others. */
 static void sort_keys(struct plan *plan, const struct config *config,
                       const struct transaction_request *request)
 {
@@ -115,7 +126,7 @@ static int compare_keys(const void *a, const void *b)
     return memcmp(&x->record.partition_key, &y->record.partition_key, sizeof(struct uuid));
 }
 
-/* Those places of each group that lie in this bucket. */
+/* Packs those of each group's acknowledgements that lie in this bucket. */
 static void pack_acks(struct buf *out, struct span acks, uint32_t bucket, uint32_t bucket_count)
 {
     struct buf places = {0};
@@ -139,7 +150,7 @@ static bool only_commits(const struct plan *plan, const struct plan_prepare *pre
            &plan->keys[prepare->first] == plan->commit_key;
 }
 
-/* The keys' records point into the prepare from then on. */
+/* Step 3. The keys' records point into the prepare's buffer afterwards. */
 static void pack_keys(struct plan *plan, struct plan_prepare *prepare)
 {
     struct plan_key *keys = &plan->keys[prepare->first];

@@ -1,10 +1,18 @@
-/* Ends holds that no client waits for: those of a try that has failed, and those that are overdue.
+/* Ends the *holds*, a prepared bucket's locks, that no client waits for. There are two cases:
+ *
+ * 1. An attempt has failed, and can't commit any more. Its coordinator aborts each prepare.
+ * 2. A leader reports a hold as overdue, perhaps because its coordinator has crashed. The commit
+ *    key's leader is asked for the outcome. It either has the commit record, or makes sure that
+ *    none can be stored any more. The hold is then settled accordingly.
+ *
+ * A hold is settled only by a known outcome: an error is never taken for an abort. The events of a
+ * commit get a position above the commit record's.
  *
  * Nothing here is repeated after a failure. The hold's leader reports it again each second, which
  * begins a new job only if the last one has ended. */
 #include "netd/transactions/job.h"
 
-/* A slow disk still has time to answer. */
+/* The time limit of each call. It leaves a slow disk time to answer. */
 #define RECOVERY_MS_MAX 5000U
 #define RECOVERIES_MAX  16384U
 
@@ -12,7 +20,7 @@ struct recovery {
     struct coordinator_job job;
     struct hash_entry entry; /* in coordinator->recoveries, if is_overdue */
     struct uuid transaction_id;
-    uint32_t bucket; /* of the hold */
+    uint32_t bucket; /* the hold's */
     bool is_overdue, is_known, committed;
 };
 
@@ -35,7 +43,7 @@ void recovery_abort(struct coordinator *coordinator, const struct uuid *transact
 void coordinator_on_overdue(struct coordinator *coordinator, uint32_t bucket,
                             const struct msg_overdue *overdue)
 {
-    /* Ids are random. If two holds meet here, one waits for its next report. */
+    /* Ids are random. If two holds have the same hash, one waits for its next report. */
     const uint64_t hash = load_u64(overdue->transaction_id.bytes) + bucket;
     if (coordinator->recoveries.count >= RECOVERIES_MAX ||
         hash_index_first(&coordinator->recoveries, hash) != NULL)

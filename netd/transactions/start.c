@@ -1,4 +1,13 @@
-/* See start.h. */
+/* The wait before each attempt of a two-phase commit (start.h), during which it holds no lock:
+ *
+ * 1. The transaction waits for admission at the keys that it will prepare (admission.h).
+ * 2. Each of its buckets that may be unable to take appends is *probed*, with a request that only a
+ *    confirmed leader answers. If it lost its admission meanwhile, it returns to step 1.
+ * 3. on_end lets the attempt begin. If a probe has failed, or the wait was too long, on_refusal is
+ *    called first, and nothing was stored.
+ *
+ * While others wait, a transaction that probes, or outlasts the time allowed for its attempt, gives
+ * up its admission. So a bucket without a leader doesn't block the keys of the other buckets. */
 #include "netd/transactions/start.h"
 
 static void seek_admission(struct coordinator_job *job);
@@ -35,7 +44,7 @@ static void seek_admission(struct coordinator_job *job)
         on_admitted(&start->pass);
 }
 
-/* The probe is answered when the bucket's log is committed. */
+/* Step 2, once for each attempt. A probe is answered when the bucket's log is committed. */
 static void on_admitted(struct pass *pass)
 {
     struct start *start = (struct start *)pass;
@@ -58,7 +67,8 @@ static void on_admitted(struct pass *pass)
         start->on_end(job);
 }
 
-/* A bucket with a corrupt log says so again when it gets its part. */
+/* A bucket with a corrupt log isn't refused here, because it says so again when it gets its
+ * part. */
 static void on_probed(struct coordinator_job *job, uint32_t index, const struct msg *reply)
 {
     (void)index;
@@ -76,7 +86,8 @@ void start_give_way(struct start *start)
     admission_leave(&coordinator->admission, &start->pass, now_ms_of(start));
 }
 
-/* A try takes at most its allowance, so a deadline beyond that doesn't count yet. */
+/* Returns the time left for judging the wait. An attempt takes at most its allowance, so a deadline
+ * beyond that doesn't count yet. */
 static uint64_t left_ms_of(const struct start *start)
 {
     const uint64_t deadline_ms = start->request->deadline_ms;
@@ -84,8 +95,8 @@ static uint64_t left_ms_of(const struct start *start)
     return left_ms > start->allowance_ms ? WAIT_NO_DEADLINE : left_ms;
 }
 
-/* One that has its turn and doesn't get on leaves it to others. One that waits for its turn gives
- * up when its client has, or when a try would come too late. */
+/* An admitted transaction that makes no progress gives way to others. One that waits for admission
+ * fails when its client has given up, or when an attempt would come too late. */
 void start_tick(struct start *start)
 {
     struct coordinator_job *job = start->job;

@@ -1,27 +1,28 @@
-/* What a try waits for before it holds anything: its turn at its keys (admission.h), and a sign of
- * life from each bucket that may not take appends. While it waited for such a bucket, it would hold
- * its keys in the others. */
+/* What an attempt of a transaction waits for before it locks anything: admission at its keys
+ * (admission.h), and a sign of life from each bucket that may not take appends. Otherwise it would
+ * hold its keys in the other buckets while it waited for such a bucket. */
 #pragma once
 
 #include "netd/transactions/job.h"
 
 struct start {
-    struct pass pass; /* first: its admission leads here */
-    /* Set by the owner. */
+    struct pass pass; /* It must be the first member, because on_admitted casts it. */
+    /* The owner sets these. */
     struct coordinator_job *job;
     const struct plan *plan;
     const struct transaction_request *request;
     void (*on_refusal)(struct coordinator_job *job, const struct msg *reply);
-    /* The try may begin, unless there was a refusal. Perhaps from within start_try. */
+    /* Says that the attempt may begin, unless there was a refusal. It may be called from within
+     * start_try. */
     void (*on_end)(struct coordinator_job *job);
 
-    uint64_t allowance_ms;
+    uint64_t allowance_ms; /* the time that the attempt may take */
     bool probes, has_probed, is_refused;
 };
 
-/* A later try keeps the turn of the one before it. */
+/* Starts the wait for one attempt. A later attempt keeps the admission of the one before it. */
 void start_try(struct start *start, uint64_t allowance_ms);
-/* Leaves its turn, or its place in the queue, to others. */
+/* Leaves the transaction's admission, or its place in the queue, to others. */
 void start_give_way(struct start *start);
-/* While any transaction waits for its turn. */
+/* Call it at each tick while any transaction waits for admission. */
 void start_tick(struct start *start);

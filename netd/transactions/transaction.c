@@ -1,48 +1,61 @@
-/* One transaction, from its first prepare to its answer.
+/* Runs one transaction over several partition keys, by two-phase commit. A *part* is one key's
+ * events, and a *hold* is a prepared bucket's lock on its keys. Each attempt ("try") has a random
+ * id, and a deadline, which is a position about a second ahead.
  *
- *   prepare, ... -> commit -> settle [-> collect the parts that recovery has settled]
- *                     '-> ask for the outcome, if an earlier copy of the commit is unanswered
+ * 1. Prepare: one bucket after the other checks its keys, logs their parts, and holds them.
+ * 2. Commit: the commit key's part is appended. This entry is the commit record, and its leader
+ *    refuses it above the deadline. If a copy of it may be stored unseen, that leader is asked for
+ *    the outcome, which also rules out a later commit.
+ * 3. Settle: all prepared buckets append their parts at once.
+ * 4. Collect: replies that are missing, because recovery has settled first, are looked up.
  *
- * A try that can't commit any more is aborted. If it was only late, another one follows. If it may
- * repeat a stored transaction, that one's answers are collected. If a condition needs a read
- * (ERR_FAR), that is done between two tries, while nothing is held. */
+ * Invariants:
+ * 1. The commit record is sent only after all prepares have succeeded.
+ * 2. An attempt is aborted only when its commit record can never be stored. While that is unknown,
+ *    its holds stay for recovery.c, and the client is told "outcome unknown".
+ * 3. Success is reported only when every part is stored.
+ *
+ * An attempt that was only late is followed by another, with twice the time. If the request may
+ * repeat a stored transaction, that one's replies are collected. If a condition needs a read
+ * (ERR_FAR), that is done between two attempts, while nothing is held. */
 #include <stdlib.h>
 
 #include "common/assert.h"
 #include "netd/routing/far.h"
 #include "netd/transactions/start.h"
 
-/* How long a try may take before its holds count as overdue. */
+/* The *allowance* is how long an attempt may take before its holds count as overdue. */
 #define ALLOWANCE_MS            1000U
 #define ALLOWANCE_MS_PER_BUCKET 10U
 #define ALLOWANCE_BYTES_PER_MS  ((8U << 20) / 1000)
 /* An abort may move positions ahead by the allowance, so it doubles only up to this. */
 #define ALLOWANCE_MS_MAX 30000U
 #define TRIES_MAX        16U
-/* A commit that is answered at the last moment is still settled. */
+/* A commit that is answered at the last moment still gets this time for its settlement. */
 #define SETTLE_MS_MIN 1000U
 
 struct tx {
     struct coordinator_job job;
-    struct transaction_request request; /* without its views */
+    struct transaction_request request; /* Its views are cleared. */
     struct buf request_id;
     struct plan plan;
     struct start start;
-    /* Of this try. */
+    /* The next fields describe the current attempt. */
     struct uuid id;
     uint64_t deadline, allowance_ms;
     uint32_t tries;
-    uint32_t prepared; /* prepares that may hold something */
+    uint32_t prepared; /* the prepares that were sent, and may hold something */
     enum { OUTCOME_OPEN, OUTCOME_COMMITTED, OUTCOME_REPEATED, OUTCOME_UNKNOWN } outcome;
-    struct uuid stored_by;         /* the transaction whose answers are collected */
+    struct uuid stored_by;         /* the transaction whose replies are collected */
     struct msg_fail_reply failure; /* `error` is ERR_OK while there is none */
     struct buf failure_text;
-    /* By submitted key. `count` is 0 until it is known; `events` has no pointer until the end. */
+    /* Each submitted key's reply. `count` is 0 until it is known. `events` gets its pointer only at
+     * the end, because `answers` may move. */
     struct msg_append_reply *parts;
     size_t *answers_at;
     struct buf answers;
     struct far_reader reader;
-    uint32_t reading; /* the key of the plan that it reads for */
+    uint32_t reading; /* the index of the plan's key that `reader` reads for */
 };
 
 static void begin_try(struct tx *tx);
@@ -81,7 +94,8 @@ struct coordinator_job *coordinator_submit(struct coordinator *coordinator,
 {
     const struct coordinator_config *config = &coordinator->config;
     struct tx *tx = job_new(coordinator, sizeof *tx, release);
-    router_begin_positions(config->router); /* the format of transactions includes them */
+    /* The data format of transactions includes positions. */
+    router_begin_positions(config->router);
     plan_init(&tx->plan, config, request);
     tx->request = *request;
     tx->request.keys = NULL;
@@ -155,7 +169,8 @@ static void send_prepare(struct tx *tx)
     job_call(&tx->job, prepare->bucket, tx->prepared++,
              &(struct msg){.tag = TAG_append_req,
                            .u.append_req = {.flags = APPEND_PREPARES,
-                                            .partition = prepare->bucket, /* its first one */
+                                            /* the bucket's first partition */
+                                            .partition = prepare->bucket,
                                             .transaction_id = tx->id,
                                             .acks = buf_span(&prepare->acks),
                                             .connection = tx->request.connection,
@@ -177,6 +192,7 @@ static void on_prepared(struct coordinator_job *job, uint32_t index, const struc
         keep_failure(
             tx, key < prepare->count ? &tx->plan.keys[prepare->first + key] : tx->plan.commit_key,
             reply);
+        /* A clear refusal of the only copy has left no hold to abort. */
         if (!job->maybe && err_class(job_error_of(reply)) == ERR_CLASS_NONE)
             tx->prepared--;
     } else if (reply->u.prepare_reply.stored) {
@@ -193,7 +209,8 @@ static void after_prepare(struct coordinator_job *job)
         go_on(tx);
         return;
     }
-    /* A repeated transaction gets its first answer, whatever has changed since. */
+    /* A repeated transaction gets its first reply, whatever has changed since. So before a refusal
+     * is reported, the commit key's part is looked up by its ids. */
     const bool may_repeat = (tx->plan.commit_key->record.flags & APPEND_GIVEN_ID) != 0 &&
                             err_class((enum err)tx->failure.error) == ERR_CLASS_NONE;
     if (!may_repeat) {
@@ -205,7 +222,7 @@ static void after_prepare(struct coordinator_job *job)
     send_part(tx, tx->plan.commit_key, true);
 }
 
-/* The answer to the look-up of the commit key's part. If there is none, the refusal stands. */
+/* Takes the reply to that lookup. If the part isn't stored, the refusal stands. */
 static void on_token(struct coordinator_job *job, uint32_t index, const struct msg *reply)
 {
     if (job_error_of(reply) != ERR_NOTFOUND)
@@ -231,7 +248,8 @@ static void on_committed(struct coordinator_job *job, uint32_t index, const stru
         tx->outcome = OUTCOME_UNKNOWN;
 }
 
-/* A refusal speaks only of the last copy. An earlier one may still arrive. */
+/* A refusal speaks only of the last copy of the commit. An earlier copy may be stored, or still
+ * arrive. */
 static void after_commit(struct coordinator_job *job)
 {
     struct tx *tx = (struct tx *)job;
@@ -259,11 +277,11 @@ static void on_outcome(struct coordinator_job *job, uint32_t index, const struct
         tx->failure.error = ERR_OK;
         learn(tx, reply->u.outcome_reply.position);
     } else {
-        learn(tx, tx->deadline); /* it is closed */
+        learn(tx, tx->deadline); /* The leader has closed the deadline. */
     }
 }
 
-/* The try has ended. While its outcome is unknown its holds stay, until they are overdue. */
+/* Acts on the attempt's outcome: it settles, aborts, retries, or replies. */
 static void conclude(struct coordinator_job *job)
 {
     struct tx *tx = (struct tx *)job;
@@ -313,7 +331,7 @@ static void abort_try(struct tx *tx)
 
 /* --- conditions that need a read --- */
 
-/* Those of all keys from this one on, so that one further try is enough. */
+/* Reads for the conditions of all keys from this one on, so that one further attempt is enough. */
 static void read_conditions(struct tx *tx, uint32_t first)
 {
     const struct plan_key *key = &tx->plan.keys[first], *end = &tx->plan.keys[tx->plan.key_count];
@@ -321,7 +339,7 @@ static void read_conditions(struct tx *tx, uint32_t first)
         key++;
     if (key == end) {
         plan_repack(&tx->plan);
-        tx->tries--; /* it wasn't late */
+        tx->tries--; /* This attempt wasn't late, so it doesn't count. */
         begin_try(tx);
         return;
     }
@@ -390,14 +408,15 @@ static void on_settled(struct coordinator_job *job, uint32_t index, const struct
     }
 }
 
-/* --- the answer --- */
+/* --- the reply --- */
 
 static bool is_missing(const struct tx *tx, const struct plan_key *key)
 {
     return key->record.count > 0 && tx->parts[key->submitted].count == 0;
 }
 
-/* The commit record is stored, so each part is stored or held. A look-up waits for a hold. */
+/* Step 4. The commit record is stored, so each part is stored or held. A lookup waits for a
+ * hold. */
 static void collect(struct coordinator_job *job)
 {
     struct tx *tx = (struct tx *)job;
@@ -425,7 +444,7 @@ static void on_collected(struct coordinator_job *job, uint32_t index, const stru
         keep_part(tx, key, &reply->u.append_reply))
         return;
     const enum err err = job_error_of(reply);
-    /* What is invalid has never been stored. */
+    /* An invalid part can never have been stored. */
     const bool differs = found || err == ERR_NOTFOUND || err == ERR_EXISTS || err == ERR_REPEAT ||
                          err == ERR_INVALID;
     if (tx->outcome == OUTCOME_REPEATED && differs)
@@ -481,7 +500,7 @@ static void begin_round(struct tx *tx, struct job_round round)
     job_begin_round(&tx->job, &round);
 }
 
-/* As the commit, or only to ask for its first answer. */
+/* Sends a key's part as the commit record, or with looks_up only asks for its first reply. */
 static void send_part(struct tx *tx, const struct plan_key *key, bool looks_up)
 {
     const struct rec_prepared_key *record = &key->record;
@@ -507,7 +526,7 @@ static void send_part(struct tx *tx, const struct plan_key *key, bool looks_up)
              &(struct msg){.tag = TAG_append_req, .u.append_req = req});
 }
 
-/* False: the answer isn't one for this key's events. */
+/* Keeps a key's reply. Returns false if it doesn't fit this key's events. */
 static bool keep_part(struct tx *tx, const struct plan_key *key,
                       const struct msg_append_reply *reply)
 {
@@ -553,7 +572,7 @@ static uint32_t partition_of(const struct tx *tx, const struct plan_key *key)
            tx->job.coordinator->config.config->partition.count;
 }
 
-/* Later proposals lie above it. */
+/* Raises the node's clock, so that later proposals lie above this position. */
 static void learn(const struct tx *tx, uint64_t position)
 {
     node_clock_learn(router_clock(tx->job.coordinator->config.router), position);
