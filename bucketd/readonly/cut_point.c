@@ -1,4 +1,12 @@
-/* Searches a log for a position. */
+/* Finds where a position cuts a log (cut_point.h): after the last transaction or prepare that
+ * begins at or below it.
+ *
+ * Positions ascend in the log, but entries can only be read forwards within a segment. So the
+ * segments are taken from the newest to the oldest, and each is read from its beginning, until one
+ * has such an entry. The cost is that of the log's end from the cut's segment on.
+ *
+ * Every entry on the way is verified. A corrupt or missing one gives ERR_CORRUPT, never a cut at
+ * the wrong place. */
 #include "bucketd/readonly/cut_point.h"
 
 #include "bucketd/core/log/entries.h"

@@ -1,4 +1,14 @@
-/* `restore --accept-loss`: refills a corrupt log, and tells the operator what the loss means. */
+/* `restore --accept-loss`: turns one bucket's corrupt log into an intact one, and tells the
+ * operator what the loss means. It only reads the backup, and writes a new log:
+ *
+ * 1. lost_events_find lists the missing sequences, and looks for their events elsewhere.
+ * 2. lost_names_deduce works out the streams and versions of as many others as it can.
+ * 3. refill_write copies the intact entries, and fills each gap with the found event, or with a
+ *    placeholder that reads as erased.
+ *
+ * Every intact event keeps its id, version, sequence and position. Each kind of loss that can
+ * mislead a client gets a warning. If the remains contradict each other, the restore fails rather
+ * than guess. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -1,4 +1,14 @@
-/* Asks the node for its position, and finds that in the logs. */
+/* Makes the backup of a running node a consistent cut over all buckets (align.h). A *point* is the
+ * last committed entry that the backup takes of one log. The buckets are asked at slightly
+ * different times, so their first points may include an effect without its cause.
+ *
+ * 1. EPOSITION gives a position at or above every event that those points cover. No bucket stores
+ *    an event at or below it afterwards.
+ * 2. The buckets are asked for second points, which cover all events up to that position.
+ * 3. Each log is searched between its two points, and its point moves to the last transaction that
+ *    begins at or below the position.
+ *
+ * If any step fails, the backup still succeeds with valid points, and reports that it is no cut. */
 #include "supervisor/backup/align.h"
 
 #include <inttypes.h>
@@ -11,7 +21,8 @@
 #include "supervisor/operator/connection.h"
 
 #define POSITION_MS_MAX 5000u
-/* The bucket may seal the segment while it is read, and compaction may then replace it. */
+/* A search is tried this often, because the bucket may seal the segment while it is read, and
+ * compaction may then replace it. */
 #define SEARCHES_MAX 3u
 
 static bool are_committed(const struct points *points);
@@ -75,7 +86,7 @@ static bool are_committed(const struct points *points)
     return true;
 }
 
-/* Returns why there is none, or NULL. */
+/* Step 1. Returns why there is no position, or NULL. */
 static const char *ask_position(const struct options *options, uint64_t *ret_position)
 {
     struct connection connection;
@@ -108,7 +119,7 @@ static const char *read_position(struct resp_client *client, uint64_t *ret_posit
     return "EPOSITION failed";
 }
 
-/* Replicas move between nodes. */
+/* A replica may have moved to or from this node between the two questions. */
 static bool are_of_same_buckets(const struct points *one, const struct points *other)
 {
     for (size_t i = 0; i < one->count && i < other->count; i++) {
@@ -118,7 +129,8 @@ static bool are_of_same_buckets(const struct points *one, const struct points *o
     return one->count == other->count;
 }
 
-/* The chain of the second point proves that the entries before it are the committed ones. */
+/* Step 3. The second point's hash chain proves that the entries before it are the committed
+ * ones. */
 static enum err move_point(struct cut_point_search search, const struct point *second,
                            struct point *point)
 {

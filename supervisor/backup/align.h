@@ -1,5 +1,5 @@
-/* Makes one consistent cut of the points of a running node: the events up to them are then a
- * beginning of `$all`.
+/* Turns the *points* of a running node into one consistent cut. A point is the last entry that a
+ * backup takes of a bucket's log. After this, the events up to the points are a prefix of `$all`.
  *
  * The first points are taken, then EPOSITION, then the second points. What a first point covers was
  * caused by events at or below that position, and the second points cover all those events. So each
@@ -12,16 +12,17 @@
 #include "supervisor/operator/options.h"
 
 struct alignment {
-    uint64_t position;   /* 0: there is no cut ... */
-    const char *why_not; /* ... for this reason; static */
+    uint64_t position;   /* the cut's position; 0: there is no cut */
+    const char *why_not; /* the reason why there is none; a static string */
     struct points second;
 };
 
-/* After the first points were taken. Never switches positions on. What goes wrong is a warning on
- * stderr, and leaves the position 0. */
+/* Asks for the position and the second points, after the first points were taken. It never turns
+ * positions on. A failure leaves the position 0, and may print a warning. */
 void align_ask(const struct options *options, const struct config *config,
                const struct points *first, struct alignment *ret_alignment);
-/* Moves the first points to the cut, or gives the cut up as above. wal: but for `bucket`. */
+/* Moves the first points to the cut, or gives the cut up in the same way. `wal` describes the logs,
+ * but for its `bucket`. */
 void align_points(struct alignment *alignment, const char *dir, const struct wal_config *wal,
                   struct points *first);
 void align_release(struct alignment *alignment);

@@ -1,4 +1,15 @@
-/* Chooses the backup that each bucket is restored from, and refuses what can't be restored. */
+/* The first phase of `sierradb restore`: it chooses the backup that each bucket is restored from,
+ * and refuses what can't be restored. It changes no file. choosing_run demands, in this order:
+ *
+ * 1. All backups are of one cluster. Each bucket takes the most advanced log (choice_is_behind).
+ * 2. No two backups have diverged (divergence.h).
+ * 3. The buckets that --truncate and --accept-loss name exist.
+ * 4. Every bucket that should have a log is in some backup, unless the operator gives it up.
+ * 5. The number of buckets fits, and no corrupt log is to be divided.
+ * 6. The chosen backups reach the position of --until.
+ * 7. The chosen backups match their checksums. This is last, because it reads all their files.
+ *
+ * The first demand that fails is explained on stderr. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,7 +29,7 @@ static bool is_used(const struct restore *restore, const struct source *source)
     return false;
 }
 
-/* Of several backups of one node, only the newest is read: it has all that the others have. */
+/* Demand 7. A backup from which no bucket is taken isn't read. */
 static bool check_sources(struct restore *restore)
 {
     struct buf error = {0};
@@ -66,7 +77,8 @@ static bool choose(struct restore *restore)
     return true;
 }
 
-/* A node that was alone may have been told to run some buckets only. */
+/* Returns true if the bucket should have a log. A single node may have been told to run only some
+ * buckets, so its complete backup may rightly lack one. */
 static bool is_expected(const struct restore *restore, uint32_t bucket)
 {
     for (size_t i = 0; i < restore->count; i++) {
@@ -96,7 +108,7 @@ static bool check_named(const struct restore *restore)
     return true;
 }
 
-/* No bucket is given up unless the operator names it. */
+/* Demand 4. It also passes on the warnings of incomplete backups. */
 static bool check_buckets(struct restore *restore)
 {
     const uint32_t count = restore->sources[0].meta->bucket_count;
@@ -109,7 +121,8 @@ static bool check_buckets(struct restore *restore)
         }
         if (choice->source != NULL || !is_expected(restore, i))
             continue;
-        restore->truncates[i] |= restore->accepts[i]; /* with nothing left, both mean the same */
+        /* With nothing left, both options mean the same. */
+        restore->truncates[i] |= restore->accepts[i];
         if (restore->truncates[i])
             result_warn(restore, "bucket %u is in none of the backups, and starts empty", i);
         else

@@ -1,4 +1,14 @@
-/* Compares the logs of backups by their hash chains. */
+/* Refuses a restore from backups that have diverged (divergence.h). Each pair of backups gets two
+ * tests:
+ *
+ * 1. For each bucket that both have, their hash chains must be equal at the last entry that both
+ *    know to be committed. The chain covers all earlier entries, so one comparison is enough.
+ * 2. Two copies that went on in different buckets pass test 1. But of two complete states of a
+ *    single node, the later has all events of the earlier. So neither may be ahead in one bucket
+ *    and behind in another.
+ *
+ * Either failure proves a divergence. Passing doesn't prove the opposite: a corrupt entry isn't
+ * compared, and test 2 can't judge the nodes of a cluster. */
 #include "supervisor/backup/divergence.h"
 
 #include <inttypes.h>
@@ -26,8 +36,7 @@ bool divergence_rule_out(const struct source *sources, size_t count)
     return true;
 }
 
-/* Histories that went on in different buckets agree in each log. But of two states of a whole
- * store, the later one has all events of the other. */
+/* Tests 1 and 2. */
 static bool check_pair(const struct source *one, const struct source *other)
 {
     bool is_ahead = false;
@@ -53,7 +62,7 @@ static bool is_whole_store(const struct source *source)
            !json_is_true(json_object_get(source->facts, "incomplete"));
 }
 
-/* At the last entry that both know to be committed. Corruption there proves nothing. */
+/* Test 1 for one bucket. */
 static bool check_chains(const struct choice *one, const struct choice *other, uint32_t bucket)
 {
     const uint64_t idx = min_u64(one->commit_idx, other->commit_idx);
@@ -70,7 +79,8 @@ static bool check_chains(const struct choice *one, const struct choice *other, u
     return refuse(one->source, other->source, why);
 }
 
-/* It has another idx if that entry is corrupt. False: a message went to stderr. */
+/* Reads the header of the entry `idx`. If that entry is corrupt, the result has another idx.
+ * Returns false after an I/O error, with a message on stderr. */
 static bool read_head(const struct choice *choice, uint32_t bucket, uint64_t idx,
                       struct entry_head *ret_head)
 {

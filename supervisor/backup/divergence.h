@@ -1,8 +1,9 @@
-/* Whether two backups of one store are of the same history. Restores of one backup keep its cluster
- * id, terms and indexes, and then go separate ways. */
+/* Detects backups of one store that have diverged. Two restores of one backup keep its cluster id,
+ * terms and indexes, and then go separate ways, so their backups must not be mixed. */
 #pragma once
 
 #include "supervisor/backup/source.h"
 
-/* Each pair of them is. False: a message went to stderr. */
+/* Returns true unless some pair of the backups has diverged, or can't be compared. A message went
+ * to stderr then. */
 bool divergence_rule_out(const struct source *sources, size_t count);

@@ -1,4 +1,11 @@
-/* `restore --buckets`. */
+/* `restore --buckets`: divides each bucket of a backup into several (divide.h). Partitions never
+ * split: each moves as a whole to one of its bucket's *children*, so events keep their versions and
+ * sequences. The new number of buckets must be a power of two, from the old number up to that of
+ * the partitions.
+ *
+ * bucketd/core/division.h does the division itself: it reads the parent's log once, and writes each
+ * entry to the child that it belongs to. This file opens the children's directories. If there are
+ * more children than the limit of open files allows, it makes several passes over the parent. */
 #include "supervisor/backup/divide.h"
 
 #include <inttypes.h>
@@ -14,9 +21,11 @@
 #include "common/partition_map.h"
 #include "common/resources.h"
 
-/* Children that are written at a time. Each takes two file descriptors, and memory for a batch. */
+/* One pass writes at most this many children. Each takes two file descriptors, and memory for a
+ * batch. */
 #define PASS_CHILDREN_MAX 64U
-#define OWN_FILES         16U
+/* The file descriptors that are left for everything else. */
+#define OWN_FILES 16U
 
 static bool write_children(const struct divide *divide, uint32_t first, uint32_t count,
                            uint64_t *segments);
@@ -68,7 +77,7 @@ bool divide_bucket(const struct divide *divide, uint64_t *segments)
     return true;
 }
 
-/* A bucket's children have the numbers of its first partitions. */
+/* Makes one pass. A bucket's children have the same numbers as its first partitions. */
 static bool write_children(const struct divide *divide, uint32_t first, uint32_t count,
                            uint64_t *segments)
 {

@@ -1,29 +1,31 @@
-/* `restore --buckets`: the option, and the directories that bucketd/core/division.h writes to. */
+/* `restore --buckets`: checks the option, and prepares the directories in which
+ * bucketd/core/division.h divides each bucket's log among several new buckets, its *children*. A
+ * function that returns false has printed a message to stderr. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
 #include "common/cli/progress.h"
 #include "supervisor/backup/source.h"
 
-/* False, here and below: a message went to stderr. text may be NULL. */
+/* Parses the option's text. With NULL, *ret_count stays as it is. */
 bool divide_parse(const char *text, uint64_t *ret_count);
-/* Whether the buckets of this backup can become so many. */
+/* Checks that the buckets of this backup can be divided into this many. */
 bool divide_check(uint64_t count, const struct meta *meta);
-/* How many times the log of each bucket is read. */
+/* Returns how many times the log of each bucket is read. */
 uint32_t divide_passes(uint32_t count, const struct meta *meta);
 
 struct divide {
-    const char *from;             /* the directory of a backup's bucket ... */
-    const struct wal_config *wal; /* ... whose log it is ... */
-    uint64_t segments;            /* ... all of them sealed */
-    const char *to;               /* gets buckets/N for each child */
-    uint32_t count;               /* of all buckets afterwards */
-    bool has_receipts;            /* the backup's format allows them (proto/receipts.h) */
-    struct meta *meta;            /* of the restored store; marks of erasures raise its format */
+    const char *from;             /* the directory of the parent bucket */
+    const struct wal_config *wal; /* the parent's log */
+    uint64_t segments;            /* its number of segments, which must all be sealed */
+    const char *to;               /* This directory gets buckets/N for each child. */
+    uint32_t count;               /* the number of all buckets afterwards */
+    bool has_receipts;            /* The backup's format allows receipts (proto/receipts.h). */
+    struct meta *meta;            /* the restored store's; marks of erasures raise its format */
     const struct log *log;
     struct progress *progress;
 };
 
-/* Leaves the children's logs as those of a backup are, and says in segments[bucket] how many
- * segments each has. */
+/* Writes the children's logs, sealed as those of a backup are. Sets segments[bucket] to the number
+ * of segments of each child. */
 bool divide_bucket(const struct divide *divide, uint64_t *segments);

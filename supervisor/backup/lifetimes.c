@@ -1,12 +1,18 @@
-/* Finds the changes that `XGROUP` has made in the logs of a backup, and matches them across logs.
+/* Finds the changes that `XGROUP` has made in the logs of a backup, and matches them across logs,
+ * so that `restore --until` keeps each in all buckets or in none (lifetimes.h has the rules).
  *
- * An entry holds the changes of several requests without a separator, so two commands are known
- * only by their shape:
+ * 1. Each log is read once. Every such change is an *edge*, and is numbered within its *series*:
+ *    the edges of one kind for one group.
+ * 2. A transaction at or below the cut *dates* the edges before it. The series remembers the
+ *    highest number that any log has dated. Only the undated edges are kept in memory.
+ * 3. Afterwards an undated edge is kept if another log has dated its number.
  *
+ * A log entry holds the changes of several requests without a separator, so two commands are known
+ * only by their *shape*:
  * - CREATECONSUMER names a consumer. A read does too, but then gives it an event at once.
- * - SETID moves all parts of a group in their order. A read that passes over events may do the
- * same, but only forwards, and it clears no part. Moves that are surely SETID also form a series of
- *   their own, whose length such reads don't change. */
+ * - SETID moves the group in all partitions, in their order. A read that skips events may do the
+ *   same, but only forwards, and it clears no pending events. Moves that are surely SETID also form
+ *   a series of their own, whose length such reads don't change. */
 #include "supervisor/backup/lifetimes.h"
 
 #include <stdlib.h>
@@ -20,7 +26,7 @@
 #include "proto/key.h"
 #include "supervisor/files/escaped.h"
 
-/* More lines than these would not be read. */
+/* The list of dropped changes ends at this size, because nobody would read more. */
 #define DROPPED_BYTES_MAX 8192U
 
 enum edge_kind {
@@ -48,23 +54,24 @@ static const struct {
 };
 
 struct series {
-    struct hash_entry in_index; /* It comes first. */
+    struct hash_entry in_index; /* It must be the first member. */
     enum edge_kind kind;
-    uint32_t log;     /* This is the last log that had one of its edges, counted from 1. */
-    uint64_t length;  /* This is its length in that log. */
-    uint64_t longest; /* These two cover all logs. */
+    uint32_t log;     /* the last log that had one of its edges, counted from 1 */
+    uint64_t length;  /* its length in that log */
+    uint64_t longest; /* its greatest length, and the sum of its lengths, over all logs */
     uint64_t total;
-    /* Some log has so many of its edges before the cut, and a strong one as the nth of them. */
+    /* The highest number of an edge that some log has before the cut, and the same for edges that
+     * aren't weak. */
     uint64_t dated, strong_dated;
 };
 
 /* A group, as far as one log has been read. */
 struct group_trace {
-    struct buf label; /* Its key and name, for a terminal; empty: there is no such group. */
+    struct buf label; /* its key and name, for a terminal; empty: there is no such group */
     uint64_t name_hash, token, config_hash;
-    bool is_shared;
-    struct buf next;      /* uint64_t by part: the next event to look at */
-    struct buf consumers; /* uint64_t by holder: the hash of its name */
+    bool is_shared;       /* The group is in all buckets. */
+    struct buf next;      /* uint64_t for each partition: the next event to look at */
+    struct buf consumers; /* uint64_t for each consumer: the hash of its name */
 };
 
 /* The changes that have just been read, if they may be the beginning of a command. */
@@ -72,15 +79,15 @@ struct shape {
     uint32_t group;
     size_t moved_parts;
     bool is_sure_move;
-    bool is_creation;      /* Moves that follow give a new group its start. */
+    bool is_creation;      /* The moves that follow give a new group its start. */
     uint32_t named_holder; /* HOLDER_NOBODY: the last change named no consumer. */
 };
 
 struct reading {
     struct lifetimes *lifetimes;
     const struct lifetimes_log *log;
-    size_t first_edge, first_text; /* These begin what is undated in this log. */
-    uint64_t acks;
+    size_t first_edge, first_text; /* where this log's undated edges begin */
+    uint64_t acks;                 /* the acknowledgements since the edges were last dated */
     bool is_after_cut;
     const struct wal_entry *entry;
     struct shape shape;
@@ -108,7 +115,7 @@ static struct lifetime_edge *edge_at(const struct lifetimes *lifetimes, size_t i
     return &BUF_ITEMS(struct lifetime_edge, &lifetimes->undated)[i];
 }
 
-/* The array grows with zeros as far as needed. */
+/* Returns the i-th number. The array grows with zeros as far as needed. */
 static uint64_t *number_at(struct buf *numbers, size_t i)
 {
     if (BUF_COUNT(uint64_t, numbers) <= i)
@@ -143,6 +150,8 @@ void lifetimes_read(struct lifetimes *lifetimes, const struct lifetimes_log *log
     free(reading);
 }
 
+/* Step 3. A weak edge is kept only if a strong one vouches for it, or if that keeps no further
+ * acknowledgement. */
 const struct lifetime_edge *lifetimes_last_kept(const struct lifetimes *lifetimes, uint32_t bucket,
                                                 uint64_t last_idx)
 {
@@ -193,7 +202,7 @@ void lifetimes_release(struct lifetimes *lifetimes)
 
 /* --- Reading a log --- */
 
-/* False: the reading ends in it. */
+/* Returns false if the segment is corrupt, which ends the reading. */
 static bool read_segment(struct reading *reading, struct entries *entries, uint64_t segment)
 {
     while (entries->idx < entries->front.footer.last_idx) {
@@ -251,7 +260,7 @@ static void read_change(struct reading *reading, const struct change *change)
         add_edge(reading, EDGE_DESTROY, group->token, false);
         group->label.len = 0;
         break;
-    case CHANGE_CONFIG: /* A request that is repeated changes nothing, and doesn't count. */
+    case CHANGE_CONFIG: /* A repeated request changes nothing, and doesn't count. */
         hash = XXH3_64bits(change->config.ptr, change->config.len);
         if (hash != group->config_hash && !reading->shape.is_creation)
             add_edge(reading, EDGE_CONFIG, hash, false);
@@ -284,7 +293,8 @@ static void read_change(struct reading *reading, const struct change *change)
     }
 }
 
-/* Ends the shape unless the next change continues it. next: NULL at the end of an entry. */
+/* Ends the current shape unless the next change continues it. `next` is NULL at the end of an
+ * entry. */
 static void end_shape(struct reading *reading, const struct change *next)
 {
     struct shape *shape = &reading->shape;
@@ -346,7 +356,7 @@ static void read_move(struct reading *reading, const struct change *change)
 
 /* --- Edges --- */
 
-/* It is one of the shape's group. detail: what else tells its series from others. */
+/* Adds an edge for the shape's group. `detail` tells its series from others of the same kind. */
 static void add_edge(struct reading *reading, enum edge_kind kind, uint64_t detail, bool is_weak)
 {
     struct lifetimes *lifetimes = reading->lifetimes;
@@ -386,7 +396,7 @@ static struct series *count_edge(struct lifetimes *lifetimes, enum edge_kind kin
     return series;
 }
 
-/* All edges that this log has had so far came before the cut. */
+/* Step 2: all edges that this log has had so far came before the cut. */
 static void date_edges(struct reading *reading)
 {
     struct lifetimes *lifetimes = reading->lifetimes;
@@ -404,7 +414,7 @@ static void date_edges(struct reading *reading)
     reading->acks = 0;
 }
 
-/* Another log has this change before the cut. */
+/* Returns true if another log has this change before the cut. */
 static bool is_matched(const struct lifetimes *lifetimes, const struct lifetime_edge *edge)
 {
     const struct series *series = edge->series;

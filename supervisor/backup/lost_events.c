@@ -1,5 +1,16 @@
-/* Finds the missing sequences of a log, and looks for their events in corrupt batches, sorted runs
- * and index files (lost_events.h). */
+/* Finds the events that a corrupt log lacks, and looks for them elsewhere (lost_events.h). It only
+ * reads the log.
+ *
+ * 1. A walk over the intact entries and checkpoints follows each partition's sequences. Every
+ *    sequence that is skipped is a lost event, whose position lies below the next known one.
+ * 2. A *stray*, an intact record within a corrupt batch, recovers the event with its sequence.
+ * 3. A copy in a sorted run does too, and replaces a stray, which may have been truncated.
+ * 4. The segments' index files give the stream and version of the others. A record that contradicts
+ *    them was truncated from the log, and is forgotten.
+ * 5. Limits on positions are passed back, so that positions can ascend in each partition.
+ *
+ * Only checksummed data is used. The list is exact up to the last intact checkpoint. After that, a
+ * partition's last events can be lost without a trace. */
 #include "supervisor/backup/lost_events.h"
 
 #include <stdlib.h>
@@ -16,10 +27,10 @@ struct stray {
 
 struct survey {
     struct lost_events *lost;
-    size_t open_gaps;  /* The next intact position is the limit of so many gaps. */
+    size_t open_gaps;  /* This many gaps await the next intact position as their limit. */
     struct buf strays; /* struct stray */
-    struct buf items;  /* of a slice */
-    struct buf trims;  /* of a partition */
+    struct buf items;  /* the unpacked items of a run's slice */
+    struct buf trims;  /* the trims of one partition */
 };
 
 struct run_listing {
@@ -118,7 +129,7 @@ size_t lost_partition_seek(const struct lost_partition *partition, uint64_t sequ
     return from;
 }
 
-/* --- the missing sequences --- */
+/* --- step 1: the missing sequences --- */
 
 static enum err on_segment(void *ctx, const struct segment_header *header,
                            const struct checkpoint *checkpoint, const uint64_t *next_seq,
@@ -181,7 +192,8 @@ static void add_missing(struct lost_partition *partition, uint64_t next_seq, uin
                  ((struct lost_event){.sequence = partition->next_seq, .position = limit}));
 }
 
-/* Returns NULL if the event isn't lost. One at the corrupt end of the log extends its partition. */
+/* Returns the lost event with this sequence, or NULL if it isn't lost. One that is found after the
+ * last checkpoint extends its partition. */
 static struct lost_event *find(struct lost_events *lost, uint32_t partition, uint64_t sequence,
                                uint64_t segment)
 {
@@ -213,9 +225,10 @@ static struct lost_event *take_record(struct lost_events *lost, struct span reco
     return event;
 }
 
-/* --- sorted runs --- */
+/* --- step 3: sorted runs --- */
 
-/* The chain proves that a run is of this log, unless the checkpoint behind it is lost as well. */
+/* The hash chain proves that a run is of this log. If the checkpoint after the run is lost as well,
+ * its ids must do. */
 static bool is_of_log(const struct lost_events *lost, const struct run_header *header)
 {
     const struct remnants *remnants = lost->remnants;
@@ -267,7 +280,7 @@ static void take_copies(void *ctx, const struct slice *slice, uint64_t segment)
     }
 }
 
-/* --- index files, which a backup has only of corrupt segments --- */
+/* --- step 4: index files, which a backup has only of corrupt segments --- */
 
 static void read_index(struct survey *survey, uint64_t segment)
 {
@@ -285,8 +298,8 @@ static void read_index(struct survey *survey, uint64_t segment)
     index_free(index);
 }
 
-/* Names the stream's lost events. *ret_last gets the last of those that have no record, if any. A
- * record that contradicts the index was cut from the log. */
+/* Gives the stream's name and versions to its lost events. *ret_last gets the last of those that
+ * have no record, if there is one. */
 static enum err take_stream(struct lost_events *lost, struct index *index,
                             const struct stream_cursor *cursor, struct lost_event **ret_last)
 {
@@ -325,7 +338,7 @@ static enum err take_stream(struct lost_events *lost, struct index *index,
     return ERR_OK;
 }
 
-/* A partition's offsets ascend with its sequences. */
+/* Finds the sequence of the event at an offset. A partition's offsets ascend with its sequences. */
 static enum err find_sequence(struct index *index, uint32_t partition, uint32_t offset,
                               uint64_t *ret_sequence)
 {
@@ -347,7 +360,8 @@ static enum err find_sequence(struct index *index, uint32_t partition, uint32_t 
     return ERR_CORRUPT;
 }
 
-/* Any trim in the segment may be that of a lost deletion, so the last of those repeats them all. */
+/* Any trim in the segment may be that of a lost deletion, so the last lost deletion repeats them
+ * all. */
 static void take_trims(struct survey *survey, struct index *index, uint32_t partition,
                        struct lost_event *carrier)
 {
@@ -365,7 +379,7 @@ static void take_trims(struct survey *survey, struct index *index, uint32_t part
     carrier->trims = lost_events_keep(survey->lost, buf_span(&survey->trims));
 }
 
-/* An event must also lie below the records that follow it in its partition. */
+/* Step 5. An event must also lie below the records that follow it in its partition. */
 static void pass_limits_back(struct lost_partition *partition)
 {
     for (size_t i = lost_partition_count(partition); i-- > 1;) {

@@ -2,10 +2,10 @@
  *
  * Sequences have no gaps, so the intact events and the checkpoints tell exactly which are missing.
  * These sources then say more about them, the best one first:
- *   1. An intact record within a corrupt batch, or a copy in a sorted run, is the event itself.
- *   2. The segment's index files tell its stream and version, and the trims in that segment.
- *   3. A stream that goes on with a higher version, in the log or in a run, has had the versions
- *      between. They are given to missing sequences that lie in the right range (lost_names.c). */
+ * 1. An intact record within a corrupt batch, or a copy in a sorted run, is the event itself.
+ * 2. The segment's index files tell its stream and version, and the trims in that segment.
+ * 3. A stream that goes on with a higher version, in the log or in a run, has had the versions
+ *    between. They are given to missing sequences that lie in the right range (lost_names.c). */
 #pragma once
 
 #include "supervisor/backup/remnants.h"
@@ -20,22 +20,23 @@ struct lost_bytes {
 
 struct lost_event {
     uint64_t sequence;
-    /* For a record, this is its position. Any other event must get one below it. */
+    /* With KNOWN_RECORD, this is the event's position. Any other event must get one below it. */
     uint64_t position;
     enum lost_knowledge known;
-    uint32_t skip; /* lost_names.c knows the streams of so many events from this one on. */
-    struct lost_bytes bytes; /* These are the record, or the stream's name. */
+    uint32_t skip;           /* For lost_names.c: this many events from here on have a stream. */
+    struct lost_bytes bytes; /* the record, or the stream's name */
 
     /* The remaining members are for KNOWN_STREAM. */
     struct uuid partition_key;
     uint64_t version;
-    uint64_t first;          /* The stream began here by the end of the segment. */
-    struct lost_bytes trims; /* In `$deletions`, these are the partition's (log/deletion.h). */
+    uint64_t first; /* the stream's first version at the end of the segment */
+    /* for an event of `$deletions`: the partition's trims (log/deletion.h) */
+    struct lost_bytes trims;
 };
 
 struct lost_partition {
-    struct buf events; /* Each is a struct lost_event, ascending by sequence. */
-    uint64_t next_seq; /* The partition ends here. */
+    struct buf events; /* struct lost_event, ascending by sequence */
+    uint64_t next_seq; /* the partition's end */
 };
 
 struct lost_events {
@@ -43,26 +44,27 @@ struct lost_events {
     struct lost_partition *partitions; /* by slot */
     uint32_t slots;
     struct buf bytes;
-    /* For each gap in the order of the walk, this has the next intact position (uint64_t). */
+    /* The next intact position after each gap, as uint64_t, in the order of the log. */
     struct buf limits;
-    uint64_t high;            /* This is the highest position or bound that the log tells of. */
-    uint64_t disk_id;         /* of the log */
-    uint64_t last_checkpoint; /* From this segment on, nothing tells where the partitions end. */
+    uint64_t high;            /* the highest position or bound that the log tells of */
+    uint64_t disk_id;         /* the log's */
+    uint64_t last_checkpoint; /* Nothing tells where the partitions end from this segment on. */
 };
 
-/* Returns ERR_INVALID if the remnants contradict each other, or ERR_IO. lost_events_release follows
- * either way. */
+/* Fills *lost from sources 1 and 2. Returns ERR_INVALID if the log's remains contradict each other,
+ * or ERR_IO. The caller calls lost_events_release either way. */
 enum err lost_events_find(struct lost_events *lost, const struct remnants *remnants) MUST_CHECK;
 void lost_events_release(struct lost_events *lost);
-/* Adds the third kind of knowledge, and returns errors as above. */
+/* Adds source 3, and returns the same errors. */
 enum err lost_names_deduce(struct lost_events *lost) MUST_CHECK;
 
 struct slice;
-/* Shows each slice of the runs that belong to this log, with the run's last segment. A run that is
- * corrupt is left where that begins. */
+/* Calls `each` for every stream's slice in the sorted runs that belong to this log, with the run's
+ * last segment. A corrupt run is read up to its corruption. */
 typedef void lost_slice_fn(void *ctx, const struct slice *slice, uint64_t segment);
 void lost_events_read_runs(const struct lost_events *lost, lost_slice_fn *each, void *ctx);
 
+/* Copies bytes into lost->bytes. */
 struct lost_bytes lost_events_keep(struct lost_events *lost, struct span bytes);
 /* Returns the index of the first lost event with this sequence or a higher one. */
 size_t lost_partition_seek(const struct lost_partition *partition, uint64_t sequence);

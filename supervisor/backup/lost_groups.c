@@ -1,4 +1,15 @@
-/* Filters the changes of consumer groups behind a gap in the log (lost_groups.h). */
+/* Filters the changes of consumer groups for a log that is rewritten around lost entries
+ * (lost_groups.h). It keeps the groups' state as the new log has it, and passes on only what
+ * applies to that state.
+ *
+ * 1. Before the first gap, every change passes.
+ * 2. A gap *holds* all existing groups. Their deliveries and moves are dropped from then on, but
+ *    acknowledgements, settings and destructions still pass. A group that is created later isn't
+ *    held.
+ * 3. An intact snapshot ends this: all groups are destroyed, and created again from it.
+ *
+ * So after a gap a group never gets ahead of its true state. It may deliver an event twice, but
+ * skips none. */
 #include "supervisor/backup/lost_groups.h"
 
 #include "bucketd/core/groups/file.h"
@@ -103,7 +114,7 @@ static void destroy(struct lost_groups *groups, const struct group *group)
         add(groups, &(struct change){.kind = CHANGE_DESTROY, .group = group->number});
 }
 
-/* Drops a change that doesn't fit the state. */
+/* Passes a change on, or drops it if it doesn't fit the state. */
 static void add(struct lost_groups *groups, const struct change *change)
 {
     changes_clear(&groups->one);

@@ -1,8 +1,14 @@
-/* Gives a stream and a version to the lost events of which only the sequence is known.
+/* Gives a stream and a version to those lost events of a corrupt log of which only the sequence is
+ * known (lost_events.h). Versions have no gaps, so a stream that skips one has lost that event.
  *
- * A walk follows each stream's versions. Where one is skipped, it must lie at a missing sequence
- * between the stream's events before and after, and takes the first such sequence that is free. The
- * skips come in the order of their upper bounds, so this succeeds whenever any assignment does. */
+ * A walk over the log follows each stream's versions. A skipped version must lie at a missing
+ * sequence between the stream's events before and after it, and takes the first such sequence that
+ * is free. The skips come in the order of their upper bounds, so this greedy choice succeeds
+ * whenever any assignment does. Deletions and sorted runs also tell a stream's next version, which
+ * reveals events that were lost at its end.
+ *
+ * The assignment is consistent, but need not be the original one. If none exists, the result is
+ * ERR_INVALID. */
 #include <stdlib.h>
 
 #include "bucketd/core/log/deletion.h"
@@ -15,7 +21,7 @@
 struct naming {
     struct lost_events *lost;
     struct verify_streams *streams;
-    size_t *passed; /* By slot, the walk has passed so many lost events. */
+    size_t *passed; /* by slot: the lost events that the walk has passed */
     struct buf record;
 };
 
@@ -84,7 +90,8 @@ static enum err on_entry(void *ctx, const struct wal_entry *entry, bool follows_
     return err;
 }
 
-/* Passes the lost events before this sequence whose streams are known. */
+/* Passes the lost events before this sequence whose streams are known, as if they were in the
+ * log. */
 static enum err pass_lost(struct naming *naming, uint32_t partition, uint64_t sequence)
 {
     const struct lost_partition *own = &naming->lost->partitions[slot_in(naming, partition)];
@@ -94,7 +101,7 @@ static enum err pass_lost(struct naming *naming, uint32_t partition, uint64_t se
            lost_partition_at(own, *passed)->sequence < sequence;
          ++*passed) {
         const struct lost_event *lost = lost_partition_at(own, *passed);
-        naming->record.len = 0; /* A copy stays valid while names are added. */
+        naming->record.len = 0; /* The bytes are copied, because adding a name may move them. */
         buf_append_span(&naming->record, lost_events_bytes(naming->lost, lost->bytes));
         struct event_read event = {.view = {.partition_key = lost->partition_key,
                                             .partition = partition,
@@ -127,7 +134,7 @@ static enum err pass_event(struct naming *naming, const struct event_view *event
     return ERR_OK;
 }
 
-/* A run also knows the streams that have ended within a gap. */
+/* A sorted run also knows the streams that have ended within a gap. */
 static void on_slice(void *ctx, const struct slice *slice, uint64_t segment)
 {
     (void)segment;
@@ -135,7 +142,8 @@ static void on_slice(void *ctx, const struct slice *slice, uint64_t segment)
                                                slice->next, UINT64_MAX});
 }
 
-/* Returns the stream, whose next version is the evidence's unless no sequence was left for one. */
+/* Assigns the versions that the stream has skipped, and returns the stream. Its next version is
+ * then the evidence's, unless no sequence was left for one. */
 static struct verify_stream *name_skipped(struct naming *naming, const struct evidence *evidence)
 {
     const struct lost_partition *partition =
@@ -163,8 +171,9 @@ static struct verify_stream *name_skipped(struct naming *naming, const struct ev
     return stream;
 }
 
-/* Returns the first event from this one on that has no stream yet, or else the count. Those on the
- * way remember it, so that many searches don't take quadratic time. */
+/* Returns the index of the first event from this one on that has no stream yet, or else the count.
+ * The events on the way remember it (path compression), so that many searches don't take quadratic
+ * time. */
 static size_t find_free(const struct lost_partition *partition, size_t from)
 {
     size_t found = from;

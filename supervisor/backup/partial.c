@@ -1,6 +1,14 @@
-/* Finds the transactions that a restore has cut (partial.h), in two passes. The first reads the
- * ends of the logs, for the transactions that reach beyond the shared position. The second reads
- * all logs, and counts the events of these. So memory grows only with what the logs don't share. */
+/* Finds the transactions that a restore has left with only some of their events (partial.h). A
+ * transaction over several keys has a *part* for each key, and every event states how many events
+ * all parts have together.
+ *
+ * 1. The first pass reads the ends of the logs. A transaction is a *suspect* if it has a part
+ *    beyond the position that all logs share, or an abort there.
+ * 2. The second pass reads all logs, and counts each suspect's events: those that are stored, and
+ *    those that are only in an open prepare. A suspect with all its events stored is dropped.
+ * 3. A suspect is reported if it has a stored event, and both counts together fall short.
+ *
+ * So memory grows only with what the logs don't share. The logs are only read. */
 #include "supervisor/backup/partial.h"
 
 #include <inttypes.h>
@@ -15,20 +23,20 @@
 #include "supervisor/files/escaped.h"
 
 struct suspect {
-    struct hash_entry in_index; /* It comes first. */
+    struct hash_entry in_index; /* It must be the first member. */
     struct uuid id, commit_event;
-    uint64_t position; /* of its first restored event */
+    uint64_t position; /* that of its first restored event */
     uint32_t events_in_all, stored;
-    uint32_t prepared; /* These events are only in open prepares. */
+    uint32_t prepared; /* the events that are only in open prepares */
     uint32_t last_prepare_bucket, in_last_prepare;
-    struct buf first_ids; /* struct uuid: of the first event of each part */
-    struct buf lines;     /* one for each stored event */
+    struct buf first_ids; /* struct uuid: the first event of each part */
+    struct buf lines;     /* a line for each stored event */
 };
 
 struct search {
     struct hash_index suspects;
     uint64_t shared;
-    uint32_t bucket; /* whose log is being read */
+    uint32_t bucket; /* the bucket whose log is being read */
     void (*on_entry)(struct search *search, const struct wal_entry *entry);
 };
 
@@ -114,15 +122,15 @@ static uint64_t read_segment(struct search *search, struct disk *disk,
     return before;
 }
 
-/* False: the entry is no part of a transaction over several keys. */
+/* Returns false unless the entry is a part of a transaction over several keys. */
 static bool read_part(const struct wal_entry *entry, struct event_read *ret_first)
 {
     return entry->head->kind == ENTRY_TX && event_read(entry->bytes, ret_first) &&
            ret_first->view.events_in_all != 0;
 }
 
-/* A transaction below the shared position lacks events only if the restore had to abort one of its
- * prepares, because compaction had emptied it (unsettled.h). */
+/* Step 1. A transaction below the shared position lacks events only if the restore had to abort one
+ * of its prepares, because compaction had emptied it (unsettled.h). */
 static void note_suspect(struct search *search, const struct wal_entry *entry)
 {
     struct event_read first;
@@ -171,7 +179,7 @@ static void count_prepare(struct search *search, const struct prepare *prepare)
     suspect->prepared += suspect->in_last_prepare;
 }
 
-/* A prepare doesn't have the events of the commit record. */
+/* Counts a stored part. The commit record's events were in no prepare. */
 static void count_part(struct search *search, struct span records, const struct event_view *first)
 {
     struct suspect *suspect = find_suspect(search, &first->transaction_id);
@@ -195,7 +203,8 @@ static void count_part(struct search *search, struct span records, const struct 
         print_event(&event.view, &suspect->lines);
 }
 
-/* Up to so many events of the open prepare in this bucket are stored now, or never will be. */
+/* Takes up to `count` events off the open prepare in this bucket: they are stored now, or never
+ * will be. */
 static void take_prepared(struct suspect *suspect, uint32_t bucket, uint32_t count)
 {
     if (suspect->last_prepare_bucket != bucket)
@@ -246,7 +255,8 @@ static uint64_t print_all(const struct search *search, struct buf *out)
     return count;
 }
 
-/* Without the commit record, the node aborts the open prepares. */
+/* The node completes the open prepares only if the commit record is restored. Otherwise it aborts
+ * them. */
 static void print_one(const struct suspect *suspect, struct buf *out)
 {
     char id[UUID_TEXT_LEN];

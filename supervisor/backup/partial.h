@@ -1,5 +1,5 @@
-/* Transactions over several keys of which the restored logs have only some events. That happens
- * where the logs are no consistent cut: one was truncated, or they are of different times. */
+/* Finds the transactions over several keys of which the restored logs have only some events. That
+ * happens if the logs are no consistent cut: one was truncated, or they are of different times. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
@@ -12,7 +12,8 @@ struct partial_log {
     uint64_t segments;
 };
 
-/* logs: struct partial_log. All of them have every entry up to the position `shared`. Adds a
- * warning that lists each such transaction, and returns their number in *ret_count. A transaction
- * that the node will complete from its prepares isn't one. False: a message went to stderr. */
+/* `logs` is an array of struct partial_log, all of which have every entry up to the position
+ * `shared`. Adds a warning that lists each partial transaction, and sets *ret_count to their
+ * number. A transaction that the node will complete from its prepares isn't listed. Returns false
+ * after an I/O error, with a message on stderr. */
 bool partial_list(struct span logs, uint64_t shared, struct buf *warnings, uint64_t *ret_count);

@@ -1,4 +1,14 @@
-/* The first entries of a segment, written anew. */
+/* Writes the first entries of a segment as a sealed segment of their own (prefix.h). That is how a
+ * backup or a restore ends a log at a given entry.
+ *
+ * 1. The new file begins with the same checkpoint, in a temporary directory.
+ * 2. Each entry is read with its checksums, and added. Truncated entries and votes are left out.
+ * 3. The hash chain after the last one must be the expected one, which proves that these are the
+ *    log's entries. With PREFIX_INTACT, the copy ends before the first corruption instead.
+ * 4. The file is sealed, and renamed into place.
+ *
+ * After an error the temporary file is removed, so the target is as it was. The source and the
+ * target may be the same directory. */
 #include "supervisor/backup/prefix.h"
 
 #include "bucketd/core/log/entries.h"
@@ -70,7 +80,8 @@ static enum err copy_entries(const struct prefix *prefix, struct entries *entrie
             pace_keep(prefix->pace, entry.len);
         if (prefix->progress == NULL || entries->left.len > 0)
             continue;
-        /* Entries are larger than what the file has of them, which is compressed. */
+        /* Progress is estimated by entries, because they are larger in memory than in the
+         * compressed file. */
         double share = (double)(head.idx - first) / (double)(prefix->idx - first);
         uint64_t done = (uint64_t)(share * (double)prefix->bytes);
         progress_add(prefix->progress, done - told);

@@ -1,8 +1,17 @@
-/* Copies the remnants of a log, and fills each gap with the events that were lost in it (refill.h).
+/* Copies the intact entries of a corrupt log into a new one, and fills each gap with the events
+ * that were lost in it (refill.h). A lost event is either *recovered*, with its record and
+ * position, or becomes a *placeholder*.
  *
- * The log must stay sorted by position, and a placeholder's position is unknown. Each gets the next
- * free one, and the partition with the nearest known position goes first. The lost events had room
- * where they were, so this order, earliest deadline first, always finds room. */
+ * The new log must be sorted by position, but a placeholder's position is unknown. It only has a
+ * limit: the next known position in its partition. So at each gap:
+ * 1. Each partition's next lost event is a candidate.
+ * 2. The placeholder with the nearest limit gets the lowest free position, as long as that lies
+ *    below the next recovered event, and below the first intact entry after the gap.
+ * 3. Otherwise that recovered event is written, or the gap is done.
+ *
+ * The lost events once had positions below their limits, so this order, earliest deadline first,
+ * always finds positions for them. At the end, each partition must have all its sequences. NOOP
+ * entries make up for lost ones, so that no entry's idx falls. */
 #include "supervisor/backup/refill.h"
 
 #include <inttypes.h>
@@ -22,8 +31,8 @@
 struct refill {
     const struct lost_events *lost;
     struct refill_log log;
-    size_t *written; /* By slot, the new log has so many of the lost events. */
-    size_t gaps;     /* The walk has met so many. */
+    size_t *written; /* by slot: the lost events that the new log has */
+    size_t gaps;     /* the gaps that the walk has met */
     struct buf trims;
     struct refill_result result;
 };
@@ -73,7 +82,7 @@ enum err refill_write(const struct lost_events *lost, struct disk *to,
     return err;
 }
 
-/* The events of a gap go into the segment behind it. So retention by age finds none too old. */
+/* The events of a gap go into the segment after it, so that retention by age finds none too old. */
 static enum err on_segment(void *ctx, const struct segment_header *header,
                            const struct checkpoint *checkpoint, const uint64_t *next_seq,
                            bool follows_gap)
@@ -122,6 +131,7 @@ static enum err finish(struct refill *refill)
     return err;
 }
 
+/* Replaces the groups by the snapshot of this segment, if that is intact. */
 static enum err restore_groups(struct refill *refill, uint64_t segment,
                                const struct checkpoint *checkpoint)
 {
@@ -153,13 +163,14 @@ static enum err restore_groups(struct refill *refill, uint64_t segment,
 static enum err fill_next_gap(struct refill *refill)
 {
     const struct buf *limits = &refill->lost->limits;
-    if (refill->gaps == BUF_COUNT(uint64_t, limits)) /* The files have changed since the survey. */
+    /* The files have changed since the first walk. */
+    if (refill->gaps == BUF_COUNT(uint64_t, limits))
         return ERR_INVALID;
     lost_groups_on_gap(&refill->log.groups);
     return fill(refill, BUF_ITEMS(uint64_t, limits)[refill->gaps++]);
 }
 
-/* Adds all lost events that can lie below this position. Before positions begin, all are 0. */
+/* Adds all lost events that can lie below this position. In a log without positions, all are 0. */
 static enum err fill(struct refill *refill, uint64_t limit)
 {
     struct refill_log *log = &refill->log;
@@ -202,6 +213,7 @@ static void pick(const struct refill *refill, struct candidate *record, struct c
     }
 }
 
+/* Returns the lowest position that the next event may have, or 0 in a log without positions. */
 static uint64_t free_position(const struct refill_log *log)
 {
     const struct verify_positions *positions = &log->positions;
@@ -211,7 +223,8 @@ static uint64_t free_position(const struct refill_log *log)
     return positions->inherited ? least : position_place(positions->lane, least, 1);
 }
 
-/* A transaction of which some event stays lost becomes single events with its id. */
+/* Writes a recovered transaction. If some of its events stay lost, the others become single events
+ * with its id. */
 static enum err add_records(struct refill *refill, struct candidate first)
 {
     const struct lost_events *lost = refill->lost;
@@ -289,8 +302,8 @@ static enum err add_placeholder(struct refill *refill, struct candidate next, ui
     return err == ERR_OK ? refill_log_end_transaction(log) : err;
 }
 
-/* Makes the placeholder that a copy has for a deletion, with the trims of its segment.
- * Any of them may have been a DEL, so their events are erased as well. */
+/* Makes the placeholder of a lost deletion, with the trims of its segment. Any of them may have
+ * been a DEL, so their events are erased as well. */
 static void make_deletion(struct refill *refill, const struct lost_event *lost,
                           struct event_read *event)
 {

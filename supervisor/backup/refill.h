@@ -1,13 +1,13 @@
-/* Writes a corrupt log anew as an intact one (`sierradb restore --accept-loss`).
+/* Rewrites a corrupt log as an intact one (`sierradb restore --accept-loss`).
  *
- *   an intact event   keeps its id, version, sequence and position. So does a lost one whose record
- *                     was found (lost_events.h)
- *   any other event   becomes a placeholder without content, as an erased event is, with a new id.
- *                     If its stream is unknown, it goes to a new one, `$lost-` and a random suffix
- *   trims             are repeated by the next event that knows of them
- *   consumer groups   are as lost_groups.h says
- *   a prepare         whose end is lost ends at the next checkpoint without open prepares. Until
- *                     then it stays open, and the node asks for its outcome
+ * - An intact event keeps its id, version, sequence and position. So does a lost one whose record
+ *   was found (lost_events.h).
+ * - Any other event becomes a placeholder without content, like an erased event, with a new id. If
+ *   its stream is unknown, it goes to a new one, named `$lost-` and a random suffix.
+ * - A lost trim is repeated by the next event that knows of it.
+ * - Consumer groups are as lost_groups.h says.
+ * - A prepare whose settlement is lost ends at the next checkpoint without open prepares. If there
+ *   is none, it stays open, and the node asks for its outcome.
  *
  * So versions and sequences have no gaps, and nothing downstream needs to know of the loss. No
  * entry gets a lower idx than it had, because the receipts of erasures name it. */
@@ -20,11 +20,11 @@ struct refill_result {
     uint64_t segments;
     struct log_end end;
     uint64_t intact_position; /* No transaction with an event up to here lacks one. */
-    uint64_t recovered;       /* These lost events were found. */
-    uint64_t placeholders;    /* These weren't, */
-    uint64_t streamless;      /* and of so many of them, not even the stream is known. */
-    uint64_t deletions;       /* So many of them were in `$deletions`. */
-    char stream[16]; /* The streamless ones are there. An earlier loss has had another one. */
+    uint64_t recovered;       /* the lost events that were found */
+    uint64_t placeholders;    /* those that weren't */
+    uint64_t streamless;      /* the placeholders whose stream is unknown */
+    uint64_t deletions;       /* the placeholders in `$deletions` */
+    char stream[16];          /* the streamless ones' stream, which is new for each loss */
     bool groups_are_behind;
 };
 

@@ -1,4 +1,16 @@
-/* Writes the entries of a refilled log, each consistent with those before it (refill_log.h). */
+/* Writes the entries of a log that is rebuilt around lost ones (refill_log.h). An entry may refer
+ * to earlier ones that are lost, so each is adapted to what the new log has. The result keeps the
+ * rules that `sierradb verify` checks:
+ *
+ * 1. Each stream's versions have no gaps, and each event and deletion states where its stream began
+ *    before it. A lost trim takes effect at the next entry that knows of it (follow_trims).
+ * 2. Positions ascend, and lie in the bucket's lane unless a bound allows others (take_position).
+ * 3. Terms ascend, and each begins with an entry without events (enter_term).
+ * 4. Each settlement has its prepare (add_settled).
+ * 5. Each change of a consumer group fits the groups' state (lost_groups.h).
+ *
+ * An entry that can't be made to fit gives ERR_INVALID. Events are encoded anew, but their
+ * compressed content is copied as it is. */
 #include "supervisor/backup/refill_log.h"
 
 #include <stdlib.h>
@@ -7,7 +19,7 @@
 #include "common/partition_map.h"
 #include "supervisor/backup/remnants.h"
 
-/* adopt_log gives the disk an id of its own. */
+/* This id is provisional: adopt_log gives the disk one of its own. */
 #define DISK_ID_FOR_NOW 1U
 
 struct open_prepare {
@@ -70,8 +82,9 @@ enum err refill_log_seal(struct refill_log *log, uint64_t begun_ms)
     return err;
 }
 
-/* A stray entry, which has no idx, gets the log's last term. The kinds that belong to their own
- * term are dropped then. Whoever adds a kind of entry must say here what becomes of it. */
+/* A *stray* entry was found within a corrupt batch. It has no idx, and gets the log's last term, so
+ * the kinds that belong to their own term are dropped. Whoever adds a kind of entry must say here
+ * what becomes of it. */
 enum err refill_log_add_entry(struct refill_log *log, const struct wal_entry *entry)
 {
     const struct entry_head *head = entry->head;
@@ -202,7 +215,7 @@ static enum err add_prepare(struct refill_log *log, const struct wal_entry *entr
     return err;
 }
 
-/* Each end must have its prepare in the log. Without that, only its acknowledgements stay. */
+/* A settlement whose prepare is lost is dropped, and only its acknowledgements stay. */
 static enum err add_settled(struct refill_log *log, struct settled settled)
 {
     struct open_prepare *open = BUF_ITEMS(struct open_prepare, &log->open);
@@ -248,7 +261,8 @@ static enum err add_copy(struct refill_log *log, struct span records)
     return err == ERR_CORRUPT ? ERR_INVALID : err;
 }
 
-/* Events take their term from the entry before, and the one that began this term may be lost. */
+/* Events take their term from the entry before them, and the one that began this term may be
+ * lost. */
 static enum err enter_term(struct refill_log *log, uint64_t term)
 {
     if (term <= refill_log_state(log)->last_term)
@@ -274,7 +288,7 @@ static enum err take_position(struct refill_log *log, uint64_t position)
 
 /* --- events --- */
 
-/* An event tells where its stream began before it, and so does a deletion. Where a trim is lost,
+/* Every event tells where its stream began before it, and so does a deletion. If a trim is lost,
  * the next of these makes it. A deletion can't trim more than its stream has by then. Returns false
  * if the version doesn't follow. */
 static bool follow_trims(struct refill_log *log, struct event_view *event)
@@ -312,7 +326,7 @@ static void encode(struct refill_log *log, const struct event_read *event)
     const struct event_view *view = &event->view;
     const bool is_emptied = (view->more & MORE_EMPTIED) != 0;
     const bool is_packed = (event->flags & EVENT_LZ4) != 0;
-    /* An emptied event states the chain behind it, and a copy in a run has none. */
+    /* An emptied event states the hash chain after it, which a copy in a run lacks. */
     const uint64_t chain = event->chain != 0
                                ? event->chain
                                : wal_chain(refill_log_state(log)->last_chain, 0,

@@ -1,6 +1,7 @@
-/* The new log that refill.c writes. It takes entries in their order, and adapts each to those
- * before it: the trims of its events, the changes of groups, and the ends of prepares. Each
- * function returns ERR_INVALID for an entry that can't follow, or an error of the disk. */
+/* The new log that refill.c writes for `restore --accept-loss`. It takes entries in their order,
+ * and adapts each to those before it: the trims of its events, the changes of groups, and the
+ * settlements of prepares. Each function returns ERR_INVALID for an entry that can't follow, or an
+ * error of the disk. */
 #pragma once
 
 #include "bucketd/core/log/event.h"
@@ -12,17 +13,17 @@
 struct refill_log {
     struct disk *disk;
     const struct wal_config *config;
-    struct rewrite_start next; /* The open segment began so, or the next one will. */
+    struct rewrite_start next; /* how the open segment began, or how the next one will */
     struct wal_config_at in_force;
     struct rewrite rewrite; /* It has a file from the segment's first entry on. */
-    uint64_t last_ms;       /* This is the time of the last event. */
+    uint64_t last_ms;       /* the time of the last event */
 
     struct verify_streams *streams;
     struct verify_positions positions;
     struct lost_groups groups;
     struct buf open;             /* struct open_prepare */
-    struct buf records, deletes; /* of the entry at hand */
-    uint32_t emptied;            /* So many of its events have no content. */
+    struct buf records, deletes; /* scratch for the current entry */
+    uint32_t emptied;            /* the current entry's events without content */
 };
 
 void refill_log_init(struct refill_log *log, struct disk *disk, const struct wal_config *config);
@@ -40,13 +41,13 @@ enum err refill_log_add_entry(struct refill_log *log, const struct wal_entry *en
 /* Adds a new entry without events, in the log's last term. */
 enum err refill_log_add_short(struct refill_log *log, enum entry_kind kind,
                               struct span body) MUST_CHECK;
-/* Adds what every log begins with, as far as this one lacks it. */
+/* Adds the entries that every log begins with, as far as this one lacks them. */
 enum err refill_log_begin(struct refill_log *log) MUST_CHECK;
 /* Ends the open prepares: all, or those that compaction has emptied, which proves them settled. */
 enum err refill_log_settle(struct refill_log *log, bool only_emptied) MUST_CHECK;
-/* Returns a position up to which no transaction has a further part to come in this log. */
+/* Returns a position up to which no transaction has further events to come in this log. */
 uint64_t refill_log_settled_position(const struct refill_log *log);
 
-/* These two add a transaction: each of its events, and then its end. The event is changed. */
+/* These two add a transaction: each of its events, and then its end. The event is modified. */
 enum err refill_log_add_event(struct refill_log *log, struct event_read *event) MUST_CHECK;
 enum err refill_log_end_transaction(struct refill_log *log) MUST_CHECK;

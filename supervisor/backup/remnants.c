@@ -1,12 +1,21 @@
-/* Walks over a corrupt log (remnants.h). A first pass over each segment finds its live entries and
- * its corrupt places. The bytes around such a place are then searched for intact records. */
+/* Walks over all that is intact of a corrupt log, in its order (remnants.h). For each segment:
+ *
+ * 1. A first pass, the same as in recovery, notes the *live* entries, which are intact and weren't
+ *    truncated, and the offsets of the corrupt places.
+ * 2. The live entries are visited. An entry whose idx isn't the next one follows a gap.
+ * 3. If there is a corrupt place between two of them, those bytes are searched at every offset for
+ *    *strays*: single intact records within a corrupt batch. A segment whose checkpoint is lost is
+ *    searched in this way as a whole.
+ *
+ * A record's checksum is salted with its cluster, bucket, segment and offset. So bytes within a
+ * payload, or left by another file, aren't taken for a stray. */
 #include "supervisor/backup/remnants.h"
 
 #include "bucketd/core/log/segment.h"
 #include "common/partition_map.h"
 
-/* Among corrupt bytes, no longer record without events is looked for. Random bytes often begin like
- * one, and each would cost a checksum of that length. */
+/* A stray without events is looked for only up to this length, unless it follows another record.
+ * Random bytes often begin like one, and each would cost a checksum of that length. */
 #define STRAY_ENTRY_BYTES_MAX (64U << 10)
 
 struct live_entry {
@@ -22,7 +31,7 @@ struct walk {
     uint64_t segment;
     struct wal_reader reader;
     struct buf live;    /* struct live_entry */
-    struct buf corrupt; /* The offsets of the corrupt places are uint64_t, ascending. */
+    struct buf corrupt; /* the offsets of the corrupt places, as ascending uint64_t */
 };
 
 static enum err walk_segment(struct walk *walk);
@@ -78,7 +87,7 @@ static enum err walk_segment(struct walk *walk)
     return err;
 }
 
-/* Nothing tells how the segment begins, so all of its records are strays. */
+/* Searches a segment whose beginning is unknown, so that all of its records are strays. */
 static enum err search_file(struct walk *walk)
 {
     char path[48];
@@ -124,7 +133,7 @@ static enum err visit_entries(struct walk *walk, uint64_t data_start)
     return err;
 }
 
-/* --- records within corrupt batches --- */
+/* --- step 3: records within corrupt batches --- */
 
 static enum err search_strays(struct walk *walk, uint64_t from, uint64_t to)
 {
@@ -182,7 +191,7 @@ static enum err visit_stray(struct walk *walk, struct span bytes, uint64_t offse
     return visitor->on_entry(visitor->ctx, &entry, true);
 }
 
-/* --- the first pass --- */
+/* --- step 1 --- */
 
 static void on_entry(void *ctx, const struct wal_entry *entry)
 {

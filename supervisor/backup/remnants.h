@@ -1,4 +1,4 @@
-/* Reads all that is intact of a log whose segments may be corrupt or missing. */
+/* Reads all that is intact of a log whose segments may be corrupt or missing: its *remnants*. */
 #pragma once
 
 #include "bucketd/core/log/event.h"
@@ -12,14 +12,16 @@ struct remnants {
 /* Each callback may be NULL. An error of one ends the walk. */
 struct remnants_visitor {
     void *ctx;
-    /* A segment whose start is known begins. It has no begun_ms if its header is corrupt. */
+    /* Begins a segment whose checkpoint is intact. Its begun_ms is 0 if its header is corrupt. */
     enum err (*on_segment)(void *ctx, const struct segment_header *header,
                            const struct checkpoint *checkpoint, const uint64_t *next_seq,
                            bool follows_gap);
-    /* The live entries come in their order. Among them are the entries without events that are
-     * intact within a corrupt batch. Those have no idx or chain, and each follows a gap. */
+    /* Gets the entries that weren't truncated, in their order. Among them are the entries without
+     * events that are intact within a corrupt batch. Those have no idx or chain, and each counts as
+     * following a gap. */
     enum err (*on_entry)(void *ctx, const struct wal_entry *entry, bool follows_gap);
-    /* An event is intact within a corrupt batch. A later one may have its sequence, after a cut. */
+    /* Gets an event that is intact within a corrupt batch. It may have been truncated, and a later
+     * event may then have its sequence. */
     void (*on_stray_event)(void *ctx, uint64_t segment, struct span record);
 };
 

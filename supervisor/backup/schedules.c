@@ -1,4 +1,9 @@
-/* Finds a log's timers as a start does: from the newest snapshot, and the segments behind it. */
+/* Counts a restored log's timers for the operator's report (schedules.h). It rebuilds the table of
+ * timers as a start does: it loads the newest intact snapshot, and replays the segments after it.
+ * Then it counts the waiting schedules, those that are due by this machine's clock, and the streams
+ * with MAXAGE, of which it keeps the few with the shortest ages by insertion sort.
+ *
+ * The log is only read, and the result is only printed. */
 #include "supervisor/backup/schedules.h"
 
 #include <time.h>
@@ -20,7 +25,7 @@ static void on_cut(void *ctx, uint64_t from_idx)
 
 static void count_aging(const struct timer_table *table, struct schedule_count *count)
 {
-    /* Until a leader has looked, the timer of each stream with MAXAGE is set. */
+    /* The heap has every stream with MAXAGE, because no leader has looked at them yet. */
     const struct buf *heap = &table->retentions.by_time.heap;
     for (size_t i = 0; i < BUF_COUNT(struct timer *, heap); i++) {
         const struct retention_timer *timer = BUF_ITEMS(const struct retention_timer *, heap)[i];
@@ -39,7 +44,7 @@ static void count_aging(const struct timer_table *table, struct schedule_count *
     }
 }
 
-/* The last segment may have been cut, so its own snapshot doesn't count. */
+/* The restore may have cut the last segment, so that segment's own snapshot isn't used. */
 bool schedules_count(const char *dir, const struct wal_config *config, uint64_t segments,
                      struct schedule_count *count)
 {

@@ -1,5 +1,5 @@
-/* The timers that a restored log has, so that its operator knows what fires and what is trimmed
- * after the start. */
+/* Counts the timers of a restored log, so that the operator knows what will fire, and what will be
+ * trimmed, after the start. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
@@ -14,12 +14,12 @@ struct aging_stream {
 };
 
 struct schedule_count {
-    uint64_t waiting, due; /* the first includes the second */
-    uint64_t aging;
-    struct aging_stream shortest[AGING_NAMED_MAX]; /* of those, by their ages */
+    uint64_t waiting, due; /* the schedules that wait, and those of them that are due */
+    uint64_t aging;        /* the streams with MAXAGE that have events */
+    struct aging_stream shortest[AGING_NAMED_MAX]; /* those with the shortest ages, ascending */
 };
 
-/* Adds those of the log in this directory. A corrupt one adds none: its node says so. False: a
- * message went to stderr. */
+/* Adds the timers of the log in this directory to *count. A corrupt log adds none, and its node
+ * will report that. Returns false after an I/O error, with a message on stderr. */
 bool schedules_count(const char *dir, const struct wal_config *config, uint64_t segments,
                      struct schedule_count *count) MUST_CHECK;

@@ -1,4 +1,14 @@
-/* Opens backups, and compares their logs. */
+/* Opens a backup for `sierradb restore`, and ranks the logs that several backups have of one bucket
+ * (source.h). Opening reads only meta.json and backup.json, after verifying their checksums.
+ *
+ * Of two logs, the better one is decided by the first of these that tells them apart:
+ * 1. It has committed entries that the other lacks.
+ * 2. Its last entry has the higher term, and then the higher index. This is Raft's election rule: a
+ *    longer log may end with entries that a later leader has replaced.
+ * 3. It is intact, and the other is corrupt.
+ * 4. Its backup is a cut at a higher position.
+ *
+ * So the chosen log has every entry that any of the backups knows to be committed. */
 #include "supervisor/backup/source.h"
 
 #include <errno.h>
@@ -53,7 +63,7 @@ bool source_open(struct source *source)
     return good;
 }
 
-/* Older versions tell only the time in the name, which they take a moment later. */
+/* Backups of older versions have only the time in their name, which was taken a moment later. */
 static uint64_t read_begun_ms(const json_t *facts)
 {
     const json_t *begun_ms = json_object_get(facts, "begun_ms");
@@ -156,8 +166,6 @@ bool choice_check_events(const struct choice *choice, uint32_t bucket, uint64_t 
                          choice->source->store.dir, bucket, events, choice->events);
 }
 
-/* A log that lacks committed entries of the other is. Otherwise Raft's election rule decides: a
- * longer log may end with entries that a later leader has replaced. */
 bool choice_is_behind(const struct choice *one, const struct choice *other)
 {
     if (one->idx < other->commit_idx || other->idx < one->commit_idx)

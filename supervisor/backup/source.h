@@ -1,4 +1,5 @@
-/* A backup as `sierradb restore` reads it, and what it has of each bucket. */
+/* A backup as `sierradb restore` reads it, and what it has of each bucket. A check that returns
+ * false has printed a message to stderr. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
@@ -7,43 +8,46 @@
 
 struct source {
     struct store store;
-    /* It was just made of an archive: it has no sums, and its logs go on behind `position`. */
+    /* The backup was just unpacked from an archive. It has no checksums, and its logs go on beyond
+     * `position`. */
     bool is_unpacked;
     struct meta *meta;
     json_t *facts;     /* backup.json */
-    uint64_t position; /* its events are `$all` up to here; 0: it is no consistent cut */
-    uint64_t begun_ms; /* it has what was acknowledged before this time; 0: unknown */
+    uint64_t position; /* It has `$all` up to here; 0: it is no consistent cut. */
+    uint64_t begun_ms; /* It has all that was acknowledged before this time; 0: unknown. */
 };
 
-/* Where a bucket is taken from. */
+/* One backup's log of one bucket. */
 struct choice {
     const struct source *source; /* NULL: no backup has it */
     uint64_t idx, term, commit_idx, events;
     uint64_t segments;
-    int lookup_errno;       /* not 0: this error has ended the count of segments */
-    const json_t *warnings; /* of an incomplete backup; may be NULL */
-    bool corrupt;           /* some of the segments are */
-    /* Only of an unpacked log. A cut keeps the entries up to `kept`; idx 0: none. */
+    int lookup_errno;       /* the error that has ended the count of segments, or 0 */
+    const json_t *warnings; /* those of an incomplete backup; may be NULL */
+    bool corrupt;           /* Some of the segments are corrupt. */
+    /* The remaining fields are for an unpacked log. A cut keeps the entries up to `kept`, unless
+     * its idx is 0. */
     struct wal_point kept;
     uint64_t kept_segment;
     uint64_t reached; /* the position of its last event, before any cut */
     const char *note; /* a warning that leaves the data complete; may be NULL */
-    bool lacks_groups, lacks_emptied_prepares; /* so it needn't be searched for them */
+    bool lacks_groups, lacks_emptied_prepares; /* The log needn't be searched for these. */
 };
 
-/* Reads what source->store.dir says of itself; its logs are checked when it is known which are
- * needed. False: a message went to stderr. source_close follows either way. */
+/* Reads the backup's description from source->store.dir. Its logs are checked later, when it is
+ * known which are needed. The caller calls source_close either way. */
 bool source_open(struct source *source);
 void source_close(struct source *source);
-/* Says on stderr what is wrong with a backup. Returns false. */
+/* Prints what is wrong with a backup to stderr, and returns false. */
 bool source_refuse(const char *format, ...) __attribute__((format(printf, 1, 2)));
-/* Whose files those of this bucket are. It has no segment_bytes. */
+/* Returns the identity of this bucket's files, without segment_bytes. */
 struct wal_config source_log(const struct source *source, uint32_t bucket);
-/* What it has of the bucket; zeroed if nothing. */
+/* Returns what the backup has of the bucket, or a zeroed struct. */
 struct choice choice_of(const struct source *source, uint32_t bucket);
-/* Whether all its segments were counted. False: a message went to stderr. */
+/* Checks that all of the log's segments could be counted. */
 bool choice_check(const struct choice *choice, uint32_t bucket);
-/* Whether a log with so many events is all that backup.json names. False: as above. */
+/* Checks that a log with this many events has all that backup.json names, or is known to be
+ * corrupt. */
 bool choice_check_events(const struct choice *choice, uint32_t bucket, uint64_t events);
-/* Both are of the same bucket; `other` may be zeroed. */
+/* Returns true if `other` is the better log of the same bucket. `other` may be zeroed. */
 bool choice_is_behind(const struct choice *one, const struct choice *other);

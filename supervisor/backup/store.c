@@ -1,4 +1,12 @@
-/* A backup is a directory, and unchanged files are hard links. */
+/* Accesses the files of one backup by their relative names (store.h). A backup is a plain directory
+ * with the layout of a data directory, and a file SHA256SUMS.
+ *
+ * Backups are incremental through hard links: a sealed segment that the previous backup has is
+ * linked instead of copied, and keeps its line of SHA256SUMS. So each backup is complete by itself,
+ * and removing one harms no other. For the same reason a file in a backup must never be modified,
+ * and a restore copies it. Only a download of the archive, which nothing else shares, is linked.
+ *
+ * These functions create missing directories. The caller syncs the tree when it is complete. */
 #include "supervisor/backup/store.h"
 
 #include <errno.h>

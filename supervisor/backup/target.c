@@ -1,4 +1,14 @@
-/* The directory that a restore fills. */
+/* Guards the directory that a restore fills (target.h), so that a restore never destroys data and
+ * may be killed at any moment:
+ *
+ * 1. target_take locks the directory, and refuses it unless it is empty. Hidden files and
+ *    lost+found don't count.
+ * 2. The restore writes only below DIR/restoring, here called `part`.
+ * 3. target_publish renames `buckets` into place, and then meta.json, and syncs each rename.
+ *
+ * Without meta.json the directory isn't a node's yet. If DIR/restoring exists then, the next
+ * restore knows `buckets` for the remains of an interrupted one, and removes it. Once meta.json is
+ * there, every restore refuses the directory. */
 #include "supervisor/backup/target.h"
 
 #include <dirent.h>
@@ -17,7 +27,8 @@
 
 static bool is_free(const char *dir, bool interrupted);
 
-/* A replica with an old log can depose the leader of those that live, and newer events are lost. */
+/* A cluster's node isn't restored by itself: a replica with an old log could depose the leader of
+ * the living ones, and newer events would be lost. */
 bool target_check_config(const struct config *config)
 {
     if (config_joins(config))
@@ -43,7 +54,7 @@ bool target_take(const char *dir, const char *part)
     if (!tree_make(dir))
         return false;
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) != 0) { /* it ends with the process */
+    if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) != 0) { /* The lock ends with the process. */
         fprintf(stderr, "sierradb: %s: %s\n", dir,
                 errno == EWOULDBLOCK ? "another restore works on it" : strerror(errno));
         return false;
@@ -51,12 +62,12 @@ bool target_take(const char *dir, const char *part)
     bool interrupted = access(part, F_OK) == 0;
     if (!is_free(dir, interrupted))
         return false;
-    /* restoring/ stays throughout: it tells whose the rest is. */
+    /* DIR/restoring stays throughout, because it marks the rest as a restore's own. */
     return interrupted ? tree_remove(buckets) && target_clear(part) : tree_make(part);
 }
 
-/* listed: NULL if opendir has just failed. Returns NULL at the end, or after an error, which clears
- * *is_good. */
+/* Returns the next name, or NULL at the end or after an error, which clears *is_good. `listed` is
+ * NULL if opendir has just failed. */
 static const char *next_name(DIR *listed, const char *dir, bool *is_good)
 {
     if (listed != NULL) {

@@ -1,4 +1,16 @@
-/* Finds the emptied prepares that a cut leaves open, and settles them. */
+/* Settles the prepares that a cut leaves open, but whose events compaction has removed from them
+ * (unsettled.h). The restored node couldn't commit those. Their events still exist beyond the cut,
+ * as ordinary entries: the transaction's *parts*.
+ *
+ * 1. Before the cut, each log is read. An emptied prepare without a settlement up to the cut is
+ *    noted, and so are its parts and its settlement beyond the cut.
+ * 2. After all logs are cut, each noted transaction's commit record is looked for in the log that
+ *    decides it.
+ * 3. A new segment settles each prepare. If the transaction had committed, and the restored store
+ *    has its commit record or another part, its parts are appended first. Otherwise it is aborted.
+ *
+ * So such a transaction is restored as a whole, or not at all. The exception is a settlement that
+ * the backup lacks: that prepare is aborted, and counted as lost. */
 #include "supervisor/backup/unsettled.h"
 
 #include <stdlib.h>
@@ -10,16 +22,16 @@
 #include "bucketd/core/repair/rewrite.h"
 #include "bucketd/readonly/cut_point.h"
 
-/* adopt_log gives the disk its id. */
+/* This id is provisional: adopt_log gives the disk one of its own. */
 #define DISK_ID_FOR_NOW 1U
 #define MS_PER_S        1000U
 
 struct unsettled_prepare {
     struct uuid transaction_id, commit_event;
     uint64_t position;
-    bool has_end;    /* `behind` has its ENTRY_SETTLED ... */
-    bool ends_well;  /* ... which commits */
-    bool has_commit; /* the restored store has an event of it */
+    bool has_end;    /* `behind` has its ENTRY_SETTLED. */
+    bool ends_well;  /* That settlement commits. */
+    bool has_commit; /* The restored store has an event of the transaction. */
 };
 
 struct writing {
@@ -83,7 +95,8 @@ void unsettled_read(struct unsettled *unsettled, const struct unsettled_log *log
         unsettled_read_segment(unsettled, log->disk, log->wal, segment, last_idx);
 }
 
-/* A commit record lies above all prepares of its transaction, and any other part proves it too. */
+/* Step 2. A commit record lies above all prepares of its transaction, so the search ends at the
+ * lowest of those. Any other part proves the commit too. */
 enum err unsettled_decide(struct unsettled *unsettled, const struct unsettled_log *deciding,
                           uint64_t last_idx)
 {
@@ -137,7 +150,7 @@ void unsettled_release(struct unsettled *unsettled)
     buf_release(&unsettled->behind);
 }
 
-/* --- reading --- */
+/* --- step 1: reading --- */
 
 static bool has_all_ends(const struct unsettled *unsettled)
 {
@@ -188,7 +201,7 @@ static void note_part(void *ctx, const struct wal_entry *entry)
         open->has_commit = true;
 }
 
-/* False: no such entry follows a prepare as part of its transaction. */
+/* Returns false unless the entry is of a kind that can follow a prepare in its transaction. */
 static bool transaction_of(const struct wal_entry *entry, struct uuid *ret_id)
 {
     struct event_read first;
@@ -214,7 +227,7 @@ static bool transaction_of(const struct wal_entry *entry, struct uuid *ret_id)
     return false;
 }
 
-/* The one of which this is a part or the ENTRY_SETTLED. NULL: there is none. */
+/* Returns the prepare of which this entry is a part or the settlement, or NULL. */
 static struct unsettled_prepare *prepare_of(const struct unsettled *unsettled,
                                             const struct wal_entry *entry)
 {
@@ -228,7 +241,7 @@ static struct unsettled_prepare *prepare_of(const struct unsettled *unsettled,
     return NULL;
 }
 
-/* --- writing --- */
+/* --- step 3: writing --- */
 
 static bool commits(const struct unsettled_prepare *prepare)
 {
@@ -238,7 +251,8 @@ static bool commits(const struct unsettled_prepare *prepare)
 static enum err write_entries(struct writing *writing, uint64_t *ret_lost)
 {
     const struct unsettled *unsettled = writing->unsettled;
-    /* The parts may be those of a divided bucket, outside this one's lane (division.h). */
+    /* The parts may be those of a divided bucket, with positions outside this one's lane. This
+     * bound allows that (division.h). */
     const uint64_t mark = POSITION_OLD_END;
     enum err err = rewrite_add_short(&writing->rewrite, ENTRY_BOUND,
                                      writing->rewrite.state.last_term, span_of(&mark, sizeof mark));
@@ -265,7 +279,7 @@ static enum err write_entries(struct writing *writing, uint64_t *ret_lost)
     return err;
 }
 
-/* Its key was held, so its versions still follow. Its sequences may not. */
+/* Appends a part with new sequences. Its key was locked, so its versions still follow. */
 static enum err write_part(struct writing *writing, const struct wal_entry *entry)
 {
     struct rewrite *rewrite = &writing->rewrite;
@@ -290,7 +304,8 @@ static enum err write_settled(struct writing *writing, const struct settled *set
                              buf_span(&writing->bytes));
 }
 
-/* It gets the term of the entry before. Compressed data is copied as it is. */
+/* Encodes the event with another sequence, and the term of the entry before. Compressed data is
+ * copied as it is. */
 static void renumber_event(struct buf *out, struct event_read *event, uint64_t sequence)
 {
     const struct event_view *view = &event->view;

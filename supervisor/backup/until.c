@@ -1,4 +1,16 @@
-/* `restore --until`. */
+/* `restore --until`: cuts all logs at one position, so that the restored store is a prefix of the
+ * global order (until.h). An archive is cut in the same way, at its last consistent cut.
+ *
+ * 1. Every backup that is used must reach the position. Otherwise nothing is restored.
+ * 2. Each log ends with its last transaction or prepare that begins at or below the position.
+ * 3. Entries of consumer groups have no position. A log keeps those after that end only as far as
+ *    another log shows that they came before the cut (lifetimes.h).
+ * 4. The segment with the end is rewritten up to there, and later segments are removed.
+ * 5. A transaction over several keys may have its commit record before the cut, and other events
+ *    beyond it. The node completes it from its prepares, or else unsettled.h does so here.
+ *
+ * The cut also undoes later erasures and changes of groups. Each of them is listed for the
+ * operator, erasures with the command that repeats them. */
 #include "supervisor/backup/until.h"
 
 #include <inttypes.h>
@@ -18,7 +30,7 @@
 #include "supervisor/files/escaped.h"
 #include "supervisor/operator/repeat.h"
 
-/* A number of so many digits is a position. The first part of an id has as many. */
+/* A number with at least this many digits is a position. The first half of an id has as many. */
 #define POSITION_DIGITS_MIN 13u
 
 static bool covers(const struct until *until, const struct source *source);
@@ -117,7 +129,7 @@ bool until_add_log(struct until *until, const char *dir, const struct wal_config
     return disk_read_finish(disk);
 }
 
-/* Of a log that is to end with last_idx. */
+/* Notes the emptied prepares that stay open if the log ends with last_idx. */
 static bool read_unsettled(struct until *until, const char *dir, const struct wal_config *wal,
                            const struct choice *choice, uint64_t last_idx)
 {
@@ -131,7 +143,8 @@ static bool read_unsettled(struct until *until, const char *dir, const struct wa
 bool until_cut(struct until *until, const char *dir, const struct wal_config *wal,
                const struct log *log, struct choice *choice)
 {
-    /* A complete backup is the cut at its position, with all that groups had done by then. */
+    /* A complete backup is already the cut at its position, with all that groups had done by
+     * then. */
     if (choice->warnings == NULL && !choice->source->is_unpacked &&
         (until->position == 0 || until->position >= choice->source->position))
         return true;
@@ -263,7 +276,8 @@ void until_release(struct until *until)
     lifetimes_release(&until->lifetimes);
 }
 
-/* Nothing was stored between a backup's last event and the time at which it was begun. */
+/* Returns true if the backup has all events up to the position. For a time, it is enough that the
+ * backup began later: nothing was stored between its last event and its beginning. */
 static bool covers(const struct until *until, const struct source *source)
 {
     return until->position <= source->position ||
@@ -271,7 +285,7 @@ static bool covers(const struct until *until, const struct source *source)
             until->position / POSITIONS_PER_MS <= source->begun_ms);
 }
 
-/* The last position of that millisecond. */
+/* A time stands for the last position of its millisecond. */
 static bool parse_time(const char *text, uint64_t *ret_position)
 {
     uint64_t ms;
@@ -281,7 +295,7 @@ static bool parse_time(const char *text, uint64_t *ret_position)
     return true;
 }
 
-/* A log without a transaction before the cut keeps the entries with which it has begun. */
+/* Steps 2 to 4. A log without a transaction before the cut keeps the entries that it began with. */
 static enum err cut_segments(struct until *until, const char *dir, struct disk *disk,
                              const struct wal_config *wal, struct choice *choice)
 {
