@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""House rules that a machine can check (CONTRIBUTING.md): sizes, includes, banned calls, leftovers."""
+"""House rules that a machine can check (CONTRIBUTING.md): sizes, includes, banned calls, leftovers, comments."""
 
 import os
 import re
 import subprocess
 import sys
 
+import comments
 import rooms
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -187,7 +188,7 @@ def main():
             print(f"{name}:{number}: {text}")
         files_checked += 1
         failed += len(problems)
-    misused = rooms.problems(sources())
+    misused = rooms.problems(sources()) + comments.problems()
     for name, text in misused:
         print(f"{name}: {text}")
     missing = missing_in_image()
