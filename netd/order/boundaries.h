@@ -13,7 +13,7 @@ struct page_row {
     struct uuid transaction_id;
     uint32_t transaction_events;
     uint64_t position;
-    size_t offset; /* its offset in the reply */
+    size_t offset; /* the event's offset in the reply */
 };
 
 /* Returns how many rows to keep: as many as possible up to `wanted`, or else as few as possible.

@@ -26,7 +26,7 @@ struct deletion_merge *deletion_merge_new(struct order_reader *events, struct or
                                           const struct key *key);
 /* Accepts NULL. */
 void deletion_merge_free(struct deletion_merge *merge);
-/* These three work as reader_peek, reader_pop and reader_from do. */
+/* The next three functions work as reader_peek, reader_pop and reader_from do. */
 enum order_step deletion_merge_peek(struct deletion_merge *merge, uint64_t wanted,
                                     const struct rec_stored_event **ret_event);
 void deletion_merge_pop(struct deletion_merge *merge);

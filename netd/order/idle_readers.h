@@ -8,7 +8,7 @@
 
 /* One reader. Its owner sets `range` and `waiter`, and zeroes the rest. */
 struct idle_reader {
-    struct clue_set clues; /* It must be the first member, because the index returns it. */
+    struct clue_set clues; /* The index returns this first member for the struct. */
     struct order_range *range;
     struct order_waiter *waiter;
 
@@ -25,8 +25,8 @@ struct idle_readers {
     uint64_t end; /* No sleeping reader's range ends before this position. */
 };
 
-/* In all of these functions, the hub has merged the events below `next`, and no event above
- * `newest` has arrived. */
+/* All functions below are told that the hub has merged the events below `next`, and that no event
+ * above `newest` has arrived. */
 
 /* Puts the reader to sleep. Returns false if an event that it must see may have arrived but isn't
  * merged yet, so that it has to wait for the merge. */

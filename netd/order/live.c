@@ -29,7 +29,7 @@
 #define RETRY_MS  200U
 /* Rounds are spaced so that a netd sends at most about this many close_req a millisecond. */
 #define CLOSES_PER_MS 4U
-/* Up to this many buckets, a round that follows one for a single event begins at once. */
+/* A round that follows one for a single event begins at once, with up to this many buckets. */
 #define UNSPACED_BUCKETS_MAX 8U
 /* Events that nobody waits for get a round after this time, or when they take this many bytes. */
 #define UNAWAITED_MS    100U
@@ -39,15 +39,15 @@ enum feed_state {
     FEED_IDLE,
     FEED_ASKED,
     FEED_LIVE,
-    FEED_LOST, /* It is asked again when the bucket is up, or at the next retry. */
+    FEED_LOST, /* The bucket is asked again when the bucket is up, or at the next retry. */
 };
 
 /* The subscription to one bucket. */
 struct feed {
-    struct call call; /* It must be the first member, because on_followed casts it. */
+    struct call call; /* on_followed casts this first member to the struct. */
     struct live *live;
     enum feed_state state;
-    uint64_t reached; /* Its events up to here have arrived, or lie before live->first. */
+    uint64_t reached; /* The bucket's events up to here have arrived, or lie before live->first. */
     uint64_t covered; /* The same, extended by promises (step 2). */
     struct buf queue;
     size_t taken; /* the bytes of `queue` that the current merge has taken */
@@ -55,7 +55,7 @@ struct feed {
 
 struct merged_event {
     uint64_t position;
-    size_t at; /* its offset in live->merged */
+    size_t at; /* the event's offset in live->merged */
 };
 
 struct live {

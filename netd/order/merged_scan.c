@@ -39,21 +39,21 @@
 #define FRESH_MS 500U
 
 enum source_state {
-    SOURCE_MORE,   /* It can be asked for the next chunk. */
+    SOURCE_MORE,   /* The bucket can be asked for the next chunk. */
     SOURCE_LATER,  /* The same, but it has promised to have nothing before cursor.from. */
     SOURCE_ASKED,  /* A chunk is requested. */
-    SOURCE_OPEN,   /* Its replica's log ends within the range, so it needs a promise. */
+    SOURCE_OPEN,   /* The replica's log ends within the range, so it needs a promise. */
     SOURCE_FAILED, /* scan->failure says why. */
     SOURCE_DONE,
 };
 
 struct source {
-    struct call call; /* It must be the first member, because on_chunk casts it. */
+    struct call call; /* on_chunk casts this first member to the struct. */
     struct merged_scan *scan;
     enum source_state state;
     struct scan_cursor cursor; /* the range after the chunks at hand */
-    uint64_t reached;          /* its replica's last position, by the last reply */
-    bool is_whole; /* In reverse: a replica at cursor.need has all events of the range. */
+    uint64_t reached;          /* the replica's last position, by the last reply */
+    bool is_whole;             /* A replica at cursor.need has all events of a reverse range. */
     struct buf chunk, ahead;
     struct chunk_events events; /* the rest of `chunk` */
 };
@@ -411,8 +411,7 @@ static void on_chunk(struct call *call, const struct msg *reply)
         order_waiter_join(scan->waiter, &scan->base->ready);
 }
 
-/* In reverse, a chunk counts only if no event can still come between its first one and the
- * start. */
+/* A reverse chunk counts only if no event can still come between its first one and the start. */
 static void take_chunk(struct source *source, const struct msg_events_reply *chunk)
 {
     struct merged_scan *scan = source->scan;

@@ -19,7 +19,7 @@
 
 /* A close_req to one bucket. */
 struct question {
-    struct call call; /* It must be the first member, because the callbacks cast it. */
+    struct call call; /* The callbacks cast this first member to the struct. */
     struct promises *promises;
     bool is_open;
 };
@@ -28,7 +28,7 @@ struct bucket_end {
     struct promise promise;
     uint64_t wanted; /* the highest position that somebody needs closed */
     struct question close, head;
-    struct order_waiters waiters; /* They wait for `close`. */
+    struct order_waiters waiters; /* the readers that wait for `close` */
 };
 
 /* No bucket has a position between these two: the last one before the leaders' terms began, and the
@@ -40,13 +40,14 @@ struct start_gap {
 struct promises {
     struct order_base *base;
     uint64_t highest;
-    struct start_gap gap; /* from the last round of heads that succeeded */
+    struct start_gap gap; /* the result of the last round of heads that succeeded */
     struct {
         uint64_t begun; /* the number of the latest round */
-        uint32_t open;  /* its questions without a reply */
-        bool is_empty;  /* These two are by its replies so far. */
+        uint32_t open;  /* the round's questions without a reply */
+        bool is_empty;  /* Both this and `gap` follow from its replies so far. */
         struct start_gap gap;
-        struct order_waiters now; /* They wait for this round, and `next` for the next one. */
+        /* the waiters for this round; `next` has those for the next one */
+        struct order_waiters now;
         struct order_waiters next;
         uint64_t answered; /* the last round that succeeded */
         bool was_empty;

@@ -1,5 +1,5 @@
-/* What this netd knows of the ends of all buckets' logs (docs/internals/replication.md 5.10). The
- * module is pure.
+/* Tracks what this netd knows of the ends of all buckets' logs (docs/internals/replication.md
+ * 5.10). The module is pure.
  *
  * A reader may deliver an event only when no bucket can store an earlier one any more. A bucket
  * shows that by a later event. Otherwise its leader is asked to *close* the position: to promise

@@ -17,7 +17,7 @@ struct reader_config {
      * the first. */
     const struct filter *filters[2];
     uint64_t omit;                /* bits of enum event_part that may be missing */
-    enum consistency consistency; /* which erasures a scan must already show */
+    enum consistency consistency; /* the erasures that a scan must already show */
     /* Says that reader_peek should be called again. It is also called for reader_alarm. */
     void (*wake)(void *ctx);
     void *ctx;
@@ -26,19 +26,19 @@ struct reader_config {
 /* The struct must not move in memory. */
 struct order_reader {
     struct order *order;
-    struct reader_config config; /* Its range is what is left to read. */
+    struct reader_config config; /* config.range is what is left to read. */
     struct order_waiter waiter, alarm;
     struct idle_reader idle;  /* used only with filters */
     struct merged_scan *scan; /* NULL: it reads from the hub, or hasn't begun */
     bool follows;
-    bool has_kept_up; /* Its last event came from the hub. */
+    bool has_kept_up; /* The reader's last event came from the hub. */
     size_t place;     /* the hint for live_find */
     struct rec_stored_event event;
-    uint64_t gap_from;  /* It has found nothing since this position; UINT64_MAX: no gap is kept. */
+    uint64_t gap_from;  /* Nothing was found since this position; UINT64_MAX: no gap is kept. */
     uint64_t paused_ms; /* when its user ran out of space; 0: the user takes events */
 };
 
-/* Until reader_follow, the range ends at the end of the store at the latest. */
+/* The range ends at the end of the store at the latest, unless reader_follow is called. */
 void reader_init(struct order_reader *reader, struct order *order,
                  const struct reader_config *config);
 void reader_release(struct order_reader *reader);
@@ -61,7 +61,7 @@ static inline uint64_t reader_from(const struct order_reader *reader)
 {
     return idle_reader_from(&reader->idle, live_next(reader->order->live));
 }
-/* After ORDER_PENDING, returns true if the reader has all that there is, and waits for new
+/* Returns true if a reader that has returned ORDER_PENDING has all that there is, and waits for new
  * events. */
 static inline bool reader_is_caught_up(const struct order_reader *reader)
 {

@@ -20,7 +20,7 @@ enum order_step {
 
 struct order_failure {
     enum err err;                 /* ERR_OK: there is none */
-    char text[ORDER_FAILURE_LEN]; /* It names the bucket. */
+    char text[ORDER_FAILURE_LEN]; /* The text names the bucket. */
 };
 
 /* A zeroed waiter waits for nothing. */

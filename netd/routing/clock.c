@@ -17,7 +17,8 @@
 
 #include "common/assert.h"
 
-/* This is 2200-01-01. Later times would leave too few positions below POSITION_MAX. */
+/* The latest time that counts, 2200-01-01. Later ones would leave too few positions below
+ * POSITION_MAX. */
 #define TIME_NS_MAX (UINT64_C(7258118400) * 1000000000U)
 /* The offset of a wall clock that counts as 0. */
 #define OFFSET_NONE INT64_MIN
@@ -55,7 +56,7 @@ void node_clock_hear(struct node_clock *clock, uint32_t node, uint64_t wall_ns,
     if (wall_ns == 0)
         return;
     if (time_at(best_offset(samples), monotonic_ns) > wall_ns + delay_ns_max(clock))
-        samples->count = 0; /* That node's clock was set back. */
+        samples->count = 0; /* The node's clock was set back. */
     samples->offsets_ns[samples->count++ % NODE_CLOCK_SAMPLES] =
         (int64_t)min_u64(wall_ns, INT64_MAX) - (int64_t)monotonic_ns;
     clock->stale = true;

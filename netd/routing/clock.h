@@ -9,11 +9,11 @@
 #include "common/position.h"
 #include "common/roster.h"
 
-/* This many readings of each node's wall clock are kept. The largest counts, since it was delayed
- * least on its way. */
+/* The number of readings that are kept of each node's wall clock. The largest counts, since it was
+ * delayed least on its way. */
 #define NODE_CLOCK_SAMPLES 8U
 
-/* This machine's clocks at one moment. */
+/* A reading of this machine's two clocks at one moment. */
 struct clock_reading {
     uint64_t wall_ns;      /* nanoseconds since 1970 */
     uint64_t monotonic_ns; /* not used on a single node */

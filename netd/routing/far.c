@@ -22,7 +22,7 @@
 
 /* An append with conditions, from its submission until its owner has the reply. */
 struct far_append {
-    struct far_reader reader; /* It must be the first member, because on_read casts it. */
+    struct far_reader reader; /* on_read casts this first member to the struct. */
     LIST_ENTRY(far_append) in_router;
     struct router *router;
     struct call *call;

@@ -13,19 +13,19 @@ struct router;
 
 /* Reads for the conditions of one partition key, one after the other, up to the first match. */
 struct far_reader {
-    struct call call; /* It must be the first member, because its callback casts it. */
+    struct call call; /* The callback casts this first member to the struct. */
     struct router *router;
     /* `failure` is NULL, or ERR_FAR if the deadline has passed, or the error of a read. The
      * callback may release the reader, or begin it again. */
     void (*done)(struct far_reader *reader, const struct msg *failure);
-    struct buf revised; /* in `done`: the conditions to ask with; the owner may take them */
+    struct buf revised; /* the conditions to ask with, which `done` may take */
     bool has_match;
     struct span left; /* the conditions after the current one */
     struct rec_condition condition;
 };
 
 struct far_request {
-    struct span conditions; /* at least one; valid until `done` */
+    struct span conditions; /* one or more, which stay valid until `done` */
     uint32_t partition;
     uint64_t watermark; /* the refusal's; 0: the leader is asked for its own */
     uint64_t deadline_ms;

@@ -36,10 +36,10 @@
 
 /* The state of one partition. Its numbers are watermarks. */
 struct fresh_partition {
-    struct call question; /* It must be the first member, because on_told casts it. */
+    struct call question; /* on_told casts this first member to the struct. */
     struct route *route;
     uint64_t told; /* the leader's, from the last round that asked */
-    bool is_told;  /* That round has had its reply. */
+    bool is_told;  /* The round has had its reply. */
     bool is_held;  /* The bucket had open prepares then, which a follower may not know yet. */
     bool is_known; /* `all` covers what earlier netds have acknowledged. */
     uint64_t last; /* the highest noted write; reads of the whole partition need it */
@@ -57,7 +57,7 @@ struct fresh_cell {
     uint64_t hash, own, others;
 };
 
-/* What a read is about. */
+/* The partition, and the stream or event, that a read is about. */
 struct subject {
     uint64_t *need; /* the field in its request; NULL: it reads the whole bucket */
     struct fresh_partition *partition;
@@ -131,7 +131,7 @@ void fresh_add_read(struct route *route, struct call *call)
     admit(route, call);
 }
 
-/* For a read of the whole bucket, a round asks about the first partition. Any one would do. */
+/* A round for a read of the whole bucket asks about the first partition. Any one would do. */
 static struct subject subject_of(struct route *route, struct call *call)
 {
     struct msg *msg = &call->msg;

@@ -29,7 +29,7 @@ struct target;
 enum write_kind { WRITE_FORGOTTEN, WRITE_EVENTS, WRITE_ERASURE, WRITE_GROUPS, WRITE_KINDS };
 
 struct fresh {
-    struct fresh_partition *partitions; /* by slot */
+    struct fresh_partition *partitions; /* one for each of the bucket's partitions */
     /* Each partition has `cell_count` cells, by the hash of a stream's name or an event's id. */
     struct fresh_cell *cells;
     uint32_t cell_count;
@@ -37,8 +37,8 @@ struct fresh {
     struct target *witness;                /* NULL: none is known */
     uint8_t writers; /* a bit for each replica that has acknowledged a write in this round */
     struct call_list asked, unasked; /* reads that wait for this round, and for the next */
-    uint32_t questions;              /* this round's questions that have no reply yet */
-    enum err failure;                /* this round's error, until the next tick tells its reads */
+    uint32_t questions;              /* the round's questions that have no reply yet */
+    enum err failure;                /* the round's error, until the next tick tells its reads */
     char failure_text[96];
 };
 

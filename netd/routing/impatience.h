@@ -20,7 +20,7 @@
 struct impatience {
     uint64_t wait_ms_max; /* the longest wait in the queue; 0: no limit */
     unsigned shift;       /* The limits of reads in flight are halved this many times. */
-    /* These four fields count since the last adjustment. */
+    /* The next four fields count since the last adjustment. */
     uint32_t answered, given_up;
     uint64_t took_ms, waited_ms; /* sums of the times in flight, and until clients gave up */
     uint64_t judge_ms;           /* the time of the next adjustment */

@@ -29,7 +29,7 @@ void line_recall(struct route *route)
     }
     for (struct call *call = route->line.first; call != NULL; call = call->next) {
         if (!call->in_flight)
-            continue; /* It was refused, and is counted as queued already. */
+            continue; /* The call was refused, and is counted as queued already. */
         call->in_flight = false;
         call->maybe = true;
         route->queued_bytes += call->bytes;

@@ -6,7 +6,7 @@
 
 /* The pause before a call is sent again that a bucket has refused with "not now". */
 #define REFUSED_PAUSE_MS 10U
-/* After these refusals, a replica isn't asked again for this long, if there are others. */
+/* A replica isn't asked again for this long after such a refusal, if there are others. */
 #define NOT_LEADER_REST_MS 20U
 #define NOT_READY_REST_MS  50U
 #define NO_QUORUM_REST_MS  100U
@@ -22,7 +22,7 @@
  * the calls behind them are only late. Quick replies prove nothing: they may pass a read that is
  * stuck. */
 #define QUEUED_MS 500U
-/* After a start the links to other nodes take about a second, and an election one more. During this
+/* The links to other nodes take about a second after a start, and an election one more. During this
  * time a missing leader is no reason to refuse appends. */
 #define APPEAR_MS 3000U
 /* If none of a bucket's replicas can be reached for this long, this node sees no quorum. A shorter

@@ -19,7 +19,7 @@
 #define LIMIT_FIRST 4U
 
 struct contested {
-    struct hash_entry entry; /* It must be the first member. */
+    struct hash_entry entry; /* The index returns this first member for the struct. */
     struct uuid key;
     uint32_t places, limit;
     TAILQ_HEAD(, pass) queue;

@@ -11,7 +11,7 @@
 #include "common/hash_index.h"
 #include "netd/transactions/plan.h"
 
-/* It begins zeroed, but for the index's seed. */
+/* The struct begins zeroed, but for the index's seed. */
 struct admission {
     struct hash_index keys;
     uint64_t waiting; /* the number of passes that wait */
@@ -19,16 +19,16 @@ struct admission {
 
 /* One transaction's admission. Its owner sets the first group of fields, and zeroes the rest. */
 struct pass {
-    const struct plan_key *keys; /* in the plan's order, so that passes can't deadlock */
+    const struct plan_key *keys; /* sorted as in the plan, so that passes can't deadlock */
     uint32_t key_count;
-    uint64_t quick_ms; /* Its keys may take more transactions if it ends within this time. */
+    uint64_t quick_ms; /* The keys may take more transactions if the pass ends within this time. */
     /* Is called from within another pass's admission_leave, and must not call that function
      * itself. */
     void (*on_admitted)(struct pass *pass);
 
     enum { PASS_OUTSIDE, PASS_WAITS, PASS_ADMITTED } state;
     uint64_t since_ms; /* when it entered that state */
-    uint32_t taken;    /* It has a slot at this many keys, and waits at the next one. */
+    uint32_t taken;    /* The pass has a slot at this many keys, and waits at the next one. */
     TAILQ_ENTRY(pass) in_queue;
 };
 

@@ -50,9 +50,9 @@ struct transaction_outcome {
      * other error none. ERR_CHANGED: a guard, a condition or an acknowledgement failed. `key` is an
      * index into the submitted keys, and `event`, `condition` and `watermark` refer to that key. */
     const struct msg_fail_reply *failure;
-    /* On success, each submitted key's reply. `count` is 0 for a key without events. */
+    /* Each submitted key's reply, on success. `count` is 0 for a key without events. */
     const struct msg_append_reply *parts;
-    bool duplicate;             /* These are the replies of an earlier transaction. */
+    bool duplicate;             /* `parts` has the replies of an earlier transaction. */
     struct uuid transaction_id; /* the last attempt's */
 };
 
@@ -63,8 +63,8 @@ struct transaction_request {
     const struct rec_prepared_key *keys;
     uint32_t key_count;
     struct span acks;       /* group_acks records, with places in any partitions */
-    struct span request_id; /* as in append_req */
-    uint64_t connection;    /* as in append_req */
+    struct span request_id; /* the idempotency key, as in append_req */
+    uint64_t connection;    /* the client's connection, as in append_req */
     uint64_t deadline_ms;   /* loop time */
     void *ctx;
     void (*done)(void *ctx, const struct transaction_outcome *outcome);
@@ -75,8 +75,9 @@ struct transaction_request {
 
 /* One bucket's reply to the operator's request. */
 struct bucket_holds {
-    enum err error;    /* ERR_OK: the bucket has replied */
-    uint64_t total;    /* its number of holds; after coordinator_settle, those that were ended */
+    enum err error; /* ERR_OK: the bucket has replied */
+    /* the bucket's number of holds; after coordinator_settle, those that were ended */
+    uint64_t total;
     struct span holds; /* hold_info records, the oldest first; none after coordinator_settle */
 };
 

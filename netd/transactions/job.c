@@ -20,7 +20,7 @@
 #define JOBS_BYTES_MAX (128U << 20)
 
 struct job_call {
-    struct call call; /* It must be the first member, because on_done casts it. */
+    struct call call; /* on_done casts this first member to the struct. */
     struct coordinator_job *job;
     uint32_t index;
 };

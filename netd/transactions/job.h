@@ -10,7 +10,7 @@ struct coordinator {
     struct coordinator_stats stats;
     struct coordinator_job *jobs;
     struct admission admission;
-    struct impatience impatience; /* for the transactions that wait for admission */
+    struct impatience impatience; /* the limits of the wait for admission */
     uint64_t bytes;               /* the memory that all jobs take */
     struct hash_index recoveries; /* jobs for overdue holds */
     bool room_made;

@@ -6,9 +6,9 @@
 
 struct plan_key {
     struct rec_prepared_key record; /* complete, even for the commit key */
-    uint32_t submitted;             /* its index in the request */
+    uint32_t submitted;             /* the key's index in the request */
     uint32_t bucket;
-    struct buf revised; /* its conditions, after they were read */
+    struct buf revised; /* the key's conditions, after they were read */
 };
 
 /* The prepare for one bucket: all that this bucket locks. */
@@ -17,7 +17,7 @@ struct plan_prepare {
     uint32_t first, count; /* a range of the plan's keys */
     struct buf keys;       /* prepared_key records; the commit key's has no events */
     struct buf acks;       /* group_acks records */
-    uint64_t drawn_after;  /* as in append_req */
+    uint64_t drawn_after;  /* a position below all of its events, or 0; see append_req */
 };
 
 struct plan {
@@ -27,8 +27,8 @@ struct plan {
     const struct plan_key *commit_key;
     struct buf commit_record;
     struct uuid commit_event;      /* the id of that key's first event */
-    uint64_t commit_drawn_after;   /* as in append_req */
-    struct plan_prepare *prepares; /* in the order of sending */
+    uint64_t commit_drawn_after;   /* the same as a prepare's drawn_after, for the commit */
+    struct plan_prepare *prepares; /* sorted by bucket, which is the order of sending */
     uint32_t prepare_count;
     uint64_t events_in_all;
     uint64_t bytes; /* the size of all records */

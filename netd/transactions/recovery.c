@@ -18,7 +18,7 @@
 
 struct recovery {
     struct coordinator_job job;
-    struct hash_entry entry; /* in coordinator->recoveries, if is_overdue */
+    struct hash_entry entry; /* the link in coordinator->recoveries, if is_overdue */
     struct uuid transaction_id;
     uint32_t bucket; /* the hold's */
     bool is_overdue, is_known, committed;

@@ -1,4 +1,4 @@
-/* What an attempt of a transaction waits for before it locks anything: admission at its keys
+/* An attempt of a transaction waits for two things before it locks anything: admission at its keys
  * (admission.h), and a sign of life from each bucket that may not take appends. Otherwise it would
  * hold its keys in the other buckets while it waited for such a bucket. */
 #pragma once
@@ -6,7 +6,7 @@
 #include "netd/transactions/job.h"
 
 struct start {
-    struct pass pass; /* It must be the first member, because on_admitted casts it. */
+    struct pass pass; /* on_admitted casts this first member to the struct. */
     /* The owner sets these. */
     struct coordinator_job *job;
     const struct plan *plan;

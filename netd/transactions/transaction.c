@@ -36,7 +36,7 @@
 
 struct tx {
     struct coordinator_job job;
-    struct transaction_request request; /* Its views are cleared. */
+    struct transaction_request request; /* a copy whose views are cleared */
     struct buf request_id;
     struct plan plan;
     struct start start;
@@ -339,7 +339,7 @@ static void read_conditions(struct tx *tx, uint32_t first)
         key++;
     if (key == end) {
         plan_repack(&tx->plan);
-        tx->tries--; /* This attempt wasn't late, so it doesn't count. */
+        tx->tries--; /* The attempt wasn't late, so it doesn't count. */
         begin_try(tx);
         return;
     }

@@ -121,7 +121,7 @@ static bool check_buckets(struct restore *restore)
         }
         if (choice->source != NULL || !is_expected(restore, i))
             continue;
-        /* With nothing left, both options mean the same. */
+        /* Both options mean the same if nothing is left. */
         restore->truncates[i] |= restore->accepts[i];
         if (restore->truncates[i])
             result_warn(restore, "bucket %u is in none of the backups, and starts empty", i);

@@ -17,8 +17,8 @@ uint32_t divide_passes(uint32_t count, const struct meta *meta);
 struct divide {
     const char *from;             /* the directory of the parent bucket */
     const struct wal_config *wal; /* the parent's log */
-    uint64_t segments;            /* its number of segments, which must all be sealed */
-    const char *to;               /* This directory gets buckets/N for each child. */
+    uint64_t segments;            /* the parent's number of segments, which must all be sealed */
+    const char *to;               /* the directory that gets buckets/N for each child */
     uint32_t count;               /* the number of all buckets afterwards */
     bool has_receipts;            /* The backup's format allows receipts (proto/receipts.h). */
     struct meta *meta;            /* the restored store's; marks of erasures raise its format */

@@ -54,11 +54,11 @@ static const struct {
 };
 
 struct series {
-    struct hash_entry in_index; /* It must be the first member. */
+    struct hash_entry in_index; /* The index returns this first member for the struct. */
     enum edge_kind kind;
     uint32_t log;     /* the last log that had one of its edges, counted from 1 */
-    uint64_t length;  /* its length in that log */
-    uint64_t longest; /* its greatest length, and the sum of its lengths, over all logs */
+    uint64_t length;  /* the series' length in that log */
+    uint64_t longest; /* the greatest length, and the sum of its lengths, over all logs */
     uint64_t total;
     /* The highest number of an edge that some log has before the cut, and the same for edges that
      * aren't weak. */
@@ -67,7 +67,7 @@ struct series {
 
 /* A group, as far as one log has been read. */
 struct group_trace {
-    struct buf label; /* its key and name, for a terminal; empty: there is no such group */
+    struct buf label; /* the group's key and name, for a terminal; empty: there is no such group */
     uint64_t name_hash, token, config_hash;
     bool is_shared;       /* The group is in all buckets. */
     struct buf next;      /* uint64_t for each partition: the next event to look at */

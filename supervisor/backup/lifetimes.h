@@ -31,10 +31,10 @@ struct lifetime_edge {
 
     /* The remaining fields are private to the module. */
     struct series *series; /* NULL: the group is in this bucket only. */
-    uint64_t ordinal;      /* its place in the series, from 1 */
+    uint64_t ordinal;      /* the edge's place in the series, from 1 */
     bool is_weak;
     uint64_t acks;            /* the undated acknowledgements up to the end of this entry */
-    size_t text_at, text_len; /* its description in `texts` */
+    size_t text_at, text_len; /* the edge's description in `texts` */
 };
 
 /* A zeroed struct is empty. */

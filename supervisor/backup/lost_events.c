@@ -27,7 +27,7 @@ struct stray {
 
 struct survey {
     struct lost_events *lost;
-    size_t open_gaps;  /* This many gaps await the next intact position as their limit. */
+    size_t open_gaps;  /* the number of gaps that await the next intact position as their limit */
     struct buf strays; /* struct stray */
     struct buf items;  /* the unpacked items of a run's slice */
     struct buf trims;  /* the trims of one partition */

@@ -20,17 +20,17 @@ struct lost_bytes {
 
 struct lost_event {
     uint64_t sequence;
-    /* With KNOWN_RECORD, this is the event's position. Any other event must get one below it. */
+    /* The event's position, with KNOWN_RECORD. Any other event must get one below it. */
     uint64_t position;
     enum lost_knowledge known;
-    uint32_t skip;           /* For lost_names.c: this many events from here on have a stream. */
+    uint32_t skip; /* lost_names.c knows that this many events from here on have a stream. */
     struct lost_bytes bytes; /* the record, or the stream's name */
 
     /* The remaining members are for KNOWN_STREAM. */
     struct uuid partition_key;
     uint64_t version;
     uint64_t first; /* the stream's first version at the end of the segment */
-    /* for an event of `$deletions`: the partition's trims (log/deletion.h) */
+    /* the partition's trims (log/deletion.h), for an event of `$deletions` */
     struct lost_bytes trims;
 };
 
@@ -41,7 +41,7 @@ struct lost_partition {
 
 struct lost_events {
     const struct remnants *remnants;
-    struct lost_partition *partitions; /* by slot */
+    struct lost_partition *partitions; /* one for each of the bucket's partitions */
     uint32_t slots;
     struct buf bytes;
     /* The next intact position after each gap, as uint64_t, in the order of the log. */

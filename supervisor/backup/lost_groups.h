@@ -10,7 +10,7 @@
 
 struct lost_groups {
     struct groups state;      /* the groups as the new log has them */
-    bool is_held[GROUPS_MAX]; /* By number: the group stays where it was before a gap. */
+    bool is_held[GROUPS_MAX]; /* The group with this number stays where it was before a gap. */
     bool awaits_snapshot;     /* No snapshot has followed the last gap. */
     bool has_unknown; /* A change was dropped, such as one of a group whose creation is lost. */
     struct changes one, filtered; /* scratch */

@@ -21,7 +21,7 @@
 struct naming {
     struct lost_events *lost;
     struct verify_streams *streams;
-    size_t *passed; /* by slot: the lost events that the walk has passed */
+    size_t *passed; /* each partition's number of lost events that the walk has passed */
     struct buf record;
 };
 

@@ -23,9 +23,9 @@
 #include "supervisor/files/escaped.h"
 
 struct suspect {
-    struct hash_entry in_index; /* It must be the first member. */
+    struct hash_entry in_index; /* The index returns this first member for the struct. */
     struct uuid id, commit_event;
-    uint64_t position; /* that of its first restored event */
+    uint64_t position; /* the position of its first restored event */
     uint32_t events_in_all, stored;
     uint32_t prepared; /* the events that are only in open prepares */
     uint32_t last_prepare_bucket, in_last_prepare;

@@ -31,7 +31,7 @@
 struct refill {
     const struct lost_events *lost;
     struct refill_log log;
-    size_t *written; /* by slot: the lost events that the new log has */
+    size_t *written; /* each partition's number of lost events that the new log has */
     size_t gaps;     /* the gaps that the walk has met */
     struct buf trims;
     struct refill_result result;

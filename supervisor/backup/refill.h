@@ -21,7 +21,7 @@ struct refill_result {
     struct log_end end;
     uint64_t intact_position; /* No transaction with an event up to here lacks one. */
     uint64_t recovered;       /* the lost events that were found */
-    uint64_t placeholders;    /* those that weren't */
+    uint64_t placeholders;    /* the lost events that weren't found */
     uint64_t streamless;      /* the placeholders whose stream is unknown */
     uint64_t deletions;       /* the placeholders in `$deletions` */
     char stream[16];          /* the streamless ones' stream, which is new for each loss */

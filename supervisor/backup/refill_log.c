@@ -19,7 +19,7 @@
 #include "common/partition_map.h"
 #include "supervisor/backup/remnants.h"
 
-/* This id is provisional: adopt_log gives the disk one of its own. */
+/* The id is provisional: adopt_log gives the disk one of its own. */
 #define DISK_ID_FOR_NOW 1U
 
 struct open_prepare {
@@ -273,7 +273,7 @@ static enum err enter_term(struct refill_log *log, uint64_t term)
                          : err;
 }
 
-/* In a divided bucket, the bound that allows positions outside its lane may be lost. */
+/* A divided bucket may have lost the bound that allows positions outside its lane. */
 static enum err take_position(struct refill_log *log, uint64_t position)
 {
     struct verify_positions *positions = &log->positions;

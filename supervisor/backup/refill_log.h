@@ -15,7 +15,7 @@ struct refill_log {
     const struct wal_config *config;
     struct rewrite_start next; /* how the open segment began, or how the next one will */
     struct wal_config_at in_force;
-    struct rewrite rewrite; /* It has a file from the segment's first entry on. */
+    struct rewrite rewrite; /* The rewrite has a file from the segment's first entry on. */
     uint64_t last_ms;       /* the time of the last event */
 
     struct verify_streams *streams;
@@ -48,6 +48,7 @@ enum err refill_log_settle(struct refill_log *log, bool only_emptied) MUST_CHECK
 /* Returns a position up to which no transaction has further events to come in this log. */
 uint64_t refill_log_settled_position(const struct refill_log *log);
 
-/* These two add a transaction: each of its events, and then its end. The event is modified. */
+/* The next two functions add a transaction: each of its events, and then its end. The event is
+ * modified. */
 enum err refill_log_add_event(struct refill_log *log, struct event_read *event) MUST_CHECK;
 enum err refill_log_end_transaction(struct refill_log *log) MUST_CHECK;

@@ -16,7 +16,8 @@ struct aging_stream {
 struct schedule_count {
     uint64_t waiting, due; /* the schedules that wait, and those of them that are due */
     uint64_t aging;        /* the streams with MAXAGE that have events */
-    struct aging_stream shortest[AGING_NAMED_MAX]; /* those with the shortest ages, ascending */
+    /* the streams with the shortest ages, ascending */
+    struct aging_stream shortest[AGING_NAMED_MAX];
 };
 
 /* Adds the timers of the log in this directory to *count. A corrupt log adds none, and its node

@@ -13,8 +13,8 @@ struct source {
     bool is_unpacked;
     struct meta *meta;
     json_t *facts;     /* backup.json */
-    uint64_t position; /* It has `$all` up to here; 0: it is no consistent cut. */
-    uint64_t begun_ms; /* It has all that was acknowledged before this time; 0: unknown. */
+    uint64_t position; /* The backup has `$all` up to here; 0: it is no consistent cut. */
+    uint64_t begun_ms; /* The backup has all that was acknowledged before; 0: unknown. */
 };
 
 /* One backup's log of one bucket. */
@@ -23,7 +23,7 @@ struct choice {
     uint64_t idx, term, commit_idx, events;
     uint64_t segments;
     int lookup_errno;       /* the error that has ended the count of segments, or 0 */
-    const json_t *warnings; /* those of an incomplete backup; may be NULL */
+    const json_t *warnings; /* the warnings of an incomplete backup; may be NULL */
     bool corrupt;           /* Some of the segments are corrupt. */
     /* The remaining fields are for an unpacked log. A cut keeps the entries up to `kept`, unless
      * its idx is 0. */

@@ -9,7 +9,7 @@
 
 struct store {
     const char *dir; /* borrowed; NULL: there is no such backup */
-    struct buf sums; /* its SHA256SUMS, as far as that is written */
+    struct buf sums; /* the backup's SHA256SUMS, as far as that is written */
 };
 
 /* The two ends of a segment, which identify its content. The header tells whose log it is and which
@@ -17,7 +17,7 @@ struct store {
  * many batches they are in. */
 struct segment_ends {
     struct segment_header header;
-    struct segment_footer footer; /* In an open segment, this is whatever the file ends with. */
+    struct segment_footer footer; /* An open segment has no footer, only its last bytes. */
     uint64_t bytes;
 };
 

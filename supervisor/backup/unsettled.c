@@ -22,7 +22,7 @@
 #include "bucketd/core/repair/rewrite.h"
 #include "bucketd/readonly/cut_point.h"
 
-/* This id is provisional: adopt_log gives the disk one of its own. */
+/* The id is provisional: adopt_log gives the disk one of its own. */
 #define DISK_ID_FOR_NOW 1U
 #define MS_PER_S        1000U
 
@@ -30,7 +30,7 @@ struct unsettled_prepare {
     struct uuid transaction_id, commit_event;
     uint64_t position;
     bool has_end;    /* `behind` has its ENTRY_SETTLED. */
-    bool ends_well;  /* That settlement commits. */
+    bool ends_well;  /* The settlement commits. */
     bool has_commit; /* The restored store has an event of the transaction. */
 };
 

@@ -11,7 +11,7 @@
 /* The open emptied prepares of one log. A zeroed struct is empty. */
 struct unsettled {
     struct buf prepares; /* struct unsettled_prepare */
-    struct buf behind;   /* their entries beyond the cut: each header, and its bytes */
+    struct buf behind;   /* the prepares' entries beyond the cut: each header, and its bytes */
 };
 
 /* A log whose segments are all sealed. */

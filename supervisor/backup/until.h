@@ -8,18 +8,19 @@
 #include "supervisor/backup/source.h"
 #include "supervisor/backup/unsettled.h"
 
-/* It begins zeroed. */
+/* The struct begins zeroed. */
 struct until {
     uint64_t position; /* the cut; 0: there is none */
-    uint64_t asked;    /* what --until says; `position` is lower if no backup has a later event */
+    uint64_t asked; /* the value of --until; `position` is lower if no backup has a later event */
     bool is_time;
     bool is_implied; /* There is no --until, and the position is the cut of an archive. */
     /* The next fields describe the backups that are used. */
     size_t backups;
-    uint64_t lowest, highest;       /* their lowest and highest position; 0 for one that has none */
+    /* the backups' lowest and highest position; 0 for one that has none */
+    uint64_t lowest, highest;
     const struct source *too_short; /* the earliest that may lack events up to there, or NULL */
     struct buf ends;                /* a line for each, with its end */
-    bool has_prepares;              /* Their format allows prepares. */
+    bool has_prepares;              /* The backups' format allows prepares. */
     /* A line for each erasure beyond the cut, which the restore undoes. */
     struct buf erasures;
     uint64_t erasure_count;
@@ -28,7 +29,7 @@ struct until {
     uint64_t left_out, left_out_position;
     struct buf dropped_changes; /* a line for each dropped change of a group */
     struct lifetimes lifetimes;
-    struct unsettled unsettled[BUCKET_COUNT_MAX]; /* by bucket */
+    struct unsettled unsettled[BUCKET_COUNT_MAX]; /* one for each bucket */
 };
 
 /* `text` is a position, an id, a time, or NULL. */

@@ -37,7 +37,7 @@ bool ack_floor_has_own_group(struct events *events, struct ack_floor floor);
 /* Returns true if the stream's last event in the log is a schedule that hasn't fired. */
 bool ack_floor_keeps_schedule(struct events *events, uint32_t partition, struct span stream);
 
-/* In the next two functions, `stored` is the stream's next version in the log. Both return the
+/* The next two functions take the stream's next version in the log as `stored`. Both return the
  * errors of query_read. */
 /* Lowers *end to the first version from `first` on that a group needs. */
 enum err ack_floor_limit(struct events *events, const struct ack_floor *floor, uint64_t first,

@@ -6,7 +6,7 @@
 #include "bucketd/core/scan/reader.h"
 #include "proto/filter.h"
 
-/* At most this many reads wait for the disk. Further ones fail with ERR_BUSY. */
+/* The limit of reads that wait for the disk. Further ones fail with ERR_BUSY. */
 #define QUERIES_MAX 8192U
 /* A reply is larger than this only if it has a large event. */
 #define QUERY_USUAL_BYTES_MAX (2ULL * SCAN_CHUNK_BYTES)
@@ -33,7 +33,7 @@ struct scan {
 
 /* A read that may have to wait for the disk. */
 struct query {
-    struct query *next, *prev; /* in events->queries, or the free list (next only) */
+    struct query *next, *prev; /* links in events->queries, or the free list (next only) */
     struct events *events;
     enum query_kind kind;
     uint32_t link;
@@ -46,7 +46,7 @@ struct query {
     uint64_t changes;            /* deletions->changes when the query began */
     bool stale;                  /* The replica was stale when the watermark was taken. */
     uint64_t found, found_bytes; /* The bytes include the omitted fields. */
-    uint64_t first_before;       /* as in events_reply */
+    uint64_t first_before;       /* the field of that name in events_reply */
     struct buf records;          /* packed stored_event */
     uint64_t shown;              /* the last event's place in the read cache; 0: none */
     bool is_on_shelf;            /* The read cache needs none of these events. */

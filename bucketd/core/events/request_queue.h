@@ -11,7 +11,7 @@ struct queued_request {
     TAILQ_ENTRY(queued_request) in_queue;
     uint32_t link;
     uint64_t bytes;
-    struct msg msg; /* Its views point into the bytes after the owner's struct. */
+    struct msg msg; /* The message's views point into the bytes after the owner's struct. */
 };
 
 /* The oldest request comes first. A zeroed struct is an empty queue. */
@@ -30,8 +30,8 @@ void request_queue_drop(struct request_queue *queue, struct queued_request *requ
 void request_queue_drop_link(struct request_queue *queue, uint32_t link);
 void request_queue_clear(struct request_queue *queue);
 
-/* These functions return the owner's struct of the oldest request, and of the one after `request`.
- * They return NULL if there is none. */
+/* The next two functions return the owner's struct of the oldest request, and of the one after
+ * `request`. They return NULL if there is none. */
 static inline void *request_queue_first(const struct request_queue *queue)
 {
     return TAILQ_FIRST(&queue->list);

@@ -16,7 +16,7 @@ struct tx_stream {
     struct span stream; /* A NULL ptr marks an empty slot. */
     struct stream_ends ends;
     uint64_t stored;    /* the stream's next version in the log, before this transaction */
-    struct uuid owner;  /* its partition key, if it has ever had an event */
+    struct uuid owner;  /* the stream's partition key, if it has ever had an event */
     bool gets_schedule; /* The transaction's latest event for this stream is a schedule. */
 };
 
@@ -39,7 +39,7 @@ struct append_scratch {
     bool deletes_or_trims;
     uint64_t deleted, entry; /* the fields of these names in append_reply */
     uint64_t bytes;          /* the events' size, as append.max_transaction_bytes counts it */
-    uint64_t key; /* In a prepare, this is the number of the key that is being checked. */
+    uint64_t key;            /* the number of the prepare's key that is being checked */
     /* The work that the conditions may still cause. The second budget is for those that netd has
      * already evaluated by a read, up to some position. */
     struct match_budget budget, budget_after_read;

@@ -7,7 +7,7 @@
 struct id_query {
     const struct uuid *event_id;
     uint32_t from;  /* The parts of the log below this index are known not to have it. */
-    uint64_t count; /* as for fetch_alone */
+    uint64_t count; /* the hint for fetch_alone */
 };
 
 /* ERR_NOTFOUND: the event was never stored. ERR_CORRUPT: it can't be read, or may lie in a corrupt

@@ -27,7 +27,7 @@
 
 struct term {
     uint64_t hash;
-    struct term_list list; /* its offsets in the current part; count 0: it has none */
+    struct term_list list; /* the term's offsets in the current part; count 0: it has none */
 };
 
 /* The state of an item's join across segments. It survives a wait for the disk. */
@@ -35,7 +35,7 @@ struct join {
     bool has_begun;
     int64_t from, next;   /* No segment from `from` up to, but not at, `next` has all its tags. */
     uint32_t turn;        /* the tag that is sought next */
-    uint32_t agreed;      /* This many tags in a row may be in the segment `next`. */
+    uint32_t agreed;      /* the number of tags in a row that may be in the segment `next` */
     struct table_hit hit; /* the offsets that those tags have in common */
 };
 

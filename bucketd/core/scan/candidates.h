@@ -20,7 +20,7 @@ struct candidates {
     uint64_t read_cost;      /* the cost of each read of a file, in the unit of filter_cost */
     struct buf items, terms; /* struct item, struct term */
 
-    /* These fields survive a wait for the disk. They are valid while segments->moves equals
+    /* The next fields survive a wait for the disk. They are valid while segments->moves equals
      * `moves`. */
     uint64_t moves;
     bool has_gap, has_bound;
@@ -32,10 +32,10 @@ struct candidates {
 };
 
 struct candidate_search {
-    struct log_place place; /* in: where to begin; out: the first place that isn't ruled out */
+    struct log_place place; /* the place to begin at; afterwards, the first that isn't ruled out */
     bool stays_in_part;     /* The search must not leave the part in which it begins. */
     uint64_t cost_max;      /* The search stops wherever it is once it has cost this much. */
-    uint64_t cost;          /* It grows by the search's cost without reads, even after an error. */
+    uint64_t cost;          /* The search adds its cost without reads, even after an error. */
     bool is_exhausted; /* out: everything is ruled out, up to the bound or the end of the log */
     bool is_event;     /* out: a table says that an event begins exactly at `place` */
 };

@@ -26,7 +26,7 @@ _Static_assert(SOURCE_BATCH_MAX <= CURSOR_EXPECTED_MAX, "a whole batch is expect
 
 /* The read of one event, together with those of the next `count` that lie close to it. */
 struct plan {
-    struct page_planner planner; /* It must be the first member. */
+    struct page_planner planner; /* plan_read casts this first member to the struct. */
     struct scans *scans;
     const struct source *source; /* NULL: the next events are those that follow in the log. */
     uint64_t count;              /* 0: nothing else is read. */

@@ -24,7 +24,7 @@ static inline bool listed_holds_at(const struct source *source)
            source->at - cursor->part_first < cursor->part_count;
 }
 
-/* These three do the work of the members of struct source_ops with the same names. */
+/* The next three functions do the work of the members of struct source_ops with the same names. */
 enum err listed_seek(struct scans *scans, const struct listing *listing, struct fetcher *fetcher,
                      struct source *source, uint64_t count) MUST_CHECK;
 uint64_t listed_last_neighbour(struct scans *scans, const struct listing *listing,

@@ -10,7 +10,7 @@
 
 /* The work that the searches of one transaction may still do, together. */
 struct match_budget {
-    uint64_t cost; /* in the unit of filter_cost */
+    uint64_t cost; /* The unit is that of filter_cost. */
     /* The number of reads of files, and of round trips to the disk. Each search may read one more
      * page for each lookup table of terms, so a new tag stays within the budget as the log
      * grows. */
@@ -25,7 +25,7 @@ struct match_budget {
 struct match_request {
     uint32_t partition;
     bool end_unknown;            /* Corruption may hide the partition's newest events. */
-    const struct filter *filter; /* It must have a partition key. */
+    const struct filter *filter; /* The filter must have a partition key. */
     uint64_t after;              /* Only events above this position count. */
     uint64_t hint;               /* 1 + the sequence of an event to look at first; 0: none */
 };

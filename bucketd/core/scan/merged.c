@@ -15,13 +15,13 @@
 
 struct merged {
     struct merge merge;      /* The heap's sources are slots, and its keys are offsets. */
-    struct postings lists[]; /* by slot; `at` is the event that is in the heap */
+    struct postings lists[]; /* one list for each slot; its `at` is the event in the heap */
 };
 
 static struct merged *merged_of(struct scans *scans);
 static enum err step_list(struct postings *list, bool reverse, uint32_t *ret_offset);
 
-/* After a miss, the loop goes on, so that the index pages of all partitions come in the same round
+/* The loop goes on after a miss, so that the index pages of all partitions come in the same round
  * trips. */
 enum err merged_begin(struct scans *scans, uint32_t part, uint64_t offset, bool reverse)
 {

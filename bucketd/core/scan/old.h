@@ -7,10 +7,11 @@
 #include "common/merge.h"
 
 struct old_events {
-    struct old_partition *partitions; /* by slot; NULL until the first read of old events */
+    /* one for each slot; NULL until the first read of old events */
+    struct old_partition *partitions;
     bool ends_known; /* Each partition's `end` is known, while segments->moves equals `moves`. */
     uint64_t moves;
-    /* These two are valid only within the current step. */
+    /* The next two fields are valid only within the current step. */
     struct merge merge;   /* The heap's sources are slots, and its keys are positions. */
     struct source source; /* the source of the partition at the heap's top */
 };

@@ -27,8 +27,8 @@
  * for each byte that it may hold. That is about a quarter of a millisecond, during which other
  * requests wait for the bucket. The unit is that of filter_cost. */
 #define FILTER_COST_MAX   2u
-#define FILTER_COST_EVENT 200u   /* for each event that is examined, beside its bytes */
-#define FILTER_COST_PASS  20000u /* for each skip over many events */
+#define FILTER_COST_EVENT 200u   /* the cost of examining an event, beside its bytes */
+#define FILTER_COST_PASS  20000u /* the cost of a skip over many events */
 /* A query also pays for each jump to a candidate, and for each read of a file. */
 #define FILTER_COST_JUMP 500u
 #define FILTER_COST_READ 2000u
@@ -56,7 +56,7 @@ struct reader {
     bool met_uncommitted;      /* The chunk has ended at an event beyond the watermark. */
     uint64_t cost, cost_max;   /* The chunk ends when the cost of filtering reaches the maximum. */
 
-    /* These fields are for a filter that is a query: it has tags or a partition key. */
+    /* The next fields are for a filter that is a query: it has tags or a partition key. */
     struct candidates candidates;
     bool skips;            /* The reader jumps from candidate to candidate. */
     bool sees_uncommitted; /* Deletions count even before they are committed. */
@@ -66,7 +66,7 @@ struct reader {
     uint32_t streak;       /* the events that were read since the last wide jump */
     struct resume_point resume;
 
-    /* These fields belong to pace.c. */
+    /* The next fields belong to pace.c. */
     uint64_t rests_at; /* A reader that has found nothing rests at this cost; UINT64_MAX: never. */
     bool resting;
     uint64_t rest_until_ns, rest_until_stored; /* The rest ends at whichever comes first. */
@@ -103,8 +103,8 @@ void reader_leave(struct scans *scans, struct reader *reader, enum err err);
 enum err reader_next(struct scans *scans, struct reader *reader,
                      struct event_view *ret_event) MUST_CHECK;
 
-/* For tests and simulators, between steps (invariants.c). The first function asserts the invariants
- * of scan.h, and the second those of a reader whose chunk has begun. */
+/* Tests and simulators call these between steps (invariants.c). The first asserts the invariants of
+ * scan.h, and the second those of a reader whose chunk has begun. */
 void scans_check_invariants(const struct scans *scans);
 void reader_check_invariants(const struct reader *reader);
 

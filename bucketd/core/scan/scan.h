@@ -67,7 +67,7 @@ struct scans {
     void (*on_damage)(void *ctx, uint64_t segment); /* Reports an event that can't be read. */
 
     uint32_t layout;      /* the number of segments that were rewritten */
-    uint32_t event_bytes; /* about the size of the largest event that was read from a file lately */
+    uint32_t event_bytes; /* the approximate size of the largest event that was read lately */
     struct pace pace;
     struct landmarks landmarks;
     struct merged *merged;   /* NULL until the first read in the order of the log */

@@ -34,7 +34,7 @@
 
 struct kept_landmark {
     struct landmark landmark;
-    uint64_t kept_at; /* by the clock of the landmarks */
+    uint64_t kept_at; /* the cache's `clock` when it was inserted */
 };
 
 struct search {

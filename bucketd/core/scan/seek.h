@@ -11,8 +11,8 @@
  * parts may have moved, and the caller must search again. */
 enum err seek_position(struct scans *scans, uint64_t position, struct bracket *bracket) MUST_CHECK;
 
-/* These two return true if that side is exact: its position is adjacent or equal, so no event lies
- * between it and the position, not even a corrupt one. */
+/* The next two functions return true if that side is exact: its position is adjacent or equal, so
+ * no event lies between it and the position, not even a corrupt one. */
 static inline bool seek_is_right_below(const struct bracket *bracket, uint64_t position)
 {
     return bracket->below.position == position - 1;

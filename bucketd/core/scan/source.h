@@ -69,7 +69,7 @@ struct stream_part {
     struct index_stream found;
 };
 
-/* What a source has learnt from the indexes in the current step. */
+/* A source's cache of what the indexes have told it in the current step. */
 struct source_cursor {
     /* `i`, the part's numbers, and `partition` or `stream` describe the current part. */
     bool valid;
@@ -128,7 +128,7 @@ struct source {
     bool avoids_runs; /* A sorted run has failed, so only the segments' indexes are used. */
     struct source_cursor cursor;
     /* The remaining fields are for sources that search by position or span the bucket. */
-    struct bracket bracket; /* It survives source_restart. */
+    struct bracket bracket; /* The bracket survives source_restart. */
     uint64_t passed;        /* an estimate of the events that were read or skipped */
 };
 

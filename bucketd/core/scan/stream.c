@@ -19,7 +19,7 @@
 #include "bucketd/core/scan/listed.h"
 #include "common/assert.h"
 
-/* These functions return ERR_CHANGED if the runs can't be used. */
+/* The following functions return ERR_CHANGED if the runs can't be used. */
 static enum err find_part(struct scans *scans, struct run_search *search, struct source *source);
 static enum err find_newest(struct scans *scans, struct run_search *search, struct source *source);
 static enum err find_newest_in_runs(struct scans *scans, struct run_search *search,
@@ -90,7 +90,8 @@ static enum err find_newest(struct scans *scans, struct run_search *search, stru
     cursor->is_indexed = false;
     cursor->offsets = NULL;
     cursor->copies = NULL;
-    /* Until all segments are checked after a start, a run may have content that they have lost. */
+    /* Runs aren't used until all segments are checked after a start, because a run may have content
+     * that they have lost. */
     runs_begin_search(scans->runs, search, source->partition, source->stream,
                       !source->avoids_runs && scans->segments->unchecked == 0);
     enum err err = segments_find_stream_from(scans->segments, search->covered, source->partition,

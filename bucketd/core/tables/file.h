@@ -7,7 +7,7 @@
 #include "bucketd/core/env.h"
 #include "bucketd/core/tables/format.h"
 
-/* What is kept in memory of a file: everything but its pages. */
+/* A file's state in memory: everything but its pages. */
 struct table_file {
     struct table_header header;
     char path[TABLE_PATH_LEN];
@@ -37,7 +37,8 @@ static inline uint64_t table_page_offset(uint32_t number)
     return ((uint64_t)number + 1) * sizeof(struct table_page);
 }
 
-/* These return the sizes of the two sections after the pages, and of the whole file. */
+/* The next three functions return the sizes of the two sections after the pages, and of the whole
+ * file. */
 uint64_t table_directory_bytes(const struct table_header *header);
 uint64_t table_filter_bytes(const struct table_header *header);
 uint64_t table_file_bytes(const struct table_header *header);

@@ -65,7 +65,7 @@ _Static_assert(sizeof(struct table_header) == 96, "fixed layout");
 struct table_segment {
     uint32_t edition; /* the low bits of the segment's edition; in another one, offsets are stale */
     uint32_t entries;
-    /* With TABLE_TERMS, the segment's index had this many terms. Fewer now means that some were
+    /* The number of terms in the segment's index, for TABLE_TERMS. Fewer now means that some were
      * erased. */
     uint32_t terms;
     /* The bits of `more` that are known in this segment's entries. The others are 0. The index of a
@@ -96,7 +96,7 @@ struct table_page {
 };
 _Static_assert(sizeof(struct table_page) == FORMAT_BLOCK, "fixed layout");
 
-/* These return the two pieces of a key's hash that an entry stores. */
+/* The next two functions return the two pieces of a key's hash that an entry stores. */
 static inline uint32_t table_hash_of(uint64_t hash)
 {
     return (uint32_t)(hash >> 32);

@@ -19,17 +19,17 @@
 #define TABLE_STACK_MAX   6U
 
 struct table_jobs {
-    struct scheduler scheduler; /* It must be the first member. */
+    struct scheduler scheduler; /* The callbacks cast this first member to the struct. */
     struct tables *tables;
     uint64_t piece_bytes;
 
     struct table_merge *stack[TABLE_STACK_MAX];
     uint32_t depth;
-    /* This was segments->sealed + 1 when the last plan was made. With 0, a new plan is due. */
+    /* The value of segments->sealed + 1 when the last plan was made. With 0, a new plan is due. */
     uint64_t planned_at;
 
     uint32_t check_from;       /* The tables from this segment on are yet to be checked. */
-    struct table_reader check; /* Its file is NULL between two tables. */
+    struct table_reader check; /* The reader's file is NULL between two tables. */
 };
 
 void table_jobs_init(struct table_jobs *jobs, struct tables *tables, uint64_t piece_bytes,

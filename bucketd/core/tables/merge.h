@@ -11,7 +11,7 @@
 
 struct table_input {
     struct table_range range;
-    struct table_reader reader; /* Its file is NULL if the input is a segment. */
+    struct table_reader reader; /* The reader's file is NULL if the input is a segment. */
     struct buf loaded;          /* the entries of a segment */
     /* The input's next entries. at == end means that it has ended. */
     const struct table_entry *at, *end;
@@ -33,7 +33,7 @@ struct table_merge {
     uint64_t copied;               /* the number of entries so far */
     bool is_complete;
     uint64_t piece_bytes;             /* the bytes that the last piece has read */
-    const struct table_input *failed; /* after an error: the input that was unreadable, or NULL */
+    const struct table_input *failed; /* the input that was unreadable, or NULL */
 };
 
 /* Writes the next piece, of about this many bytes. After an error, or to give up, the caller

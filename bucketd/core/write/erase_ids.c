@@ -27,10 +27,10 @@
 
 enum state { STATE_EVENT, STATE_SCHEDULE, STATE_ERASED };
 
-/* What is kept of an event while its neighbour is read. */
+/* A summary of an event, which is kept while its neighbour is read. */
 struct sight {
     enum state state;
-    uint64_t time_ms; /* its timestamp, or for a schedule when it is due */
+    uint64_t time_ms; /* the event's timestamp, or for a schedule when it is due */
     uint64_t content; /* a hash, which is the same for a schedule and its copy */
     /* Like every copy, it is alone in its transaction, and has a time-based id. */
     bool may_be_copy;
@@ -40,7 +40,7 @@ struct selection {
     struct events *events;
     const struct rec_deletion_ask *ask;
     struct deletion *deletion;
-    struct decision *decision; /* Its group is the one that acknowledges, or NULL. */
+    struct decision *decision; /* The decision's group is the one that acknowledges, or NULL. */
     struct ack_floor floor;
     uint32_t reads;
 };

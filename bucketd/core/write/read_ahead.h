@@ -11,7 +11,8 @@
 /* A request in the queue of appends. */
 struct waiting_append {
     struct queued_request request;
-    bool is_read; /* Its lookups have ended without a miss once, and aren't repeated here. */
+    /* The request's lookups have ended without a miss once, and aren't repeated here. */
+    bool is_read;
 };
 
 /* Call it when the current attempt has missed a page for `req`, which need not be in the queue. */

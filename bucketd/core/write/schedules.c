@@ -18,7 +18,7 @@
 /* The rest between two portions of the backlog. After a start, requests and the recovery of other
  * buckets need the CPUs more. */
 #define BACKLOG_REST_NS (2 * NS_PER_MS)
-/* After a miss, the events of up to this many due schedules come in the same round trip. */
+/* A miss brings the events of up to this many due schedules in the same round trip. */
 #define READ_AHEAD_MAX 64U
 #define KEEP_BYTES     (64U << 10)
 

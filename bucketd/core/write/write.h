@@ -36,12 +36,12 @@ struct expiry {
     uint64_t left_below; /* The last look has asked the log to leave the segments below this one. */
     /* The remaining fields are used only by a leader. */
     uint64_t term;
-    uint64_t done_below[RETENTION_RULES_MAX]; /* for each rule: it has trimmed the segments below */
+    uint64_t done_below[RETENTION_RULES_MAX]; /* Each rule has trimmed the segments below this. */
     uint64_t held_in[RETENTION_RULES_MAX]; /* 1 + the first of those with a locked key; 0: none */
     uint32_t rule; /* the current rule; the number of rules means that none is */
     bool walks;    /* A walk is in progress, at `cursor`. */
     struct stream_cursor cursor;
-    struct pager_wait wait; /* for the pages of the walk's next step */
+    struct pager_wait wait; /* The walk's next step waits here for its pages. */
     /* A segment may be only partly old enough. A walk then trims up to this position; otherwise it
      * is 0. */
     uint64_t walks_until;
@@ -66,13 +66,13 @@ struct own_write {
     uint32_t partition;
     struct uuid key;
     struct span stream;
-    uint64_t first; /* with OWN_RULE: the stream's new first version */
+    uint64_t first; /* the stream's new first version, for OWN_RULE */
 };
 
 /* An own write that waits for a locked key, as `status` shows it. It stays until it is written or
  * given up. */
 struct own_wait {
-    struct own_write write; /* Its `stream` points to `name`. */
+    struct own_write write; /* write.stream points to `name`. */
     uint64_t id, since_ns, until_ns;
     uint8_t name[STREAM_ID_LEN_MAX];
 };
@@ -176,7 +176,7 @@ struct duplicate {
     const struct uuid *event_id; /* the first of the request's ids that is stored */
     struct uuid transaction_id;
     uint64_t first_seq;
-    uint64_t position; /* with ERR_REPEAT: where the command was recorded */
+    uint64_t position; /* the position of the command's record, with ERR_REPEAT */
 };
 /* Returns true if the request's events may be stored already. In a cluster that is always so,
  * because a first try may arrive after its own retry. */
@@ -215,7 +215,7 @@ enum err deletes_acknowledge(struct writer *writer, uint32_t link,
                              const struct msg_append_req *req) MUST_CHECK;
 /* Attaches these deletions to the event that is stored next, and describes them in its metadata. */
 void deletes_describe(struct events *events, struct span deletes, struct wal_event *event);
-/* At a start, reads the committed deletions that compaction hasn't carried out yet. */
+/* Reads the committed deletions that compaction hasn't carried out yet, at a start. */
 void deletes_load(struct events *events);
 
 /* --- erase_ids.c --- */
@@ -286,7 +286,8 @@ typedef enum err timer_server(struct writer *writer, struct pager_wait *wait, st
 uint64_t firing_time_ms(const struct writer *writer);
 /* Returns the time by which one kind of timer is due. */
 typedef uint64_t timer_clock(struct writer *writer);
-/* On a leader, serves one batch of the timers that are due. Returns the next wanted time. */
+/* Serves one batch of the timers that are due, if this replica leads. Returns the next wanted
+ * time. */
 uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers *timers,
                      timer_clock *clock, timer_server *serve);
 /* Sets a timer whose events can't be read for some seconds later, and warns now and then. */
