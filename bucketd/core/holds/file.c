@@ -1,9 +1,15 @@
-/* Makes and reads the file with a segment's open prepares. */
+/* Encodes and decodes the file `holds` of a sealed segment (file.h). It is a snapshot with a
+ * checksummed header, which names the segment's last entry, and an array of struct stored_hold: one
+ * for each prepare that was open at that entry, ascending by idx.
+ *
+ * The file says only where each prepare's entry lies, not what it contains. So it has no content
+ * that an erasure would have to remove. A file whose indexes don't ascend, or point beyond its
+ * segment, counts as corrupt. */
 #include "bucketd/core/holds/file.h"
 
 #include "bucketd/core/log/snapshot.h"
 
-/* More than the open prepares of a bucket take (common/limits.h). */
+/* The size limit is more than the open prepares of a bucket can take (common/limits.h). */
 static const struct snapshot_kind kind = {"holds", HOLDS_MAGIC, 128U << 20};
 
 struct loading {

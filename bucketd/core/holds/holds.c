@@ -1,4 +1,15 @@
-/* A copy of a hold's keys and acks follows its struct. Its claims are an array of their own. */
+/* The lock table of a bucket (holds.h), which every replica derives from its log. A *hold* is one
+ * open prepare of a two-phase commit. Its *claims* are the hashes of what it locks: keys, streams'
+ * names, event ids and pending events. A hold follows its entries:
+ *
+ * 1. Its ENTRY_PREPARE adds it, with a copy of its keys and acks after its struct.
+ * 2. Its ENTRY_SETTLED sets settled_idx, which takes it out of the view HOLDS_NEWEST.
+ * 3. The commit of the first entry puts it into HOLDS_COMMITTED, and that of the second frees it.
+ * 4. A truncation undoes 2 and then 1, from the end.
+ *
+ * Invariants: `all` is sorted by idx, and `settled` by settled_idx, so commits work at the lists'
+ * heads and truncations at their tails. `count`, `bytes` and `room` sum the holds without a
+ * settled_idx. */
 #include "bucketd/core/holds/holds.h"
 
 #include <stdlib.h>
@@ -164,7 +175,8 @@ void holds_add(struct holds *holds, uint64_t idx, struct lsn at, const struct pr
         make_claims(holds, hold);
 }
 
-/* Not in recovery, which meets mostly prepares that are settled a moment later. */
+/* Claims aren't made during recovery, which meets mostly prepares that are settled a moment
+ * later. */
 static void make_claims(struct holds *holds, struct hold *hold)
 {
     struct hold counted = {.prepare = hold->prepare};
@@ -177,7 +189,7 @@ static void make_claims(struct holds *holds, struct hold *hold)
     list_claims(holds, hold, hold->claims);
 }
 
-/* Counts the hold's keys and claims. Where there is room for the claims, it makes them. */
+/* Counts the hold's keys and claims. If `room` isn't NULL, it also makes the claims there. */
 static void list_claims(struct holds *holds, struct hold *hold, struct claim *room)
 {
     struct rec_prepared_key key;
@@ -211,7 +223,7 @@ static void list_part(struct holds *holds, struct hold *hold, struct claim *room
     }
 }
 
-/* What the hold has claimed already takes no second entry, which keeps the index's chains short. */
+/* A repeated claim takes no second entry, which keeps the index's chains short. */
 static void claim(struct holds *holds, struct hold *hold, struct claim *room, uint64_t hash)
 {
     if (room != NULL) {
@@ -226,7 +238,7 @@ static void claim(struct holds *holds, struct hold *hold, struct claim *room, ui
     hold->claim_count++;
 }
 
-/* idx 0: its ENTRY_SETTLED was cut. */
+/* Marks the hold as settled by this entry. An idx of 0 undoes that. */
 static void set_settled(struct holds *holds, struct hold *hold, uint64_t idx)
 {
     hold->settled_idx = idx;

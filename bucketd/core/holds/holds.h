@@ -1,10 +1,12 @@
-/* The open prepares of a bucket's log (log/prepare.h), and what each of them holds.
+/* The open prepares of a bucket's log (log/prepare.h). Each is a *hold*: it locks its keys until it
+ * is settled. A *part* is a key's events in it. The module is pure.
  *
- * Every replica has one set of holds. A hold knows the idx of its ENTRY_PREPARE and of its
- * ENTRY_SETTLED, so both views are filters on that set, and a cut only undoes those two.
+ * Every replica has one set of holds, which two *views* filter: by the committed entries, or by
+ * all. A hold knows the idx of its ENTRY_PREPARE and of its ENTRY_SETTLED, so a truncation only
+ * undoes those two.
  *
- * What is held is found by a 64-bit hash with a random seed. A collision makes a request wait for
- * a hold that it doesn't need, and nothing worse. Pure. */
+ * Locks are found by a 64-bit hash with a random seed. A collision makes a request wait for a hold
+ * that it doesn't need, and nothing worse. */
 #pragma once
 
 #include <sys/queue.h>
@@ -14,32 +16,33 @@
 #include "proto/groups.h"
 
 enum holds_view {
-    HOLDS_COMMITTED, /* of the committed entries: what reads go by, on every replica */
-    HOLDS_NEWEST,    /* of all entries: what the leader decides by */
+    HOLDS_COMMITTED, /* the committed entries: reads go by these, on every replica */
+    HOLDS_NEWEST,    /* all entries: the leader decides by these */
 };
 
 struct claim;
 
-/* Valid until the next commit or cut. Only `told_ns` may be written from outside. */
+/* A hold is valid until the next commit or truncation. Only `told_ns` may be written from
+ * outside. */
 struct hold {
-    /* Views into the hold. An emptied prepare holds nothing: only a replica that lags behind its
-     * ENTRY_SETTLED has such a hold. */
+    /* The prepare's views point into the hold. One that compaction has emptied locks nothing: only
+     * a replica that lags behind its ENTRY_SETTLED has such a hold. */
     struct prepare prepare;
-    uint64_t idx, settled_idx; /* of its entries; 0: it has no ENTRY_SETTLED */
+    uint64_t idx, settled_idx; /* the indexes of its entries; 0: it has no ENTRY_SETTLED */
     struct lsn at;             /* where the prepare stood when it was met */
-    uint64_t known_ns;         /* when that was */
-    uint64_t told_ns;          /* the leader's: when it last reported the hold as overdue */
+    uint64_t known_ns;         /* when this replica met it */
+    uint64_t told_ns;          /* when the leader last reported the hold as overdue */
     uint32_t key_count, claim_count;
-    bool has_parts;  /* some key has events */
-    bool unreadable; /* its entry is damaged: it looks emptied, and may hold any key */
+    bool has_parts;  /* Some key has events. */
+    bool unreadable; /* The entry is corrupt, so the hold looks emptied, and may lock any key. */
     struct claim *claims;
     struct hash_entry by_id;
     TAILQ_ENTRY(hold) by_age;
     TAILQ_ENTRY(hold) by_end; /* while it has a settled_idx */
 };
 
-/* A hold enters or leaves HOLDS_COMMITTED, in the order of the log; not during recovery. They may
- * look at the holds, but add no entry. Each may be NULL. */
+/* A hold enters or leaves HOLDS_COMMITTED, in the order of the log, but not during recovery. The
+ * callbacks may look at the holds, but must add no entry. Each may be NULL. */
 struct holds_callbacks {
     void *ctx;
     void (*on_begin)(void *ctx, const struct hold *hold);
@@ -50,64 +53,65 @@ struct holds {
     struct env *env;
     const struct wal *wal;
     struct holds_callbacks callbacks; /* set by whoever wants them */
-    TAILQ_HEAD(hold_list, hold) all;  /* by idx */
-    struct hold_list settled;         /* by settled_idx */
-    struct hold *uncommitted;         /* the first of `all` that is */
+    TAILQ_HEAD(hold_list, hold) all;  /* sorted by idx */
+    struct hold_list settled;         /* sorted by settled_idx */
+    struct hold *uncommitted;         /* the first hold in `all` that isn't committed */
     struct hash_index by_id, claims;
     uint64_t commit_idx;
-    uint64_t count, bytes; /* HOLDS_NEWEST: how many there are, and their keys and acks */
-    uint64_t room;         /* that their settlements need in the log at most */
-    bool is_open;          /* recovery has ended */
-    /* Any key may be held, so this replica takes no appends. That is so while a hold
-     * is unreadable, or if damage may hide whole holds. */
+    /* the number of holds in HOLDS_NEWEST, and the size of their keys and acks */
+    uint64_t count, bytes;
+    uint64_t room; /* the most that their settlements need in the log */
+    bool is_open;  /* Recovery has ended. */
+    /* `lost` says that any key may be held, so this replica takes no appends. That is so while a
+     * hold is unreadable, or while `incomplete` says that corruption may hide whole holds. */
     bool lost, incomplete;
     uint64_t unreadable, damaged_segment;
 };
 
-/* Before wal_open. */
+/* Call it before wal_open. */
 void holds_init(struct holds *holds, struct env *env, const struct wal *wal, uint64_t hash_seed);
-/* Leaves it without holds. */
+/* Drops all holds. */
 void holds_release(struct holds *holds);
-/* Recovery has ended. Lookups by what is held work from now on. */
+/* Ends recovery. Lookups by key, stream, event and place work from now on. */
 void holds_open(struct holds *holds);
 
-/* The log has an entry more, of whatever kind. These are called by derived/derived.c. */
+/* derived/derived.c calls the holds_on_ functions, this one for each new entry of any kind. */
 void holds_on_entry(struct holds *holds, const struct wal_entry *entry);
-/* For snapshot.c: a prepare of an older segment, above all idx so far. */
+/* Adds a prepare of an older segment, for snapshot.c. Its idx must be above all so far. */
 void holds_add(struct holds *holds, uint64_t idx, struct lsn at, const struct prepare *prepare,
                bool unreadable);
 void holds_on_cut(struct holds *holds, uint64_t from_idx);
 void holds_on_commit(struct holds *holds, uint64_t idx);
 
-/* Neither view has a hold: the test for hot paths. */
+/* Returns true if neither view has a hold. Hot paths test this first. */
 static inline bool holds_none(const struct holds *holds)
 {
     return TAILQ_EMPTY(&holds->all);
 }
 
-/* All these return NULL where there is none. */
+/* The following functions return NULL if there is no such hold. */
 struct hold *holds_find(const struct holds *holds, enum holds_view view,
                         const struct uuid *transaction_id);
 /* Goes through a view, the oldest hold first; `after` begins as NULL. */
 struct hold *holds_next(const struct holds *holds, enum holds_view view, const struct hold *after);
 
-/* HOLDS_NEWEST: who holds this key, written or not? */
+/* The next four search HOLDS_NEWEST. This one finds the hold of a key, written or not. */
 struct hold *holds_of_key(const struct holds *holds, const struct uuid *partition_key);
-/* ... has an event for a stream of this name in this partition, under whatever key? */
+/* Finds the hold with an event for a stream of this name in this partition, under any key. */
 struct hold *holds_of_stream(const struct holds *holds, uint32_t partition, struct span name);
-/* ... has an event with this id, in a key with APPEND_GIVEN_ID? */
+/* Finds the hold with an event of this id, in a key with APPEND_GIVEN_ID. */
 struct hold *holds_of_event(const struct holds *holds, const struct uuid *event_id);
-/* ... acknowledges this place? key and group: as in group_acks. */
+/* Finds the hold that acknowledges this pending event. `key` and `group` are as in group_acks. */
 struct hold *holds_of_place(const struct holds *holds, struct span key, struct span group,
                             struct group_place place);
 
-/* HOLDS_COMMITTED: the idx of the prepare that has a part for this key; 0: none has. A read waits
- * until this returns something else. */
+/* Returns the idx of the committed prepare that has a part for this key, or 0. A read waits until
+ * the result changes. */
 uint64_t holds_part_of_key(const struct holds *holds, const struct uuid *partition_key);
-/* The same for a stream's name in a partition. */
+/* Does the same for a stream's name in a partition. */
 uint64_t holds_part_of_stream(const struct holds *holds, uint32_t partition, struct span name);
-/* The same for an event's id. Nobody can know an id that wasn't given before its event is stored.
- */
+/* Does the same for an event's id. Nobody can know an id that netd has drawn before its event is
+ * stored. */
 uint64_t holds_part_of_event(const struct holds *holds, const struct uuid *event_id);
-/* HOLDS_COMMITTED: the idx of the oldest prepare with parts; 0: there is none. */
+/* Returns the idx of the oldest committed prepare with parts, or 0. */
 uint64_t holds_oldest_part(const struct holds *holds);

@@ -1,4 +1,14 @@
-/* Writes the file `holds` at a roll, and finds the open prepares again at a start. */
+/* Finds the open prepares (*holds*) again at a start, without reading the whole log (snapshot.h).
+ * When a segment is sealed, its file `holds` lists where they lie. A start does this:
+ *
+ * 1. If the newest segment's checkpoint counts no open prepare, there is nothing to do.
+ * 2. If the previous segment's file is intact and fits the log, the listed entries are read. One
+ *    that has moved, because its segment was rewritten, is searched for.
+ * 3. Otherwise ever longer stretches at the log's end are replayed, until as many open prepares are
+ *    found as the checkpoint counts. The file is then written again.
+ *
+ * A lock is never dropped in silence. A prepare that can't be read stays as an *unreadable* hold,
+ * and one that can't be found sets `incomplete`. Either keeps this replica from taking appends. */
 #include "bucketd/core/holds/snapshot.h"
 
 #include <inttypes.h>
@@ -8,7 +18,7 @@
 #include "bucketd/core/log/segment.h"
 #include "bucketd/core/log/snapshot.h"
 
-/* Of a file whose reads fail. */
+/* A file whose reads fail is tried this often. */
 #define READ_TRIES 3U
 
 /* The listed prepares of one segment. */
@@ -67,7 +77,8 @@ void holds_snapshot_open(struct holds *holds)
 {
     const bool alone = !wal_config_replicated(wal_settings(holds->wal));
     const char *effect = "this replica takes no appends";
-    /* Those that couldn't be found may have been settled since, in entries that stay. */
+    /* The prepares that couldn't be found may have been settled since, by entries that can't be
+     * truncated. */
     if (alone && holds->count >= wal_open_prepares(holds->wal))
         holds->incomplete = false;
     holds_open(holds);
@@ -94,9 +105,9 @@ void holds_snapshot_open(struct holds *holds)
     }
 }
 
-/* --- from the file --- */
+/* --- step 2: from the file --- */
 
-/* True: the segment had to be searched. Offsets change when it is written anew. */
+/* Returns true if the segment had to be searched, because a rewrite has changed its offsets. */
 static bool load(struct holds *holds, struct run run)
 {
     const struct format_salt salt = wal_salt(wal_settings(holds->wal), run.list[0].segment);
@@ -162,7 +173,7 @@ static void find_moved(const struct holds *holds, struct run run)
         err = wal_scan_segment(holds->env->disk, salt.segment, &salt, &scan, &result);
 }
 
-/* Of several entries with one idx, the last is the one that wasn't cut. */
+/* Several entries may have one idx. The last is the one that wasn't truncated. */
 static void on_moved(void *ctx, const struct wal_entry *entry)
 {
     const struct run *run = ctx;
@@ -179,7 +190,7 @@ static void on_moved(void *ctx, const struct wal_entry *entry)
     }
 }
 
-/* --- from the segments --- */
+/* --- step 3: from the segments --- */
 
 /* Any stretch of the log that reaches to the newest segment tells which of its own prepares are
  * open. Each try takes one that is twice as long. */
@@ -197,7 +208,7 @@ static void rebuild(struct holds *holds, uint64_t newest, const struct wal_point
         for (uint64_t segment = from; segment < newest; segment++) {
             if (replay_segment(holds, segment, &has_all))
                 continue;
-            holds_release(holds); /* the damage may hide their ends */
+            holds_release(holds); /* The corruption may hide their settlements. */
             holds->damaged_segment = segment;
             has_all = whole = false;
         }
@@ -213,7 +224,7 @@ static void rebuild(struct holds *holds, uint64_t newest, const struct wal_point
     write_file(holds, newest - 1, before);
 }
 
-/* False: it lacks entries. Sets *has_all if no prepare was open before it. */
+/* Returns false if the segment lacks entries. Sets *has_all if no prepare was open before it. */
 static bool replay_segment(struct holds *holds, uint64_t segment, bool *has_all)
 {
     const struct snapshot_replay replay = {
@@ -238,7 +249,7 @@ static void replay_cut(void *ctx, uint64_t from_idx)
     holds_on_cut(ctx, from_idx);
 }
 
-/* A file that lacks some prepare would be taken for the truth. */
+/* No file is written while holds are missing, because it would be taken for the truth. */
 static void write_file(struct holds *holds, uint64_t segment, const struct wal_point *end)
 {
     const struct format_salt salt = wal_salt(wal_settings(holds->wal), segment);

@@ -1,6 +1,13 @@
-/* What a request needs for itself: its keys, the names of the streams that it writes, the event ids
- * that a client has chosen, and the pending events that it acknowledges. A prepare holds all these,
- * so that nothing can make its parts unfit to be stored. */
+/* Lists the *claims* of a request: all that it needs for itself, and that a prepared transaction (a
+ * *hold*) would lock against it. These are:
+ * - its partition keys, written or only checked;
+ * - the names of the streams that it writes, since a name belongs to one key in its partition;
+ * - the event ids that a client has chosen;
+ * - the pending events of consumer groups that it acknowledges.
+ *
+ * A prepare holds all its claims, so nothing can make its events unfit to be stored before it is
+ * settled. For the same reason a transaction must not claim anything twice: claims_problem sorts
+ * the hashes of its claims, and looks for equal neighbours. */
 #include "bucketd/core/transactions/transactions.h"
 
 #include <stdlib.h>
@@ -11,7 +18,7 @@ struct visit {
     void *ctx;
 };
 
-/* A claim, and who in the transaction makes it. Only a key's own events share a stream. */
+/* A claim, and which key of the transaction makes it. Only one key's events may share a stream. */
 struct sighting {
     uint64_t hash;
     uint32_t owner;
@@ -134,7 +141,8 @@ static bool of_key(const struct visit *visit, const struct msg_append_req *req, 
     return goes_on;
 }
 
-/* All deletions of a partition write to its `$deletions`, which somebody may watch. */
+/* All deletions of a partition write to its `$deletions`, which a transaction may watch. That claim
+ * is shared, so deletions don't queue behind each other. */
 static bool of_deletion(const struct visit *visit, const struct msg_append_req *req)
 {
     struct span list = req->deletes;
@@ -158,7 +166,7 @@ static bool of_acks(const struct visit *visit, struct span list)
     return true;
 }
 
-/* The commit's key is held by its own prepare, but nothing else of it may be. */
+/* The commit's key may be held by its own prepare, but none of its other claims. */
 static bool is_not_own(void *ctx, const struct claim *claim)
 {
     struct census *census = ctx;

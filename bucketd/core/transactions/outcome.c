@@ -1,6 +1,13 @@
-/* A transaction is committed if its commit event is in the log of the commit key's bucket. If it
- * isn't, the leader closes the deadline in the same step, so that no copy of the commit that is
- * still on its way can be stored. So an abort needs no record, and no clock. */
+/* Decides whether a transaction over several keys is committed. It runs on the leader of the bucket
+ * with the transaction's *commit key*, whose append is the commit record.
+ *
+ * 1. If the log has the commit event, with this attempt's transaction id, it is committed.
+ * 2. Otherwise the leader closes the attempt's deadline in the same step: it promises to store
+ *    nothing at or below that position (events/stamps.c). A commit is refused above its deadline,
+ *    so no copy that is still on its way can be stored. The transaction is aborted.
+ *
+ * Either reply waits until the log is committed, so it is final, and an abort needs neither a
+ * record nor a clock. A log that can't be read gives an error, never an abort. */
 #include "bucketd/core/transactions/transactions.h"
 
 #include "bucketd/core/log/event.h"
@@ -39,7 +46,8 @@ enum err outcome_step(struct events *events, const struct settle_request *reques
     return ERR_OK;
 }
 
-/* The position of its part's last event. ERR_NOTFOUND also where another try has stored the id. */
+/* Step 1. Finds the position of the commit record's last event. ERR_NOTFOUND also means that
+ * another attempt has stored the id. */
 static enum err find_commit(struct events *events, const struct msg_outcome_req *req,
                             uint64_t *ret_position)
 {

@@ -1,10 +1,17 @@
-/* The age of holds. The netd that has prepared a transaction may be gone, so the leader tells its
- * own netd of each hold that outlasts its allowance. That one asks for the outcome, and settles.
- * Where even that fails, because the deciding bucket is away, nobody is kept waiting for long. */
+/* Watches the ages of a leader's *holds*, the open prepares of two-phase commits, which lock their
+ * keys. The netd that has prepared a transaction may be gone, so:
+ *
+ * 1. A hold that outlasts the time allowed by its prepare is *overdue*. The leader reports it to
+ *    its own netd each second. That netd asks for the outcome, and settles the hold.
+ * 2. If even that fails, because the deciding bucket is unreachable, the hold becomes *stuck*.
+ *    Requests that wait for it are then woken, and fail, so nobody waits for long.
+ *
+ * Time never ends a hold: only a settlement does. The file also lists the holds for the
+ * operator. */
 #include "bucketd/core/transactions/transactions.h"
 
 #define TELL_EVERY_NS (1000 * NS_PER_MS)
-/* Many holds are looked at together. */
+/* Checks are at least this far apart, so that many holds are looked at together. */
 #define LOOK_EVERY_NS_MIN  (5 * NS_PER_MS)
 #define LISTED_MAX         10000U
 #define LISTED_STREAMS_MAX 8U
@@ -97,7 +104,7 @@ static void tell(struct transactions *transactions, const struct hold *hold)
                                                     .deadline = hold->prepare.deadline});
 }
 
-/* Of each key the first stream that it writes, or else watches. */
+/* Lists for each key the first stream that it writes, or else watches. */
 static void list_streams(const struct hold *hold, struct buf *out)
 {
     struct span keys = hold->prepare.keys;

@@ -1,6 +1,16 @@
-/* The first phase: each key is checked as an append of that key alone would be. Then one
- * ENTRY_PREPARE holds them all, or nothing is written. Whatever could keep a part from being stored
- * is checked here, since a committed part can't be refused. */
+/* The first phase of a two-phase commit, on a bucket's leader. A prepare has several partition
+ * keys, each with its events (its *part*), guards and conditions.
+ *
+ * 1. A repeated prepare finds its own hold, and gets its first reply.
+ * 2. Each key is validated, and looked up for duplicates, as an append of that key alone would be.
+ * 3. The request waits while another transaction holds something that it needs (waiters.c), and
+ *    fails if it has missed its deadline.
+ * 4. Each key's conditions and versions are checked, and so are the acknowledgements.
+ * 5. One ENTRY_PREPARE locks all keys, and reserves disk space for the settlement.
+ *
+ * Either all keys are locked, or nothing is written. Whatever could keep a part from being stored
+ * is checked here, because a committed part can't be refused. The reply waits for the entry's
+ * commit. */
 #include "bucketd/core/transactions/transactions.h"
 
 static const char *request_problem(const struct msg_append_req *req);
@@ -12,7 +22,7 @@ static bool do_conditions_hold(struct transactions *transactions, uint32_t link,
                                const struct msg_append_req *req);
 static void answer(struct events *events, uint32_t link, const struct msg_prepare_reply *reply);
 
-/* What all its keys share. */
+/* Returns the fields that the appends of all keys share. */
 static struct msg_append_req part_of(const struct msg_append_req *req)
 {
     return (struct msg_append_req){.req_id = req->req_id,
@@ -101,7 +111,7 @@ static const char *request_problem(const struct msg_append_req *req)
     return NULL;
 }
 
-/* Validates them, and looks for duplicates. */
+/* Step 2. Returns false if the request has had its reply, or waits for the disk. */
 static bool are_keys_new(struct transactions *transactions, uint32_t link,
                          const struct msg_append_req *req)
 {
@@ -143,6 +153,7 @@ static bool is_key_valid(struct transactions *transactions, uint32_t link,
     return query_partition(transactions->events, link, part->req_id, part->partition) != NULL;
 }
 
+/* Step 4. */
 static bool do_conditions_hold(struct transactions *transactions, uint32_t link,
                                const struct msg_append_req *req)
 {
@@ -153,7 +164,7 @@ static bool do_conditions_hold(struct transactions *transactions, uint32_t link,
         if (!is_key_valid(transactions, link, &part) ||
             !checks_conditions(transactions->writer, link, &part))
             return false;
-        /* Events take more room in their own entry than in the prepare. */
+        /* Events take more space in their own entry than in the prepare. */
         const uint64_t bound = wal_entry_bound(events->append.events, (uint32_t)part.count);
         if (!store_fits_segment(events, link, req->req_id, bound))
             return false;

@@ -1,10 +1,15 @@
-/* The second phase. On commit each part becomes an ordinary entry, and then an ENTRY_SETTLED ends
- * the hold. A leader may be deposed between any two of these entries, so its successor skips the
- * parts that are stored.
+/* The second phase of a two-phase commit, on a bucket's leader: it ends a *hold*, an open prepare.
+ * On commit, each key's events (its *part*) become an ordinary entry, without any further check,
+ * and then an ENTRY_SETTLED ends the hold. An abort writes only the latter.
  *
- * A committed part is never refused. Other entries leave room for it. It waits if that is too
- * little, and where it can't be stored at all the hold stays, and the settlement is asked for
- * again. */
+ * Invariants:
+ * 1. Each part is stored exactly once. A leader may be deposed between any two of these entries, so
+ *    a part is first looked up by its ids, unless this leader has written the prepare itself.
+ * 2. A committed part is never refused. Other entries leave disk space for it, and it waits if that
+ *    is too little. If it can't be stored at all, the hold stays, and the settlement is asked for
+ *    again.
+ * 3. A hold of which a part is stored can't be aborted.
+ * 4. Settling is idempotent: without the hold, nothing is written. */
 #include "bucketd/core/transactions/transactions.h"
 
 static enum err commit(struct transactions *transactions, struct settle_request *request,
@@ -112,7 +117,8 @@ static enum err store_part(struct transactions *transactions, struct settle_requ
     return ERR_OK;
 }
 
-/* Unpacks it, with the limits of its prepare's day; then as duplicates_find. */
+/* Unpacks the part without today's limits, since its prepare has passed those of its day. Then
+ * returns as duplicates_find does. */
 static enum err find_part(struct transactions *transactions, const struct hold *hold,
                           const struct msg_append_req *part, struct duplicate *found)
 {
@@ -127,7 +133,8 @@ static enum err find_part(struct transactions *transactions, const struct hold *
     return err == ERR_READ && is_damage_older(events, hold) ? ERR_NOTFOUND : err;
 }
 
-/* A part is stored behind its prepare, so what can't be read before that doesn't hide it. */
+/* Returns true if the corruption that a lookup has met lies before the prepare. A part is stored
+ * after its prepare, so that corruption can't hide it. */
 static bool is_damage_older(struct events *events, const struct hold *hold)
 {
     struct segments *segments = events->segments;
@@ -150,8 +157,8 @@ static bool is_damage_older(struct events *events, const struct hold *hold)
     return (err != ERR_OK && search.left == 0) || segment < hold->at.segment;
 }
 
-/* ERR_EXISTS: an earlier settlement has begun to store the parts. Only an operator asks for that.
- */
+/* Returns ERR_EXISTS if an earlier settlement has begun to store the parts. Only an operator would
+ * ask for such an abort. */
 static enum err abort_hold(struct transactions *transactions, const struct settle_request *request,
                            const struct hold *hold)
 {
@@ -215,7 +222,8 @@ static void fail(struct transactions *transactions, const struct settle_request 
                  request->queued.msg.u.settle_req.commit ? "commit" : "abort", id, why);
 }
 
-/* Only the newest leader knows that there is no hold. */
+/* Only the newest leader can know that there is no hold, so that reply waits for a proof of
+ * leadership. */
 static void answer(struct events *events, const struct settle_request *request, bool held)
 {
     struct buf *out = answers_begin(&events->answers, request->queued.link,

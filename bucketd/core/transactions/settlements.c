@@ -1,5 +1,11 @@
-/* Settlements and questions for an outcome, from their arrival to their answer. Each kind has its
- * queue, so that a settlement that waits on a full disk holds up no question. */
+/* Queues the requests of a two-phase commit's second phase on a bucket's leader: settlements
+ * (settle.c), and questions for an outcome (outcome.c). Each kind is served in the order of
+ * arrival, and a request stays first in its queue until it has its reply, so it can continue after
+ * a wait for the disk.
+ *
+ * The two kinds have separate queues, so that a settlement that waits on a full disk holds up no
+ * question. Such a settlement is retried every 100 ms. A deposed leader drops both queues, and netd
+ * asks the new one: both requests may be repeated. */
 #include "bucketd/core/transactions/transactions.h"
 
 #define SETTLE_REQUESTS_MAX 65536U

@@ -1,26 +1,34 @@
-/* A bucket leader's part in transactions over several partition keys: the participant of the
- * two-phase commit in proto/messages_transactions.def. The log has all that must outlive a leader
- * (../holds); what is here are requests that wait, and is dropped when it is deposed.
+/* The participant in a two-phase commit over several partition keys
+ * (proto/messages_transactions.def). It runs on a bucket's leader. A *hold* is an open prepare,
+ * which locks its keys. A *part* is one key's events. The *line* is the queue of requests that wait
+ * for a hold.
  *
- *   prepare.c       checks a transaction's keys, and holds them
- *   claims.c        what a request needs, and who holds that
- *   waiters.c       requests and the bucket's own writes that wait for a hold
+ * The log has all that must outlive a leader (../holds). This folder has only requests that wait,
+ * and drops them when the leader is deposed.
+ *
+ *   prepare.c       checks a transaction's keys, and locks them
+ *   claims.c        what a request needs, and which hold has that
+ *   waiters.c       the line: requests and the bucket's own writes that wait for a hold
  *   settle.c        stores the parts, and ends the hold
- *   outcome.c       whether a transaction is committed
- *   overdue.c       holds that last too long; the list of holds
+ *   outcome.c       decides whether a transaction is committed
+ *   overdue.c       reports holds that last too long, and lists holds
  *   settlements.c   the queues of settlements and of questions for an outcome */
 #pragma once
 
 #include "bucketd/core/write/write.h"
 
-/* Of prepared parts in a bucket, unless one prepare is larger; and the same for the line. */
+/* The limits of a bucket's prepared bytes, and of those in the line. A single request may exceed
+ * them. */
 #define HELD_BYTES_MAX (16ULL << 20)
 #define LINE_BYTES_MAX (16ULL << 20)
-/* Of the bucket's own writes in the line: many timers on one key leave room for clients. */
+/* The limit of the bucket's own writes in the line, so that many timers on one key leave space for
+ * clients. */
 #define LINE_OWN_MAX 1024U
-/* Requests fail instead of waiting for a hold that is overdue for so long. */
+/* Requests fail instead of waiting for a hold that has been overdue for this long: it is
+ * *stuck*. */
 #define STUCK_AFTER_NS (5000 * NS_PER_MS)
-/* A new leader may have known a hold for long, but nobody has tried to settle it there. */
+/* No hold is stuck for this long after an election. A new leader may have known it for long, but
+ * nobody has tried to settle it there. */
 #define NEW_LEADER_NS (1000 * NS_PER_MS)
 
 enum claim_kind { CLAIM_KEY, CLAIM_STREAM, CLAIM_EVENT, CLAIM_PLACE };
@@ -28,8 +36,8 @@ enum claim_kind { CLAIM_KEY, CLAIM_STREAM, CLAIM_EVENT, CLAIM_PLACE };
 /* Something that a request needs for itself. */
 struct claim {
     enum claim_kind kind;
-    uint32_t key_index; /* in a prepare */
-    bool is_shared;     /* it waits for a hold of this, but not for other requests */
+    uint32_t key_index; /* the key's number in a prepare */
+    bool is_shared;     /* The request waits for a hold of this, but not for other requests. */
     struct uuid id;     /* CLAIM_KEY, CLAIM_EVENT */
     struct span name;   /* CLAIM_STREAM; CLAIM_PLACE: the group's key */
     struct span group;
@@ -40,20 +48,20 @@ TAILQ_HEAD(waiter_list, waiter);
 
 struct line {
     struct request_queue all;  /* struct waiter */
-    struct waiter_list ready;  /* what they have waited for is gone */
-    struct hash_index last;    /* of each claim: the last ticket in its queue */
-    struct hash_index blocked; /* by a hold's idx: waiters with nobody before them */
+    struct waiter_list ready;  /* the waiters whose obstacle is gone */
+    struct hash_index last;    /* the last ticket in each claim's queue */
+    struct hash_index blocked; /* the waiters with nobody before them, by their hold's idx */
     struct waiter *current;    /* the one that is being served */
-    uint64_t deadline_min;     /* no waiter has an earlier one */
-    uint32_t own_count;        /* of the waiters, the bucket's own writes */
+    uint64_t deadline_min;     /* No waiter has an earlier deadline. */
+    uint32_t own_count;        /* the waiters that are the bucket's own writes */
     uint64_t waits;            /* requests that have ever joined */
 };
 
 /* A settle_req or an outcome_req that isn't answered yet. */
 struct settle_request {
     struct queued_request queued;
-    size_t done_bytes; /* of the hold's keys */
-    struct buf parts;  /* settled_part: of these keys */
+    size_t done_bytes; /* the bytes of the hold's keys that are done */
+    struct buf parts;  /* a settled_part for each of those keys */
 };
 
 struct transactions {
@@ -61,14 +69,15 @@ struct transactions {
     struct writer *writer;
     struct line line;
     struct request_queue settlements, questions; /* struct settle_request */
-    bool stalled;      /* one of these waits for the log or the disk, and new appends behind it */
-    uint64_t retry_ns; /* of a settlement that has met a full disk; 0: none has */
-    /* Prepares from this idx on are this leader's, and only the settlement at work can have stored
-     * a part of one. 0: there is none. */
+    bool stalled;      /* A request waits for the log or the disk, and new appends behind it. */
+    uint64_t retry_ns; /* when a settlement that has met a full disk is retried; 0: none has */
+    /* Prepares from this idx on are this leader's, so only the current settlement can have stored a
+     * part of one. 0 means that there is none. */
     uint64_t own_from_idx;
-    uint64_t led_ns, look_ns; /* since when it leads with holds, or 0; when it looks at their age */
-    uint32_t netd_link;       /* of this node; PAGER_NO_LINK: none */
-    uint64_t seed;            /* of the claims' hashes */
+    /* when it began to lead with holds, or 0; when it next checks their ages */
+    uint64_t led_ns, look_ns;
+    uint32_t netd_link; /* the link to this node's netd; PAGER_NO_LINK: none */
+    uint64_t seed;      /* the seed of the claims' hashes */
 };
 
 static inline uint64_t hold_due_ns(const struct hold *hold)
@@ -93,7 +102,7 @@ static inline bool transactions_have_work(const struct transactions *transaction
            transactions->stalled;
 }
 
-/* False: waiters_admit would admit any request. */
+/* Returns false if waiters_admit would admit any request. */
 static inline bool waiters_are_possible(const struct transactions *transactions)
 {
     const struct holds *holds = transactions->events->holds;
@@ -103,13 +112,16 @@ static inline bool waiters_are_possible(const struct transactions *transactions)
 /* --- settlements.c --- */
 /* Queues a settle_req or an outcome_req, or fails it. */
 void settlements_add(struct transactions *transactions, uint32_t link, const struct msg *msg);
-/* ERR_AGAIN: one waits for the log or the disk, and append_retry_waiting will follow. */
+/* Serves the queued requests. ERR_AGAIN: one waits for the log or the disk, and
+ * append_retry_waiting will follow. */
 enum err settlements_go_on(struct transactions *transactions) MUST_CHECK;
-/* This replica doesn't lead any more. answers: the requests are told to ask the new leader. */
+/* Drops all requests, because this replica doesn't lead any more. With `answers`, they are told to
+ * ask the new leader. */
 void settlements_clear(struct transactions *transactions, bool answers);
 
 /* --- prepare.c --- */
-/* Between append_enter and append_leave. False: the request is answered, or waits. */
+/* Runs between append_enter and append_leave. Returns false if the request has had its reply, or
+ * waits. */
 bool prepare_check(struct transactions *transactions, uint32_t link,
                    const struct msg_append_req *req);
 /* Answers the request, or returns ERR_AGAIN. */
@@ -117,14 +129,15 @@ enum err prepare_store(struct transactions *transactions, uint32_t link,
                        const struct msg_append_req *req) MUST_CHECK;
 
 /* --- claims.c --- */
-/* Shows each claim of a valid request, some more than once, until `each` returns false. Returns
- * false in that case. */
+/* Calls `each` for every claim of a valid request, for some more than once. Stops, and returns
+ * false, as soon as `each` does. */
 bool claims_each(const struct events *events, const struct msg_append_req *req,
                  bool (*each)(void *ctx, const struct claim *claim), void *ctx);
 uint64_t claims_hash(const struct transactions *transactions, const struct claim *claim);
-/* NULL: nobody holds it. */
+/* Returns the hold that has the claim, or NULL. */
 const struct hold *claims_holder(const struct events *events, const struct claim *claim);
-/* What a transaction claims twice, in this request or with its own hold; NULL: nothing. */
+/* Describes what a transaction claims twice, within this request or with its own hold. Returns NULL
+ * if it claims nothing twice. */
 const char *claims_problem(const struct transactions *transactions,
                            const struct msg_append_req *req);
 
@@ -132,33 +145,33 @@ const char *claims_problem(const struct transactions *transactions,
 /* Answers a request, or returns ERR_AGAIN. */
 typedef enum err waiter_server(void *ctx, uint32_t link, const struct msg_append_req *req);
 void waiters_init(struct transactions *transactions);
-/* False: the request has joined the line, or is failed. */
+/* Returns false if the request has joined the line, or has failed. */
 bool waiters_admit(struct transactions *transactions, uint32_t link,
                    const struct msg_append_req *req);
-/* waiters_go_on has something to do. */
+/* Returns true if waiters_go_on has something to do. */
 bool waiters_are_due(struct transactions *transactions);
-/* Serves those that needn't wait any more. ERR_AGAIN: as of `serve`. */
+/* Serves the requests that needn't wait any more. Returns ERR_AGAIN if `serve` does. */
 enum err waiters_go_on(struct transactions *transactions, waiter_server *serve,
                        void *ctx) MUST_CHECK;
-/* This hold has ended, or is stuck. */
+/* Wakes the waiters of a hold that has ended, or is stuck. */
 void waiters_wake(struct line *line, const struct hold *hold);
 /* Fails the prepares of a transaction that is aborted. */
 void waiters_abort(struct transactions *transactions, const struct uuid *transaction_id);
-/* Drops the requests of a link. False: it had none. */
+/* Drops the requests of a link. Returns false if it had none. */
 bool waiters_link_lost(struct line *line, uint32_t link);
-/* As settlements_clear. */
+/* Works as settlements_clear does. */
 void waiters_clear(struct transactions *transactions, bool answers);
 
-/* --- settle.c, outcome.c: ERR_OK: the request is answered; ERR_AGAIN --- */
-/* Also ERR_FULL: it must be tried again later. */
+/* --- settle.c, outcome.c: ERR_OK means that the request has had its reply --- */
+/* ERR_AGAIN: it waits for the log or the disk. ERR_FULL: it must be tried again later. */
 enum err settle_step(struct transactions *transactions, struct settle_request *request) MUST_CHECK;
 enum err outcome_step(struct events *events, const struct settle_request *request) MUST_CHECK;
 
 /* --- overdue.c --- */
-/* The leader has just written this hold's prepare. */
+/* Reports that the leader has just written this hold's prepare. */
 void overdue_note(struct transactions *transactions, const struct hold *hold);
-/* Leading. Returns the next wanted time. */
+/* Runs on a leader, and returns the next wanted time. */
 uint64_t overdue_turn(struct transactions *transactions, uint64_t now_ns);
 void overdue_list(struct events *events, uint32_t link, const struct msg_holds_req *req);
-/* For how long this replica has known its oldest hold; 0: it has none. */
+/* Returns how long this replica has known its oldest hold, or 0 if it has none. */
 uint64_t overdue_oldest_ms(const struct events *events);

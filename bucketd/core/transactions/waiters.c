@@ -1,18 +1,22 @@
-/* Requests that wait for a hold, or for an earlier request that does.
+/* The leader's wait queue (*line*) for requests that need something which a prepared transaction
+ * has locked. Such a lock is a *hold*, and what a request needs are its *claims*: keys, streams'
+ * names, event ids and pending events (claims.c).
  *
- * Each claim has a queue, and so has each connection and each transaction. A waiter has a ticket in
- * all of its queues, and goes on when it is first in them and nobody else holds what it needs. So
- * nobody starves, and a connection keeps its order. The end of a hold or of a waiter wakes only
- * those directly behind it.
+ * Each claim has a FIFO queue, and so has each connection and each transaction. A waiter has a
+ * *ticket* in all of its queues, and goes on when it is first in them and no other hold has one of
+ * its claims. So nobody starves, and a connection keeps its order. The end of a hold or of a waiter
+ * wakes only those directly behind it.
  *
- * A holder's own requests pass, since the others wait for them. So does a request that has missed
- * its deadline: its transaction may hold keys elsewhere until it is refused.
+ * There are three exceptions:
+ * 1. A holder's own requests pass the queues, since the others wait for them. So does a request
+ *    that has missed its deadline: its transaction may hold keys elsewhere until it is refused.
+ * 2. A holder's commit never waits. Its prepare had none of its events, so another transaction may
+ *    hold a stream's name that it needs, and wait for one of its keys. It fails instead of
+ *    deadlocking.
+ * 3. A request fails instead of waiting for a hold that is long overdue (*stuck*).
  *
- * A holder's commit never waits. Its prepare had none of its events, so another transaction may
- * hold a stream's name that it needs, and wait for one of its keys. It fails instead of
- * deadlocking.
- *
- * The bucket's own writes (struct own_write) wait here as requests without a link. */
+ * The bucket's own writes (struct own_write) wait here as requests without a link. Queues are known
+ * by hashes, and a collision only makes a request wait longer. */
 #include "bucketd/core/transactions/transactions.h"
 
 #include <stdlib.h>
@@ -22,28 +26,28 @@
 #include "common/partition_map.h"
 
 struct ticket {
-    struct hash_entry entry; /* in line->last, unless there is a later one */
+    struct hash_entry entry; /* the link in line->last, unless there is a later ticket */
     struct ticket *earlier, *later;
     struct waiter *waiter;
 };
 
 struct waiter {
     struct queued_request request;
-    struct hash_entry blocked; /* in line->blocked, if is_blocked */
+    struct hash_entry blocked; /* the link in line->blocked, if is_blocked */
     TAILQ_ENTRY(waiter) in_ready;
     bool is_blocked, is_ready;
-    uint32_t behind; /* tickets that have an earlier one */
+    uint32_t behind; /* the number of its tickets that have an earlier one */
     uint32_t ticket_count;
     uint64_t joined_ns;
-    const struct msg_append_req *req; /* that of `request` */
+    const struct msg_append_req *req; /* the message in `request` */
     struct ticket tickets[];
 };
 
-/* What stands in a request's way. */
+/* The things that stand in a request's way. */
 struct obstacles {
     const struct transactions *transactions;
-    const struct hold *own;
-    const struct hold *hold; /* a stuck one, if there is any */
+    const struct hold *own;  /* the hold of the request's own transaction, or NULL */
+    const struct hold *hold; /* another hold with one of its claims: a stuck one, if there is any */
     bool is_new, is_behind;
     bool commits_own;
 };
@@ -74,7 +78,7 @@ static void wake_late(struct transactions *transactions);
 static void wake(struct line *line, struct waiter *waiter);
 static void leave(struct line *line, struct waiter *waiter);
 
-/* It is overdue for so long that requests fail instead of waiting for it. */
+/* Returns true if the hold has been overdue for so long that requests fail instead of waiting. */
 static bool is_stuck(const struct transactions *transactions, const struct hold *hold)
 {
     const struct events *events = transactions->events;
@@ -94,8 +98,8 @@ static bool must_wait(const struct obstacles *obstacles)
     return obstacles->is_behind;
 }
 
-/* A prepare with less than a quarter of its time left would hold its keys only to be aborted. Its
- * proposal doesn't show that, since it is as old as the wait. */
+/* Returns true for a prepare with less than a quarter of its time left, which would hold its keys
+ * only to be aborted. Its proposal doesn't show that, since it is as old as the wait. */
 static bool has_run_out(struct events *events, const struct waiter *waiter)
 {
     const struct msg_append_req *req = waiter->req;
@@ -220,8 +224,8 @@ void waiters_clear(struct transactions *transactions, bool answers)
     transactions->led_ns = 0;
 }
 
-/* It claims what an append or a deletion of its stream would. Each write is a connection of its
- * own, whose ticket shows that it is in the line already. */
+/* An own write claims what an append or a deletion of its stream would. Each write counts as a
+ * connection, whose ticket shows that it is in the line already. */
 static enum err admit_own(struct transactions *transactions, const struct own_write *write)
 {
     const struct line *line = &transactions->line;
@@ -280,7 +284,7 @@ static enum err resume_own(struct transactions *transactions, const struct msg_a
     return ERR_OK;
 }
 
-/* waiter NULL: the request isn't in the line. */
+/* `waiter` is NULL if the request isn't in the line. */
 static struct obstacles find_obstacles(struct transactions *transactions,
                                        const struct msg_append_req *req,
                                        const struct waiter *waiter)
@@ -317,7 +321,7 @@ static bool look_at(void *ctx, const struct claim *claim)
     return !is_stuck(transactions, hold);
 }
 
-/* False: the request names no connection. */
+/* Hashes the request's connection. Returns false if it names none. */
 static bool writer_hash(const struct transactions *transactions, const struct msg_append_req *req,
                         uint64_t *ret_hash)
 {
@@ -411,7 +415,8 @@ static void take_ticket(struct line *line, struct waiter *waiter, uint64_t hash)
     waiter->behind++;
 }
 
-/* One that is behind others is woken by them, so a hot key's hold wakes only one. */
+/* Lets a waiter wait for its hold. One that is behind others is woken by them instead, so a hot
+ * key's hold wakes only one. */
 static void rest(struct line *line, struct waiter *waiter, const struct obstacles *obstacles)
 {
     waiter->is_blocked = obstacles->hold != NULL && (waiter->behind == 0 || obstacles->own != NULL);
@@ -419,6 +424,7 @@ static void rest(struct line *line, struct waiter *waiter, const struct obstacle
         hash_index_add(&line->blocked, &waiter->blocked, obstacles->hold->idx);
 }
 
+/* Wakes the waiters whose deadline the log has passed, so that they are refused. */
 static void wake_late(struct transactions *transactions)
 {
     struct events *events = transactions->events;
@@ -460,7 +466,8 @@ static void leave(struct line *line, struct waiter *waiter)
         later->earlier = ticket->earlier;
         if (later->earlier != NULL)
             continue;
-        /* Also one that is still behind others: its transaction may be a holder now. */
+        /* A waiter that is still behind others is woken too if its transaction may be a holder
+         * now. */
         if (--later->waiter->behind == 0 || later->waiter->req->deadline != 0)
             wake(line, later->waiter);
     }
