@@ -1,4 +1,12 @@
-/* Chains and leases in hash tables, and which events of a part are no longer quiet. */
+/* Maintains the leader's indexes (chains.h) as events become pending, change hands and leave.
+ *
+ * Invariants, after every change:
+ * - An ordered group has a chain for a tag exactly while an event with that tag is pending.
+ *   `earlier` and `later` link those events in ascending order.
+ * - An event is stalled exactly if an earlier event of its chain is parked or has no delivery.
+ * - A lease exists for a token exactly while consumers hold events with that token, and counts
+ *   them.
+ * - A part's quiet prefix has no event that a change has freed: `review` shortens the prefix. */
 #include "bucketd/core/groups/chains.h"
 
 #include <stdlib.h>
@@ -26,6 +34,7 @@ static struct lease *find_lease(const struct groups *groups, const struct group 
 static void join_lease(struct groups *groups, const struct group *group, struct holding holding);
 static void leave_lease(struct groups *groups, const struct group *group, struct holding holding);
 
+/* Packs a hash key from 16 bits of group, 16 bits of partition, and a tag or token. */
 static uint64_t key_of(uint32_t group, uint32_t partition, uint32_t word)
 {
     return (uint64_t)group << 48 | (uint64_t)partition << 32 | word;
@@ -53,7 +62,8 @@ struct chain *chains_next(const struct chain *chain)
     return (struct chain *)hash_index_next(&chain->by_tag);
 }
 
-/* First those with the tag of the key, then those with that of the name. */
+/* Yields the chains with the tag of the partition key first, then those with the tag of the
+ * stream's name (ORDER STREAM). */
 struct chain *chains_of_stream(const struct groups *groups, uint32_t partition,
                                const struct uuid *key, struct span stream,
                                const struct chain *after)
@@ -135,7 +145,8 @@ struct chain *chains_take_suspect(struct groups *groups)
     return chain;
 }
 
-/* One that runs isn't begun anew: it might never reach its end. */
+/* A running sweep isn't restarted, or a flow of deletions could keep it from ever ending. The
+ * stream joins the next sweep instead. */
 void chain_ask_sweep(struct groups *groups, struct chain *chain, struct span stream, bool erases)
 {
     if (chain->sweep == NULL) {
@@ -298,13 +309,15 @@ static void chain_free(struct groups *groups, struct chain *chain)
     free(chain);
 }
 
+/* Whether the later events of this event's chain are stalled. */
 static bool stalls(const struct pending *event)
 {
     return event->is_stalled || event->holding.holder == HOLDER_PARKED ||
            event->holding.deliveries == 0;
 }
 
-/* The event is new, or has another holding or another event before it. */
+/* Restores the invariants after `event` was added, changed its holding, or got another predecessor,
+ * `earlier`. */
 static void review(struct groups *groups, struct group *group, struct part *part,
                    struct pending *event, const struct pending *earlier)
 {

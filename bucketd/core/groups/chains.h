@@ -1,77 +1,85 @@
-/* The leader's indexes over pending events, so that a request looks only at those that it is about.
- * They follow from the groups, and are in no log. state.c keeps them up to date. */
+/* The leader's indexes over pending events, which let a request look only at the events that it
+ * concerns. The indexes follow from the groups, and are in no log. state.c keeps them up to
+ * date. */
 #pragma once
 
 #include "bucketd/core/groups/tags.h"
 #include "bucketd/core/groups/types.h"
 
-/* A walk through a chain, for the events that deletions have taken. */
+/* A walk through a chain that looks for events of deleted streams (consumers/deleted.c). */
 struct sweep {
-    struct tags streams, later; /* tag_of_stream: those of this walk, and of the next one */
-    bool erases, later_erases;  /* some of those deletions erase */
-    uint64_t at;                /* the number of its next event; NO_PENDING: it has ended */
+    /* tag_of_stream of this walk's streams, and of the next walk's */
+    struct tags streams, later;
+    bool erases, later_erases; /* whether a deletion of this walk, or of the next, is an erasure */
+    uint64_t at;               /* the number of the walk's next event, or NO_PENDING at its end */
 };
 
-/* The pending events of an ordered group that have one tag, linked by their numbers. The group of a
- * stream has one chain without events, by which deletions find it. */
+/* A chain is the pending events of an ordered group that have one tag, doubly linked by their
+ * numbers in ascending order. A stream's group has one chain without events, by which deletions
+ * find the group. */
 struct chain {
-    struct hash_entry by_tag; /* among those of all groups; it is the first member */
+    /* links the chain into the index over all groups; must be the first member */
+    struct hash_entry by_tag;
     struct hash_entry by_group;
     struct group *group;
     struct part *part;
     uint64_t first, last;
-    struct sweep *sweep; /* NULL: none runs */
-    bool is_suspect;     /* some of its events may be deleted (consumers/deleted.c) */
+    struct sweep *sweep; /* NULL unless a sweep runs */
+    bool is_suspect;     /* Some of the chain's events may be deleted (consumers/deleted.c). */
     TAILQ_ENTRY(chain) suspects;
 };
 
-/* Before there is a group. */
+/* Turns the indexes on. Call it before the first group is created. */
 void chains_begin(struct groups *groups, uint64_t seed);
 
-/* The chains of all groups in which events with this partition key are pending, and the groups of
- * its streams. NULL: there is no further one. */
+/* Iterates over the chains with this tag in this partition, across all groups. Returns NULL at the
+ * end. */
 struct chain *chains_first(const struct groups *groups, uint32_t partition, uint32_t tag);
 struct chain *chains_next(const struct chain *chain);
-/* The chains in which events of one stream may be pending: those of its groups, and those with its
- * tag in ordered groups. `after` begins as NULL. NULL: there is no further one. */
+/* Iterates over the chains in which events of one stream may be pending: the chains of the stream's
+ * own groups, and those with its tag in ordered groups. Pass NULL as `after` to begin. Returns NULL
+ * at the end. */
 struct chain *chains_of_stream(const struct groups *groups, uint32_t partition,
                                const struct uuid *key, struct span stream,
                                const struct chain *after);
-/* Of an ordered group: its first event, if that is parked; else NULL. */
+/* Returns the first event of an ordered group's chain if that event is parked, or else NULL. */
 const struct pending *chain_first_parked(const struct chain *chain);
-/* The pending event behind this one; behind NULL, the first one. NULL: there is no further one. */
+/* Returns the chain's event after `event`, or its first if `event` is NULL. Returns NULL at the
+ * end. */
 const struct pending *chain_next_event(const struct chain *chain, const struct pending *event);
-/* Of an ordered group: its first event whose number isn't below this one. NULL: there is none. */
+/* Returns the first event of an ordered group's chain whose number is at least `number`, or
+ * NULL. */
 const struct pending *chain_seek(const struct chain *chain, uint64_t number);
-/* That of one ordered group. NULL: no event with this tag is pending there. */
+/* Returns an ordered group's chain for this tag, or NULL if no event with the tag is pending. */
 struct chain *chains_find(const struct groups *groups, const struct group *group,
                           uint32_t partition, uint32_t tag);
 
-/* That of the group of a stream. */
+/* Returns the one chain of a stream's group. */
 struct chain *chain_of_stream_group(const struct groups *groups, const struct group *group);
 
+/* Queues the chain for a check for deleted events, unless it is queued already. */
 void chain_suspect(struct groups *groups, struct chain *chain);
-/* NULL: there is none. */
+/* Takes the oldest chain off that queue. Returns NULL if the queue is empty. */
 struct chain *chains_take_suspect(struct groups *groups);
-/* A sweep will meet all events that the chain has now. */
+/* Asks for a sweep that will meet every event that the chain has now. */
 void chain_ask_sweep(struct groups *groups, struct chain *chain, struct span stream, bool erases);
-/* The event at which its sweep stands. NULL: all sweeps have ended. */
+/* Returns the event at which the chain's sweep stands, or NULL once all its sweeps have ended. */
 const struct pending *chain_sweep_event(struct chain *chain);
 /* The sweep goes on behind this event. */
 void chain_sweep_past(struct chain *chain, const struct pending *event);
 
-/* When an event's lease began. */
+/* Returns when the event's lease began, or was last renewed. */
 uint64_t leases_since_ns(const struct groups *groups, const struct group *group,
                          const struct pending *event);
-/* Some consumer holds events that it got with this token. */
+/* Whether a consumer holds events that a request with this token got. */
 bool leases_have(const struct groups *groups, const struct group *group, uint32_t token);
-/* The lease of all those events begins anew. */
+/* Restarts the lease of all events that are held with this token. There must be some. */
 void leases_renew(const struct groups *groups, const struct group *group, uint32_t token,
                   uint64_t now_ns);
 
 /* --- for state.c: they do nothing unless groups->is_indexed --- */
 void chains_on_created(struct groups *groups, struct group *group);
-/* It has no pending event any more. */
+/* The group must have no pending event left. */
 void chains_on_destroyed(struct groups *groups, struct group *group);
 /* The event is in its part, with its number, tag and holding. */
 void chains_add(struct groups *groups, struct group *group, struct part *part,
@@ -79,6 +87,6 @@ void chains_add(struct groups *groups, struct group *group, struct part *part,
 /* The event is still in its part. */
 void chains_remove(struct groups *groups, struct group *group, struct part *part,
                    const struct pending *event);
-/* The event has another holding. */
+/* The event already has its new holding. */
 void chains_on_held(struct groups *groups, struct group *group, struct part *part,
                     struct pending *event, struct holding before);

@@ -1,18 +1,26 @@
-/* Writes and reads the bytes of changes. */
+/* Encodes and decodes changes (changes.h has the format).
+ *
+ * The writer and the reader each track the shared values: the group, the partition, the holding,
+ * and the end of the last run. The writer emits a value only when it differs from the tracked one,
+ * so both sides agree after every change. A run can only go forwards. To go back, the writer states
+ * the partition again, which resets the end of the last run to 0.
+ *
+ * The reader checks every length, and bounds the numbers of groups, partitions and holders.
+ * Malformed bytes set at.bad, and end the reading. */
 #include "bucketd/core/groups/changes.h"
 
 #include "common/limits.h"
 #include "common/position.h"
 
-/* Stored kinds beside enum change_kind. */
+/* The stored kinds that aren't changes themselves, and the flags of a kind. */
 enum {
     IN_GROUP = 32,
     IN_PARTITION,
     HELD_BY,
-    FIRST_HELD_BY, /* without the deliveries, which are 1 */
+    FIRST_HELD_BY, /* like HELD_BY, but omits the deliveries, which are 1 */
     DUE_AT,
     TAGGED = 64,            /* a bit of CHANGE_ADD and CHANGE_WAIT: each event has a tag */
-    IN_LOW_PARTITION = 128, /* and above: the partition is added to it */
+    IN_LOW_PARTITION = 128, /* A kind from here on is this value plus the partition. */
 };
 
 /* Ages are stored as holdings that no change uses, which every version reads and ignores. So they
@@ -77,7 +85,8 @@ void recorded_age_add(struct buf *list, struct recorded_age age)
     put_unused_holding(list, age.age_s, age.point);
 }
 
-/* shared.place.number is the end of the last run. */
+/* Emits the shared values in which `change` differs. shared.place.number is the end of the last
+ * run. */
 static void put_shared(struct changes *changes, const struct change *change)
 {
     struct change *shared = &changes->shared;
@@ -115,6 +124,7 @@ static void put_shared(struct changes *changes, const struct change *change)
     shared->holding = *holding;
 }
 
+/* Extends the last run by this event if possible, or else begins a run. */
 static void put_event(struct changes *changes, const struct change *change)
 {
     struct buf *out = &changes->bytes;
@@ -206,6 +216,7 @@ bool recorded_age_next(struct span *list, struct recorded_age *ret_age)
     return true;
 }
 
+/* Reads a shared value if `kind` is one, and returns whether it was. */
 static bool take_shared(struct change_reader *reader, unsigned kind)
 {
     struct varint_reader *at = &reader->at;

@@ -1,10 +1,12 @@
-/* What was decided about consumer groups, as it is stored: in GROUP entries, beside the events of a
- * transaction, and in a segment's file `groups`. Only changes.c knows the bytes.
+/* The stored form of decisions about consumer groups. Changes are in GROUP entries, beside the
+ * events of a transaction, and in a segment's file `groups`. Only changes.c knows the bytes.
  *
- * Each change is a byte for its kind, then its fields. Numbers are varints, tokens and tags have 4
- * bytes, texts a length before them. What most changes share with the one before isn't stored: the
- * group, the partition, who holds the events, and until when they wait. Further kinds say when one
- * of these is another one; all begin as 0. Events with consecutive numbers are one change:
+ * A change is one byte for its kind, followed by its fields. Numbers are varints, tokens and tags
+ * have 4 bytes, and a text has its length before it.
+ *
+ * Four values are usually the same as in the previous change: the group, the partition, the holding
+ * and the end of the delay. They begin as 0, and are stored only when they differ, each under a
+ * kind of its own. Changes of one kind to events with consecutive numbers are stored as one run:
  *
  *   kind | how many, u8 | distance from the end of the last such run in this partition | tags */
 #pragma once
@@ -21,14 +23,14 @@ enum change_kind {
     CHANGE_FORGET, /* holder: the consumer goes, and its events are given back */
     CHANGE_NEXT,   /* place: the next event to look at */
     CHANGE_CLEAR,  /* place's partition: nothing is pending there */
-    /* Of one event: */
-    CHANGE_ADD,  /* tag, holding: it was looked at, and is pending; the next one is behind it */
-    CHANGE_WAIT, /* tag: the same, but it isn't given yet */
-    CHANGE_HOLD, /* holding */
-    CHANGE_DONE, /* it is acknowledged */
-    /* Of the group: */
+    /* The following four concern one event. */
+    CHANGE_ADD,  /* tag, holding: the event becomes pending, and the part's `next` follows it */
+    CHANGE_WAIT, /* tag: like CHANGE_ADD, but the event waits, and nobody holds it */
+    CHANGE_HOLD, /* holding: the pending event changes hands */
+    CHANGE_DONE, /* The event is acknowledged. */
+    /* The following concerns the whole group. */
     CHANGE_CONFIG, /* config */
-    /* Of no group: */
+    /* The following concern the bucket, not a group. */
     CHANGE_LINEAGE, /* histories */
     CHANGE_DIVIDED, /* divided_idx */
     CHANGE_AGES,    /* ages; changes.c stores it without a kind of its own */
@@ -46,16 +48,17 @@ static inline bool change_has_partition(enum change_kind kind)
 
 enum holder { HOLDER_NOBODY, HOLDER_PARKED, HOLDER_FIRST /* and above: consumers */ };
 
-/* Who has a pending event. */
+/* The holder of a pending event, and how the event came there. */
 struct holding {
     uint32_t holder;
-    uint32_t token;      /* of the request that made it so */
-    uint64_t deliveries; /* 0: it was never given */
-    uint64_t due_ms;     /* its delay ends at this Unix time; 0: it wasn't delayed */
+    uint32_t token;      /* the token of the request that set this holding */
+    uint64_t deliveries; /* 0 if the event was never delivered */
+    uint64_t due_ms;     /* the Unix time at which its delay ends; 0 if it has none */
 };
 
-/* A delay is stored as two holdings with one token. The first has its length in place of `due_ms`,
- * and the second replaces it. A replica that knows no lengths thus comes to the same state. */
+/* A delay is stored as two holdings with one token. The first has the delay's length in place of
+ * `due_ms`, and the second replaces the first. A replica of a version that knows no lengths thus
+ * reaches the same state. */
 static inline bool holding_is_length(const struct holding *holding)
 {
     return holding->due_ms > 0 && holding->due_ms <= GROUP_WAIT_MS_MAX;
@@ -63,7 +66,7 @@ static inline bool holding_is_length(const struct holding *holding)
 
 struct change {
     enum change_kind kind;
-    uint32_t group; /* its number in this bucket */
+    uint32_t group; /* the group's number in this bucket */
     struct group_place place;
     struct holding holding;
     uint32_t tag; /* see tags.h; 0 in the group of a stream */
@@ -71,22 +74,22 @@ struct change {
     union {
         struct span name;
         struct span config;    /* one group_config */
-        struct span histories; /* they extend the lineage (proto/lineage.h) */
+        struct span histories; /* entries to append to the lineage (proto/lineage.h) */
         uint64_t divided_idx;  /* a division has renumbered this erasure (proto/receipts.h) */
         struct span ages;      /* a list of recorded_age, which replaces the last one */
     };
 };
 
-/* Zeroed is empty. */
+/* A writer of changes. A zeroed one is empty. */
 struct changes {
     struct buf bytes;
-    struct change shared; /* what the next one needn't say */
-    uint8_t run_kind;     /* of the last one, where further events may join it; else 0 */
-    size_t run_at;        /* its length */
+    struct change shared; /* the values that the next change needn't repeat */
+    uint8_t run_kind;     /* the kind of the last run, while further events may join it; else 0 */
+    size_t run_at;        /* the offset of that run's count in `bytes` */
 };
 
 void changes_add(struct changes *changes, const struct change *change);
-/* Empties it; some memory is kept. */
+/* Empties the writer, but keeps some of its memory. */
 void changes_clear(struct changes *changes);
 
 /* When the record was written, the log had been committed up to this point for so long
@@ -101,13 +104,13 @@ void recorded_age_add(struct buf *list, struct recorded_age age);
 bool recorded_age_next(struct span *list, struct recorded_age *ret_age);
 
 struct change_reader {
-    struct varint_reader at; /* at.bad: these aren't changes */
-    struct change change;    /* the one that was read last; its texts are views */
+    struct varint_reader at; /* at.bad is set if the bytes are malformed. */
+    struct change change;    /* the last change that was read; its texts point into the bytes */
     struct holding holding;
     uint64_t run_end;
     uint8_t run_kind, run_left;
 };
 
 struct change_reader changes_read(struct span bytes);
-/* False: there is no further one. */
+/* Reads the next change into reader->change. Returns false at the end, or on malformed bytes. */
 bool changes_next(struct change_reader *reader);

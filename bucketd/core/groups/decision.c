@@ -1,4 +1,6 @@
-/* What all rules share: a decision's memory, its changes, and leases. */
+/* The life of a decision (rules.h): its buffers, which are reused from one request to the next, and
+ * its effects on the leader's memory. Those effects, renewed leases and what a read has learned,
+ * are applied only once the decision is final, because a decision may be dropped and made again. */
 #include "bucketd/core/groups/rules.h"
 
 #define KEEP_BYTES (256u << 10)

@@ -1,5 +1,9 @@
-/* What clients and operators are told of groups. Events that were never given count as lag. So do
- * stalled ones, which no claim can get, although their consumer may still acknowledge them. */
+/* Reports on groups for clients and operators: the list of pending events, and the figures of a
+ * group and its consumers. Nothing here changes a group.
+ *
+ * Each pending event counts in exactly one figure: as parked, as lag, or as pending. Lag has the
+ * events that were never delivered. It also has the stalled ones, which no claim can get, although
+ * their consumer may still acknowledge them. */
 #include "bucketd/core/groups/rules.h"
 
 #include <stdlib.h>
@@ -51,8 +55,9 @@ void rules_list(struct decision *decision)
     }
 }
 
-/* UINT64_MAX: it was given back. Only the first event of a stream can be claimed, so no later one
- * looks more idle than that: a loop that claims until nothing is idle must come to an end. */
+/* Returns UINT64_MAX if the event was given back. Only the first event of a chain can be claimed,
+ * so no later one may look more idle than the first. A loop that claims until nothing is idle then
+ * comes to an end. */
 static uint64_t idle_ms_of(const struct decision *decision, const struct part *part,
                            const struct pending *event)
 {
@@ -70,7 +75,7 @@ static uint64_t idle_ms_of(const struct decision *decision, const struct part *p
     return idle_ms;
 }
 
-/* Parked events only for who asks for them: no framework's clean-up may take them. */
+/* Parked events are listed only on request by name, so that no framework's clean-up takes them. */
 static bool is_listed(const struct decision *decision, const struct pending *event)
 {
     const struct msg_group_req *req = decision->req;
@@ -176,7 +181,7 @@ static void pack_consumers(const struct group *group, uint64_t parked, uint64_t 
     free(stalled);
 }
 
-/* By holder. The caller frees it. */
+/* Returns the number of stalled events for each holder. The caller frees the array. */
 static uint32_t *count_stalled(const struct group *group)
 {
     uint32_t *stalled = calloc(BUF_COUNT(void *, &group->holders) + 1, sizeof *stalled);

@@ -1,10 +1,12 @@
-/* Makes, writes and reads the file with a segment's consumer groups. */
+/* Builds, writes and reads a segment's file `groups` (file.h). The body is the changes that rebuild
+ * the groups from nothing, followed by the saved timers. log/snapshot.h supplies the header and the
+ * checksum. A load is all or nothing: after an error, the groups and the timers are empty. */
 #include "bucketd/core/groups/file.h"
 
 #include "bucketd/core/log/segment.h"
 #include "bucketd/core/log/snapshot.h"
 
-/* More than all groups and timers of a bucket take (common/limits.h). */
+/* The size limit exceeds what all groups and timers of a bucket can take (common/limits.h). */
 static const struct snapshot_kind kind = {GROUPS_FILE, GROUPS_MAGIC, 512U << 20};
 
 struct loading {

@@ -1,5 +1,11 @@
-/* Which pending events a read may give: those that were released and aren't delayed, and those
- * whose lease has ended. CLAIM is a shorter lease for one read. */
+/* Decides which pending events are free, so that a read may deliver them. An event is free if
+ * nobody holds it and its delay has ended, or if its holder's lease has ended. A parked event is
+ * never free. A read's CLAIM acts as a shorter lease for that one read.
+ *
+ * A read must not walk all pending events each time. Each part therefore remembers a quiet prefix,
+ * in which no event can be delivered, with the earliest lease and delay in that prefix. The next
+ * read begins behind the prefix, unless that lease or that delay has ended. Changes that free an
+ * event shorten the prefix (chains.c). */
 #include "bucketd/core/groups/rules.h"
 
 static bool has_ended(const struct read_terms *terms, uint64_t since_ns)
@@ -31,7 +37,7 @@ bool rules_is_free(const struct read_terms *terms, const struct pending *event)
            has_ended(terms, leases_since_ns(terms->groups, terms->group, event));
 }
 
-/* When one of the quiet events may be free by now, all are looked at again. */
+/* Starts again from the first event if an event of the known prefix may be free by now. */
 struct quiet rules_find_quiet(const struct read_terms *terms, const struct part *part)
 {
     struct quiet quiet = part->quiet;

@@ -1,35 +1,44 @@
-/* Which events a consumer gets: by reading, and by claims.
+/* Decides which events a consumer gets, by a read or by a claim.
  *
- * A read walks the pending events in their order, behind those that are known to be quiet. Each one
- * that it gives or drops is released: in an ordered group, an event waits unless the one before it
- * with its tag is. The group of a stream keeps its pending events when it is rewound, and meets
- * them again among the new ones. There it passes over those that the same answer already has.
+ * A read has three steps, and ends as soon as the answer is full:
+ * 1. If the request is a repeat, the read returns the events that it got before, and no others.
+ * 2. The read walks the pending events in order, from the end of each part's quiet prefix, and
+ *    delivers those that are free (free.c).
+ * 3. The read takes new events from each part's `next`, within the limits on pending events.
  *
- * An event can only be given when it was read. From the first one that wasn't, nothing more is
- * decided. The walk goes on as if it had been, and gathers wishes for all that it would need. */
+ * In an ordered group, an event is delivered only if its predecessor in the chain is acknowledged,
+ * or was released earlier in this same answer. An event is released when the read delivers it, or
+ * drops it as deleted. One consumer thus gets the events of a tag in order. A stream's group keeps
+ * its pending events when it is rewound, and meets them again in step 3, which skips the released
+ * ones.
+ *
+ * An event can be delivered only once it has been read from the disk (known.h). At the first event
+ * that hasn't, the walk starts guessing: it goes on as if the event were there, only to gather
+ * wishes for all the events that it would need. The caller reads those, and decides again. */
 #include "bucketd/core/groups/rules.h"
 
 #include <stdlib.h>
 
 #include "common/limits.h"
 
-/* A decision ends when its changes have so many bytes: the smallest segment must hold them. */
+/* A decision ends when its changes reach this size, because the smallest segment must hold them. */
 #define CHANGES_BYTES_MAX (32u << 10)
-/* So many events that the key doesn't show are passed over without an entry in the log. */
+/* The leader passes over up to this many events that the key doesn't show before it logs `next`. */
 #define UNLOGGED_MAX 100000u
-/* For each new event that had to wait, so many further ones are read: they may have to, too. */
+/* A wish asks for this many further events for each new event that had to wait, because the next
+ * ones may have to wait too. */
 #define AHEAD_FACTOR 4u
 
 struct giving {
     struct decision *decision;
     struct read_terms terms;
     uint32_t holder; /* the consumer's number, or the one that it will get */
-    bool named;      /* the log knows that number */
-    uint64_t given;  /* also those that are only wished for */
+    bool named;      /* whether the log knows that number */
+    uint64_t given;  /* events in the answer, including those that are only wished for */
     uint64_t added;  /* events that become pending */
-    uint64_t waited; /* of these: those that wait */
-    bool ended;      /* the answer takes nothing more */
-    bool makes_room; /* it has dropped or parked events: the next read may get new ones */
+    uint64_t waited; /* how many of `added` wait for an earlier event */
+    bool ended;      /* The answer takes nothing more. */
+    bool makes_room; /* Events were dropped or parked, so the next read may get new ones. */
 };
 
 struct idle_event {
@@ -65,7 +74,7 @@ static bool is_guessing(const struct giving *giving)
     return giving->decision->wishes.len > 0;
 }
 
-/* No consumer has seen it: it has waited for its turn, or its answer was lost. */
+/* Whether no consumer has seen the event: it has waited for its turn, or its answer was lost. */
 static bool is_new(const struct pending *event)
 {
     return event->holding.deliveries == 0 && event->holding.token == 0;
@@ -113,7 +122,7 @@ void rules_claim(struct decision *decision)
     }
 }
 
-/* Beyond the shared limit, groups that have little pending go on with a reserve. */
+/* Past the shared limit, a group with few pending events goes on with its reserve. */
 uint64_t rules_shared_room(const struct groups *groups, const struct group *group)
 {
     const uint64_t all_max = GROUP_PENDING_MAX + GROUP_RESERVE_MAX;
@@ -136,8 +145,9 @@ static struct giving begin(struct decision *decision)
 
 /* --- reading --- */
 
-/* The request has come before, and its answer was lost: it gets the same events, and no others.
- * Those that are deleted by now are done: later ones of their streams would wait for them. */
+/* Step 1: the request has come before, and its answer was lost. Events that were deleted in the
+ * meantime are dropped, or later events of their streams would wait for them. An event is left out
+ * if an earlier one with its tag isn't repeated. */
 static void repeat(struct giving *giving, const struct part *part)
 {
     struct decision *decision = giving->decision;
@@ -160,7 +170,8 @@ static void repeat(struct giving *giving, const struct part *part)
     }
 }
 
-/* Those that were given back, whose lease or delay has ended, or whose turn has come. */
+/* Step 2: delivers the pending events that were given back, whose lease or delay has ended, or
+ * whose turn has come. */
 static void give_pending(struct giving *giving, const struct part *part)
 {
     struct decision *decision = giving->decision;
@@ -181,7 +192,8 @@ static void give_pending(struct giving *giving, const struct part *part)
     }
 }
 
-/* As in Redis: released events in the order of their release, then the longest idle. */
+/* A CLAIM in a stream's group has Redis's order: first the events that were given back, oldest
+ * first, and then the held events, longest idle first. */
 static void give_idlest(struct giving *giving, const struct part *part, uint32_t first)
 {
     const struct read_terms *terms = &giving->terms;
@@ -213,8 +225,9 @@ static int compare_idle(const void *a, const void *b)
     return (x->event > y->event) - (x->event < y->event);
 }
 
-/* Such an event is delivered alone, so that it gets no others parked if it kills its consumer. A
- * stream group keeps Redis's batches, unless its own lease has expired and it parks events. */
+/* Whether an earlier delivery may have killed its consumer. Such an event is delivered alone, so
+ * that it gets no other events parked. A stream's group keeps Redis's batches, unless the group's
+ * own lease has expired and the group parks events. */
 static bool may_be_poison(const struct giving *giving, const struct pending *event)
 {
     const struct group *group = giving->decision->group;
@@ -249,7 +262,7 @@ static void give_free(struct giving *giving, uint32_t partition, const struct pe
     }
 }
 
-/* Redis has released events idle since 1970. */
+/* An event that was given back counts as idle since 1970, as in Redis. */
 static struct rec_group_idle idle_of(const struct giving *giving, const struct pending *event)
 {
     const struct read_terms *terms = &giving->terms;
@@ -262,7 +275,7 @@ static struct rec_group_idle idle_of(const struct giving *giving, const struct p
     return idle;
 }
 
-/* No partition has 2^48 events. */
+/* Packs a place into a number that isn't 0. No partition has 2^48 events. */
 static uint64_t mark_of(uint32_t partition, uint64_t number)
 {
     return ((uint64_t)partition << 48) + number + 1;
@@ -284,7 +297,7 @@ static void release(struct decision *decision, struct group_place place)
     tags_add(&decision->tags, mark_of(place.partition, place.number));
 }
 
-/* Those that the group hasn't looked at. */
+/* Step 3: takes the events from the part's `next` up to `end`. */
 static void give_new(struct giving *giving, const struct part *part, uint64_t end)
 {
     struct decision *decision = giving->decision;
@@ -319,6 +332,7 @@ static void give_new(struct giving *giving, const struct part *part, uint64_t en
     decision->needs_entry |= place.number - part->logged >= UNLOGGED_MAX;
 }
 
+/* Delivers a new event, or makes it wait if its chain has an event that isn't released. */
 static void add(struct giving *giving, const struct known_event *event)
 {
     struct decision *decision = giving->decision;
@@ -344,6 +358,7 @@ static void add(struct giving *giving, const struct known_event *event)
     }
 }
 
+/* Tells an empty read which limit on pending events has stopped it, if one has. */
 static void judge_fullness(struct decision *decision)
 {
     const struct group *group = decision->group;
@@ -401,7 +416,7 @@ static void claim(struct giving *giving, struct group_place place, const struct 
 
 /* --- events that aren't given: deleted ones count as acknowledged --- */
 
-/* A pending one was asked for, and the read has passed over it. */
+/* A pending event is deleted if the scan that was to read it has passed over it. */
 static bool is_deleted(struct giving *giving, struct group_place place)
 {
     const struct known_event *event = known_find(giving->decision->known, place);
@@ -426,7 +441,7 @@ static void park(struct giving *giving, struct group_place place, uint64_t deliv
 
 /* --- the answer --- */
 
-/* Asked where there is a further event for the answer. */
+/* Call it only when a further event is at hand, because a full answer then reports `more`. */
 static bool has_room(struct giving *giving)
 {
     struct decision *decision = giving->decision;
@@ -437,7 +452,8 @@ static bool has_room(struct giving *giving)
     return !giving->ended;
 }
 
-/* Puts an event into the answer. False: this one or an earlier one must be read first. */
+/* Puts an event into the answer. Returns false if this event or an earlier one must be read
+ * first. */
 static bool answer_with(struct giving *giving, struct group_place place, struct rec_group_idle idle)
 {
     struct decision *decision = giving->decision;
@@ -474,7 +490,7 @@ static void hand_over(struct giving *giving, struct change change, uint64_t deli
     decision_change(decision, change);
 }
 
-/* This very request has given it to the consumer. */
+/* Whether an earlier copy of this very request delivered the event to the consumer. */
 static bool is_repeated(const struct giving *giving, const struct pending *event)
 {
     return event->holding.holder == giving->holder &&

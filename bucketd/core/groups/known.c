@@ -1,4 +1,6 @@
-/* Keeps what scans have answered, sorted by place. */
+/* Keeps the answers of a request's scans in an array that is sorted by place. Each gap between a
+ * scan's events is stored as a run without a record. A lookup can thus tell an event that the scan
+ * passed over, because it is deleted or filtered out, from one that hasn't been read yet. */
 #include "bucketd/core/groups/known.h"
 
 #include "bucketd/core/groups/tags.h"
@@ -65,7 +67,7 @@ static void add(struct known *known, struct known_event event)
     *at = event;
 }
 
-/* How many begin before this place, or at it. */
+/* Returns how many items begin at or before this place. */
 static size_t count_up_to(const struct known *known, struct group_place place)
 {
     const struct known_event *events = BUF_ITEMS(struct known_event, &known->events);

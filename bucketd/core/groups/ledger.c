@@ -1,4 +1,13 @@
-/* Changes wait in a queue until they are committed; so do the ends of segments. */
+/* Keeps the ledger (ledger.h) in step with the log.
+ *
+ * An entry's changes wait in a queue until the entry is committed, and a cut removes them from the
+ * queue. The end of a segment waits in the same queue, with the timers saved at the roll. When that
+ * item comes out, `committed` has exactly the changes up to the segment's last entry, and is
+ * written as the segment's snapshot.
+ *
+ * A start trusts a snapshot only if its last index and chain hash match the log. Otherwise it goes
+ * back to an older snapshot, or to nothing, and replays the segments from there. If that fails too,
+ * the ledger is lost: it offers no groups rather than wrong ones. */
 #include "bucketd/core/groups/ledger.h"
 
 #include <inttypes.h>
@@ -8,7 +17,7 @@
 #include "bucketd/core/log/segment.h"
 #include "bucketd/core/log/snapshot.h"
 
-/* Of a segment that can't be read. */
+/* A rebuild gives up at this many failures to replay a segment. */
 #define SCAN_TRIES 3u
 /* A large snapshot is due once the log has grown by this multiple of its size, or by this many
  * segments. The first bounds what snapshots add to the writes, and both bound a start's replay. */
@@ -17,8 +26,8 @@
 /* A large snapshot becomes needless with the second one after it. */
 #define PRUNINGS_AFTER_LARGE 3u
 
-/* The head of an item in the queue, whose body are the saved timers. All other items have none,
- * and changes as their body. */
+/* The head of a queue item that marks a segment's end; its body is the saved timers. All other
+ * items have no head, and changes as their body. */
 struct segment_end {
     uint64_t segment, chain;
 };
@@ -80,8 +89,9 @@ void ledger_release(struct ledger *ledger)
 
 /* --- a start --- */
 
-/* Segments of older programs have no files. One without groups is written at once: when the format
- * has risen, a missing file means that all segments are read. */
+/* Segments of older versions have no snapshot. If the format says that there are no groups, an
+ * empty snapshot is written at once. Otherwise, once the format has risen, the missing file would
+ * make a start read all segments. */
 void ledger_begin(struct ledger *ledger, uint64_t segment, const struct wal_point *before)
 {
     if (segment == 0)
@@ -138,8 +148,8 @@ static void rebuild(struct ledger *ledger, uint64_t newest, const struct wal_poi
     }
 }
 
-/* Begins anew with the last whole file of the segments below this one, or with nothing. Returns the
- * segment behind that. */
+/* Resets the ledger to the last intact snapshot of a segment below `below`, or to nothing. Returns
+ * the first segment to replay. */
 static uint64_t read_last_file(struct ledger *ledger, uint64_t below, struct wal_point *ret_end)
 {
     groups_clear(&ledger->committed);
@@ -157,8 +167,8 @@ static uint64_t read_last_file(struct ledger *ledger, uint64_t below, struct wal
     return below;
 }
 
-/* Moves *end from before the segment to its last entry. ERR_INVALID: the segment begins elsewhere;
- * ERR_CORRUPT: it lacks entries. */
+/* Replays a segment, and moves *end from before the segment to its last entry. Returns ERR_INVALID
+ * if the segment doesn't begin at *end, and ERR_CORRUPT if it lacks entries. */
 static enum err replay_segment(struct ledger *ledger, uint64_t segment, struct wal_point *end)
 {
     const struct snapshot_replay replay = {

@@ -1,4 +1,5 @@
-/* An array of reasons, sorted by group and place. */
+/* Keeps the reasons (reasons.h) in one array that is sorted by group and place, and searched by
+ * bisection. Each item owns its text. */
 #include "bucketd/core/groups/reasons.h"
 
 #include "common/limits.h"
@@ -36,7 +37,8 @@ struct span reasons_find(const struct buf *reasons, uint32_t group, struct group
                                            : (struct span){0};
 }
 
-/* *at: where it is, or else where it belongs. */
+/* Returns whether the event has a reason. *at is the reason's index, or the index where it
+ * belongs. */
 static bool seek(const struct buf *reasons, uint32_t group, struct group_place place, size_t *at)
 {
     size_t high = BUF_COUNT(struct reason, reasons);

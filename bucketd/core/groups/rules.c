@@ -1,5 +1,12 @@
-/* The rules for all but giving: events are acknowledged and given back, groups and consumers come
- * and go. */
+/* The rules (rules.h) that deliver no events: creating, configuring, moving and destroying groups,
+ * adding and removing consumers, and acknowledging or giving back events.
+ *
+ * Each rule only adds changes to the decision, and counts them in the reply. The exception is
+ * rules_sweep, which frees consumers that the log never knew.
+ *
+ * A request may arrive twice, after a lost answer. Its token is stored with the group that it
+ * creates, and with each event that it gives back. The repeat therefore finds its own token,
+ * changes nothing, and gets the same answer. */
 #include "bucketd/core/groups/rules.h"
 
 #include <stdlib.h>
@@ -7,9 +14,9 @@
 #include "common/limits.h"
 #include "common/partition_map.h"
 
-/* A consumer that holds nothing is known for so long after it has last asked. */
+/* How long a consumer that holds nothing is remembered after its last request. */
 #define CONSUMER_KEPT_NS (24ull * 3600 * 1000 * NS_IN_MS)
-/* Consumers that one decision forgets: its changes stay small. */
+/* The most consumers that one decision forgets, which keeps its changes small. */
 #define SWEPT_MAX 1000u
 
 static void move_part(struct decision *decision, uint32_t number, uint32_t i, uint32_t partition);
@@ -71,7 +78,8 @@ void rules_configure(struct decision *decision)
             decision, (struct change){.kind = CHANGE_CONFIG, .config = buf_span(&decision->found)});
 }
 
-/* An ordered group begins anew: what it has pending would stand in a wrong order. */
+/* An ordered group drops its pending events, because they would be out of order with those that it
+ * reads from the new place. */
 void rules_move(struct decision *decision)
 {
     const struct group *group = decision->group;
@@ -180,7 +188,7 @@ enum err rules_commit(struct decision *decision, struct span places,
         if (event == NULL || !pending_is_known(event))
             return ERR_CHANGED;
         foreign |= event->tag != tag;
-        /* All that have the tag, from the first one on, must be among the places. */
+        /* The places must be a prefix of the chain, without a gap. */
         if (!foreign && event->earlier != before && tag != 0)
             return ERR_CHANGED;
         before = event->number;
@@ -189,7 +197,8 @@ enum err rules_commit(struct decision *decision, struct span places,
     return foreign ? ERR_CROSSSLOT : ERR_OK;
 }
 
-/* Tags don't tell the events' keys there. It is enough that the entry stays in their partition. */
+/* A tag of ORDER STREAM doesn't tell an event's partition key. The events only have to be in the
+ * partition of the appends. */
 static enum err commit_by_stream(struct decision *decision, struct span places,
                                  const struct uuid *partition_key)
 {
@@ -230,8 +239,8 @@ static void finish(struct decision *decision, struct group_place place)
     decision->reply.count++;
 }
 
-/* The lengths of all delays come before their ends (holding_is_length), so that neighbours share
- * their bytes. */
+/* Makes two passes, so that the lengths of all delays come before their ends (holding_is_length).
+ * Neighbouring events then share their bytes. */
 void rules_give_back(struct decision *decision)
 {
     give_back(decision, true);
@@ -249,7 +258,7 @@ static void give_back(struct decision *decision, bool only_lengths)
             continue;
         change.holding = given_back(decision, event->holding);
         const bool is_delayed = change.holding.due_ms > 0;
-        /* The clock's millisecond has begun already. */
+        /* The current millisecond has partly passed, so one more is added. */
         if (is_delayed && !only_lengths)
             change.holding.due_ms += decision->clock_ms + 1;
         if (!repeated && (is_delayed || !only_lengths))
@@ -258,8 +267,8 @@ static void give_back(struct decision *decision, bool only_lengths)
     }
 }
 
-/* With the length of its delay. With MAXDELIVERIES, a report that comes late or twice adds no
- * delivery. */
+/* Returns the event's holding after a NACK, with the delay's length in `due_ms`. Under
+ * MAXDELIVERIES, a silent NACK that comes late or twice earns the event no further try. */
 static struct holding given_back(const struct decision *decision, struct holding before)
 {
     const struct msg_group_req *req = decision->req;
@@ -282,8 +291,8 @@ static struct holding given_back(const struct decision *decision, struct holding
     return holding;
 }
 
-/* A last try parks at once if the group has its own limit, or the event would wait first. Otherwise
- * the next read parks it. */
+/* A NACK of the last try parks the event at once if the group has its own limit, or if the event
+ * would be delayed first. Otherwise the next read parks it. */
 static bool is_parked_by_nack(const struct decision *decision, struct holding before,
                               uint64_t wait_ms)
 {
@@ -299,6 +308,7 @@ static bool is_parked_by_nack(const struct decision *decision, struct holding be
            (has_own_limit || (before.holder >= HOLDER_FIRST && wait_ms > 0));
 }
 
+/* The delay doubles with each delivery after the first, up to the group's maximum. */
 static uint64_t backoff_ms(const struct rec_group_config *config, uint64_t deliveries)
 {
     _Static_assert(GROUP_WAIT_MS_MAX < 1ULL << 32, "no shift below overflows");

@@ -1,14 +1,15 @@
-/* The rules of consumer groups; docs/guides/groups.md tells them to users.
+/* The rules of consumer groups. docs/guides/groups.md explains them to users.
  *
- * A rule looks at a request and at the groups, and alters neither. What it decides are changes, and
- * an answer. So a decision that the log has no room for, or that needs events from the disk, is
- * dropped and made again later.
+ * A rule reads a request and the groups, and alters neither. Its result is a decision: a list of
+ * changes, and an answer. A decision that the log has no room for, or that needs events from the
+ * disk, can therefore be dropped and made again later.
  *
- *   decision.c  what all rules share
- *   free.c      which pending events a read may give, and when
+ *   decision.c  the buffers and effects that all rules share
+ *   free.c      which pending events a read may deliver, and when
  *   give.c      which events a consumer gets
- *   rules.c     acknowledging, giving back; groups and consumers come and go
- *   describe.c  what is pending, and how far groups are */
+ *   rules.c     acknowledging and giving back; creating and removing groups and consumers
+ *   describe.c  pending lists, lag and other figures
+ *   tickets.c   checks of a worker's tickets */
 #pragma once
 
 #include "bucketd/core/groups/known.h"
@@ -16,17 +17,19 @@
 #include "bucketd/core/groups/tags.h"
 
 #define NS_IN_MS 1000000u
-/* XNACK FATAL in the group of a stream: only a claim gets the event. */
+/* The deliveries of an event after XNACK FATAL in a stream's group. Only a claim gets such an
+ * event. */
 #define DELIVERIES_FATAL ((uint64_t)INT64_MAX)
-/* Beyond GROUP_PENDING_MAX a group may have so many events pending, and all such groups together so
- * many: a few groups whose workers hang must not stop the others. */
+/* Once a bucket has GROUP_PENDING_MAX pending events, each group may still have GROUP_RESERVE_EACH,
+ * up to GROUP_RESERVE_MAX further events in all. A few groups whose workers hang thus can't stop
+ * the others. */
 #define GROUP_RESERVE_EACH 100u
 #define GROUP_RESERVE_MAX  20000u
 
-/* The bucket's. A group's own config comes before the first two. */
+/* The bucket's settings. A group's own config overrides the first two. */
 struct group_settings {
     uint64_t lease_ns, deliveries_max;
-    uint64_t pending_max; /* in one part */
+    uint64_t pending_max; /* the limit for one part */
 };
 
 struct quiet_part {
@@ -34,9 +37,10 @@ struct quiet_part {
     struct quiet quiet;
 };
 
-/* Zeroed is valid; its memory serves one decision after the other. */
+/* One request and what the rules make of it. A zeroed decision is valid, and its buffers serve one
+ * request after the other. */
 struct decision {
-    /* The question: set after decision_begin. */
+    /* The input, which the caller sets after decision_begin. */
     const struct group_settings *settings;
     const struct groups *groups;
     const struct group *group;
@@ -48,19 +52,19 @@ struct decision {
     struct changes changes;
     bool needs_entry;   /* false: the changes only pass over events, and needn't be in the log */
     struct buf touched; /* struct group_place: events whose leases begin anew */
-    struct buf wishes;  /* struct wish: with these events more can be decided */
-    struct buf quiet;   /* struct quiet_part: what a read has found out */
+    struct buf wishes;  /* struct wish: events that must be read before deciding again */
+    struct buf quiet;   /* struct quiet_part: the quiet prefixes that a read has found */
     struct buf unheld;  /* struct group_place: new events that are given without being pending */
     bool is_limited;    /* a read leaves new events out, since too many are pending */
-    struct msg_group_reply reply; /* without its lists */
-    struct buf found, idle;       /* the reply's */
+    struct msg_group_reply reply; /* lacks its lists, which are the next two fields */
+    struct buf found, idle;
 
-    struct tags tags;
-    struct msg_group_req narrowed; /* by tickets_narrow; its places are in ... */
-    struct buf held;               /* ... this */
+    struct tags tags;              /* a scratch set; a read keeps its released events here */
+    struct msg_group_req narrowed; /* the request after tickets_narrow */
+    struct buf held;               /* the places of `narrowed` */
 };
 
-/* UINT64_MAX: its events have no leases. */
+/* Returns the length of the group's leases, or UINT64_MAX if its events have none. */
 static inline uint64_t rules_lease_ns(const struct group_settings *settings,
                                       const struct group *group)
 {
@@ -83,33 +87,35 @@ static inline bool rules_is_spent(const struct decision *decision, uint64_t deli
 
 void decision_begin(struct decision *decision);
 void decision_release(struct decision *decision);
-/* For the rules: adds a change of decision->group. */
+/* Adds a change of decision->group, which then needs an entry in the log. */
 void decision_change(struct decision *decision, struct change change);
-/* The leases of the touched events begin anew, before the changes are made. In an ordered group
- * all events of an answer have one lease. */
+/* Restarts the leases of the touched events. Call it before the changes are applied. In an ordered
+ * group, all events of one answer share a lease. */
 void decision_renew_leases(struct decision *decision, struct group *group);
-/* The group remembers what a read has found out, before the changes are made. */
+/* Stores the quiet prefixes and the lag that a read has found. Call it before the changes are
+ * applied. */
 void decision_note_read(const struct decision *decision, struct group *group);
 
 /* --- free.c --- */
-/* What a read goes by. */
+/* The conditions under which one read judges pending events. */
 struct read_terms {
     const struct groups *groups;
     const struct group *group;
     uint64_t now_ns;
-    uint64_t lease_ns; /* UINT64_MAX: none ends */
+    uint64_t lease_ns; /* UINT64_MAX if leases never end */
     bool claims;
 };
 
-/* claim: see group_claim_of. */
+/* `claim` is a value of group_claim_of. */
 struct read_terms rules_terms(const struct group_settings *settings, const struct groups *groups,
                               const struct group *group, uint64_t claim, uint64_t now_ns);
-/* Unless it waits for an earlier one, the read may give it, or park it. */
+/* Whether the read may deliver or park the event, provided that it waits for no earlier one. */
 bool rules_is_free(const struct read_terms *terms, const struct pending *event);
-/* Goes on from what the part knows to the first event that is free and waits for no other. */
+/* Returns the part's quiet prefix, extended up to the first event that is free and waits for no
+ * other. */
 struct quiet rules_find_quiet(const struct read_terms *terms, const struct part *part);
-/* When such a read can next give one of the pending events, at the earliest: now_ns, the end of a
- * lease or a delay, or UINT64_MAX. The group remembers what this has found out. */
+/* Returns the earliest time at which such a read can deliver a pending event: now_ns, the end of a
+ * lease or a delay, or UINT64_MAX. Also updates the quiet prefixes of the group's parts. */
 uint64_t rules_free_ns(const struct read_terms *terms, struct group *group);
 
 /* --- give.c --- */
@@ -119,8 +125,8 @@ void rules_claim(struct decision *decision);
 uint64_t rules_shared_room(const struct groups *groups, const struct group *group);
 
 /* --- rules.c --- */
-/* `ends`, in decision->known, must be those of all events, committed or not; with
- * GROUP_AFTER_POSITION, the first events behind it. */
+/* decision->known->ends must count all events, committed or not. With GROUP_AFTER_POSITION, it must
+ * hold the first events behind that position instead. */
 void rules_create(struct decision *decision, const struct key *key);
 void rules_configure(struct decision *decision);
 void rules_move(struct decision *decision);
@@ -129,14 +135,15 @@ void rules_add_consumer(struct decision *decision);
 void rules_drop_consumer(struct decision *decision);
 void rules_acknowledge(struct decision *decision);
 void rules_give_back(struct decision *decision);
+/* Takes back the events of an answer that never arrived, and uncounts that delivery. */
 void rules_return(struct decision *decision);
-/* XACK beside appends to this partition key. ERR_CHANGED: an event isn't pending, or an earlier one
- * of its stream is; ERR_CROSSSLOT: it has another partition key, or with ORDER STREAM
- * another partition. */
+/* Acknowledges events in the same transaction as appends to this partition key. Returns ERR_CHANGED
+ * if an event isn't pending, or if an earlier one of its chain would stay pending. Returns
+ * ERR_CROSSSLOT if an event has another partition key, or with ORDER STREAM another partition. */
 enum err rules_commit(struct decision *decision, struct span places,
                       const struct uuid *partition_key) MUST_CHECK;
-/* The same check for a transaction over several keys, whose events may have any key. It changes
- * nothing. ERR_INVALID: the places aren't ascending. */
+/* Checks like rules_commit, for a transaction over several keys: the events may have any key, and
+ * no change is made. Returns ERR_INVALID if the places aren't ascending. */
 enum err rules_prepare(struct decision *decision, struct span places) MUST_CHECK;
 /* Acknowledges the events of a prepare that has committed. They have taken effect, so it doesn't
  * matter whether a consumer has given them back since, and their count of deliveries is 0 again. */
@@ -147,17 +154,19 @@ void rules_sweep(struct decision *decision, struct groups *groups, struct group 
 
 /* --- describe.c --- */
 void rules_list(struct decision *decision);
-/* Some part of it can take no further event. */
+/* Whether some part of the group can take no further pending event. */
 bool rules_is_full(const struct group_settings *settings, const struct groups *groups,
                    const struct group *group);
-/* Since when its oldest event is pending or parked; UINT64_MAX: none is. */
+/* Returns since when the group's oldest event has been pending or parked, or UINT64_MAX if it has
+ * none. */
 uint64_t rules_oldest_ns(const struct group *group);
-/* Adds a group_info to `out`. unread: events that the group hasn't looked at. */
+/* Appends a group_info to `out`. `unread` counts the events that the group hasn't looked at. */
 void rules_describe(const struct group *group, uint64_t unread, bool is_full, bool with_consumers,
                     uint64_t now_ns, struct buf *out);
 
 /* --- tickets.c --- */
-/* From now on, decision->req has only the places whose tickets hold. */
+/* Replaces decision->req by a copy that has only the places whose tickets still hold. */
 void tickets_narrow(struct decision *decision);
-/* All of this bucket do. *label: that of the last one that was looked at. */
+/* Whether all tickets for this bucket still hold. *label becomes the label of the last ticket that
+ * was checked, which is the failing one. */
 bool tickets_hold(const struct decision *decision, struct span tickets, uint64_t *label);

@@ -1,4 +1,8 @@
-/* Serializes the groups as the changes that rebuild them from nothing. Loading is groups_apply. */
+/* Serializes the groups as the changes that rebuild them from nothing. groups_apply loads them.
+ *
+ * The order lets every change fit the state before it: a group, its config, its consumers, and then
+ * each part's pending events. A part's cursor comes last, because CHANGE_ADD moves the cursor.
+ * Nothing is saved that only the leader knows. */
 #include "bucketd/core/groups/state.h"
 
 static void save_group(const struct group *group, struct changes *out);

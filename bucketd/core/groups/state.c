@@ -1,4 +1,16 @@
-/* Groups, their consumers and their pending events: sorted arrays, and what each change does. */
+/* Applies changes (changes.h) to the groups in memory, and finds groups, consumers and events.
+ *
+ * Every replica runs this code on the same changes, so the logged fields must depend on the changes
+ * alone. `now_ns` only feeds the leader's fields.
+ *
+ * Invariants, after every change:
+ * - Each group is both in `sorted`, by label, and in `by_number`.
+ * - A part's pending events are ascending by number.
+ * - An event's holder is nobody, the parking place, or a consumer in the group's `holders`.
+ * - `held`, `parked` and `pending` equal the counts of the events that they describe.
+ *
+ * chains.c is told of each event that comes, goes or changes hands, and keeps the leader's
+ * indexes. */
 #include "bucketd/core/groups/state.h"
 
 #include <stdlib.h>
@@ -165,7 +177,7 @@ void group_pack_filter(const struct group *group, struct buf *out)
     buf_append_span(out, group->config.filter);
 }
 
-/* By the very patterns that its reads apply. */
+/* Uses the same patterns as the group's reads, so that the two can't disagree. */
 bool group_may_show(const struct group *group, uint32_t partition, struct span stream)
 {
     return group_find_part(group, partition) != NULL &&
@@ -269,7 +281,7 @@ static bool create(struct groups *groups, const struct change *change)
     return true;
 }
 
-/* Other settings may free events that were quiet. */
+/* New settings may free events, so the quiet prefixes are forgotten. */
 static bool configure(struct group *group, struct span packed)
 {
     struct rec_group_config config;
@@ -320,7 +332,8 @@ static bool name_consumer(struct groups *groups, struct group *group, const stru
     return true;
 }
 
-/* Events that were parked begin anew, as if they had never been given. */
+/* Gives back all events of this holder, and removes its consumer. Parked events begin anew, as if
+ * they had never been delivered. */
 static void forget(struct groups *groups, struct group *group, uint32_t holder)
 {
     struct consumer *consumer = group_holder(group, holder);
@@ -429,6 +442,8 @@ static void hold(struct groups *groups, struct group *group, struct part *part,
     chains_on_held(groups, group, part, event, before);
 }
 
+/* Sets when the event's delay ends. The length comes from the holding before (holding_is_length).
+ * Without one, the longest delay is assumed until groups_resume_delays shortens it. */
 static void time_delay(struct pending *event, struct holding before)
 {
     const bool is_delayed = event->holding.due_ms != 0;
@@ -466,8 +481,9 @@ static struct span copy_text(uint8_t *to, struct span text)
 
 /* --- pending events --- */
 
-/* Events come at the end and mostly go at the beginning, so they wander through their memory. They
- * are moved back when half of it lies before them. */
+/* Opens a slot at index i. Events arrive at the end and mostly leave at the beginning, so the array
+ * wanders through its memory. It is moved back once more than half of that memory lies before
+ * it. */
 static struct pending *part_insert(struct part *part, uint32_t i)
 {
     const size_t size = sizeof *part->events;
@@ -482,7 +498,7 @@ static struct pending *part_insert(struct part *part, uint32_t i)
     return &part->events[i];
 }
 
-/* Moves the shorter side. */
+/* Closes the gap by moving the shorter side. */
 static void part_remove(struct part *part, uint32_t i)
 {
     const size_t size = sizeof *part->events;

@@ -1,4 +1,6 @@
-/* A hash set that is at most half full. */
+/* A hash set of numbers (tags.h) with open addressing and linear probing. The number of cells is a
+ * power of two, and the set is at most half full, so every probe ends. Nothing is removed
+ * singly. */
 #include "bucketd/core/groups/tags.h"
 
 #define CELLS_MIN  64u
@@ -29,7 +31,7 @@ void tags_clear(struct tags *tags)
     tags->count = 0;
 }
 
-/* Its own, or the empty one where it would be. */
+/* Returns the tag's cell, or the empty cell where the tag belongs. */
 static uint64_t *cell_of(const struct tags *tags, uint64_t tag)
 {
     uint64_t *cells = BUF_ITEMS(uint64_t, &tags->cells);

@@ -1,5 +1,6 @@
-/* Tags: hashes of partition keys, or with ORDER STREAM of the names of streams. In an ordered
- * group, events with one tag follow each other. */
+/* A tag is the hash of an event's partition key, or under ORDER STREAM of its stream's name. An
+ * ordered group delivers the events with one tag in order. A collision only orders more events than
+ * necessary. */
 #pragma once
 
 #include <xxhash.h>
@@ -7,7 +8,7 @@
 #include "common/buf.h"
 #include "common/uuid.h"
 
-/* Neither is ever 0. They are stored, so they must stay as they are. */
+/* A tag is never 0. Tags are stored, so these two functions must not change. */
 static inline uint32_t tag_of_stream(struct span name)
 {
     const uint32_t tag = (uint32_t)XXH3_64bits(name.ptr, name.len);
@@ -19,11 +20,11 @@ static inline uint32_t tag_of(const struct uuid *partition_key)
     return tag_of_stream(span_of(partition_key, sizeof *partition_key));
 }
 
-/* A set of tags, or of other numbers that aren't 0. Zeroed is empty. */
+/* A set of tags, or of other numbers that aren't 0. A zeroed set is empty. */
 struct tags {
     struct buf cells; /* uint64_t, open addressing; 0: empty */
     uint32_t count;
-    uint64_t seed; /* random: clients choose the keys */
+    uint64_t seed; /* random, because clients choose the keys */
 };
 
 bool tags_have(const struct tags *tags, uint64_t tag);

@@ -1,5 +1,6 @@
-/* A ticket names one delivery of an event, by the token of the request that has made it. Whatever
- * else happens to the event replaces that token, so a stale worker's ticket changes nothing. */
+/* A ticket names one delivery of an event, by the token of the request that delivered it. A ticket
+ * holds while a consumer has the event under that token. Every later change of hands replaces the
+ * token, so a stale worker's ticket changes nothing. */
 #include "bucketd/core/groups/rules.h"
 
 #include "common/partition_map.h"

@@ -1,6 +1,12 @@
-/* What a bucket knows of its consumer groups. Only changes (changes.h) alter what all replicas
- * agree on. Times, and the other fields that are marked as the leader's, are in no log: they begin
- * anew with each leader. */
+/* The state of a bucket's consumer groups.
+ *
+ * A group has one part for each partition that it reads. A part is a cursor, `next`, and the
+ * pending events: those that the group has looked at and that nobody has acknowledged. An event's
+ * number is its sequence in the partition, or its version if the group reads one stream.
+ *
+ * Only changes (changes.h) alter the fields that all replicas agree on. Times on the monotonic
+ * clock, and the other fields that are marked as the leader's, are in no log: they begin anew with
+ * each leader. */
 #pragma once
 
 #include <sys/queue.h>
@@ -12,13 +18,13 @@
 
 #define NO_PENDING UINT64_MAX
 
-/* An event that was looked at, and isn't acknowledged. */
+/* An event that the group has looked at, and that isn't acknowledged. */
 struct pending {
     uint64_t number;
     struct holding holding;
     uint32_t tag;
     uint32_t delay_ms; /* the length of its delay; 0: it has none, or the log doesn't say */
-    /* The leader's: */
+    /* Only the leader keeps the following. */
     bool is_stalled;         /* an earlier event with its tag is parked, or was never given */
     uint64_t since_ns;       /* when it was given; see leases_since_ns */
     uint64_t added_ns;       /* when it was first given */
@@ -26,89 +32,94 @@ struct pending {
     uint64_t earlier, later; /* the numbers of its neighbours with its tag, or NO_PENDING */
 };
 
-/* Events of a part that a read needn't look at. Each of them waits for an earlier one, is parked or
- * delayed, or is held by a consumer. */
+/* A prefix of a part's pending events that a read may skip (free.c). Each event in the prefix waits
+ * for an earlier one, is parked or delayed, or is held by a consumer. */
 struct quiet {
-    uint64_t below;    /* their numbers */
-    uint64_t since_ns; /* no lease of those that don't wait began earlier */
-    uint64_t due_ns;   /* no delay of those ends earlier */
-    bool has_fatal;    /* some may be for claims only: see DELIVERIES_FATAL */
+    uint64_t below;    /* The prefix is the events with lower numbers. */
+    uint64_t since_ns; /* No lease began earlier, among the events that wait for no other. */
+    uint64_t due_ns;   /* No delay ends earlier, among the same events. */
+    bool has_fatal;    /* Some events may be for claims only: see DELIVERIES_FATAL. */
 };
 
-/* A group in one partition, or in its stream. */
+/* A group's state in one partition, or in its one stream. */
 struct part {
     uint32_t partition;
-    uint32_t count;         /* of `events` */
+    uint32_t count;         /* the length of `events` */
     struct pending *events; /* ascending; they lie somewhere in `memory` */
     struct buf memory;
-    uint64_t next;   /* number of the next event to look at; the leader's may be ahead ... */
-    uint64_t logged; /* ... of this one, over events that the key doesn't show */
-    /* The leader's: */
+    uint64_t next; /* the number of the next event to look at */
+    /* `next` as the log has it. The leader's `next` may be ahead, over events that the key doesn't
+     * show. */
+    uint64_t logged;
+    /* Only the leader keeps the following. */
     struct quiet quiet;
-    uint64_t counted, counted_end; /* the key shows so many events from `next` up to that number */
+    /* The key shows `counted` events from `next` up to `counted_end` (consumers/lag.c). */
+    uint64_t counted, counted_end;
 };
 
-/* Groups are sorted by both, consumers have no key. */
+/* The sort key of a group. A consumer's label has only a name. */
 struct label {
     struct span key, name;
 };
 
 struct consumer {
     struct label label;
-    uint32_t holder;   /* HOLDER_NOBODY: it has only asked, and only the leader knows it */
-    uint32_t held;     /* events */
-    uint64_t asked_ns; /* the leader's */
+    /* a number; HOLDER_NOBODY if the consumer has only asked, and isn't in the log */
+    uint32_t holder;
+    uint32_t held;     /* how many events it holds */
+    uint64_t asked_ns; /* the leader's: when it last sent a request */
     uint64_t given_ns; /* the leader's: when it last got an event; 0: never */
 };
 
-/* What a group knows of its wakeup (wakeups.h), which outlives it. */
+/* The group's end of its wakeup (wakeups.h). The wakeup outlives the group. */
 struct wakeup_hook {
-    struct timer timer; /* it fires as soon as the group has changed */
+    struct timer timer; /* A change of the group makes this timer fire at once. */
     struct timers *timers;
-    struct group *group; /* NULL: it is gone */
+    struct group *group; /* NULL once the group is destroyed */
 };
 
 struct group {
     struct label label;
     uint32_t number;
-    uint32_t token; /* of the request that created it */
+    uint32_t token; /* the token of the request that created the group */
     struct key key;
-    struct rec_group_config config; /* its view is into ... */
-    struct buf packed_config;       /* ... this; empty: it never had one */
+    struct rec_group_config config; /* The spans point into `packed_config`. */
+    struct buf packed_config;       /* empty if the group never had a config */
     struct buf key_filter;          /* see key_pack_filter */
     struct buf consumers;           /* struct consumer *, by name */
-    struct buf holders;             /* the same by holder; NULL: a free number */
-    uint64_t pending, parked;       /* in all parts; the first includes the second */
-    /* The leader's: */
+    struct buf holders;             /* struct consumer *, by holder; NULL marks a free number */
+    uint64_t pending, parked; /* counts over all parts; `pending` includes the parked events */
+    /* Only the leader keeps the following. */
     struct wakeup_hook *wakeup; /* NULL: no consumer waits */
     uint64_t acknowledged;
-    uint64_t warn_at_ns; /* from then on the log may say that it is at a limit */
+    uint64_t warn_at_ns; /* the earliest time for the next warning that the group is at a limit */
     uint32_t turn;       /* the part with which the next answer begins */
 
     uint32_t part_count;
-    struct part parts[]; /* by partition */
+    struct part parts[]; /* sorted by partition */
 };
 
-/* The first three fields are set before; the rest begins as zero. */
+/* All groups of a bucket. The owner sets the first three fields, and zeroes the rest. */
 struct groups {
     uint32_t bucket, bucket_count, partition_count;
     struct buf sorted;                  /* struct group *, by label */
-    struct buf by_number;               /* the same; NULL: a free number */
-    uint64_t parts, consumers, pending; /* of all groups */
+    struct buf by_number;               /* struct group *, by number; NULL marks a free number */
+    uint64_t parts, consumers, pending; /* totals over all groups */
     struct buf lineage;                 /* proto/lineage.h */
     uint64_t divided_idx;               /* proto/receipts.h */
     struct buf ages;                    /* the last CHANGE_AGES */
     bool ages_are_new;                  /* write/aging.c hasn't merged them yet */
 
-    /* The leader's (chains.h): */
+    /* Only the leader keeps the following (chains.h). */
     bool is_indexed;
-    uint64_t changes; /* This rises whenever a group may have moved on. */
+    uint64_t changes; /* a counter that rises whenever a group may have moved on */
     struct hash_index chains_by_tag, chains_by_group, leases;
     TAILQ_HEAD(, chain) suspects;
     struct buf reasons; /* reasons.h */
 };
 
-/* Its events wait for earlier ones of their partition key or stream, and always have leases. */
+/* An ordered group makes an event wait for the earlier ones with its tag (tags.h), and always has
+ * leases. Only the group of a single stream is unordered, as in Redis. */
 static inline bool group_is_ordered(const struct group *group)
 {
     return group->key.kind != KEY_STREAM;
@@ -121,13 +132,13 @@ static inline uint64_t part_load(const struct group *group, const struct part *p
     return part->count - (group_is_ordered(group) ? 0 : group->parked);
 }
 
-/* The same in all parts. */
+/* Returns the sum of part_load over all parts. */
 static inline uint64_t group_load(const struct group *group)
 {
     return group_is_ordered(group) ? group->pending : part_load(group, group->parts);
 }
 
-/* Consumers know of it: it was given, or was released with a delay. */
+/* Whether consumers know of the event: it was delivered, or was given back with a delay. */
 static inline bool pending_is_known(const struct pending *event)
 {
     return event->holding.deliveries > 0 || event->holding.due_ms != 0;
@@ -153,14 +164,14 @@ static inline uint32_t part_seek(const struct part *part, uint64_t number)
     return low;
 }
 
-/* NULL: it isn't pending. */
+/* Returns NULL if no event with this number is pending. */
 static inline struct pending *part_find(const struct part *part, uint64_t number)
 {
     const uint32_t i = number != NO_PENDING ? part_seek(part, number) : part->count;
     return i < part->count && part->events[i].number == number ? &part->events[i] : NULL;
 }
 
-/* An event of the key that the group hadn't looked at is no longer a part of its lag. */
+/* Takes an event out of the part's counted lag, because the group has now looked at it. */
 static inline void part_uncount(struct part *part, uint64_t number)
 {
     part->counted -= part->counted > 0 && number < part->counted_end;

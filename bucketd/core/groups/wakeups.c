@@ -1,5 +1,13 @@
-/* Each group with waiting consumers has a wakeup. Whatever concerns it only sets its timer. It is
- * looked at once, at the end of the turn. */
+/* Each group with waiting consumers has a wakeup (wakeups.h): a queue of the netds' links, and a
+ * timer.
+ *
+ * Whatever concerns the group only updates the wakeup's fields and sets the timer to now. `look`
+ * then runs once, at the end of the turn, however many events have arrived. It computes when a read
+ * will next find something. If that is now, it wakes the links that have waited longest, and takes
+ * them off the queue. Otherwise it sets the timer to that time.
+ *
+ * No event is missed, because a wakeup stays due while `news_idx` exceeds `seen_idx`, and only a
+ * read that has left nothing more raises `seen_idx`. A wakeup in vain only costs an empty read. */
 #include "bucketd/core/groups/wakeups.h"
 
 #include <stdlib.h>
@@ -8,42 +16,45 @@
 #include "common/time_unit.h"
 #include "common/xxhash_inline.h"
 
-/* For a netd that was woken, or was told that there is more, to read. */
+/* How long a netd may take to read, after it was woken or was told that there is more. */
 #define PATIENCE_NS (100 * NS_PER_MS)
-/* Other groups' acknowledgements may make room, and nothing tells of that. */
+/* How often a group at a limit reads again. Other groups' acknowledgements may make room, and
+ * nothing reports that. */
 #define LIMITED_NS (1000 * NS_PER_MS)
-/* Its consumers are probably at work, and will be back. */
+/* How long a wakeup without links is kept after a read. Its consumers are probably at work, and
+ * will be back. */
 #define KEPT_NS (10000 * NS_PER_MS)
-/* Events that a key doesn't show count as its group's lag until a read has passed over them. So
- * many groups are woken for that at a time. */
+/* Events that a key doesn't show count as its group's lag until a read has passed over them. A
+ * sweep therefore wakes filtered groups, at most SWEEP_WAKEUPS in each SWEEP_NS. */
 #define SWEEP_NS      (1000 * NS_PER_MS)
 #define SWEEP_WAKEUPS 50U
 #define ANY_CLAIM     UINT64_MAX
 
-/* The consumers of one netd that read alike. */
+/* The waiting consumers of one netd that read with the same claim. */
 struct idle_link {
     uint32_t link;
     uint64_t claim; /* see group_claim_of */
 };
 
 struct wakeup {
-    struct wakeup_hook hook; /* first */
+    struct wakeup_hook hook; /* must be the first member */
     struct wakeups *wakeups;
     TAILQ_ENTRY(wakeup) all;
     struct clue_set clues;
     struct hash_entry of_stream;
     struct filter *filter;
     struct buf texts;
-    struct label label; /* in `texts` */
+    struct label label; /* a copy in `texts`, because the group may go first */
     struct buf links;   /* struct idle_link, the one that has waited longest first */
 
-    uint64_t news_idx, seen_idx; /* the last entry with an event of the key; that a read has seen */
-    uint64_t due_ns;             /* from then on a read is wanted, whatever else there is */
+    /* the last entry with an event of the key, and the last that a read saw */
+    uint64_t news_idx, seen_idx;
+    uint64_t due_ns; /* the time from which a read is wanted in any case */
     uint64_t read_ns;
     bool is_limited;         /* the last read has left events out, since too many were pending */
-    uint64_t load;           /* after that read */
-    uint64_t woken_until_ns; /* a read is expected */
-    size_t woken;            /* links, the last time; 0: a read or a pass has come since */
+    uint64_t load;           /* the group's load after that read */
+    uint64_t woken_until_ns; /* Nobody else is woken before this time. */
+    size_t woken;            /* how many links were last woken; 0 after a read or a pass */
 };
 
 #define WAKEUP_OF(pointer, member)                                                                 \
@@ -166,7 +177,7 @@ static void note_news(struct wakeup *wakeup, uint64_t idx)
     wakeup->news_idx = idx;
 }
 
-/* Streams of other partition keys may have the same name: they wake in vain. */
+/* A stream of another partition key may have the same name, and then wakes a group in vain. */
 void wakeups_on_event(struct wakeups *wakeups, uint64_t idx, uint32_t partition,
                       const struct filter_event *event)
 {
@@ -215,7 +226,7 @@ static struct wakeup *wakeup_new(struct wakeups *wakeups, struct group *group)
         struct buf packed = {0};
         group_pack_filter(group, &packed);
         if (filter_new(buf_span(&packed), &wakeup->filter) != ERR_OK)
-            wakeup->filter = NULL; /* then its reads fail, too */
+            wakeup->filter = NULL; /* The group's reads will fail too. */
         buf_release(&packed);
         const uint32_t partition =
             key->kind == KEY_PARTITION ? key->partition : CLUES_ANY_PARTITION;
@@ -276,6 +287,7 @@ static void look(struct timer *timer, uint64_t now_ns)
     timers_set(wakeup->hook.timers, timer, next_ns);
 }
 
+/* Returns the earliest time at which a read can find something. */
 static uint64_t find_due_ns(struct wakeup *wakeup, uint64_t now_ns)
 {
     const struct wakeups *wakeups = wakeup->wakeups;
@@ -289,13 +301,15 @@ static uint64_t find_due_ns(struct wakeup *wakeup, uint64_t now_ns)
     return due_ns <= now_ns ? due_ns : min_u64(due_ns, find_idle_ns(wakeup, now_ns));
 }
 
-/* When there is something for those who claim the soonest. If that is now, they are woken next. */
+/* Returns when the link with the shortest claim can get an event. If that is now, the link moves to
+ * the head of the queue. */
 static uint64_t find_idle_ns(struct wakeup *wakeup, uint64_t now_ns)
 {
     const struct wakeups *wakeups = wakeup->wakeups;
     struct idle_link *all = BUF_ITEMS(struct idle_link, &wakeup->links);
     size_t best = 0;
-    for (size_t i = 1; i < link_count(wakeup); i++) { /* 0, for none, wraps around */
+    /* A claim of 0, for none, wraps to the maximum. */
+    for (size_t i = 1; i < link_count(wakeup); i++) {
         if (all[i].claim - 1 < all[best].claim - 1)
             best = i;
     }

@@ -1,28 +1,30 @@
-/* The leader knows at which nodes a group's consumers wait, and wakes one of them when the group
- * has something to give: a new event of its key, one that was given back or whose turn has come, or
- * one whose lease or delay has ended. So an event costs the same with any number of nodes, and
- * nobody polls.
+/* Wakes the consumers that wait for a group's events.
  *
- * A netd is woken once for each time that it has read with GROUP_WAKE. It reads again, or passes.
- * If it does neither soon, twice as many others are woken. None of this is in the log: a netd reads
- * again when the leader changes. */
+ * The leader knows at which nodes a group's consumers wait. It wakes one of these nodes when the
+ * group has something to deliver: a new event of its key, an event that was given back or whose
+ * turn has come, or one whose lease or delay has ended. An event thus costs the same with any
+ * number of nodes, and nobody polls.
+ *
+ * A netd is woken once for each of its reads with GROUP_WAKE. It then reads again, or passes. If it
+ * does neither soon, twice as many others are woken. None of this is in the log, because a netd
+ * reads again when the leader changes. */
 #pragma once
 
 #include "bucketd/core/env.h"
 #include "bucketd/core/groups/rules.h"
 #include "proto/clues.h"
 
-/* It must not move. */
+/* The struct must not move, because timers and lists point into it. */
 struct wakeups {
-    struct timer sweep; /* first */
+    struct timer sweep; /* must be the first member */
     struct env *env;
     struct timers *timers;
     const struct group_settings *settings;
     const struct groups *groups;
-    TAILQ_HEAD(, wakeup) all; /* in the order in which they are swept */
+    TAILQ_HEAD(, wakeup) all; /* The sweep takes them in this order. */
     size_t count, unswept;
-    struct clues clues;          /* of the keys that aren't streams */
-    struct hash_index by_stream; /* the others */
+    struct clues clues;          /* finds the wakeups of keys that aren't streams */
+    struct hash_index by_stream; /* finds the wakeups of streams' groups */
     uint64_t event_idx;          /* the last committed entry with events */
 };
 
