@@ -1,5 +1,6 @@
 /* The prepares that a round of compaction must leave whole, because no committed ENTRY_SETTLED had
- * ended them when their segments were sealed. A view, which jobs may read. */
+ * ended them when their segments were sealed. The struct is a read-only view, so jobs may use
+ * it. */
 #pragma once
 
 #include "common/buf.h"
@@ -10,11 +11,11 @@ struct kept_prepare {
     struct uuid transaction_id;
 };
 
-/* Zeroed: none is kept. */
+/* A zeroed one keeps no prepare. */
 struct kept {
     const struct kept_prepare *list; /* ascending by idx */
     size_t count;
-    bool all; /* nobody knows which are open */
+    bool all; /* Keep every prepare, because nobody knows which are open. */
 };
 
 static inline bool kept_has_idx(const struct kept *kept, uint64_t idx)
@@ -30,7 +31,7 @@ static inline bool kept_has_idx(const struct kept *kept, uint64_t idx)
     return kept->all || (from < kept->count && kept->list[from].idx == idx);
 }
 
-/* For a damaged file, in which an entry's idx may be unknown. */
+/* Looks a prepare up by its transaction. In a damaged file, an entry's idx may be unknown. */
 static inline bool kept_has_id(const struct kept *kept, const struct uuid *transaction_id)
 {
     for (size_t i = 0; i < kept->count; i++) {

@@ -1,4 +1,16 @@
-/* Three passes over a damaged segment, which all build each new batch. Only the last one writes. */
+/* Purges a damaged segment (purge.h) in three passes:
+ * 1. PURGE_LOCATES notes each stretch of bytes that is no whole record. The old index then tells
+ *    which events lie in those stretches (unreadable.h).
+ * 2. PURGE_LOOKS stops at the first byte that would change. If there is none, the purge is
+ *    needless.
+ * 3. PURGE_WRITES writes the new file, and builds its index.
+ *
+ * All passes run the same code, which builds each new batch in memory. Only the last pass writes
+ * it, so the passes can't disagree about what is damaged or what goes.
+ *
+ * An emptied record is shorter, so everything after it moves. A checksum covers the record's
+ * offset, and is computed anew for whole records and marks. Damaged bytes get no new checksum, and
+ * stay damaged. */
 #include "bucketd/core/repair/purge.h"
 
 #include <stdlib.h>
@@ -15,14 +27,14 @@ struct purge {
     enum purge_pass pass;
     struct wal_reader old;
     struct wal_front front;
-    struct index *index; /* the old one; NULL: there is none */
+    struct index *index; /* the old index, or NULL if the segment has none */
     struct unreadable unreadable;
     uint32_t base;
     uint64_t limit;         /* where the old batches end */
-    uint64_t at, new_at;    /* of the batch at hand, in both files */
-    struct buf out;         /* what becomes of it */
-    struct wal_point point; /* behind its last record; of no use behind damage */
-    uint64_t indexed;       /* whole events that the old index has */
+    uint64_t at, new_at;    /* the offsets of the current batch in both files */
+    struct buf out;         /* the current batch as the new file gets it */
+    struct wal_point point; /* the log's point after the last record; wrong after damage */
+    uint64_t indexed;       /* how many whole events the old index has */
     uint32_t emptied;
     bool changed;
 };
@@ -115,7 +127,7 @@ static enum err end_pass(struct purge *purge)
         return finish(purge);
     if (purge->pass == PURGE_LOCATES) {
         begin_pass(purge, PURGE_LOOKS);
-        unreadable_add(&purge->unreadable, purge->limit, UINT64_MAX); /* the file may be cut off */
+        unreadable_add(&purge->unreadable, purge->limit, UINT64_MAX); /* The file may be cut off. */
         return purge->index == NULL ? ERR_OK
                                     : unreadable_name(&purge->unreadable, purge->index,
                                                       task->config, purge->indexed);
@@ -127,7 +139,8 @@ static enum err end_pass(struct purge *purge)
                          purge->index != NULL ? index_new(task->hash_seed, &salt) : NULL);
 }
 
-/* The new index takes its trims from the old one: a damaged event may have made some. */
+/* Writes the footer and the index. The new index takes its trims from the old one, because a
+ * damaged event may have made some. */
 static enum err finish(struct purge *purge)
 {
     struct rewrite *rewrite = purge->task.rewrite;
@@ -156,14 +169,14 @@ static enum err finish(struct purge *purge)
     purge->pass = PURGE_WRITTEN;
     err = purge->front.sealed ? wal_footer_write(rewrite->disk, rewrite->file, purge->base, &footer)
                               : ERR_OK;
-    if (err == ERR_OK && rewrite->has_index_files) /* they name that footer */
+    if (err == ERR_OK && rewrite->has_index_files) /* The index files name that footer. */
         err = index_write(rewrite->index, rewrite->disk, REWRITE_DIR, &rewrite->salt);
     return err;
 }
 
 /* --- a batch --- */
 
-/* Where its mark is damaged, it reaches to the next whole one. */
+/* Copies the batch at purge->at. A batch whose mark is damaged reaches to the next whole mark. */
 static enum err take_batch(struct purge *purge)
 {
     struct rewrite *rewrite = purge->task.rewrite;
@@ -208,7 +221,7 @@ static enum err take_batch(struct purge *purge)
     return err;
 }
 
-/* The limit: there is none. */
+/* Finds the first whole mark at or after `from`. *ret_offset is purge->limit if there is none. */
 static enum err find_mark(struct purge *purge, uint64_t from, uint64_t *ret_offset)
 {
     for (; from + BATCH_MARK_BYTES <= purge->limit; from++) {
@@ -226,8 +239,9 @@ static enum err find_mark(struct purge *purge, uint64_t from, uint64_t *ret_offs
     return ERR_OK;
 }
 
-/* Of the record that begins there; 0: no whole one does. Among damaged bytes only events and
- * prepares are looked for, whose forms spare most of the checksums. */
+/* Returns the length of the whole record that begins at `at`, or 0 if none does. Among damaged
+ * bytes, only events and prepares are looked for: checking their form first spares most of the
+ * checksums. */
 static size_t whole_len(const struct purge *purge, struct span batch, size_t at, bool only_events)
 {
     const struct span rest = span_of(batch.ptr + at, batch.len - at);
@@ -242,7 +256,8 @@ static size_t whole_len(const struct purge *purge, struct span batch, size_t at,
                                                                                             : 0;
 }
 
-/* An event that the index doesn't have was cut. It goes too: its append was usually repeated. */
+/* Copies a whole record, or empties it. An event that the index lacks was cut from the log. It is
+ * emptied too, because its append was usually repeated, with the same content. */
 static enum err take_record(struct purge *purge, struct span record, uint64_t offset)
 {
     struct buf *out = &purge->out;
@@ -280,7 +295,7 @@ static enum err take_record(struct purge *purge, struct span record, uint64_t of
     } else {
         struct wal_record other;
         if (wal_record_read(record, point, &other) != NULL)
-            return ERR_CORRUPT; /* whole, but of a later version: it may hold anything */
+            return ERR_CORRUPT; /* A whole record of a later version may hold anything. */
         goes = prepare_read(record, &prepare, NULL) && !prepare.emptied &&
                !kept_has_id(purge->task.kept, &prepare.transaction_id);
     }
@@ -312,8 +327,9 @@ static enum err is_indexed(struct purge *purge, const struct event_view *event, 
     return ERR_OK;
 }
 
-/* Only an index tells whose damaged bytes are: an event's own stream and version may be what is
- * damaged. Without one they may neither be overwritten nor be taken for harmless. */
+/* Copies a damaged stretch, and blanks the deleted events in it. Only an index can tell whose bytes
+ * these are, because an event's own stream and version may be the damaged part. Without an index,
+ * the bytes may neither be overwritten nor be taken for harmless. */
 static enum err take_damage(struct purge *purge, struct span bytes, uint64_t offset)
 {
     const struct moved place = {offset, offset + bytes.len, purge->new_at + purge->out.len};
@@ -333,7 +349,7 @@ static enum err take_damage(struct purge *purge, struct span bytes, uint64_t off
     return ERR_OK;
 }
 
-/* It is just a batch's mark, or the footer. */
+/* Whether the stretch is exactly a batch's mark, or the footer. */
 static bool has_no_content(const struct purge *purge, struct moved place)
 {
     const uint64_t len = place.to - place.from;

@@ -1,9 +1,10 @@
-/* Takes erased content out of a damaged segment that no other replica can repair.
+/* A purge takes erased content out of a damaged segment that no other replica can repair.
  *
- * The file is copied batch by batch. Whole records are copied or emptied, and the bytes between
- * them stay as they are: all that could be read can still be, and the damage is reported as before.
- * Damaged bytes are overwritten only where they belong to a deleted event. The old index tells
- * that; without one, the file stays as it is if its damaged bytes may hold any content. */
+ * The file is copied batch by batch. Whole records are copied or emptied, and the damaged bytes
+ * between them are copied unchanged. All that could be read can therefore still be read, and the
+ * damage is reported as before. Damaged bytes are overwritten only where the old index says that
+ * they belong to a deleted event. Without an index, the file stays as it is if its damaged bytes
+ * may hold any content. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
@@ -11,14 +12,14 @@
 #include "bucketd/core/repair/rewrite.h"
 
 enum purge_pass {
-    PURGE_LOCATES, /* where the damage is */
-    PURGE_LOOKS,   /* for something that must go */
-    PURGE_WRITES,
-    PURGE_WRITTEN, /* the new file is complete and synced */
-    PURGE_NEEDLESS,
+    PURGE_LOCATES,  /* finds the damaged stretches */
+    PURGE_LOOKS,    /* checks whether any content must go */
+    PURGE_WRITES,   /* writes the new file */
+    PURGE_WRITTEN,  /* The new file is complete and synced. */
+    PURGE_NEEDLESS, /* Nothing must go, so the old file stays. */
 };
 
-/* All that it points at stays its owner's. */
+/* The caller keeps owning everything that the task points at. */
 struct purge_task {
     const struct wal_config *config;
     const struct rewrite_start *start;
@@ -31,12 +32,12 @@ struct purge_task {
 
 struct purge;
 
-/* These run in jobs. */
+/* All three functions run in jobs. */
 enum err purge_open(const struct purge_task *task, struct disk *disk,
                     struct purge **ret_purge) MUST_CHECK;
-/* The next piece. ERR_CORRUPT: the index is needed but missing, or is damaged too, or isn't that of
- * this file. */
+/* Works on the next few megabytes, and returns the pass and the bytes read and written. Returns
+ * ERR_CORRUPT if the index is needed but missing, is damaged too, or isn't that of this file. */
 enum err purge_piece(struct purge *purge, enum purge_pass *ret_pass,
                      uint64_t *ret_bytes) MUST_CHECK;
-/* NULL is fine. */
+/* Accepts NULL. */
 void purge_free(struct purge *purge);

@@ -1,4 +1,18 @@
-/* Decides when a round comes, and which of its steps is the next. */
+/* Schedules the rounds of compaction (reclaim.h), and drives each through its phases.
+ *
+ * A new deletion makes a round due after half of `within_ns`, which leaves the other half for the
+ * work. A round is due at once when the tables of deletions are half full.
+ *
+ *   LEAVE -> RUNS -> for each segment: PLAN [-> EMPTY -> RELEASE] -> NOTE
+ *
+ * Planning runs in the core's thread, in short steps. All other work on files runs in one job at a
+ * time, paced by `bytes_per_s`. While a job runs, reclaim_turn leaves the round alone.
+ *
+ * Invariants:
+ * - A segment's new file takes its place only after the runs and the tables of terms have lost the
+ *   same content. A trimmed event that left its segment first could never be found in them again.
+ * - A round is recorded only if no segment has failed. After a failure it still goes through the
+ *   other segments, and the next round plans the whole log. */
 #include "bucketd/core/repair/reclaim.h"
 
 #include <inttypes.h>
@@ -8,16 +22,16 @@
 #include "bucketd/core/repair/reclaim_plan.h"
 
 #define NS_PER_S 1000000000ULL
-/* After a start or a failure, the next round comes so soon at the latest. */
+/* The longest wait for the next round, after a start or a failure. */
 #define SOON_NS (600 * NS_PER_S)
 /* A plan is made in the core's thread, in steps of about a tenth of a millisecond with rests
- * between them. The unit is a look at one version. */
+ * between them. The unit of cost is a look at one version. */
 #define STEP_COST   2048U
 #define STREAM_COST 32U
 #define REST_NS     1000000U
-/* For trimmed events alone, a segment isn't left before it has this part of its size. */
+/* A round without erasures leaves the newest segment only if that is at least 1/LEFT_PART full. */
 #define LEFT_PART 16U
-/* A checkpoint comes after so many events of `$deletions`. */
+/* A checkpoint comes after this many events of `$deletions`. */
 #define CHECKPOINT_EVENTS 8192U
 
 static void begin_round(struct reclaim *reclaim);
@@ -55,7 +69,8 @@ static bool may_have_tags(const struct segment *part)
     return is_in_memory ? index_term_count(part->index) > 0 : !part->untagged;
 }
 
-/* A replica that was away, or is new, gets erasures that have waited for long. */
+/* Returns when the newest deletions need a round. A replica that was away, or is new, gets erasures
+ * that have already waited for long, and hurries. */
 static uint64_t due_of_newest(const struct reclaim *reclaim, uint64_t now)
 {
     struct env *env = reclaim->config.env;
@@ -95,7 +110,8 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
     if (deletions->changes != reclaim->changes)
         reclaim->due_ns = min_u64(reclaim->due_ns, due_of_newest(reclaim, now));
     reclaim->changes = deletions->changes;
-    /* Before deletions are refused, and before a start has too many of them to read. */
+    /* A round must come before deletions are refused, and before a start has too many of them to
+     * read. */
     if (deletions->newer > 0 &&
         (deletions_fullness(deletions) >= 50 ||
          reclaim->checkpointed + deletions->newer >= deletions->erasures_max / 2))
@@ -148,9 +164,10 @@ static void begin_round(struct reclaim *reclaim)
     begin_scope(reclaim);
 }
 
-/* Trimmed events in the segment that the log was in have had to wait, whenever they were trimmed.
- * So a round with trims plans all segments since the last such round. One that minds tags needs
- * all trims since the last round with erasures, also those that rounds in between have left. */
+/* Chooses the first segment of the scope (scope.h). Trimmed events in the log's newest segment had
+ * to wait, whenever they were trimmed. A round with trims therefore plans all segments since the
+ * last such round. A round that minds tags needs all trims since the last round with erasures,
+ * including those that rounds in between have left. */
 static void begin_scope(struct reclaim *reclaim)
 {
     struct deletions *deletions = reclaim->config.deletions;
@@ -177,7 +194,7 @@ static void begin_scope(struct reclaim *reclaim)
 }
 
 /* The next full round stays due when it was, and still finds the trims. The entry that is reported
- * as erased stays too, because the archive checks its objects whenever that rises. */
+ * as erased stays too, because the archive checks its objects whenever that entry rises. */
 static void begin_checkpoint(struct reclaim *reclaim)
 {
     struct deletions *deletions = reclaim->config.deletions;
@@ -197,7 +214,7 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
     if (reclaim->compaction.rewrite.disk != NULL) {
         segment_compaction_release(&reclaim->compaction);
         const enum err removed = rewrite_remove(env->disk);
-        (void)removed; /* the next new file takes its place */
+        (void)removed; /* The next new file would replace it anyway. */
     }
     segment_compaction_release(&reclaim->compaction);
     scope_release(&reclaim->scope);
@@ -218,7 +235,7 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
     deletions_end_round(reclaim->config.deletions, &reclaim->goal);
 }
 
-/* Corruption takes a repair, so only an error of the disk is worth an early retry. */
+/* Corruption needs a repair, so only an error of the disk is worth an early retry. */
 static void plan_retry(struct reclaim *reclaim, uint64_t now, enum err err)
 {
     bool warns = err != ERR_AGAIN;
@@ -265,7 +282,8 @@ static void step(struct reclaim *reclaim, uint64_t now)
               reclaim->compaction.state == COMPACTION_NEEDLESS ? RECLAIM_RELEASE : RECLAIM_EMPTY);
 }
 
-/* The round's segments are sealed, so each of their prepares has a hold, or is settled for good. */
+/* Lists the prepares that must keep their content. The round's segments are sealed, so each of
+ * their prepares either has a hold, or is settled for good. */
 static void keep_open_prepares(struct reclaim *reclaim)
 {
     const struct holds *holds = reclaim->config.holds;
@@ -333,7 +351,7 @@ static void plan(struct reclaim *reclaim, uint64_t now)
     }
 }
 
-/* This one and the next fail only with the ERR_AGAIN of the pager. */
+/* find_scope and plan_some fail only with the pager's ERR_AGAIN. */
 static enum err find_scope(struct reclaim *reclaim)
 {
     struct segments *segments = reclaim->config.segments;
@@ -367,7 +385,8 @@ static enum err plan_some(struct reclaim *reclaim)
         } else if (err == ERR_NOTFOUND && (compaction->planned > 0 || compaction->minds_cuts)) {
             struct env *env = reclaim->config.env;
             compaction->edition = wal_new_disk_id(env);
-            compaction->start.begun_ms = env->ops->clock_ms(env); /* if its header is damaged */
+            /* used if the old header is damaged */
+            compaction->start.begun_ms = env->ops->clock_ms(env);
             start(reclaim, RECLAIM_EMPTY);
             return ERR_OK;
         } else {
@@ -390,7 +409,7 @@ static bool must_leave_runs(const struct reclaim *reclaim)
             (reclaim->compaction.state == COMPACTION_NEEDLESS && doubts_runs));
 }
 
-/* True: no run has the content of the segment's plan. */
+/* Takes the planned events out of the runs. Returns true once no run has their content. */
 static bool leave_runs(struct reclaim *reclaim)
 {
     struct segment_compaction *compaction = &reclaim->compaction;
@@ -407,8 +426,9 @@ static bool leave_runs(struct reclaim *reclaim)
     return err == ERR_OK;
 }
 
-/* The segment at hand may have lost terms while their table stayed: by a repair just before a
- * crash, or in an older version. ERR_AGAIN of the pager. */
+/* Drops a table of terms that counts other terms than the current segment. A repair just before a
+ * crash, or an older version, may have left such a table. The only error is the pager's
+ * ERR_AGAIN. */
 static enum err check_terms(struct reclaim *reclaim)
 {
     const struct segments *segments = reclaim->config.segments;
@@ -434,13 +454,16 @@ static void drop_terms(struct reclaim *reclaim, uint32_t terms)
         table_jobs_drop_erased(reclaim->config.terms, (uint32_t)reclaim->cursor.segment, terms);
 }
 
-/* ERR_OK: no file of a dropped table is left. ERR_AGAIN: not yet. ERR_IO: one can't be removed. */
+/* Returns ERR_OK if no file of a dropped table is left, ERR_AGAIN while some are being removed, and
+ * ERR_IO if one can't be. */
 static enum err terms_dropped(const struct reclaim *reclaim)
 {
     const enum err err = table_jobs_swept(reclaim->config.terms);
     return err == ERR_OK || err == ERR_AGAIN ? err : ERR_IO;
 }
 
+/* Puts the new file in the old one's place, once the segment's table of terms is gone and the
+ * bucket allows it. A failed exchange is fatal, because only a start can complete or undo it. */
 static void place(struct reclaim *reclaim, uint64_t now)
 {
     struct segment_compaction *compaction = &reclaim->compaction;
@@ -482,7 +505,8 @@ static void place(struct reclaim *reclaim, uint64_t now)
     start(reclaim, RECLAIM_RELEASE);
 }
 
-/* The round goes on with the others. On a full disk, those that keep little may still find room. */
+/* The round goes on with the other segments. On a full disk, those that keep little may still find
+ * room. */
 static void fail_segment(struct reclaim *reclaim, enum err err)
 {
     log_event(reclaim->config.env->log, retry_warns(&reclaim->retry, err) ? LOG_WARN : LOG_DEBUG,
@@ -520,9 +544,10 @@ static void work(struct job *job, struct disk *disk)
     } else {
         reclaim->err = reclaim->erases ? aside_remove_logs(disk, reclaim->is_whole) : ERR_OK;
         if (reclaim->err == ERR_OK)
-            reclaim->err = rewrite_remove(disk); /* an earlier try may have failed */
+            reclaim->err = rewrite_remove(disk); /* An earlier try may have failed. */
         if (reclaim->err == ERR_OK && reclaim->erases) {
-            /* The next start drops a run without the stamp, and no erasure may wait for that. */
+            /* A failure is ignored: the next start drops a run without the stamp, and no erasure
+             * may wait for that. */
             const enum err err = run_erase_stamp(disk, run_stamp_of(reclaim->goal.uncut));
             (void)err;
         }
@@ -531,14 +556,16 @@ static void work(struct job *job, struct disk *disk)
     }
 }
 
-/* The segment at hand is going to lose events. With erasures, all before it have been looked at. */
+/* Whether the current segment is about to lose events whose prepares may still have content in
+ * earlier segments. A round with erasures has emptied those already. */
 static bool must_go_back(const struct reclaim *reclaim)
 {
     return reclaim->err == ERR_OK && reclaim->compaction.state == COMPACTION_WRITES &&
            !reclaim->erases && reclaim->compaction.segment > reclaim->clear;
 }
 
-/* The segment before it counts in any case: it may end with entries that were cut and repeated. */
+/* Returns the segment to go back to. That is at least the previous segment, which may end with
+ * entries that were cut and repeated. */
 static uint64_t find_oldest_prepare(const struct reclaim *reclaim, struct disk *disk)
 {
     const struct format_salt salt = wal_salt(&reclaim->wal, reclaim->compaction.segment - 1);
@@ -574,7 +601,7 @@ static void on_done(struct job *job)
     }
     if (reclaim->err != ERR_OK)
         reclaim->compaction.state = COMPACTION_NEEDLESS;
-    /* It is when the piece was begun. */
+    /* not_before_ns is when the piece began, so this paces the round. */
     reclaim->not_before_ns +=
         reclaim->compaction.piece_bytes * NS_PER_S / reclaim->config.bytes_per_s;
 }

@@ -1,4 +1,11 @@
-/* Walks the streams in a segment's index, and lists their deleted events (reclaim_plan.h). */
+/* Plans one segment (reclaim_plan.h) by a walk over the streams in its index.
+ *
+ * A stream's deleted events are a prefix of its versions, and single versions that were erased by
+ * id. The prefix ends at the greater of the erased bound and the stream's first version after
+ * trims, which the stream's newest segment and the table of deletions tell. The single versions are
+ * then looked up one by one, so that the caller can rest between them.
+ *
+ * When in doubt, an event doesn't count as trimmed. That only keeps content longer. */
 #include "bucketd/core/repair/reclaim_plan.h"
 
 #include "proto/deletion.h"
@@ -16,7 +23,7 @@ bool reclaim_plan_next_version(struct reclaim *reclaim)
     if (reclaim->version >= cursor->stream.first_version + cursor->stream.count)
         return false;
     if (erasures_have_single(waiting, cursor->partition, name, reclaim->version)) {
-        compaction->planned += /* it may be trimmed, too */
+        compaction->planned += /* The event may be trimmed, too. */
             !erasures_have(&compaction->plan, cursor->partition, name, reclaim->version);
         erasures_add(&compaction->plan, cursor->partition, name, reclaim->version);
         compaction->has_erased = true;
@@ -27,8 +34,8 @@ bool reclaim_plan_next_version(struct reclaim *reclaim)
 
 enum err reclaim_plan_next_stream(struct reclaim *reclaim)
 {
-    /* A segment that is revisited for its prepares keeps its own trimmed events. They would need
-     * their prepares gone, and so on to the log's start. */
+    /* A segment that is revisited for its prepares keeps its own trimmed events. Emptying those
+     * would need their prepares gone, and so on to the log's start. */
     if (reclaim->back_end > 0 || !scope_has(&reclaim->scope, reclaim->cursor.segment))
         return ERR_NOTFOUND;
     const enum err err = segments_next_stream(reclaim->config.segments, &reclaim->cursor);
@@ -37,7 +44,8 @@ enum err reclaim_plan_next_stream(struct reclaim *reclaim)
     return err == ERR_OK ? plan_stream(reclaim) : err;
 }
 
-/* No index tells which events it has, so all erasures count. Ends the plan, with ERR_NOTFOUND. */
+/* Plans a damaged segment. No index tells which events it has, so the plan takes all waiting
+ * erasures. Returns ERR_NOTFOUND, which ends the plan. */
 static enum err plan_damaged(struct reclaim *reclaim)
 {
     const struct segments *segments = reclaim->config.segments;
@@ -52,8 +60,9 @@ static enum err plan_damaged(struct reclaim *reclaim)
     return ERR_NOTFOUND;
 }
 
-/* The versions of the cursor's stream that go together. Where the newest part of a stream can't be
- * read, nothing counts as trimmed. ERR_AGAIN; ERR_IO, if no trim may be missed. */
+/* Plans the deleted prefix of the cursor's stream. If the stream's newest index can't be read,
+ * nothing counts as trimmed, unless the round minds tags: then ERR_IO fails the segment. ERR_AGAIN
+ * is the pager's. */
 static enum err plan_stream(struct reclaim *reclaim)
 {
     const struct deletions *deletions = reclaim->config.deletions;
@@ -92,7 +101,7 @@ static enum err plan_stream(struct reclaim *reclaim)
     return ERR_OK;
 }
 
-/* Offers the first so many events of the cursor's stream to the sample. After ERR_AGAIN, the same
+/* Offers the first `count` events of the cursor's stream to the sample. After ERR_AGAIN, the same
  * call goes on where it was. After other errors, the estimate is too low. */
 static enum err sample_versions(struct reclaim *reclaim, uint64_t count)
 {

@@ -1,4 +1,6 @@
-/* A stratified sample of offsets, and the lengths of their records. */
+/* A stratified sample of a segment's events (sample.h). The sample names the next event that it
+ * wants in advance, so the owner looks up only those offsets. The estimate reads the head of each
+ * sampled record, and multiplies the sum of their lengths by the stride. */
 #include "bucketd/core/repair/sample.h"
 
 #include <xxhash.h>
@@ -6,7 +8,7 @@
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/segment.h"
 
-/* Nearly every event without content is shorter. */
+/* Enough for nearly every emptied event, which is recognized only if it is read whole. */
 #define PEEK_BYTES 512U
 
 static uint64_t draw(const struct sample *sample, uint64_t number)

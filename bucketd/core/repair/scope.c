@@ -1,4 +1,8 @@
-/* Finds the segments that hold deleted versions, by their indexes of streams. */
+/* Finds the scope of a round (scope.h), one index lookup for each step, so that the core's thread
+ * can rest between steps, and retry one after the pager's ERR_AGAIN.
+ *
+ * list_stream is step 1, and follow_stream is step 2. Both change the scope only after their lookup
+ * has succeeded. Any other failure zeroes the scope, which makes it the whole log. */
 #include "bucketd/core/repair/scope.h"
 
 #define NEWEST UINT64_MAX
@@ -20,7 +24,8 @@ void scope_begin(struct scope *scope, struct touched *touched, uint64_t from)
         buf_append_zeros(&scope->marks, from);
 }
 
-/* The last round began while the log was still in the segment before `from`. */
+/* The walk begins one segment before `from`, which was the log's newest when the last round
+ * began. */
 void scope_find_trims(struct scope *scope, uint64_t end)
 {
     scope->cursor.segment = scope->from - (scope->from > 0);
@@ -73,6 +78,8 @@ static enum err list_stream(struct scope *scope, struct segments *segments)
     return ERR_OK;
 }
 
+/* Finds the next older segment with the current stream, and marks that segment if its versions
+ * overlap the deleted ones. */
 static enum err follow_stream(struct scope *scope, struct segments *segments)
 {
     struct erasure deleted;
@@ -85,7 +92,7 @@ static enum err follow_stream(struct scope *scope, struct segments *segments)
         segments_find_stream(segments, deleted.partition, deleted.stream, i, &i, &found, NULL);
     if (err != ERR_OK && err != ERR_NOTFOUND)
         return err;
-    if (segments->holed) /* the lookup has found that out */
+    if (segments->holed) /* The lookup may just have found a hole. */
         return ERR_CORRUPT;
     if (err == ERR_OK) {
         scope->before = segments->list[i].number;

@@ -1,12 +1,25 @@
-/* The steps that read and write files when deleted events are emptied. They run as jobs. */
+/* Rewrites one segment without its deleted content (segment_compaction.h). Everything here runs in
+ * jobs.
+ *
+ * 1. open_old decides from the footer and the plan: write at once, look first, or leave the file.
+ * 2. A look reads the entries until one would lose content, and then begins to write from the
+ *    start.
+ * 3. Writing copies each entry to the new file. A planned event is replaced by its emptied form.
+ * 4. finish seals the new file. The caller then exchanges the files.
+ *
+ * The log's hash chain doesn't change: an emptied event or prepare stores the chain value that it
+ * had with its content. finish checks that the new file ends with the old file's chain.
+ *
+ * If the file turns out to be corrupt and is the only copy, a purge (purge.h) takes over. */
 #include "bucketd/core/repair/segment_compaction.h"
 
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/prepare.h"
 #include "bucketd/core/runs/format.h"
 
-/* A flush of the log waits for all that has gone to the disk before it. So a piece goes there at
- * once, with its sync, and holds up few appends: its batches are too small to be written before. */
+/* A flush of the log waits for all that has gone to the disk before it. A piece therefore goes to
+ * the disk at once, with its sync, and holds up few appends: its batches are too small to be
+ * written earlier. */
 #define PIECE_BYTES (4U << 20)
 #define BATCH_BYTES (24U << 10)
 
@@ -29,7 +42,8 @@ enum err segment_compaction_piece(struct segment_compaction *compaction, struct 
     if (compaction->purge != NULL)
         return damaged_piece(compaction);
     const enum err err = whole_piece(compaction, disk);
-    /* A read that has failed may succeed the next time. Without its front there is no new file. */
+    /* A purge is the last resort. A read that has failed may succeed the next time, and without the
+     * old header and checkpoint no new file can be made. */
     if (err != ERR_CORRUPT || !compaction->is_only_copy || compaction->read.err == ERR_IO ||
         compaction->start.state.next_seq == NULL)
         return err;
@@ -85,7 +99,8 @@ static enum err damaged_piece(struct segment_compaction *compaction)
     return err;
 }
 
-/* Its footer tells whether it must be written anew, or read to find that out. */
+/* Reads the old file's header and footer, and decides whether the file must be rewritten, or be
+ * read to find that out. */
 static enum err open_old(struct segment_compaction *compaction, struct disk *disk)
 {
     const struct wal_scan scan = {0};
@@ -97,9 +112,10 @@ static enum err open_old(struct segment_compaction *compaction, struct disk *dis
     if (err != ERR_OK)
         return err;
     rewrite_start_take(&compaction->start, &compaction->config, &pass, &front);
-    front.footer.data_end = pass.data_limit; /* also where the footer is damaged */
+    front.footer.data_end = pass.data_limit; /* known even if the footer is damaged */
     wal_pass_close(&pass);
-    /* A process may have ended before its name was durable: the old file could come back. */
+    /* A process may have ended before an earlier exchange was durable, so that the file before this
+     * one could come back. */
     if (front.header.edition != 0) {
         char dir[32];
         err = disk->ops->sync_dir(disk, wal_segment_dir(compaction->segment, dir));
@@ -129,17 +145,18 @@ static enum err open_old(struct segment_compaction *compaction, struct disk *dis
     return ERR_OK;
 }
 
-/* In one log, an event that is trimmed stays so. If no more are than at the last compaction, they
- * are all empty. The footer can't tell that, because its count includes erased events. A restore,
- * which may undo trims, resets the header's count. */
+/* Whether trimmed events may still have content. In one log, a trimmed event stays trimmed. So if
+ * there are no more of them than at the last compaction, all are empty. The footer can't tell that,
+ * because its count includes erased events. A restore, which may undo trims, resets the header's
+ * count. */
 static bool has_new_trims(const struct segment_compaction *compaction,
                           const struct wal_front *front)
 {
     return compaction->trimmed > (front->header_bad ? 0 : front->header.trimmed);
 }
 
-/* The plan takes half of the clients' events that have content, or half of the file's bytes. So an
- * event that stays is copied only a few times, however many rounds there are. */
+/* Whether the plan takes half of the clients' events that have content, or half of the file's
+ * bytes. An event that stays is thus copied only a few times, however many rounds there are. */
 static bool is_worthwhile(const struct segment_compaction *compaction, struct disk *disk)
 {
     const struct segment_footer *footer = &compaction->footer;
@@ -202,8 +219,8 @@ static enum err take_entries(struct segment_compaction *compaction, struct disk 
     return changed ? begin_new(compaction, disk) : ERR_OK;
 }
 
-/* Makes compaction->entry of one as it travels. chain: before it. True: it has lost content
- * that must go. */
+/* Builds compaction->entry from an entry in its replicated form. `chain` is the hash chain before
+ * the entry. Returns true if the entry has lost content that must go. */
 static bool empty_entry(struct segment_compaction *compaction, struct span entry, uint64_t chain)
 {
     struct buf *out = &compaction->entry;
@@ -249,7 +266,8 @@ static bool empty_entry(struct segment_compaction *compaction, struct span entry
     return changed;
 }
 
-/* The same for a prepare. False: it stays as it is, and nothing was made. */
+/* Like empty_entry, for a prepare. Returns false, and builds nothing, if the prepare stays as it
+ * is. */
 static bool empty_prepare(struct segment_compaction *compaction, struct span entry)
 {
     struct buf *out = &compaction->entry;
@@ -266,7 +284,7 @@ static bool empty_prepare(struct segment_compaction *compaction, struct span ent
     return true;
 }
 
-/* An emptied event tells its chain itself. If that of the last one is wrong, it shows only here. */
+/* An emptied event stores its own chain value. A wrong value in the last event shows only here. */
 static enum err finish(struct segment_compaction *compaction)
 {
     const struct wal_state *end = &compaction->rewrite.state;

@@ -1,8 +1,17 @@
-/* The files come and go in one order: the data first, then the index. The directory is synced
- * behind each, so a crash leaves a prefix of these steps.
+/* Exchanges a segment's files so that a crash leaves either all old ones or all new ones
+ * (staged.h).
  *
- * REWRITE_DIR exists from before the first step until after the last. So a start that doesn't find
- * it needn't search the segments for staged files. */
+ * 1. Each new file moves from REWRITE_DIR into the segment's directory, with the ending STAGED.
+ * 2. The old index files are removed.
+ * 3. Each staged file is renamed to its real name.
+ *
+ * Steps 1 and 3 take the files in one order, the data first, and sync the directory after each. A
+ * crash thus leaves a prefix of the renames. The last file is staged exactly from the end of step 1
+ * to the end of step 3. If a start finds that file, it repeats steps 2 and 3; step 2 only while the
+ * data is still staged. Otherwise it removes the staged files, in reverse order.
+ *
+ * REWRITE_DIR exists from before the first step until after the last. A start that doesn't find it
+ * needn't search the segments for staged files. */
 #include "bucketd/core/repair/staged.h"
 
 #include <stdio.h>
@@ -97,7 +106,7 @@ enum err staged_remove_index(struct disk *disk, const char *dir)
     return err == ERR_OK ? disk->ops->sync_dir(disk, dir) : err;
 }
 
-/* With the last file staged, the exchange is completed; otherwise it is undone. */
+/* Completes the exchange if the last file is staged, and otherwise undoes it. */
 static enum err recover_segment(struct disk *disk, uint64_t segment)
 {
     char dir[32], path[PATH_BYTES];
@@ -112,12 +121,12 @@ static enum err recover_segment(struct disk *disk, uint64_t segment)
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* The old index goes first: who reads the files without a start must not use it for the new data.
- */
+/* Steps 2 and 3. The old index goes first, so that a tool which reads the files without a start
+ * can't use it for the new data. */
 static enum err complete(struct disk *disk, const char *dir)
 {
     char from[PATH_BYTES], to[PATH_BYTES];
-    enum err err = disk->ops->sync_dir(disk, dir); /* a process may have ended before it did */
+    enum err err = disk->ops->sync_dir(disk, dir); /* A process may have ended before its sync. */
     if (err != ERR_OK)
         return err;
     err = probe(disk, path_of(dir, 0, STAGED, from));
@@ -127,12 +136,12 @@ static enum err complete(struct disk *disk, const char *dir)
         err = ERR_OK;
     for (unsigned file = 0; file < FILES && err == ERR_OK; file++) {
         err = move(disk, path_of(dir, file, STAGED, from), path_of(dir, file, "", to), dir);
-        err = err == ERR_NOTFOUND ? ERR_OK : err; /* moved before the crash, or it has no tags */
+        err = err == ERR_NOTFOUND ? ERR_OK : err; /* moved before a crash, or there are no tags */
     }
     return err;
 }
 
-/* If it stays or comes back, the next start only takes longer. So this needs no sync. */
+/* Needs no sync: if the directory stays or comes back, the next start only takes longer. */
 static void remove_empty_dir(struct disk *disk)
 {
     uint64_t names = 0;

@@ -1,20 +1,21 @@
 /* Replaces a sealed segment's data and its index files as one step. The index of a damaged segment
- * can't be built again from its data, so no crash may come between the two.
+ * can't be rebuilt from its data, so no crash may leave the new data with the old index.
  *
- * The new files are put beside the old ones under other names. Once the last one is there, the
- * exchange is decided, and a start completes it. */
+ * The new files are first staged: put beside the old ones under other names. Once the last one is
+ * there, the exchange is decided, and a start completes it. */
 #pragma once
 
 #include "bucketd/core/env.h"
 
-/* Where new files are written, for one segment at a time. */
+/* The directory in which new files are written, for one segment at a time. */
 #define REWRITE_DIR "repair"
 
-/* The new data and index files are in REWRITE_DIR, complete and synced. */
+/* The new data and index files must be in REWRITE_DIR, complete and synced. */
 enum err staged_exchange(struct disk *disk, uint64_t segment, bool has_terms) MUST_CHECK;
-/* At a start, for the segments below `end`: completes or drops what a crash has interrupted. */
+/* Completes or undoes the exchanges that a crash has interrupted in the segments below `end`. A
+ * start calls this. */
 enum err staged_recover(struct disk *disk, uint64_t end) MUST_CHECK;
-/* Before the segment is replaced in another way. */
+/* Removes a segment's staged files. Call it before the segment is replaced in another way. */
 enum err staged_drop(struct disk *disk, uint64_t segment) MUST_CHECK;
-/* The index files in a segment's directory. */
+/* Removes all index files from a segment's directory, durably. */
 enum err staged_remove_index(struct disk *disk, const char *dir) MUST_CHECK;

@@ -1,4 +1,13 @@
-/* An index leads from events to positions. Here all of it is walked once, for the way back. */
+/* Finds out which events lie in the damaged stretches of a segment (unreadable.h).
+ *
+ * An index leads from events to positions, so the way back takes one walk over all of it:
+ * 1. The partitions' lists give the position and the sequence of each event in a stretch.
+ * 2. The streams' lists give those events their stream and version.
+ * 3. The terms' lists give them their terms.
+ *
+ * The index has only hashes of ids. An id is therefore taken from the damaged bytes, and accepted
+ * if the index leads from it to the same position. One wrong byte in an id is corrected by trying
+ * all. */
 #include "bucketd/core/repair/unreadable.h"
 
 #include <stdlib.h>
@@ -7,10 +16,11 @@
 #include "bucketd/core/log/event.h"
 #include "common/partition_map.h"
 
-/* Where an event's id begins (log/event.h): the length before it takes one to five bytes. */
+/* The range of offsets at which an event's id begins (log/event.h). The length before the id takes
+ * one to five bytes. */
 #define ID_AT_MIN (RECORD_CRC_BYTES + 1U + 3U)
 #define ID_AT_MAX (ID_AT_MIN + 4U)
-/* So much of any event is its head, and has its id. */
+/* The first HEAD_BYTES of any event contain its id, and none of its content. */
 #define HEAD_BYTES (ID_AT_MAX + sizeof(struct uuid))
 
 struct stretch {
@@ -216,7 +226,7 @@ static enum err find_terms(struct unreadable *unreadable, struct index *index)
     return ERR_OK;
 }
 
-/* Intersects its list with the events. */
+/* Intersects the list of the term with this number with the lost events. */
 static enum err add_term(struct unreadable *unreadable, struct index *index, uint32_t number)
 {
     struct lost_term found;
@@ -236,7 +246,7 @@ static enum err add_term(struct unreadable *unreadable, struct index *index, uin
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* The first event that begins there or later. */
+/* Returns the index of the first event that begins at `position` or later. */
 static size_t first_from(const struct unreadable *unreadable, uint64_t position)
 {
     size_t low = 0, high = event_count(unreadable);
@@ -272,7 +282,8 @@ static bool correct_id(struct index *old, struct uuid *id, uint32_t position)
     return false;
 }
 
-/* Index files have only hashes of ids, which can confirm a guess. */
+/* Recovers the id of the event at `position`. Index files have only hashes of ids, which can
+ * confirm a guess. */
 static bool find_id(struct index *old, struct span bytes, uint32_t position, struct uuid *ret_id)
 {
     for (size_t at = ID_AT_MIN; at <= ID_AT_MAX && at + sizeof *ret_id <= bytes.len; at++) {

@@ -1,10 +1,11 @@
-/* The damaged stretches of a segment's file, and the events that its index has in them. */
+/* The damaged stretches of a segment's file, and the events that the segment's index places in
+ * them. A purge (purge.h) needs these to erase and to index events that can't be read. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
 #include "bucketd/core/index/index.h"
 
-/* Zeroed is empty. */
+/* A zeroed one is empty. */
 struct unreadable {
     struct buf stretches, events, terms; /* all ascending by position */
     struct buf names;
@@ -16,19 +17,19 @@ struct moved {
 };
 
 void unreadable_release(struct unreadable *unreadable);
-/* Behind all that were added. */
+/* Adds a damaged stretch, which must lie after all earlier ones. */
 void unreadable_add(struct unreadable *unreadable, uint64_t from, uint64_t to);
-/* Looks up the events of all stretches. whole: how many the index must have elsewhere; else
- * ERR_CORRUPT, because it isn't this file's. */
+/* Looks up the events of all stretches in the index. `whole` is how many events the index must have
+ * outside the stretches. Any other count means that the index isn't this file's: ERR_CORRUPT. */
 enum err unreadable_name(struct unreadable *unreadable, struct index *index,
                          const struct wal_config *config, uint64_t whole) MUST_CHECK;
 
-/* In the bytes of a stretch, overwrites the events that are planned. Their ids stay. */
+/* Overwrites the planned events in `bytes`, a copy of one stretch, with zeros. Their ids stay. */
 void unreadable_erase(const struct unreadable *unreadable, const struct erasures *plan,
                       struct moved place, uint8_t *bytes);
-/* Adds the events of a stretch to the new index, so that reading them fails as it did. They keep
- * their terms unless they are planned. ERR_CORRUPT: an id is lost. Without it, a retry of that
- * append would be stored again. */
+/* Adds the events of a stretch to the new index, so that reading them fails as it did before. They
+ * keep their terms unless they are planned. Returns ERR_CORRUPT if an event's id can't be
+ * recovered, because without the id a retry of its append would be stored again. */
 enum err unreadable_index(const struct unreadable *unreadable, const struct erasures *plan,
                           struct index *old, struct span bytes, struct moved place,
                           struct index *index) MUST_CHECK;
