@@ -18,6 +18,7 @@ from lint_files import ROOT, new_files
 SHARE_MAX = 0.03
 CHECKED = (
     "bucketd/core/events", "bucketd/core/scan", "bucketd/core/tables", "bucketd/core/write",
+    "bucketd/core/groups", "bucketd/core/holds", "bucketd/core/repair", "bucketd/core/transactions",
     "netd/order", "netd/routing", "netd/transactions",
 )
 PRODUCT = ("archived", "bucketd", "common", "netd", "proto", "supervisor", "webd")
