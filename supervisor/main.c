@@ -33,7 +33,7 @@
 #include "supervisor/operator/top.h"
 #include "supervisor/operator/verify.h"
 
-static int run(int argc, char **argv, char **as_given);
+static int run(int argc, char **argv, const struct launch *launch);
 static bool takes(struct options *options, const char *name);
 static int run_command(const struct options *options, bool help);
 static void warn_of_node_options(const struct options *options);
@@ -43,7 +43,7 @@ static void warn_of_readers(const struct options *options, const struct config *
 static void warn_of_commas(const char *key, const char *patterns);
 static enum err load_for_node(const struct options *options, struct config *ret_config);
 static int check_config(const struct options *options);
-static int run_node(const struct options *options, char **argv);
+static int run_node(const struct options *options, const struct launch *launch);
 
 /* In the order of operator_commands. */
 static int (*const functions[])(const struct options *options) = {
@@ -54,17 +54,19 @@ static int (*const functions[])(const struct options *options) = {
 int main(int argc, char **argv)
 {
     /* What a careless parent left open must not reach the children. */
-    close_range(3, ~0u, 0);
-    char **as_given = calloc((size_t)argc + 1, sizeof *argv); /* parsing changes their order */
-    if (as_given == NULL)
+    struct launch launch = {.kept = ports_inherit()};
+    if (realpath("/proc/self/exe", launch.program) == NULL) /* `ps` shows its last part */
+        snprintf(launch.program, sizeof launch.program, "/proc/self/exe");
+    launch.argv = calloc((size_t)argc + 1, sizeof *argv); /* parsing changes their order */
+    if (launch.argv == NULL)
         return EXIT_FAILURE;
-    memcpy(as_given, argv, (size_t)argc * sizeof *argv);
-    const int status = run(argc, argv, as_given);
-    free(as_given);
+    memcpy(launch.argv, argv, (size_t)argc * sizeof *argv);
+    const int status = run(argc, argv, &launch);
+    free(launch.argv);
     return status;
 }
 
-static int run(int argc, char **argv, char **as_given)
+static int run(int argc, char **argv, const struct launch *launch)
 {
     struct options options;
     if (!options_parse(argc, argv, &options))
@@ -92,7 +94,7 @@ static int run(int argc, char **argv, char **as_given)
         return EXIT_SUCCESS;
     }
     return options_get(&options, "check-config") != NULL ? check_config(&options)
-                                                         : run_node(&options, as_given);
+                                                         : run_node(&options, launch);
 }
 
 /* The option, or the same as the first word: `sierradb help status`. */
@@ -212,14 +214,14 @@ static int check_config(const struct options *options)
     return valid ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
-static int run_node(const struct options *options, char **argv)
+static int run_node(const struct options *options, const struct launch *launch)
 {
     struct config config;
     struct buf error = {0};
     if (load_for_node(options, &config) == ERR_OK) {
         warn_of_readers(options, &config);
         if (restored_take(&config, &error) == ERR_OK && unused_clear(&config, &error) == ERR_OK)
-            node_run(&config, argv);
+            node_run(&config, launch);
         fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
     }
     buf_release(&error);

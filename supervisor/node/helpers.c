@@ -73,7 +73,8 @@ static const struct helper_row rows[HELPER_KINDS] = {
 };
 
 struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct config *config,
-                           const struct process_spec *spec, const struct log *log)
+                           const struct process_spec *spec, struct ports *kept,
+                           const struct log *log)
 {
     const struct helper_row *row = &rows[kind];
     const char *address = *(char *const *)(const void *)((const char *)config + row->setting);
@@ -105,7 +106,9 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
         start(&helper->timer);
         return helper;
     }
-    helper->spec.input_fd = listen_on(address);
+    helper->spec.input_fd = ports_take(kept, address);
+    if (helper->spec.input_fd < 0)
+        helper->spec.input_fd = listen_on(address);
     if (helper->spec.input_fd >= 0) {
         begin(helper);
         return helper;
@@ -258,6 +261,12 @@ void helper_finish(struct helper *helper)
         start(&helper->timer);
     else
         helper_wake(helper);
+}
+
+void helper_keep_port(const struct helper *helper)
+{
+    if (helper != NULL && !helper->closed && helper->spec.input_fd > 0)
+        ports_keep(helper->spec.input_fd);
 }
 
 void helper_close(struct helper *helper)

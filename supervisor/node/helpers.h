@@ -2,6 +2,7 @@
  * archive. No other process waits for a helper, and the node is ready without it. */
 #pragma once
 
+#include "supervisor/node/ports.h"
 #include "supervisor/node/process.h"
 
 enum helper_kind { HELPER_WEB, HELPER_ARCHIVE };
@@ -9,16 +10,20 @@ enum helper_kind { HELPER_WEB, HELPER_ARCHIVE };
 
 struct helper;
 
-/* Starts it. One with an address inherits a socket that listens there; where the port is taken, it
- * starts as soon as that is free. spec: all but program, boot, opens and input_fd; config and what
- * spec points to must live as long as the node. NULL: the configuration doesn't want it, or its
- * program is missing, as a warning says. All functions below take NULL. */
+/* Starts it. One with an address inherits a socket that listens there, from `kept` or a new one;
+ * where the port is taken, it starts as soon as that is free. spec: all but program, boot, opens
+ * and input_fd; config and what spec points to must live as long as the node. NULL: the
+ * configuration doesn't want it, or its program is missing, as a warning says. All functions below
+ * take NULL. */
 struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct config *config,
-                           const struct process_spec *spec, const struct log *log);
+                           const struct process_spec *spec, struct ports *kept,
+                           const struct log *log);
 /* Makes it report at once. One that has only just started misses this, and reports anyway. */
 void helper_wake(struct helper *helper);
 /* Asks it to finish its work and exit. One that waits for its restart is started for that. */
 void helper_finish(struct helper *helper);
+/* Its port, if it has one, outlasts the reload that follows. */
+void helper_keep_port(const struct helper *helper);
 /* Ends it for good. It may be closed already. */
 void helper_close(struct helper *helper);
 /* After helper_close: nobody holds its port any more, so that the next node gets it. */

@@ -13,6 +13,7 @@
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/helpers.h"
 #include "supervisor/node/meta.h"
+#include "supervisor/node/node.h"
 #include "supervisor/node/ports.h"
 #include "supervisor/node/process.h"
 #include "supervisor/node/shelves.h"
@@ -65,6 +66,7 @@ struct archive_report {
     enum archive_prefix prefix;
     bool are_positions_off;
     struct buf note; /* as netd has it */
+    struct buf advice; /* for an empty node whose archive names other members; ends with a NUL */
 };
 
 /* What the node knows of the whole cluster's archive. */
@@ -86,12 +88,12 @@ struct archive_stopping {
 
 struct node {
     struct config *config;
-    char **argv; /* to start again with */
+    struct launch launch;
     struct log log;
     uv_loop_t loop;
     struct turns turns;
     uv_timer_t stats_timer;
-    uv_signal_t signals[3];
+    uv_signal_t signals[4];
     struct datadir *datadir;
     struct meta *meta;
     uint64_t meta_save_ms; /* not before: the last try failed */
@@ -116,6 +118,7 @@ struct node {
     struct archive_report archive;
     struct archive_health archive_health;
     struct archive_stopping archive_stopping;
+    struct roll_call *roll_call; /* supervisor/node/roll_call.h; NULL: none */
     struct supervisor supervisor;
     struct node_child *children;
     struct control *control;
@@ -133,7 +136,7 @@ static inline uint64_t node_now_ms(void)
 /* --- life.c --- */
 /* A second call kills. */
 void life_stop(struct node *node, uint64_t now_ms);
-/* Stops, and then starts again in the same process. */
+/* Kills the processes, and starts the program again in this one. The clients' ports stay open. */
 void life_reload(struct node *node, const char *reason);
 /* A signal that comes while the supervisor starts again waits for its handler. */
 void life_hold_signals(bool holds);

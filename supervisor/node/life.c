@@ -1,11 +1,16 @@
 /* The end of a node: archived completes the archive, the processes stop, and the supervisor exits
- * or starts again. */
+ * or starts again.
+ *
+ * A reload waits for nothing: it kills the processes, which is as safe as any crash, and executes
+ * the program again in the same process. The ports for clients stay open throughout (ports.h). */
 #include <errno.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "supervisor/node/internal.h"
+#include "supervisor/node/notify.h"
 
 static void stop_processes(struct node *node, uint64_t now_ms)
 {
@@ -36,12 +41,19 @@ void life_stop(struct node *node, uint64_t now_ms)
 
 void life_reload(struct node *node, const char *reason)
 {
-    if (node->stop_ms != 0)
+    char state[64];
+    if (node->stop_ms != 0 || node->supervisor.gave_up)
         return;
     log_info(&node->log, "node.reloading", "reason=\"%s\"", reason);
     node->stop_ms = node_now_ms();
     node->reloads = true;
-    supervisor_stop(&node->supervisor, node->stop_ms);
+    supervisor_kill_all(&node->supervisor, node->stop_ms);
+    for (unsigned i = 0; i < node->ports.count; i++)
+        ports_keep(node->ports.fds[i]);
+    for (unsigned i = 0; i < HELPER_KINDS; i++)
+        helper_keep_port(node->helpers[i]);
+    snprintf(state, sizeof state, "RELOADING=1\nMONOTONIC_USEC=%lu", uv_hrtime() / 1000);
+    notify_manager(&node->log, state);
 }
 
 void life_hold_signals(bool holds)
@@ -54,16 +66,27 @@ void life_hold_signals(bool holds)
     sigprocmask(holds ? SIG_BLOCK : SIG_UNBLOCK, &signals, NULL);
 }
 
-/* Its process id stays, so a container or a service manager notices nothing. */
+/* The process id stays, so a container or a service manager goes on watching this node. If another
+ * version was installed meanwhile, that one starts: its processes are all that is left to find. */
+static _Noreturn void start_again(struct node *node, uint64_t now_ms)
+{
+    log_info(&node->log, "node.starting_again", "program=\"%s\" stop_ms=%lu", node->launch.program,
+             now_ms - node->stop_ms);
+    life_hold_signals(true);
+    (void)signal(SIGUSR2, SIG_IGN);
+    execv(node->launch.program, node->launch.argv);
+    log_warn(&node->log, "node.program_unusable",
+             "program=\"%s\" error=\"%s\" effect=\"the running version starts again\"",
+             node->launch.program, strerror(errno));
+    execv("/proc/self/exe", node->launch.argv);
+    log_error(&node->log, "node.not_reloaded", "error=\"%s\"", strerror(errno));
+    _exit(EXIT_FAILURE);
+}
+
 static _Noreturn void end(struct node *node, uint64_t now_ms)
 {
-    if (node->reloads) {
-        life_hold_signals(true);
-        char *self = realpath("/proc/self/exe", NULL); /* `ps` shows the last part of this path */
-        execv(self != NULL ? self : "/proc/self/exe", node->argv);
-        log_error(&node->log, "node.not_reloaded", "error=\"%s\"", strerror(errno));
-        _exit(EXIT_FAILURE);
-    }
+    if (node->reloads)
+        start_again(node, now_ms);
     archive_stop_conclude(node);
     log_info(&node->log, "node.stopped", "after_ms=%lu", now_ms - node->started_ms);
     _exit(node->supervisor.gave_up ? EXIT_FAILURE : EXIT_SUCCESS);

@@ -48,17 +48,18 @@ static void drop_link(struct node_child *child);
 static void end_turn(void *ctx);
 static void ask_stats(uv_timer_t *timer);
 
-_Noreturn void node_run(struct config *config, char **argv)
+_Noreturn void node_run(struct config *config, const struct launch *launch)
 {
     struct node *node = calloc(1, sizeof *node);
     ASSERT(node != NULL);
     node->config = config;
-    node->argv = argv;
+    node->launch = *launch;
     snprintf(node->log.proc, sizeof node->log.proc, "supervisor");
     log_level_parse(config->log_level, &node->log.level);
     ASSERT(uv_loop_init(&node->loop) == 0);
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files is like a full disk */
+    signal(SIGUSR2, SIG_IGN); /* until there is something to reload */
     raise_open_files(node);
     original_warn(config);
     struct buf error = {0};
@@ -146,7 +147,7 @@ static enum err open_meta(struct node *node, struct buf *error)
         buf_printf(error, "bucket.ids: expected all in a cluster: leave the key out\n");
         return ERR_CONFIG;
     }
-    err = ports_listen(config, &node->ports, error);
+    err = ports_listen(config, &node->launch.kept, &node->ports, error);
     if (err == ERR_OK && joins)
         err = join_cluster(node, error);
     if (err == ERR_OK && joins)
@@ -498,6 +499,10 @@ static void on_signal(uv_signal_t *handle, int number)
                  "reason=\"a changed configuration needs a restart\"");
         return;
     }
+    if (number == SIGUSR2) {
+        life_reload(node, "SIGUSR2");
+        return;
+    }
     /* A terminal or a service manager may send one wish to stop twice: to the group and to the
      * process. */
     uint64_t now_ms = node_now_ms();
@@ -512,8 +517,8 @@ static void on_signal(uv_signal_t *handle, int number)
 
 static void start_loop(struct node *node)
 {
-    static const int numbers[] = {SIGTERM, SIGINT, SIGHUP};
-    for (unsigned i = 0; i < 3; i++) {
+    static const int numbers[] = {SIGTERM, SIGINT, SIGHUP, SIGUSR2};
+    for (unsigned i = 0; i < sizeof numbers / sizeof *numbers; i++) {
         uv_signal_init(&node->loop, &node->signals[i]);
         node->signals[i].data = node;
         ASSERT(uv_signal_start(&node->signals[i], on_signal, numbers[i]) == 0);
@@ -534,7 +539,9 @@ static void start_loop(struct node *node)
                                 .listed = node->meta->listed,
                                 .config_fd = node->open_config_fd};
     for (enum helper_kind kind = 0; kind < HELPER_KINDS; kind++)
-        node->helpers[kind] = helper_open(&node->loop, kind, node->config, &spec, &node->log);
+        node->helpers[kind] =
+            helper_open(&node->loop, kind, node->config, &spec, &node->launch.kept, &node->log);
+    ports_close(&node->launch.kept); /* the console's program may be missing */
 }
 
 static void end_turn(void *ctx)

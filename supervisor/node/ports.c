@@ -1,8 +1,11 @@
-/* Listens for clients, and tries the port for other nodes. */
+/* Listens for clients, tries the port for other nodes, and carries ports across a reload. */
 #include "supervisor/node/ports.h"
 
+#include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <netinet/in.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
@@ -15,25 +18,52 @@
 #define PAUSE_MS  50u
 #define NS_PER_MS 1000000l
 
-static bool add_port(struct ports *ports, const char *key, const char *text, struct buf *error);
+/* An address for clients. */
+struct wanted_port {
+    const char *key; /* NULL: the node does without it */
+    const char *address;
+    char text[ADDRESS_TEXT_LEN]; /* of an address that isn't in the configuration */
+    int fd;
+};
+
+static unsigned want_port(const char *key, const char *text, struct wanted_port *ret_wanted);
+static bool is_here_in_ipv4(const struct sockaddr_storage *address);
+static void keep_only(struct ports *kept, const char *address);
 static int open_port(const char *key, const char *text, struct buf *error);
 static int try_listen(const struct sockaddr_storage *address, socklen_t len);
-static bool is_here_in_ipv4(const struct sockaddr_storage *address);
+static bool is_kept(int fd);
 
-enum err ports_listen(const struct config *config, struct ports *ret_ports, struct buf *error)
+enum err ports_listen(const struct config *config, struct ports *kept, struct ports *ret_ports,
+                      struct buf *error)
 {
-    const char *sentinel = config->network.sentinel_address;
+    struct wanted_port wanted[PORTS_MAX];
     struct ports ports = {0};
-    if ((config_has_others(config) || config_joins(config)) &&
-        ports_try_cluster(config, error) != ERR_OK)
-        return ERR_IO;
-    if (!add_port(&ports, "network.client_address", config->network.client_address, error) ||
-        (sentinel[0] != '\0' && !add_port(&ports, "network.sentinel_address", sentinel, error))) {
-        ports_close(&ports);
-        return ERR_IO;
+    unsigned count = want_port("network.client_address", config->network.client_address, wanted);
+    if (config->network.sentinel_address[0] != '\0')
+        count +=
+            want_port("network.sentinel_address", config->network.sentinel_address, wanted + count);
+    for (unsigned i = 0; i < count; i++)
+        wanted[i].fd = ports_take(kept, wanted[i].address);
+    /* An address that was dropped may overlap a new one, so it is closed before any is opened. */
+    keep_only(kept, config->http.address);
+    enum err err = ERR_OK;
+    if (config_has_others(config) || config_joins(config))
+        err = ports_try_cluster(config, error);
+    for (struct wanted_port *at = wanted; at < wanted + count; at++) {
+        if (at->fd >= 0) /* it may have been the console's, whose backlog is short */
+            (void)listen(at->fd, LISTEN_BACKLOG);
+        else if (err == ERR_OK)
+            at->fd = open_port(at->key, at->address, error);
+        if (at->fd >= 0)
+            ports.fds[ports.count++] = at->fd;
+        else if (at->key != NULL)
+            err = ERR_IO;
     }
-    *ret_ports = ports;
-    return ERR_OK;
+    if (err == ERR_OK)
+        *ret_ports = ports;
+    else
+        ports_close(&ports);
+    return err;
 }
 
 enum err ports_try_cluster(const struct config *config, struct buf *error)
@@ -52,25 +82,68 @@ void ports_close(struct ports *ports)
     ports->count = 0;
 }
 
-/* False: *error says why. */
-static bool add_port(struct ports *ports, const char *key, const char *text, struct buf *error)
+void ports_keep(int fd)
+{
+    if (fcntl(fd, F_SETOWN, getpid()) == 0)
+        (void)fcntl(fd, F_DUPFD, STDERR_FILENO + 1); /* if that fails, the port is opened anew */
+}
+
+/* The directory lists the descriptors in ascending order. */
+struct ports ports_inherit(void)
+{
+    struct ports kept = {0};
+    DIR *dir = opendir("/proc/self/fd");
+    if (dir != NULL) {
+        const struct dirent *entry;
+        while (kept.count < PORTS_MAX && (entry = readdir(dir)) != NULL) {
+            const int fd = (int)strtol(entry->d_name, NULL, 10);
+            if (fd > STDERR_FILENO && is_kept(fd))
+                kept.fds[kept.count++] = fd;
+        }
+        closedir(dir);
+    }
+    unsigned first = STDERR_FILENO + 1;
+    for (unsigned i = 0; i < kept.count; i++) {
+        const unsigned fd = (unsigned)kept.fds[i];
+        if (first < fd)
+            close_range(first, fd - 1, 0);
+        (void)fcntl(kept.fds[i], F_SETFD, FD_CLOEXEC);
+        first = fd + 1;
+    }
+    close_range(first, ~0u, 0);
+    return kept;
+}
+
+int ports_take(struct ports *kept, const char *address)
+{
+    struct sockaddr_storage wanted;
+    socklen_t wanted_len;
+    if (!address_parse(address, &wanted, &wanted_len))
+        return -1;
+    for (unsigned i = 0; i < kept->count; i++) {
+        const int fd = kept->fds[i];
+        struct sockaddr_storage own;
+        socklen_t len = sizeof own;
+        if (getsockname(fd, (struct sockaddr *)&own, &len) == 0 && len == wanted_len &&
+            memcmp(&own, &wanted, len) == 0) {
+            kept->fds[i] = kept->fds[--kept->count];
+            return fd;
+        }
+    }
+    return -1;
+}
+
+/* Returns how many addresses it has written: this one, and perhaps its twin on ::1. */
+static unsigned want_port(const char *key, const char *text, struct wanted_port *ret_wanted)
 {
     struct sockaddr_storage address;
     socklen_t len;
-    int fd = open_port(key, text, error);
-    if (fd < 0)
-        return false;
-    ports->fds[ports->count++] = fd;
-    if (address_parse(text, &address, &len) && is_here_in_ipv4(&address)) {
-        const struct sockaddr_in *in = (const struct sockaddr_in *)&address;
-        struct sockaddr_storage local = {0};
-        *(struct sockaddr_in6 *)&local = (struct sockaddr_in6){
-            .sin6_family = AF_INET6, .sin6_addr = IN6ADDR_LOOPBACK_INIT, .sin6_port = in->sin_port};
-        fd = try_listen(&local, sizeof(struct sockaddr_in6));
-        if (fd >= 0) /* there may be no IPv6 */
-            ports->fds[ports->count++] = fd;
-    }
-    return true;
+    ret_wanted[0] = (struct wanted_port){.key = key, .address = text};
+    if (!address_parse(text, &address, &len) || !is_here_in_ipv4(&address))
+        return 1;
+    ret_wanted[1] = (struct wanted_port){.address = ret_wanted[1].text}; /* there may be no IPv6 */
+    address_join("::1", address_port(text), ret_wanted[1].text);
+    return 2;
 }
 
 static bool is_here_in_ipv4(const struct sockaddr_storage *address)
@@ -80,7 +153,15 @@ static bool is_here_in_ipv4(const struct sockaddr_storage *address)
                                              in->sin_addr.s_addr == htonl(INADDR_LOOPBACK));
 }
 
-/* -1: *error says why. */
+static void keep_only(struct ports *kept, const char *address)
+{
+    const int fd = ports_take(kept, address);
+    ports_close(kept);
+    if (fd >= 0)
+        kept->fds[kept->count++] = fd;
+}
+
+/* -1: *error says why. A port without a key is optional: it gets one try, and no error. */
 static int open_port(const char *key, const char *text, struct buf *error)
 {
     struct sockaddr_storage address;
@@ -92,12 +173,12 @@ static int open_port(const char *key, const char *text, struct buf *error)
     }
     for (unsigned i = 0; i < TRIES; i++) {
         fd = try_listen(&address, len);
-        if (fd >= 0 || errno != EADDRINUSE)
+        if (fd >= 0 || errno != EADDRINUSE || key == NULL)
             break;
         nanosleep(&(struct timespec){.tv_nsec = PAUSE_MS * NS_PER_MS}, NULL);
         errno = EADDRINUSE;
     }
-    if (fd >= 0)
+    if (fd >= 0 || key == NULL)
         return fd;
     if (errno == EADDRINUSE)
         buf_printf(error, "port %s is taken: another program listens on %s (%s)\n",
@@ -120,4 +201,12 @@ static int try_listen(const struct sockaddr_storage *address, socklen_t len)
     close(fd);
     errno = problem;
     return -1;
+}
+
+static bool is_kept(int fd)
+{
+    int listens = 0;
+    socklen_t len = sizeof listens;
+    return fcntl(fd, F_GETOWN) == getpid() &&
+           getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &len) == 0 && listens != 0;
 }

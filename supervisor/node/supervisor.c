@@ -377,6 +377,17 @@ void supervisor_stop(struct supervisor *s, uint64_t now_ms)
     }
 }
 
+void supervisor_kill_all(struct supervisor *s, uint64_t now_ms)
+{
+    for (unsigned i = 0; i < s->count; i++) {
+        if (s->children[i].running) {
+            enter(s, &s->children[i], CHILD_STOPPING);
+            kill_child(s, &s->children[i], NULL);
+        }
+    }
+    supervisor_stop(s, now_ms);
+}
+
 static void go_on_stopping(struct supervisor *s, uint64_t now_ms)
 {
     while (s->stopping != STOP_DONE) {

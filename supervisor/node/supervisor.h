@@ -160,6 +160,8 @@ unsigned supervisor_hold(struct supervisor *s, uint32_t bucket, uint64_t now_ms)
 /* netd first (it answers what is in flight), then the buckets; or the other way round. Called
  * again: kills what is left. */
 void supervisor_stop(struct supervisor *s, uint64_t now_ms);
+/* Kills all processes at once: none finishes a request, or transfers its leadership. */
+void supervisor_kill_all(struct supervisor *s, uint64_t now_ms);
 /* Does what is due; returns when it wants to be called next. */
 uint64_t supervisor_tick(struct supervisor *s, uint64_t now_ms);
 

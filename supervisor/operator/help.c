@@ -21,11 +21,13 @@ static const char configuration[] =
     "Every configuration key can also be set in the environment: segment.size_bytes as "
     "SIERRADB_SEGMENT_SIZE_BYTES. The command line overrides the environment, which overrides the "
     "file.";
-static const char life[] = "A node stops on SIGTERM or SIGINT: it transfers leadership of its "
-                           "buckets to other nodes if there are any, completes the requests in "
-                           "flight, syncs, and exits with status 0. A second signal kills the "
-                           "remaining processes immediately. SIGHUP is ignored. Its log goes to "
-                           "stderr, one event per line.";
+static const char life[] =
+    "A node stops on SIGTERM or SIGINT: it transfers leadership of its "
+    "buckets to other nodes if there are any, completes the requests in "
+    "flight, syncs, and exits with status 0. A second signal kills the "
+    "remaining processes immediately. SIGUSR2 restarts it in place as after a crash, "
+    "while its client ports stay open. SIGHUP is ignored. Its log goes to "
+    "stderr, one event per line.";
 static const char statuses[] = "Exit status: 0 success, or a requested stop; 1 the start or the "
                                "command failed; 2 invalid command line.";
 

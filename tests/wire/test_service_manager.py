@@ -2,7 +2,9 @@
 
 import configparser
 import os
+import signal
 import socket
+import time
 
 import pytest
 from support.node import ROOT, build_dir, wait_for
@@ -42,6 +44,19 @@ def test_ready_is_sent_once_after_recovery(start, tmp_path, abstract):
         node.wait_child_replaced(0, node.kill_child(0))
         node.wait_ready()
         check_silent(sock)
+
+
+@pytest.mark.slow
+def test_a_reload_is_announced_and_ends_with_ready(start, tmp_path):
+    with manager(str(tmp_path / "notify")) as sock:
+        node = start({"bucket.count": 1}, prefix=["env", f"NOTIFY_SOCKET={tmp_path}/notify"])
+        assert sock.recv(100) == b"READY=1"
+        before_us = time.monotonic_ns() // 1000
+        node.process.send_signal(signal.SIGUSR2)
+        state, _, at_us = sock.recv(100).rpartition(b"=")
+        assert state == b"RELOADING=1\nMONOTONIC_USEC"
+        assert before_us <= int(at_us) <= time.monotonic_ns() // 1000
+        assert sock.recv(100) == b"READY=1"
 
 
 @pytest.mark.slow

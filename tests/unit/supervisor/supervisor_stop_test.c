@@ -30,6 +30,25 @@ START_TEST(stop_is_netd_first_then_the_buckets)
 }
 END_TEST
 
+START_TEST(a_reload_kills_all_at_once_and_starts_none_again)
+{
+    teardown();
+    setup_with(_i);
+    all_up();
+    supervisor_kill_all(&s, now_ms);
+    for (unsigned i = 0; i < CHILDREN; i++) {
+        ck_assert_uint_eq(kills[i], 1);
+        check_none(i, TAG_stop);
+    }
+    for (unsigned i = 0; i < CHILDREN; i++) {
+        ck_assert_int_ne(s.stopping, STOP_DONE);
+        ended(i);
+    }
+    ck_assert_int_eq(s.stopping, STOP_DONE);
+    ck_assert_uint_eq(starts[0] + starts[1] + starts[2], 3);
+}
+END_TEST
+
 START_TEST(a_process_that_said_bye_must_leave)
 {
     all_up();
@@ -172,6 +191,7 @@ int main(void)
     TCase *tcase = tcase_create("supervisor_stop");
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, stop_is_netd_first_then_the_buckets);
+    tcase_add_loop_test(tcase, a_reload_kills_all_at_once_and_starts_none_again, 0, 2);
     tcase_add_test(tcase, a_process_that_said_bye_must_leave);
     tcase_add_test(tcase, a_silent_process_is_not_asked);
     tcase_add_test(tcase, stop_in_a_cluster_is_the_buckets_first_then_netd);
