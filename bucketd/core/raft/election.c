@@ -5,9 +5,14 @@
 
 #include <inttypes.h>
 
-/* A leader hands over only to a node that has been up for so many election timeouts, and waits as
- * long between two tries. */
-#define TRANSFER_UP_TIMEOUTS 30u
+/* The preferred leader gets the leadership only after a probation, counted in election timeouts.
+ * The short one follows its first start and a single outage. The long one follows a slow or full
+ * disk, a transfer that failed, and a second outage, and it doubles with each further outage. */
+#define PROBATION_SHORT_TIMEOUTS 2u
+#define PROBATION_LONG_TIMEOUTS  30u
+#define PROBATION_DOUBLINGS_MAX  3u
+/* Outages are forgotten when a replica has had none for so many timeouts. */
+#define STABLE_TIMEOUTS 600u
 /* A leader that is full, slow or unwanted waits so many timeouts between tries to hand over. */
 #define YIELD_TIMEOUTS 5u
 /* A replica lets a fuller one lead for so many timeouts in a row. */
@@ -417,25 +422,57 @@ static bool is_outrun(const struct raft *raft, uint64_t now)
     return quick >= (raft->read_hangs ? 1 : members_quorum(raft));
 }
 
+static void prolong_probation(const struct raft *raft, struct peer *peer, uint64_t now)
+{
+    const uint64_t until_ns = now + PROBATION_LONG_TIMEOUTS * raft->config.election_timeout_ns;
+    peer->probation_until_ns = max_u64(peer->probation_until_ns, until_ns);
+}
+
+void election_on_tick(const struct raft *raft, struct peer *peer, const struct msg_tick *tick,
+                      uint64_t now)
+{
+    const uint64_t timeout = raft->config.election_timeout_ns;
+    if (tick->boot != peer->boot || now - peer->tick_ns > timeout) {
+        if (now - peer->up_since_ns >= STABLE_TIMEOUTS * timeout)
+            peer->outages = 0;
+        peer->outages += peer->boot != 0;
+        peer->up_since_ns = now;
+        uint64_t timeouts = PROBATION_SHORT_TIMEOUTS;
+        if (peer->outages > 1)
+            timeouts = PROBATION_LONG_TIMEOUTS
+                       << min_u64(peer->outages - 2, PROBATION_DOUBLINGS_MAX);
+        const uint64_t remaining_until_ns = tick->boot == peer->boot ? peer->probation_until_ns : 0;
+        peer->probation_until_ns = max_u64(now + timeouts * timeout, remaining_until_ns);
+    }
+    if (tick->slow != 0 || tick->full != 0)
+        prolong_probation(raft, peer, now);
+}
+
+/* Needs no timer of its own, because a leader has a turn with each tick. */
+static void transfer_to_preferred(struct raft *raft, uint64_t now)
+{
+    if (raft->leading.transfer_to != 0 || now < raft->leading.transfer_next_ns)
+        return;
+    raft->leading.transfer_next_ns = now + raft->config.tick_ns;
+    const struct peer *wish = wished_leader(raft);
+    if (wish != NULL && is_near(raft, wish) && now >= wish->probation_until_ns &&
+        raft_is_settled(raft))
+        raft_transfer(raft, wish->node);
+}
+
 uint64_t election_transfer_turn(struct raft *raft, uint64_t now)
 {
-    uint64_t timeout = raft->config.election_timeout_ns;
-    if (raft->leading.transfer_to == 0 && now >= raft->leading.transfer_next_ns) {
-        raft->leading.transfer_next_ns = now + TRANSFER_UP_TIMEOUTS * timeout;
-        const struct peer *wish = wished_leader(raft);
-        bool ready = wish != NULL && is_near(raft, wish) &&
-                     now - wish->up_since_ns >= TRANSFER_UP_TIMEOUTS * timeout;
-        if (ready && raft_is_settled(raft))
-            raft_transfer(raft, wish->node);
-    }
+    transfer_to_preferred(raft, now);
     if (raft->leading.transfer_to == 0 &&
         !((wal_disk_full(raft->log) || is_outrun(raft, now)) && raft_yield(raft)))
-        return raft->leading.transfer_next_ns;
+        return UINT64_MAX;
     struct peer *peer = raft_peer(raft, raft->leading.transfer_to - 1);
     if (now >= raft->leading.transfer_deadline_ns || peer == NULL) {
+        if (peer != NULL)
+            prolong_probation(raft, peer, now);
         raft->leading.transfer_to = 0;
         raft->callbacks.resumed(raft->callbacks.ctx);
-        return raft->leading.transfer_next_ns;
+        return UINT64_MAX;
     }
     if (peer->match != wal_last_idx(raft->log))
         return raft->leading.transfer_deadline_ns;
@@ -456,5 +493,9 @@ void election_on_transfer(struct raft *raft, uint32_t node, const struct msg_tra
         raft->callbacks.needs_repair(raft->callbacks.ctx) ||
         wal_last_idx(raft->log) < m->last_idx || !members_self_is_voter(raft) || raft->stopping)
         return;
+    /* A preferred leader that gives up the leadership has a reason, such as that it is stopping. */
+    struct peer *wish = wished_leader(raft);
+    if (wish != NULL && wish->node == node)
+        prolong_probation(raft, wish, raft->env->ops->now_ns(raft->env));
     stand(raft, true);
 }

@@ -73,8 +73,10 @@ struct peer {
 
     /* What its ticks say; boot 0: none heard since this process started. */
     uint64_t boot, age, tick_number;
-    uint64_t heard_ns, up_since_ns; /* of this boot of it; up: and with a quick disk */
+    uint64_t heard_ns, up_since_ns; /* of this boot of it; up: since its last outage */
     uint64_t tick_ns;               /* when the last tick came, however it went on */
+    uint32_t outages;               /* its recent restarts, and silences of an election timeout */
+    uint64_t probation_until_ns;    /* until then, being the preferred leader doesn't count */
     uint64_t disk_id, last_idx, commit_idx, term;
     enum log_health health;
     struct disk_witness told, told_before; /* of this disk: by all its processes, by older ones */
@@ -326,6 +328,9 @@ uint64_t election_turn(struct raft *raft, uint64_t now);
 void election_on_vote_req(struct raft *raft, uint32_t node, const struct msg_vote_req *req);
 void election_on_vote_reply(struct raft *raft, uint32_t node, const struct msg_vote_reply *reply);
 void election_on_transfer(struct raft *raft, uint32_t node, const struct msg_transfer *m);
+/* Sets the sender's probation. `peer` must still have what its previous tick said. */
+void election_on_tick(const struct raft *raft, struct peer *peer, const struct msg_tick *tick,
+                      uint64_t now);
 void election_on_durable(struct raft *raft);
 /* Leading on a node that is to lose its copy: hands over to a wanted one, if one is ready. */
 void election_leave(struct raft *raft, uint64_t now);

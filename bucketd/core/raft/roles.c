@@ -65,7 +65,7 @@ void raft_become_leader(struct raft *raft)
     raft->leading =
         (struct leading){.since_ns = now,
                          .since_tick = raft->tick_number,
-                         .transfer_next_ns = now + 30 * raft->config.election_timeout_ns};
+                         .transfer_next_ns = now + raft->config.election_timeout_ns};
     raft->proofs.done = raft->proofs.begun; /* those of an earlier term are void */
     raft->proofs.wanted = false;
     for (uint32_t i = 0; i < raft->peer_count; i++)

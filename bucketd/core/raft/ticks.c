@@ -71,8 +71,8 @@ static void note_sender(struct raft *raft, struct peer *peer, const struct msg_t
 {
     uint64_t now = raft->env->ops->now_ns(raft->env);
     judge_disk(raft, peer, tick);
+    election_on_tick(raft, peer, tick, now);
     if (tick->boot != peer->boot) {
-        peer->up_since_ns = now;
         raft->moved_ns = now; /* it must hear from all others */
         peer->echoed = 0;
         peer->confirmed = false;
@@ -92,8 +92,6 @@ static void note_sender(struct raft *raft, struct peer *peer, const struct msg_t
     peer->full = tick->full != 0;
     peer->slow = tick->slow != 0;
     peer->needs_repair = tick->needs_repair != 0 || tick->health != HEALTH_WHOLE;
-    if (peer->slow)
-        peer->up_since_ns = now;
     uint64_t sent_ns;
     if (!find_echoed(raft, tick, &sent_ns))
         return;

@@ -346,31 +346,112 @@ START_TEST(a_leader_that_stops_picks_the_fittest_successor)
 }
 END_TEST
 
+/* Node 1 is preferred, if `balances`, and has been up since a moment before the election. */
+static void lead_beside_preferred(bool balances)
+{
+    script_begin(3);
+    script.config.balance_leaders = balances;
+    script_restart();
+    script_want("102", (struct msg_wanted){0});
+    one->is_up = two->is_up = true;
+    script_elect();
+    one->says.opened_term = 2;
+}
+
+/* The whole election timeouts until node 1 is asked to take over. */
+static uint64_t timeouts_until_transfer(void)
+{
+    const uint64_t begun_ns = script.now_ns;
+    script_ack(1, 3);
+    script_ack(2, 3);
+    for (int i = 0; i < 4; i++) {
+        if (script_await(&one->transfers) != UINT64_MAX)
+            return (script.now_ns - begun_ns + TIMEOUT / 2) / TIMEOUT;
+    }
+    return UINT64_MAX;
+}
+
 START_TEST(leadership_returns_to_the_preferred_node_when_that_is_stable)
 {
-    enum { OLDEST, FIRST_WANTED, RESTARTED, WAS_SLOW, IS_FULL, SAME_AGE, CASES };
-    const uint64_t first = 30 * TIMEOUT - TICK, second = first + 30 * TIMEOUT;
-    const uint64_t waits[CASES] = {first, first, second, second, UINT64_MAX, UINT64_MAX};
+    enum { OLDEST, FIRST_WANTED, RESTARTED, WAS_SLOW, WAS_FULL, IS_FULL, SAME_AGE, CASES };
+    const uint64_t waits[CASES] = {1, 1, 2, 30, 30, UINT64_MAX, UINT64_MAX};
     for (int is = 0; is < CASES; is++) {
-        script_begin(3);
-        script.config.balance_leaders = is == FIRST_WANTED;
-        script_restart();
-        script_want("102", (struct msg_wanted){0});
-        one->is_up = two->is_up = true;
+        lead_beside_preferred(is == FIRST_WANTED);
         one->says.age = is == FIRST_WANTED || is == SAME_AGE ? 10 : 1;
         two->says.age = is == SAME_AGE ? 10 : 2;
-        script_elect();
         one->says.boot += is == RESTARTED;
-        one->says.opened_term = 2;
         one->says.slow = is == WAS_SLOW;
-        one->says.full = is == IS_FULL;
+        one->says.full = is == WAS_FULL || is == IS_FULL;
         script_pass(TICK);
         one->says.slow = false;
-        script_ack(1, 3);
-        script_ack(2, 3);
-        ck_assert_uint_eq(script_await(&one->transfers), waits[is]);
+        one->says.full = is == IS_FULL;
+        ck_assert_uint_eq(timeouts_until_transfer(), waits[is]);
         ck_assert_uint_eq(two->transfers, 0);
     }
+}
+END_TEST
+
+/* Node 1 restarts, or is silent for longer than a timeout, and then lags. */
+static void have_outage(bool restarts)
+{
+    one->is_up = false;
+    script_pass(restarts ? TICK : TIMEOUT + TICK);
+    one->says.boot += restarts;
+    one->is_up = true;
+    script_pass(TICK);
+}
+
+START_TEST(a_preferred_node_that_fails_again_and_again_waits_longer_each_time)
+{
+    static const uint64_t waits[] = {2, 30, 60, 120, 240, 240};
+    for (unsigned outages = 1; outages <= sizeof waits / sizeof *waits; outages++) {
+        lead_beside_preferred(true);
+        for (unsigned i = 0; i < outages; i++)
+            have_outage(_i == 0);
+        ck_assert_uint_eq(timeouts_until_transfer(), waits[outages - 1]);
+    }
+}
+END_TEST
+
+START_TEST(outages_are_forgotten_after_a_long_stable_time)
+{
+    lead_beside_preferred(true);
+    have_outage(true);
+    have_outage(true);
+    script_want("012", (struct msg_wanted){0});
+    script_pass((_i == 0 ? 590 : 600) * TIMEOUT);
+    have_outage(true);
+    script_want("102", (struct msg_wanted){0});
+    ck_assert_uint_eq(timeouts_until_transfer(), _i == 0 ? 60 : 2);
+}
+END_TEST
+
+START_TEST(a_transfer_that_has_failed_is_not_repeated_soon)
+{
+    lead_beside_preferred(true);
+    ck_assert_uint_eq(timeouts_until_transfer(), 1);
+    script_pass(TIMEOUT);
+    ck_assert_uint_eq(timeouts_until_transfer(), 30);
+}
+END_TEST
+
+START_TEST(a_preferred_leader_that_has_stepped_down_is_not_asked_back_soon)
+{
+    script_begin(3);
+    script.config.balance_leaders = true;
+    script_restart();
+    script_want(_i == 0 ? "102" : "012", (struct msg_wanted){0});
+    one->is_up = two->is_up = one->says.leads = true;
+    one->says.term = 2;
+    script_pass(3 * TIMEOUT);
+    RECEIVE(1, transfer, .term = 2, .last_idx = 2);
+    one->says.leads = false;
+    script_sync();
+    script_grant(1);
+    script_sync();
+    ck_assert(raft_leads(script.raft));
+    script_want("102", (struct msg_wanted){0});
+    ck_assert_uint_eq(timeouts_until_transfer(), _i == 0 ? 30 : 1);
 }
 END_TEST
 
@@ -545,6 +626,12 @@ int main(void)
     tcase_add_test(tcase, a_transfer_waits_for_the_last_entry_and_ends_after_a_timeout);
     tcase_add_test(tcase, a_leader_that_stops_picks_the_fittest_successor);
     tcase_add_test(tcase, leadership_returns_to_the_preferred_node_when_that_is_stable);
+    tcase_add_loop_test(tcase, a_preferred_node_that_fails_again_and_again_waits_longer_each_time,
+                        0, 2);
+    tcase_add_loop_test(tcase, outages_are_forgotten_after_a_long_stable_time, 0, 2);
+    tcase_add_test(tcase, a_transfer_that_has_failed_is_not_repeated_soon);
+    tcase_add_loop_test(tcase, a_preferred_leader_that_has_stepped_down_is_not_asked_back_soon, 0,
+                        2);
     tcase_add_test(tcase, a_full_leader_yields_to_a_replica_with_space);
     tcase_add_test(tcase, a_slow_leader_yields_if_the_others_do_without_it);
     tcase_add_test(tcase, a_corrupt_leader_yields_to_an_intact_replica);
