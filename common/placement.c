@@ -7,9 +7,6 @@
 #include "common/bytes.h"
 #include "common/placement_zones.h"
 
-/* So many copies outlive the loss of one. */
-#define GROWN_COPIES_MIN 3u
-
 /* ranks NULL: all nodes are wanted. */
 static unsigned choose(uint32_t bucket, const enum placement_rank *ranks, uint32_t node_count,
                        uint32_t copies, uint32_t ret_nodes[static REPLICAS_MAX])
@@ -90,7 +87,7 @@ unsigned placement_own(const struct config *c, uint32_t *ret_buckets)
 void placement_wanted(const enum placement_rank *ranks, uint32_t node_count, uint32_t factor,
                       uint32_t bucket_count, struct placement *ret_buckets)
 {
-    uint32_t leads[NODE_COUNT_MAX] = {0}, copies = (uint32_t)max_u64(factor, GROWN_COPIES_MIN);
+    uint32_t leads[NODE_COUNT_MAX] = {0}, copies = (uint32_t)max_u64(factor, LISTED_COPIES_MIN);
     for (uint32_t bucket = 0; bucket < bucket_count; bucket++) {
         uint32_t *nodes = ret_buckets[bucket].nodes;
         unsigned count = choose(bucket, ranks, node_count, copies, nodes), first = 0;
@@ -110,7 +107,7 @@ void placement_wanted(const enum placement_rank *ranks, uint32_t node_count, uin
 void placement_of_roster(const enum placement_rank *ranks, const struct roster *roster,
                          uint32_t factor, uint32_t bucket_count, struct placement *ret_buckets)
 {
-    uint32_t wanted = 0, copies = (uint32_t)max_u64(factor, GROWN_COPIES_MIN);
+    uint32_t wanted = 0, copies = (uint32_t)max_u64(factor, LISTED_COPIES_MIN);
     for (uint32_t node = 0; node < roster->count; node++)
         wanted += ranks[node] == RANK_WANTED;
     if (wanted >= copies && (roster->is_even || roster_is_zoned(roster)))

@@ -33,6 +33,9 @@ unsigned placement_own(const struct config *config, uint32_t *ret_buckets);
 
 /* --- With a list --- */
 
+/* So many replicas outlive the loss of one. */
+#define LISTED_COPIES_MIN 3u
+
 /* A node gets copies only where there are too few of the ranks before its own. */
 enum placement_rank {
     RANK_WANTED,

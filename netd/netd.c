@@ -201,6 +201,7 @@ static enum err open_cluster(struct netd *netd, struct config *config,
                                      .boot = args->boot,
                                      .age_ms = args->age_ms,
                                      .has_data = args->had_log,
+                                     .is_unborn = args->is_unborn,
                                      .format = args->format,
                                      .directory = args->directory,
                                      .generation = args->generation,
@@ -222,12 +223,15 @@ static void init_formats(struct netd *netd, const struct child_args *args)
     formats_init(&services->formats, cluster_peers(services->cluster), args->format,
                  config->network.request_timeout_ms);
     const enum run_content content = config_run_content(config);
-    const uint64_t runs_format = content >= RUN_CONTENT_EVENTS ? DATA_FORMAT_RUNS : 0;
+    uint64_t new_format = content >= RUN_CONTENT_EVENTS ? DATA_FORMAT_RUNS : 0;
+    /* The first list of a new single node will be even. A new cluster sees to that by itself. */
+    if (!config_has_others(config) && !args->had_log)
+        new_format = DATA_FORMAT_EVEN;
     positions_init(&services->positions,
                    &(struct positions_config){.formats = &services->formats,
                                               .router = services->router,
                                               .had_log = args->had_log,
-                                              .new_format = runs_format,
+                                              .new_format = new_format,
                                               .ctx = netd,
                                               .ask_heads = ask_heads},
                    services_now_ms(services));

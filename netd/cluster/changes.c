@@ -1,8 +1,9 @@
-/* Changes of the list of nodes: by nodes that join, by the operator, by this node's zone, and by
- * other nodes' lists. */
+/* Changes of the list of nodes: by nodes that join, by the operator, by this node's zone, by the
+ * bootstrap of a new store, and by other nodes' lists. */
 #include "common/address.h"
 #include "common/data_format.h"
 #include "netd/cluster/internal.h"
+#include "proto/archive.h"
 #include "proto/roster_records.h"
 
 /* A start takes a few seconds, and the zone is expected to wait that long. */
@@ -13,6 +14,8 @@ static bool may_change(struct cluster *cluster, uint64_t but_node, struct buf *w
 static void begin_list(struct cluster *cluster);
 static bool record_zone(struct cluster *cluster, uint64_t now_ms, struct buf *why);
 static bool has_newest_list(const struct cluster *cluster, struct buf *why);
+static bool all_have_told(const struct cluster *cluster);
+static void make_even(struct cluster *cluster, struct buf *why);
 static void set_removed(struct cluster *cluster, uint64_t node, bool removed, struct buf *why);
 static bool fits(const struct cluster *cluster, const struct msg_join_req *request,
                  struct buf *why);
@@ -151,6 +154,50 @@ static bool has_newest_list(const struct cluster *cluster, struct buf *why)
     return alone || confirmed;
 }
 
+/* --- Even placement ---
+ *
+ * A node that starts with an empty disk gossips that the store may be new, until it hears a node
+ * that doesn't say so. If it hears all nodes say so, the store is new, whatever clients have stored
+ * meanwhile. Older programs never say it. Nor does a node that has replaced one of an existing
+ * store, once it has met the others, so even replacing all nodes in turn moves nothing. */
+
+void changes_place_new_store(struct cluster *cluster, uint64_t now_ms)
+{
+    if (cluster->newness == NEWNESS_POSSIBLE && !cluster->config.is_unborn &&
+        all_have_told(cluster))
+        cluster->newness = NEWNESS_CERTAIN;
+    if (cluster->newness != NEWNESS_CERTAIN || cluster->stopping)
+        return;
+    struct buf why = {0};
+    if (formats_ask(cluster->config.formats, DATA_FORMAT_EVEN, now_ms, &why) == FORMAT_READY &&
+        cluster_awaits_even_list(cluster) && has_newest_list(cluster, &why))
+        make_even(cluster, &why);
+    buf_release(&why);
+}
+
+static bool all_have_told(const struct cluster *cluster)
+{
+    struct peer_info info;
+    for (uint32_t node = 0; node < peers_count(cluster->peers); node++) {
+        if (peers_get_node(cluster->peers, node, &info) && !(info.alive && info.has_told))
+            return false;
+    }
+    return true;
+}
+
+/* Each supervisor raises its format when it stores the list, so nobody need wait for that. */
+static void make_even(struct cluster *cluster, struct buf *why)
+{
+    const uint64_t now_ms = netd_env_ms(cluster->config.env);
+    if (cluster->roster.is_even || !may_change(cluster, NODE_COUNT_MAX, why) ||
+        formats_ask(cluster->config.formats, DATA_FORMAT_EVEN, now_ms, why) == FORMAT_REFUSED)
+        return;
+    begin_list(cluster);
+    cluster->roster.is_even = true;
+    log_info(cluster->config.log, "cluster.made_even", "nodes=%u", roster_size(&cluster->roster));
+    publish(cluster);
+}
+
 /* --- The operator --- */
 
 void changes_on_request(struct cluster *cluster, const struct msg_change_req *request)
@@ -161,6 +208,8 @@ void changes_on_request(struct cluster *cluster, const struct msg_change_req *re
         buf_printf(&why, "netd can't listen on %s: see its log", config->network.cluster_address);
     else if (cluster->peers == NULL)
         buf_printf(&why, "this is a single node: `sierradb cluster add` lets others join");
+    else if (request->change == NODE_REBALANCE)
+        make_even(cluster, &why);
     else if (request->change != NODE_ADD)
         set_removed(cluster, request->node, request->change == NODE_REMOVE, &why);
     else if (may_change(cluster, NODE_COUNT_MAX, &why) && free_index(cluster) == NODE_COUNT_MAX)
@@ -217,8 +266,10 @@ void changes_on_join(void *ctx, const struct msg_join_req *request, const char *
     struct buf why = {0};
     struct buf nodes = {0};
     struct roster_entry entry = {0};
-    struct msg_join_reply reply = {0};
-    if (!read_entry(request, ip, &entry))
+    struct msg_join_reply reply = {.again = request->directory == 0};
+    if (reply.again)
+        buf_printf(&why, "it only asks who is here");
+    else if (!read_entry(request, ip, &entry))
         buf_printf(&why, "its request can't be read");
     else if (fits(cluster, request, &why))
         reply.again = !may_change(cluster, request->node, &why);
@@ -247,6 +298,7 @@ void changes_on_join(void *ctx, const struct msg_join_req *request, const char *
                  request->node, ip, (int)why.len, (char *)why.ptr);
     }
     reply.refusal = buf_span(&why);
+    reply.empty_node = archive_note_of(buf_span(&cluster->note)).is_empty ? cluster->self + 1 : 0;
     msg_pack_join_reply(answer, &reply);
     buf_release(&why);
     buf_release(&nodes);

@@ -55,6 +55,9 @@ struct speed {
     uint64_t bytes_per_s;
 };
 
+/* Whether the store was bootstrapped by programs that place evenly (changes.c). */
+enum newness { NEWNESS_NO, NEWNESS_POSSIBLE, NEWNESS_CERTAIN };
+
 struct cluster {
     struct cluster_config config;
     struct peers *peers;  /* NULL: a single node */
@@ -80,6 +83,7 @@ struct cluster {
 
     struct buf zone_wait; /* why this node's zone isn't in the list yet; empty: it is */
     bool zone_wait_logged;
+    enum newness newness;
 
     struct buf report_nodes, report_replicas, report_problems, report_moving, report_notes;
     struct cluster_stats stats;
@@ -90,6 +94,15 @@ struct cluster {
 static inline bool cluster_is_listed(const struct cluster *cluster)
 {
     return cluster->roster.count > 0;
+}
+
+/* The store is new, or may be, and its even list is still to come. A list would raise a lower
+ * replication factor, so a store with one gets its list only with its first change. */
+static inline bool cluster_awaits_even_list(const struct cluster *cluster)
+{
+    return cluster->newness != NEWNESS_NO && !cluster->roster.is_even &&
+           (cluster_is_listed(cluster) ||
+            cluster->config.config->replication.factor >= LISTED_COPIES_MIN);
 }
 
 static inline struct clock_reading cluster_read_clocks(const struct cluster *cluster)
@@ -122,6 +135,8 @@ void report_measure_speed(struct cluster *cluster, uint64_t now_ms);
 void changes_take(struct cluster *cluster, struct span records);
 /* Keeps this node's entry as node.zone and cluster.leader_zone have it. At each tick. */
 void changes_tell_zone(struct cluster *cluster, uint64_t now_ms);
+/* Finds out whether the store is new, and then makes its placement even. At each tick. */
+void changes_place_new_store(struct cluster *cluster, uint64_t now_ms);
 /* Answers the supervisor. */
 void changes_on_request(struct cluster *cluster, const struct msg_change_req *request);
 /* As peers_callbacks has them. */

@@ -73,6 +73,10 @@ enum err cluster_new(const struct cluster_config *config, struct cluster **ret_c
         free(cluster);
         return ERR_IO;
     }
+    if (cluster->peers != NULL && !config->has_data && !cluster_is_listed(cluster)) {
+        cluster->newness = NEWNESS_POSSIBLE;
+        peers_set_new(cluster->peers, true);
+    }
     if (c->node.count > 1 && c->node.index < c->network.peers.count)
         config_print_peer(&c->network.peers.list[cluster->self], &cluster->self_name);
     if (cluster_is_listed(cluster))
@@ -250,6 +254,10 @@ static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip)
     struct peer_info info;
     if (!peers_get_node(cluster->peers, node, &info))
         return;
+    if (gossip->is_new == 0 && cluster->newness == NEWNESS_POSSIBLE) {
+        cluster->newness = NEWNESS_NO;
+        peers_set_new(cluster->peers, false);
+    }
     cluster->moves.stale = true;
     cluster->wanted_cut =
         max_u64(cluster->wanted_cut, archive_stop_of(archive_note_of(gossip->note).stop).position);
@@ -484,6 +492,7 @@ void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users)
         cluster->gossip_changed = true;
         report_measure_speed(cluster, now);
     }
+    changes_place_new_store(cluster, now);
     changes_tell_zone(cluster, now);
     if (cluster_is_listed(cluster))
         moves_tick(cluster, now);

@@ -29,6 +29,7 @@ struct cluster_config {
     uint64_t boot;   /* of this netd */
     uint64_t age_ms; /* when this node started, ms since the epoch */
     bool has_data;   /* a log had begun here before */
+    bool is_unborn;  /* the node is empty, and may not begin a store yet */
     uint64_t format; /* of the data directory: common/data_format.h */
     uint64_t directory; /* its number, if this node has joined; else 0 */
     struct span nodes;  /* node_entry records of its list; empty: it has none */

@@ -151,6 +151,7 @@ void cluster_get_view(struct cluster *cluster, struct cluster_view *ret_view)
     }
     if (cluster->peers != NULL)
         view_links(cluster, ret_view);
+    ret_view->voters_min = c->replication.factor >= LISTED_COPIES_MIN ? c->replication.factor : 0;
     ret_view->own_faults = cluster->config.faults;
     view_finish(ret_view);
 }
@@ -312,6 +313,10 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
     zone_notes_pack(&view, cluster->config.config, buf_span(&cluster->zone_wait),
                     &cluster->report_notes);
     size_notes_pack(&view, cluster->config.config->partition.count, &cluster->report_notes);
+    const bool balances = cluster->config.config->cluster.balance_leaders;
+    const bool is_forming = cluster_awaits_even_list(cluster);
+    if (!is_forming)
+        size_notes_pack_uneven(&view, balances, &cluster->report_notes);
     for (uint32_t i = 0; i < view.node_count; i++) {
         if (view_shows(&view, i))
             rec_pack_report_node(&cluster->report_nodes, &view.nodes[i]);
@@ -324,6 +329,7 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
     for (uint32_t i = 0; i < view.replica_count; i++)
         rec_pack_report_replica(&cluster->report_replicas, &view.replicas[i]);
     buf_append_span(&cluster->report_problems, buf_span(&view.problems));
+    const bool settles = is_forming || (balances && view_awaits_leader(&view));
     *ret_report = (struct msg_report_reply){.nodes = buf_span(&cluster->report_nodes),
                                             .replicas = buf_span(&cluster->report_replicas),
                                             .problems = buf_span(&cluster->report_problems),
@@ -331,7 +337,8 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
                                             .node_count = view.nodes_shown,
                                             .copies = view.copies,
                                             .moving = buf_span(&cluster->report_moving),
-                                            .notes = buf_span(&cluster->report_notes)};
+                                            .notes = buf_span(&cluster->report_notes),
+                                            .settles = settles};
     view_release(&view);
 }
 

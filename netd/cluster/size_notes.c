@@ -1,4 +1,4 @@
-/* Writes the note on too few or too many buckets. */
+/* Writes the notes on too few or too many buckets, and on uneven shares of them. */
 #include "netd/cluster/size_notes.h"
 
 #define BUCKETS_USUAL        4U
@@ -26,6 +26,42 @@ void size_notes_pack(const struct cluster_view *view, uint32_t partition_count, 
             "appends. They suit a cluster that will grow to %u nodes or more",
             buckets, nodes, best, buckets / 2);
     }
+    view_pack_line(&text, out);
+    buf_release(&text);
+}
+
+/* Judges the target placement, so that neither a move nor a failover brings the note. */
+void size_notes_pack_uneven(const struct cluster_view *view, bool balances_leaders, struct buf *out)
+{
+    const struct roster *roster = view->roster;
+    if (view->nodes_shown < LISTED_COPIES_MIN ||
+        (roster != NULL && (roster->is_even || roster_is_zoned(roster))))
+        return;
+    struct placement_share shares[NODE_COUNT_MAX] = {0};
+    for (uint32_t i = 0; i < view->bucket_count; i++) {
+        const struct rec_report_replica *replicas = &view->replicas[view->buckets[i].first];
+        shares[replicas[0].node].leads++;
+        for (uint32_t k = 0; k < view->buckets[i].wanted; k++)
+            shares[replicas[k].node].holds++;
+    }
+    struct placement_share least = {UINT32_MAX, UINT32_MAX};
+    struct placement_share most = {0};
+    for (uint32_t node = 0; node < view->node_count; node++) {
+        if (!view->nodes[node].alive || view->nodes[node].removed != 0)
+            continue;
+        least.holds = (uint32_t)min_u64(least.holds, shares[node].holds);
+        least.leads = (uint32_t)min_u64(least.leads, shares[node].leads);
+        most.holds = (uint32_t)max_u64(most.holds, shares[node].holds);
+        most.leads = (uint32_t)max_u64(most.leads, shares[node].leads);
+    }
+    struct buf text = {0};
+    if (most.holds > least.holds + 1ULL)
+        buf_printf(&text, "nodes hold between %u and %u replicas", least.holds, most.holds);
+    else if (balances_leaders && most.leads > least.leads + 1ULL)
+        buf_printf(&text, "nodes lead between %u and %u buckets", least.leads, most.leads);
+    if (text.len > 0)
+        buf_printf(&text, ": `sierradb cluster rebalance` makes that even%s",
+                   view->copies < LISTED_COPIES_MIN ? ", and gives each bucket 3 replicas" : "");
     view_pack_line(&text, out);
     buf_release(&text);
 }

@@ -33,7 +33,8 @@ static void explain_faults(const struct cluster_view *view, const struct view_bu
                            bool first, struct buf *to);
 static const char *advice(const struct cluster_view *view, const struct view_bucket *bucket,
                           uint32_t lacking);
-static void find_replica_problems(struct cluster_view *view, const struct rec_report_replica *r);
+static void find_replica_problems(struct cluster_view *view, const struct rec_report_replica *r,
+                                  bool lacks_voters);
 static void add_problem(struct cluster_view *view, enum view_state state, enum view_reason reason,
                         const char *format, ...) __attribute__((format(printf, 4, 5)));
 static void pack_problem(struct cluster_view *view, const char *text);
@@ -185,6 +186,16 @@ bool view_is_stalled(const struct cluster_view *view)
             return false;
     }
     return true;
+}
+
+bool view_awaits_leader(const struct cluster_view *view)
+{
+    for (uint32_t i = 0; i < view->bucket_count; i++) {
+        const struct rec_report_replica *first = &view->replicas[view->buckets[i].first];
+        if (first->alive && !first->leads && first->voteless == 0)
+            return true;
+    }
+    return false;
 }
 
 static void finish_bucket(struct cluster_view *view, struct view_bucket *bucket)
@@ -438,7 +449,7 @@ static void find_bucket_problems(struct cluster_view *view, uint32_t index)
                     (int)why.len, (char *)why.ptr);
     buf_release(&why);
     for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++)
-        find_replica_problems(view, &view->replicas[i]);
+        find_replica_problems(view, &view->replicas[i], voters < view->voters_min);
 }
 
 /* It has told of its log, and there is nothing in it. */
@@ -495,10 +506,11 @@ static const char *advice(const struct cluster_view *view, const struct view_buc
 }
 
 /* Of a node that is away nothing more is said. */
-static void find_replica_problems(struct cluster_view *view, const struct rec_report_replica *r)
+static void find_replica_problems(struct cluster_view *view, const struct rec_report_replica *r,
+                                  bool lacks_voters)
 {
-    /* A copy that comes or goes may be starting, ending or behind. */
-    bool in_motion = r->voteless != 0 || r->change == COPY_GOES;
+    /* A copy that comes or goes may be starting, ending or behind, unless the bucket needs it. */
+    bool in_motion = (r->voteless != 0 && !lacks_voters) || r->change == COPY_GOES;
     bool faulty = r->state == BUCKET_DOWN || r->damaged || r->rivalry != RIVAL_NONE;
     if (!view->nodes[r->node].alive || (in_motion && !faulty))
         return;

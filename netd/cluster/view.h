@@ -54,6 +54,7 @@ struct cluster_view {
     uint32_t node_count;         /* the highest index + 1 */
     uint32_t bucket_count, replica_count;
     uint32_t copies;               /* that each bucket should have */
+    uint32_t voters_min;           /* with fewer, a learner replaces a replica that was lost */
     struct rec_report_node *nodes; /* by index */
     struct view_bucket *buckets;
     struct rec_report_replica *replicas;
@@ -90,6 +91,8 @@ void view_finish(struct cluster_view *view);
 bool view_shows(const struct cluster_view *view, uint32_t node);
 /* After view_finish. Each bucket has no leader, a silent one, or one on a stalled disk. */
 bool view_is_stalled(const struct cluster_view *view);
+/* After view_finish. Some bucket's preferred leader could lead it, but doesn't yet. */
+bool view_awaits_leader(const struct cluster_view *view);
 /* Lines for stats_reply: "problem_node_away 0" ... */
 void view_print_reasons(const struct cluster_view *view, struct buf *out);
 

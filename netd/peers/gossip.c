@@ -85,6 +85,11 @@ void peers_set_faults(struct peers *peers, uint64_t faults, uint64_t overloads)
     peers->overloads = overloads;
 }
 
+void peers_set_new(struct peers *peers, bool is_new)
+{
+    peers->is_new = is_new;
+}
+
 void peers_set_clock(struct peers *peers, uint64_t clock)
 {
     peers->clock = clock;
@@ -128,6 +133,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .dialled = is_dialled,
                                       .probe = to->detour.probes.heard,
                                       .unstable = span_of(peers->unstable.bits, set_bytes),
+                                      .is_new = peers->is_new,
                                   });
     return buf_span(&peers->body);
 }

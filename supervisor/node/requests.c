@@ -1,5 +1,6 @@
 /* Answers the operator's requests that come over the control socket, or through netd. */
 #include "common/config_keys.h"
+#include "common/data_format.h"
 #include "supervisor/node/internal.h"
 
 #define REPORT_MS_MAX 5000u
@@ -237,6 +238,21 @@ static bool answer_autoreplace(const struct node *node, struct buf *answer)
     return answer->len > 0;
 }
 
+/* A single node has nothing to move. With this format, its first list will be even. */
+static void rebalance_single(struct node *node, struct buf *answer)
+{
+    static const struct msg_change_reply reply;
+    struct buf error = {0};
+    meta_raise_format(node->meta, DATA_FORMAT_EVEN);
+    if (meta_save(node->meta, &error) == ERR_OK)
+        msg_pack_change_reply(answer, &reply);
+    else
+        refuse_with(answer, span_of(error.ptr, error.len - 1)); /* without its newline */
+    for (unsigned i = 0; i < node->supervisor.count; i++)
+        grow_tell_format(&node->children[i]);
+    buf_release(&error);
+}
+
 /* False: netd was asked. */
 static bool ask_change(struct node *node, struct msg_change_req request, uint64_t token,
                        struct buf *answer)
@@ -249,8 +265,12 @@ static bool ask_change(struct node *node, struct msg_change_req request, uint64_
         request = (struct msg_change_req){.change = NODE_KEEP, .node = node->config->node.index};
     }
     bool opens = request.change == NODE_ADD && node->config->node.count == 1;
-    if (request.change > NODE_KEEP)
+    if (request.change > NODE_REBALANCE)
         control_refuse(answer, "expected a change that this version knows");
+    else if (request.change == NODE_REBALANCE && node->meta->is_unborn)
+        refuse_with(answer, span_str(empty_node_waits_for(node)));
+    else if (request.change == NODE_REBALANCE && !config_has_others(node->config))
+        rebalance_single(node, answer);
     else if (opens && node->children[0].link_up && grow_open(node, &error) != ERR_OK)
         refuse_with(answer, span_of(error.ptr, error.len - 1)); /* without its newline */
     else if ((request.req_id = await_netd(node, token, answer)) != 0)
@@ -327,7 +347,8 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
                                       .replicas = report->replicas,
                                       .problems = report->problems,
                                       .moving = report->moving,
-                                      .notes = report->notes};
+                                      .notes = report->notes,
+                                      .settles = report->settles};
     struct buf answer = {0}, problems = {0}, note = {0};
     archive_on_cluster(node, &reply);
     archive_pack_note(node, &note);

@@ -195,6 +195,7 @@ json_t *cluster_json(const struct msg_cluster_reply *m)
         texts_json(m->problems));
     ASSERT(status != NULL);
     json_object_set_new(status, "notes", texts_json(m->notes));
+    json_object_set_new(status, "settling", json_boolean(m->settles != 0));
     set_if_there(status, "archive", archive_json_of_cluster(m));
     struct span list = m->moving;
     struct rec_report_moving moving;

@@ -1,4 +1,4 @@
-/* cluster add, cluster remove, cluster keep, cluster autoreplace. */
+/* cluster add, cluster remove, cluster keep, cluster autoreplace, cluster rebalance. */
 #include "supervisor/operator/change.h"
 
 #include <stdio.h>
@@ -23,6 +23,7 @@
 #define HOST_LEN         256U
 #define PEER_LEN         (HOST_LEN + ADDRESS_TEXT_LEN)
 
+static int turn_on(const struct options *options, uint64_t change, const char *text);
 static int run(const struct options *options, enum node_change change);
 static void print_start(const struct msg_change_reply *reply);
 static void print_start_json(const struct msg_change_reply *reply);
@@ -48,19 +49,31 @@ int change_keep(const struct options *options)
 
 int change_autoreplace(const struct options *options)
 {
+    return turn_on(options, CONTROL_AUTOREPLACE,
+                   "replacement is on: after cluster.replace_after_ms, a lost node's replicas are "
+                   "rebuilt on other nodes, if there are enough");
+}
+
+int change_rebalance(const struct options *options)
+{
+    return turn_on(options, NODE_REBALANCE,
+                   "placement is even from now on: `sierradb cluster status --wait` waits until "
+                   "replicas and leaders have moved");
+}
+
+static int turn_on(const struct options *options, uint64_t change, const char *text)
+{
     struct config config;
     struct control_client *client;
     if (!operate_open(options, &config, &client))
         return EXIT_FAILURE;
-    const struct msg request = {.tag = TAG_change_req, .u.change_req.change = CONTROL_AUTOREPLACE};
+    const struct msg request = {.tag = TAG_change_req, .u.change_req.change = change};
     struct msg answer;
     const bool done = control_client_ask(client, &request, &answer);
     if (done && options_get(options, "json") != NULL)
-        puts("{\"autoreplace\":true}");
+        printf("{\"%s\":true}\n", options->words[1]);
     else if (done)
-        puts(
-            "replacement is on: after cluster.replace_after_ms, a lost node's replicas are rebuilt "
-            "on other nodes, if there are enough");
+        puts(text);
     control_client_close(client);
     config_release(&config);
     return done ? EXIT_SUCCESS : EXIT_FAILURE;

@@ -11,3 +11,5 @@ int change_remove(const struct options *options);
 int change_keep(const struct options *options);
 /* words: cluster autoreplace. */
 int change_autoreplace(const struct options *options);
+/* words: cluster rebalance. */
+int change_rebalance(const struct options *options);

@@ -129,11 +129,16 @@ static enum outcome poll_until_settled(struct wait *wait, uint64_t timeout_ms)
     const uint64_t begun_ms = clock_monotonic_ms();
     uint64_t notice_ms = NOTICE_MS;
     uint64_t left_ms = timeout_ms > 0 ? timeout_ms : REPLY_MS_MAX;
+    uint64_t unsettled_ms = 0;
     for (;;) {
         const enum outcome outcome =
             poll_once(wait, (unsigned)min_u64(max_u64(left_ms, REPLY_MS_MIN), REPLY_MS_MAX));
         const uint64_t waited_ms = clock_monotonic_ms() - begun_ms;
-        if (outcome == OUTCOME_SETTLED || outcome == OUTCOME_FAILED || waited_ms >= timeout_ms)
+        if (outcome != OUTCOME_SETTLED)
+            unsettled_ms = waited_ms;
+        const bool is_over = outcome == OUTCOME_SETTLED &&
+                             !status_wait_lingers(wait->cluster, waited_ms - unsettled_ms);
+        if (is_over || outcome == OUTCOME_FAILED || waited_ms >= timeout_ms)
             return outcome;
         if (waited_ms >= notice_ms) {
             print_reason(wait, "waiting: ");

@@ -6,6 +6,9 @@
 
 #define TIMEOUT_DEFAULT    "5m"
 #define TIMEOUT_DIGITS_MAX 9U
+/* A preferred leader that takes longer is on probation (bucketd/core/raft/election.c), or the
+ * present leader runs an older version. */
+#define LINGER_MS_MAX 10000U
 
 static bool parse_duration(const char *text, uint64_t *ret_ms);
 static bool is_moving(const json_t *replica);
@@ -44,6 +47,11 @@ const char *status_wait_reason(const json_t *cluster)
         }
     }
     return NULL;
+}
+
+bool status_wait_lingers(const json_t *cluster, uint64_t calm_ms)
+{
+    return json_is_true(json_object_get(cluster, "settling")) && calm_ms < LINGER_MS_MAX;
 }
 
 /* Only 0 needs no unit: other tools read a bare number as seconds, or as milliseconds. */

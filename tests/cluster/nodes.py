@@ -207,7 +207,17 @@ class Cluster:
         for node in self.nodes:
             node.wait_answers(timeout)
         self.wait_settled(timeout)
+        for node in self.nodes:  # a new cluster moves replicas and leaders
+            self.wait_leaders_settled(node.index, timeout)
         return self
+
+    def wait_leaders_settled(self, index, timeout=DEADLINE_S):
+        """Returns the first report of this node in which no replica moves, and no leader is about to."""
+        def settled():
+            report = self.nodes[index].report()
+            moves = report and any(each.get("change") in ("comes", "goes") for each in replicas_of(report))
+            return report and not (moves or report.get("settling") or report["state"] == "unavailable") and report
+        return wait_for("the leaders have settled", settled, timeout, 0.05)
 
     def stop(self, timeout=DEADLINE_S):
         """SIGTERM to all at once; returns what went wrong."""

@@ -13,6 +13,7 @@ import scenarios_deletion  # noqa: F401
 import scenarios_disk  # noqa: F401
 import scenarios_fresh  # noqa: F401
 import scenarios_groups  # noqa: F401
+import scenarios_even  # noqa: F401
 import scenarios_grow  # noqa: F401
 import scenarios_lost  # noqa: F401
 import scenarios_network  # noqa: F401

@@ -20,6 +20,8 @@ class BaseCluster:
         for node in self.nodes:
             node.start(wait=False)
         self.wait_ok()
+        for node in self.nodes:  # a new cluster begins its list, and moves leaders
+            waited(node)
 
     def report(self, index, check=True):
         """`cluster status` at this node. Without check, the command may fail, and the report may be empty."""
@@ -66,19 +68,44 @@ class Cluster(BaseCluster):
                                    wait=None))
 
 
-def start_as_upgraded(nodes, wait_ok):
-    """Three nodes with the first data format and one event: an append keeps the format while a node is away."""
+def unstarted_cluster(start, next_port, count, config=None):
+    """So many nodes of the fixture `start`, with one bucket unless `config` says otherwise."""
+    peers = [f"127.0.0.1:{next_port()}" for _ in range(count)]
+    shared = {"bucket.count": 1, "network.peers": ",".join(peers), "cluster.secret": SECRET} | (config or {})
+    return [start(shared | {"node.index": i, "network.cluster_address": peer}, wait=None)
+            for i, peer in enumerate(peers)]
+
+
+def waited(node):
+    """The result of `cluster status --wait` at this node."""
+    return json.loads(node.cli("cluster", "status", "--wait", "--json", "-d", node.dir).stdout)
+
+
+def make_older(nodes, data_format):
+    """Starts a new store of three nodes at most, and leaves it stopped, as a version with this format created it."""
     for node in nodes:
         node.start(wait=False)
-    wait_ok()
-    wait_for("a new store has raised its format", lambda: all(node.data_format() > 1 for node in nodes))
+    for node in nodes:
+        waited(node)
     for node in nodes:
         node.kill()
         path = os.path.join(node.dir, "meta.json")
         with open(path, encoding="utf-8") as file:
-            meta = json.load(file)
+            meta = {key: value for key, value in json.load(file).items() if key not in ("nodes", "directory", "even")}
         with open(path, "w", encoding="utf-8") as file:
-            json.dump(meta | {"format": 1}, file)
+            json.dump(meta | {"format": data_format}, file)
+
+
+def start_older(start, data_format, config=None):
+    """A single node on an empty store of this format."""
+    node = start(config or {}, wait=None)
+    make_older([node], data_format)
+    return node.start()
+
+
+def start_as_upgraded(nodes, wait_ok):
+    """Three nodes with the first data format and one event: an append keeps the format while a node is away."""
+    make_older(nodes, 1)
     nodes[1].start(wait=False)
     with nodes[0].start().client() as client:
         client.ok("XADD", "first", "*", "event_name", "E")

@@ -6,6 +6,7 @@ import threading
 from pathlib import Path
 
 import pytest
+from support.cluster import start_older
 from support.command_line import sierradb
 from support.commits import commit, event, in_each_bucket, request
 from support.loopback import LoopbackCluster, Ports
@@ -282,7 +283,7 @@ def test_clusters_of_one_name_are_told_apart_before_any_checkpoint(tmp_path_fact
 
 @pytest.mark.slow
 def test_a_backup_of_an_older_format_names_the_bare_positions_that_stay_valid(start, back_up):
-    node, restored = start(), start(wait=None)
+    node, restored = start_older(start, 13), start(wait=None)
     with node.client() as client:
         client.ok("EAPPEND", "order-17", "Placed")
     backup, old_format = back_up(node), node.data_format()

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from support.cluster import unstarted_cluster, waited
 from support.command_line import json_lines, sierradb
 from support.node import Node, freeze, wait_for
 from support.timing import DEADLINE_S
@@ -26,17 +27,6 @@ def waiting(node: Node, *options: str) -> Iterator[subprocess.Popen[str]]:
             yield process
         finally:
             process.kill()
-
-
-def settled(node: Node) -> dict:
-    return json.loads(node.cli("-d", node.dir, *WAIT, "--json").stdout)
-
-
-def unstarted_cluster(start: Start, next_port: Port, count: int, config: dict | None = None) -> list[Node]:
-    peers = [f"127.0.0.1:{next_port()}" for _ in range(count)]
-    shared = {"bucket.count": 1, "network.peers": ",".join(peers), "cluster.secret": "x" * 16} | (config or {})
-    return [start(shared | {"node.index": i, "network.cluster_address": peer}, wait=None)
-            for i, peer in enumerate(peers)]
 
 
 def test_a_single_node(start: Start) -> None:
@@ -96,7 +86,7 @@ def test_a_frozen_node_ends_in_a_timeout(start: Start) -> None:
         done = sierradb(node, *WAIT, "--timeout", "1s", *options)
         assert (done.returncode, done.stdout) == (1, "") and "timed out: " in done.stderr
     os.kill(node.pid, signal.SIGCONT)
-    assert settled(node)["state"] == "ok"
+    assert waited(node)["state"] == "ok"
 
 
 @pytest.mark.slow
@@ -131,22 +121,22 @@ def test_it_waits_for_a_move(start: Start, next_port: Port) -> None:
     first.kill()
     del first.config["cluster.copy_bytes_per_s"]
     first.start()
-    assert "moving" not in settled(second)
+    assert "moving" not in waited(second)
 
 
 @pytest.mark.slow
 def test_autoreplace_rebuilds_a_lost_replica(start: Start, next_port: Port) -> None:
-    nodes = [node.start(wait=False)
-             for node in unstarted_cluster(start, next_port, 4, {"cluster.replace_after_ms": 3000})]
+    config = {"cluster.replace_after_ms": 3000, "replication.factor": 2}  # with three replicas, it would be on
+    nodes = [node.start(wait=False) for node in unstarted_cluster(start, next_port, 4, config)]
     first = nodes[0]
 
     def voters() -> set[int]:
         status = json.loads(first.cli("-d", first.dir, "cluster", "status", "--json").stdout)
         return {replica["node"] for replica in status["buckets"][0]["replicas"] if "change" not in replica}
 
-    settled(first)
+    waited(first)
     assert json_lines(first, "cluster", "autoreplace") == [{"autoreplace": True}]
-    settled(first)
+    waited(first)
     lost = max(voters())
     nodes[lost].kill()
     wait_for("the other nodes have the bucket", lambda: voters() == {0, 1, 2, 3} - {lost}, every=0.2)
@@ -154,7 +144,7 @@ def test_autoreplace_rebuilds_a_lost_replica(start: Start, next_port: Port) -> N
     nodes[lost].start(wait=False)
     first.cli("-d", first.dir, "cluster", "remove", "0")
     assert "replacement is on" in first.cli("-d", first.dir, "cluster", "autoreplace").stdout
-    assert settled(first)["nodes"][0].get("removed"), "unlike `cluster keep 0`, it undoes no removal"
+    assert waited(first)["nodes"][0].get("removed"), "unlike `cluster keep 0`, it undoes no removal"
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ from shared.metrics import metrics_of
 from shared.replies import assert_refused, is_null
 from shared.transactions import encode_multi, transaction
 from support import ids
-from support.cluster import Cluster
+from support.cluster import Cluster, start_older
 from support.groups import Group
 from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict
@@ -186,7 +186,7 @@ def test_one_of_many_claims_wins(node: Node, keys: tuple[str, str]) -> None:
 
 @pytest.mark.slow
 def test_a_condition_alone_raises_the_format(start: Callable[..., Node]) -> None:
-    node = start({"runs.content": "addresses"})
+    node = start_older(start, 9)
     with node.client() as client:
         client.ok(*add("{k}"))
         assert node.data_format() < TAGS_FORMAT

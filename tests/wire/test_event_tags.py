@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from shared.backups import backup, restore
-from shared.data_files import RUNS_FORMAT
+from shared.data_files import NEW_FORMAT
 from support.groups import Group
 from support.marks import on_disk, wait_gone
 from support.node import Node, Start, wait_for
@@ -261,7 +261,7 @@ def test_restarts_dumps_and_backups_keep_tags(start: Start, tmp_path: Path) -> N
             assert {stream: tags_of(client, stream) for stream in stored} == stored
             assert len(client.ok("XRANGE", "$tag-all", "-", "+")) == 96
         each.stop()
-        assert each.data_format() == RUNS_FORMAT and each.verify()[0]
+        assert each.data_format() == NEW_FORMAT and each.verify()[0]
 
 
 @pytest.mark.slow

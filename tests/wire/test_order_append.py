@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 
 import pytest
-from shared.data_files import RUNS_FORMAT
+from shared.data_files import NEW_FORMAT
 from support import ids
 from support.cluster import Cluster, start_as_upgraded
 from support.node import Node, Start, port_free, wait_for
@@ -147,7 +147,7 @@ def test_a_new_store_has_positions_from_its_first_event(start: Start) -> None:
     node = start()
     with node.client() as client:
         assert position(client.ok("EAPPEND", "order-1", "Placed")) >= FLOOR
-        assert state(client) == "on" and node.data_format() == RUNS_FORMAT
+        assert state(client) == "on" and node.data_format() == NEW_FORMAT
 
 
 @pytest.mark.slow
@@ -183,7 +183,7 @@ def test_a_new_cluster_begins_by_itself(cluster: Cluster) -> None:
     for node in cluster.nodes:
         with node.client() as client:
             assert is_ascending([append(client, [event])[0].position for event in shop(8)])
-            assert state(client) == "on" and node.data_format() == RUNS_FORMAT
+            assert state(client) == "on" and node.data_format() == NEW_FORMAT
 
 
 @pytest.mark.slow

@@ -11,7 +11,7 @@ import pytest
 from shared.replies import error_of
 from shared.users import Users, digest
 from support import ids, ordered
-from support.cluster import Cluster
+from support.cluster import Cluster, start_older
 from support.groups import Group, entries_of
 from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict
@@ -420,7 +420,7 @@ def test_a_group_shares_the_events_of_a_tag(node: Node, client: Client, tag: str
 @pytest.mark.slow
 def test_a_group_of_a_tag_raises_the_format(start: Callable[..., Node]) -> None:
     """Reads don't: they store nothing."""
-    with start({"runs.content": "addresses"}) as node, node.client() as client:
+    with start_older(start, 9) as node, node.client() as client:
         assert query(client, "{k}", "TAGS", "a") == (False, 0, []) and client.ok("XRANGE", "$tag-a", "-", "+") == []
         assert node.data_format() < 12
         Group(client, "$tag-a").create()

@@ -9,7 +9,8 @@ import time
 from pathlib import Path
 
 import pytest
-from shared.data_files import RUNS_CONFIG, RUNS_FORMAT, run_files, runs_folder, wait_merged
+from shared.data_files import NEW_FORMAT, RUNS_CONFIG, RUNS_FORMAT, run_files, runs_folder, wait_merged
+from support.cluster import start_older
 from support.loopback import LoopbackCluster, Ports
 from support.marks import Marks, on_disk, wait_gone
 from support.node import StartError, wait_for
@@ -50,7 +51,7 @@ def dumped(node, path):
 def test_a_new_store_copies_its_events_and_erases_them_there_too(start):
     node = start(RUNS_CONFIG)
     marks = filled(node)
-    assert node.data_format() == RUNS_FORMAT
+    assert node.data_format() == NEW_FORMAT
     assert node.total("run_bytes") == sum(path.stat().st_size for path in run_files(node))
     assert node.total("merges_total") > 0 and node.total("uncovered_segments") < 2
     assert set(range(600)) <= on_disk(runs_folder(node))
@@ -67,7 +68,7 @@ def test_a_new_store_copies_its_events_and_erases_them_there_too(start):
 @pytest.mark.slow
 def test_the_key_chooses_what_runs_hold(start):
     # The first compaction after a start seals a segment, and so causes a merge.
-    node = start(RUNS_CONFIG | {"runs.content": "addresses", "deletion.within_ms": 86_400_000})
+    node = start_older(start, 9, RUNS_CONFIG | {"runs.content": "addresses", "deletion.within_ms": 86_400_000})
     marks = filled(node)
     assert node.data_format() < RUNS_FORMAT and not on_disk(runs_folder(node))
     address_bytes = node.total("run_bytes")

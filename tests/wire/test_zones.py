@@ -6,6 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from support.cluster import start_older
 from support.node import Node, Start, wait_for
 
 
@@ -30,17 +31,16 @@ def test_a_wrong_name_is_refused(start: Start, key: str, zone: str) -> None:
 def test_a_single_node_only_shows_its_zone_and_an_empty_variable_leaves_the_files(start: Start, tmp_path: Path) -> None:
     file = tmp_path / "sierradb.yaml"
     file.write_text("node: {zone: rack-1}\n", encoding="utf-8")
-    node = start({"node.zone": "", "runs.content": "addresses"}, args=["-c", str(file)])
+    node = start({"node.zone": ""}, args=["-c", str(file)])
     with node.client() as client:
         assert client.ok("ECLUSTER", "NODES")[0]["zone"] == b"rack-1"
     assert "nodes" not in json.loads(Path(node.dir, "meta.json").read_text(encoding="utf-8"))
-    assert node.data_format() < 10
 
 
 @pytest.mark.slow
 def test_a_cluster_grows_into_zones(start: Start, next_port: Callable[[], int]) -> None:
     address = f"127.0.0.1:{next_port()}"
-    first = start({"network.cluster_address": address, "bucket.count": 1, "runs.content": "addresses"})
+    first = start_older(start, 9, {"network.cluster_address": address, "bucket.count": 1})
 
     def join(index: int, zone: str) -> Node:
         config = {

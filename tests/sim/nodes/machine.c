@@ -3,6 +3,7 @@
 
 #include "common/config_keys.h"
 #include "common/data_format.h"
+#include "proto/roster_records.h"
 #include "tests/sim/nodes/world.h"
 #include "tests/sim/planted/planted.h"
 
@@ -18,6 +19,8 @@ static void on_tick(void *ctx, uint64_t unused);
 static void plan_turn(struct process *process, uint64_t delay_ns);
 static void on_turn(void *ctx, uint64_t time_ns);
 static void raise_format(void *ctx, uint64_t format);
+static void store_list(struct machine *machine, struct span records);
+static void hold(void *ctx, uint64_t bucket);
 
 void machine_init(struct world *world, uint32_t index)
 {
@@ -53,6 +56,7 @@ void machine_configure(const struct machine *machine, struct config *ret_config)
     config_init(config);
     config->node.count = world->node_count;
     config->node.index = machine->index;
+    config->listed = roster_size(&machine->roster);
     config->replication.factor = (uint32_t)min_u64(world->node_count, 3);
     config->bucket.count = world->bucket_count;
     config->partition.count = PARTITIONS;
@@ -84,6 +88,8 @@ struct child_args machine_next_args(struct machine *machine, uint32_t index)
                                .boot = machine->boots,
                                .age_ms = machine->age_ms,
                                .cluster_id = uuid_of_cluster(span_str("simulated")),
+                               .had_log = machine->roster.count > 0,
+                               .listed = machine->roster.count > 0,
                                .format = machine->format,
                                .sharers = world->bucket_count};
 }
@@ -162,6 +168,8 @@ static void start_netd(void *ctx, uint64_t unused)
     struct child_args args = machine_next_args(machine, 0);
     for (uint32_t i = 0; i < world->bucket_count; i++)
         args.had_log |= machine->replicas[i].had_log;
+    if (args.listed)
+        roster_pack_message(&machine->roster, 0, &args.attached);
     const struct netd_world around = {.env = &process->env,
                                       .io = &process->io,
                                       .log = &machine->log,
@@ -246,6 +254,11 @@ static void on_turn(void *ctx, uint64_t time_ns)
         if (msg.tag == TAG_format_needed)
             sched_after(&world->sched, prng_range(&world->prng, MS, 20 * MS), raise_format,
                         process->machine, msg.u.format_needed.format);
+        else if (msg.tag == TAG_nodes)
+            store_list(process->machine, msg.u.nodes.nodes);
+        else if (msg.tag == TAG_hold)
+            sched_after(&world->sched, world_latency(world), hold, process->machine,
+                        msg.u.hold.bucket);
     }
     process->to_supervisor.len = 0;
 }
@@ -262,4 +275,23 @@ static void raise_format(void *ctx, uint64_t format)
         return;
     netd_on_format_raised(&machine->process->netd, machine->format);
     process_wake(machine->process);
+}
+
+/* The list and its format reach the disk in one write. The processes hear of that later. */
+static void store_list(struct machine *machine, struct span records)
+{
+    struct world *world = machine->world;
+    if (!roster_take_records(&machine->roster, records))
+        return;
+    machine->format =
+        max_u64(machine->format, machine->roster.is_even ? DATA_FORMAT_EVEN : DATA_FORMAT_GROWTH);
+    sched_after(&world->sched, prng_range(&world->prng, MS, 20 * MS), raise_format, machine,
+                machine->format);
+}
+
+static void hold(void *ctx, uint64_t bucket)
+{
+    struct machine *machine = ctx;
+    if (!machine->is_off && machine->roster.count > 0)
+        replica_hold(&machine->replicas[bucket]);
 }

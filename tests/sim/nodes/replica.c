@@ -158,6 +158,8 @@ static void on_end(void *ctx, enum node_end end)
     struct process *process = replica->machine->process;
     (void)end;
     relay_release(&replica->relay);
+    if (replica->process.released)
+        replica->is_placed = replica->had_log = false;
     sched_after(&world->sched, prng_range(&world->prng, 5 * MS, 200 * MS), on_start, replica, 0);
     if (replica->link == 0)
         return;
@@ -217,7 +219,7 @@ void replica_start(struct replica *replica)
         return;
     struct config config;
     struct child_args args = machine_next_args(machine, replica->bucket);
-    args.had_log = replica->had_log;
+    args.had_log |= replica->had_log;
     machine_configure(machine, &config);
     settings_of_bucket(&config, &args, OPEN_FILES, &process->config);
     shelf_clear(&replica->shelf);
@@ -236,6 +238,17 @@ void replica_start(struct replica *replica)
         trace_fail(&machine->world->trace, "%s doesn't start", process->name);
     else if (machine->process != NULL)
         introduce(replica);
+}
+
+void replica_hold(struct replica *replica)
+{
+    const struct process *process = replica->machine->process;
+    if (replica->is_placed)
+        return;
+    replica->is_placed = true;
+    if (process != NULL)
+        router_set_shelf(process->netd.services.router, replica->bucket, &replica->shelf);
+    replica_start(replica);
 }
 
 void replica_on_netd(struct replica *replica)

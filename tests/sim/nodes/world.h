@@ -111,6 +111,7 @@ struct machine {
     struct log log;
     uint64_t clock_ns, skew_ns; /* of its monotonic clock, and of its time of day */
     uint64_t boots, age_ms, format;
+    struct roster roster; /* as in meta.json */
     bool is_off;
     struct process *process; /* NULL: no netd runs */
     struct replica replicas[BUCKETS_MAX];
@@ -210,6 +211,8 @@ void process_wake(struct process *process);
 /* --- replica.c --- */
 void replica_init(struct machine *machine, uint32_t bucket);
 void replica_start(struct replica *replica);
+/* The bucket's leader asks this node to run it. */
+void replica_hold(struct replica *replica);
 /* A new netd runs, or the last one has ended. */
 void replica_on_netd(struct replica *replica);
 void replica_on_format(struct replica *replica);

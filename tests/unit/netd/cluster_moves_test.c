@@ -103,6 +103,39 @@ START_TEST(the_second_of_two_is_done_without_a_vote)
 }
 END_TEST
 
+/* Scripts stop the next node when nothing is wrong. */
+START_TEST(a_learner_that_replaces_a_lost_voter_is_a_problem)
+{
+    struct cluster_view view;
+    struct roster roster = {0};
+    begin(&view, &roster, &(struct placement){3, {0, 1, 3}}, NODES);
+    view.voters_min = 3;
+    for (uint32_t node = 0; node < NODES; node++) {
+        if (node != 2 || _i == 1)
+            hear(&view, node, node == 3 ? 620 : BYTES);
+    }
+    view_finish(&view);
+    ck_assert_int_eq(view.state, _i == 1 ? VIEW_OK : VIEW_DEGRADED);
+    ck_assert_uint_eq(view.reasons[REASON_REPLICA_BEHIND], _i == 1 ? 0 : 1);
+    end(&view, &roster);
+}
+END_TEST
+
+START_TEST(only_a_preferred_leader_that_could_lead_is_awaited)
+{
+    enum { COULD_LEAD, LEADS, LEARNS, IS_AWAY };
+    struct cluster_view view;
+    struct roster roster = {0};
+    begin(&view, &roster, &(struct placement){3, {_i != LEADS, _i == LEADS, 2}}, NODES);
+    for (uint32_t node = 0; node < 3; node++)
+        hear(&view, node, node == 1 && _i == LEARNS ? 620 : BYTES);
+    view.nodes[1].alive = _i != IS_AWAY;
+    view_finish(&view);
+    ck_assert(view_awaits_leader(&view) == (_i == COULD_LEAD));
+    end(&view, &roster);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("cluster_moves");
@@ -110,5 +143,7 @@ int main(void)
     tcase_add_loop_test(tcase, a_removed_node_is_missed_only_while_it_holds_something, 0, 2);
     tcase_add_loop_test(tcase, copies_without_a_vote_make_no_quorum, 0, 2);
     tcase_add_loop_test(tcase, the_second_of_two_is_done_without_a_vote, 0, 2);
+    tcase_add_loop_test(tcase, a_learner_that_replaces_a_lost_voter_is_a_problem, 0, 2);
+    tcase_add_loop_test(tcase, only_a_preferred_leader_that_could_lead_is_awaited, 0, 4);
     return run_case(tcase);
 }

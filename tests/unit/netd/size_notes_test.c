@@ -39,9 +39,49 @@ START_TEST(only_a_poor_fit_gets_a_note)
 }
 END_TEST
 
+#define REBALANCE ": `sierradb cluster rebalance` makes that even"
+
+static const struct {
+    uint32_t nodes, buckets, factor;
+    bool balances_leaders;
+    const char *note;
+} shares[] = {
+    {1, 4, 1, true, ""},
+    {2, 16, 2, true, ""},
+    {3, 1, 3, true, ""},
+    {3, 32, 3, false, ""},
+    {3, 32, 3, true, "nodes lead between 9 and 13 buckets" REBALANCE},
+    {6, 32, 3, true, "nodes hold between 12 and 22 replicas" REBALANCE},
+    {6, 32, 1, true,
+     "nodes hold between 1 and 9 replicas" REBALANCE ", and gives each bucket 3 replicas"},
+};
+
+START_TEST(uneven_shares_get_a_note_until_the_list_is_even)
+{
+    struct cluster_view view;
+    struct buf notes = {0};
+    struct rec_report_problem note = {0};
+    view_init(&view, shares[_i].nodes, shares[_i].buckets, shares[_i].factor);
+    for (uint32_t node = 0; node < view.node_count; node++)
+        view.nodes[node].alive = true;
+    view_finish(&view);
+    size_notes_pack_uneven(&view, shares[_i].balances_leaders, &notes);
+    view.roster = &(struct roster){.is_even = true};
+    size_notes_pack_uneven(&view, true, &notes);
+    struct span list = buf_span(&notes);
+    ck_assert((rec_next_report_problem(&list, &note) == ERR_OK) == (shares[_i].note[0] != '\0'));
+    ck_assert_msg(span_equal(note.text, span_str(shares[_i].note)) && list.len == 0, "%.*s",
+                  (int)note.text.len, (const char *)note.text.ptr);
+    view_release(&view);
+    buf_release(&notes);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("size_notes");
     tcase_add_loop_test(tcase, only_a_poor_fit_gets_a_note, 0, sizeof cases / sizeof *cases);
+    tcase_add_loop_test(tcase, uneven_shares_get_a_note_until_the_list_is_even, 0,
+                        sizeof shares / sizeof *shares);
     return run_case(tcase);
 }
