@@ -63,7 +63,8 @@ users_file_lib = static_library('users_file', 'clients/users_file.c',
   include_directories: root, dependencies: [crypto, xxhash], link_with: [netd_core_lib, common_lib])
 # The real env, and connections to the other nodes.
 peers_lib = static_library('peers', 'env/posix.c',
-  'discovery/mdns.c', 'discovery/socket.c', 'peers/dial.c', 'peers/join.c', 'peers/sockets.c', 'peers/wire.c',
+  'discovery/mdns.c', 'discovery/socket.c',
+  'peers/addresses.c', 'peers/dial.c', 'peers/join.c', 'peers/sockets.c', 'peers/wire.c',
   include_directories: root, dependencies: [uv, xxhash, ssl],
   link_with: [netd_core_lib, proto_lib, common_lib])
 netd_lib = static_library('netd', 'loop.c', 'shelves.c',

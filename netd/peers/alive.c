@@ -19,6 +19,9 @@ void peers_begin_session(struct peer_node *node, const struct msg_peer_hello *he
     node->age_ms = hello->age;
     node->listed = hello->listed;
     node->directory = hello->directory;
+    node->is_address_checked = false;
+    node->announced.len = 0;
+    buf_append_span(&node->announced, hello->name);
     struct peer_settings theirs = peer_settings_of(hello);
     if (!peer_settings_have_generation(&peers->own.settings) &&
         peer_settings_have_generation(&theirs)) {
@@ -41,7 +44,6 @@ void peers_begin_session(struct peer_node *node, const struct msg_peer_hello *he
                  node->node, (int)node->name.len, (char *)node->name.ptr, (int)node->version_len,
                  node->version);
     peers->callbacks.on_node(peers->callbacks.ctx, node->node, node->boot, true);
-    peers_check_address(node);
 }
 
 void peers_end_session(struct peer_node *node, const char *why)

@@ -29,7 +29,6 @@
 static void begin_round(struct dial *dial);
 static bool wants_look_up(struct dial *dial);
 static void look_up(struct dial *dial);
-static bool literal_address(struct dial *dial);
 static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *list);
 static void take_addresses(struct dial *dial, const struct addrinfo *list);
 static void warn_of_name(struct dial *dial, const char *error);
@@ -42,6 +41,9 @@ static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf);
 static void on_vouch(struct dial *dial, ssize_t len);
 static void on_sealed(struct dial *dial, ssize_t len);
 static void prove(struct dial *dial, struct span bytes);
+static void on_found(struct dial *dial, uint32_t node);
+static void on_denied(struct dial *dial, enum peer_refusal refusal);
+static bool expects_own_node(const struct dial *dial);
 static void try_again(struct dial *dial);
 static void on_written(uv_write_t *request, int status);
 static void hang_up(struct dial *dial);
@@ -49,35 +51,28 @@ static void on_closed(uv_handle_t *handle);
 static bool is_away(const struct dial *dial);
 static void enter(struct dial *dial, enum dial_state state);
 
+void dial_init(struct dial *dial, struct peer_wire *wire, uint32_t node, bool is_seed)
+{
+    *dial = (struct dial){.wire = wire,
+                          .node = node,
+                          .is_seed = is_seed,
+                          .expected = is_seed ? PEER_WHO : node,
+                          .guess = node,
+                          .connected_ms = uv_now(wire->loop)};
+    dial->resolve.data = dial->tcp.data = dial->connect.data = dial->write.data = dial;
+}
+
 void peer_wire_dial(struct peer_wire *wire, uint32_t node, const struct config_peer *name)
 {
     struct dial *dial = &wire->dials[node];
-    if (dial->wire == NULL) {
-        *dial = (struct dial){.wire = wire, .node = node, .connected_ms = uv_now(wire->loop)};
-        dial->resolve.data = dial->tcp.data = dial->connect.data = dial->write.data = dial;
-    }
+    if (dial->wire == NULL)
+        dial_init(dial, wire, node, false);
     dial->peer = name;
-    dial->named_count = 0;
-    dial->heard.ss_family = 0;
+    dial->named_count = dial->heard_count = 0;
     dial->pause_ms = 0;
     wire->node_count = (uint32_t)max_u64(wire->node_count, node + 1);
     /* All nodes may come at once. */
     wire->unproven_max = (unsigned)max_u64(wire->unproven_max, 2 * wire->node_count);
-}
-
-void peer_wire_heard_at(struct peer_wire *wire, uint32_t node, const char *address)
-{
-    struct sockaddr_storage heard;
-    socklen_t len;
-    if (address_parse(address, &heard, &len))
-        wire->dials[node].heard = heard;
-}
-
-bool peer_wire_by_heard(const struct peer_wire *wire, uint32_t node)
-{
-    const struct dial *dial = &wire->dials[node];
-    return dial->state == DIAL_CONNECTED && dial->address_next > dial->heard_from &&
-           dial->address_next <= dial->hints_from;
 }
 
 void peer_wire_redial(struct peer_wire *wire, uint32_t node)
@@ -91,7 +86,7 @@ void dial_tick(struct dial *dial, uint64_t now_ms)
         return;
     switch (dial->state) {
     case DIAL_IDLE:
-        if (now_ms - dial->since_ms < dial->pause_ms)
+        if (now_ms - dial->since_ms < dial->pause_ms && !dial->is_retry)
             return;
         if (dial->address_next < dial->address_count && !dial->late)
             connect_next(dial);
@@ -137,6 +132,7 @@ void dial_close(struct dial *dial)
 static void enter(struct dial *dial, enum dial_state state)
 {
     dial->state = state;
+    dial->is_retry &= state == DIAL_IDLE;
     dial->since_ms = uv_now(dial->wire->loop);
 }
 
@@ -154,47 +150,21 @@ static bool is_away(const struct dial *dial)
 
 /* --- Addresses --- */
 
-/* Collects the addresses to try: those of the name when it was last looked up, then hints. If there
- * are none, the next tick tries again. */
+/* If there is no address, the next tick tries again. */
 static void begin_round(struct dial *dial)
 {
-    const struct peer_wire_callbacks *callbacks = &dial->wire->callbacks;
-    memcpy(dial->addresses, dial->named, dial->named_count * sizeof *dial->named);
-    dial->heard_from = dial->address_count = dial->named_count;
-    if (dial->heard.ss_family != 0)
-        dial->addresses[dial->address_count++] = dial->heard;
-    dial->hints_from = dial->address_count;
-    dial->address_next = 0;
+    addresses_collect(dial);
     dial->late = dial->plain = false;
-    if (callbacks->hints != NULL)
-        dial->address_count += callbacks->hints(callbacks->ctx, dial->node,
-                                                dial->addresses + dial->hints_from, PEER_HINTS_MAX);
-    for (unsigned i = 0; i < dial->address_count; i++)
-        wire_add_neighbour(dial->wire, (const struct sockaddr *)&dial->addresses[i]);
+    dial->expected = dial->is_seed ? PEER_WHO : dial->node;
     if (dial->address_count > 0)
         connect_next(dial);
-}
-
-/* Puts the address in place of the name's, where it is one; else what the name was found to be
- * stays. */
-static bool literal_address(struct dial *dial)
-{
-    struct sockaddr_storage address = {0}; /* both functions write also where they fail */
-    const char *host = dial->peer->host;
-    if (uv_ip4_addr(host, dial->peer->port, (struct sockaddr_in *)&address) != 0 &&
-        (strchr(host, ':') == NULL ||
-         uv_ip6_addr(host, dial->peer->port, (struct sockaddr_in6 *)&address) != 0))
-        return false;
-    dial->named[0] = address;
-    dial->named_count = 1;
-    return true;
 }
 
 /* Before a round; not where the answer is here already, or under way, or too many are asked. */
 static bool wants_look_up(struct dial *dial)
 {
-    return dial->peer != NULL && !dial->late && !literal_address(dial) && !dial->looking_up &&
-           dial->wire->resolving < RESOLVE_MAX;
+    return dial->peer != NULL && !dial->late && !addresses_take_literal(dial) &&
+           !dial->looking_up && dial->wire->resolving < RESOLVE_MAX;
 }
 
 static void look_up(struct dial *dial)
@@ -301,7 +271,7 @@ static void on_connect(uv_connect_t *request, int status)
     if (status != 0) {
         log_debug(wire->log, "peer.unreachable", "node=%u address=\"%s\" error=\"%s\"", dial->node,
                   dial->address, uv_strerror(status));
-        bool named = dial->address_next <= dial->hints_from;
+        bool named = !dial->is_seed && dial->address_next <= dial->hints_from;
         pause_longer(dial);
         hang_up(dial);
         if (status == UV_ECONNREFUSED && named)
@@ -313,7 +283,7 @@ static void on_connect(uv_connect_t *request, int status)
         return;
     }
     enter(dial, DIAL_PROVING);
-    dial->tls = peer_tls_dial(wire->keys, dial->node, dial->secret);
+    dial->tls = peer_tls_dial(wire->keys, dial->expected, dial->secret);
     prove(dial, (struct span){0});
 }
 
@@ -381,7 +351,8 @@ static void on_sealed(struct dial *dial, ssize_t len)
         prove(dial, span_of(dial->wire->sealed, (size_t)len));
     } else if (len < 0) {
         /* A program that knows no TLS takes its first bytes for a length that can't be right. */
-        bool old = proving && !dial->answered && (len == UV_EOF || len == UV_ECONNRESET);
+        bool old = proving && !dial->answered && expects_own_node(dial) &&
+                   (len == UV_EOF || len == UV_ECONNRESET);
         if (proving)
             pause_longer(dial);
         hang_up(dial);
@@ -392,10 +363,10 @@ static void on_sealed(struct dial *dial, ssize_t len)
     }
 }
 
-/* Takes what came back: the other half of the handshake. After that nothing comes but its end. */
+/* Takes what came back: the other half of the handshake, and the node's index if PEER_WHO has asked
+ * for it. After that nothing comes but its end. */
 static void prove(struct dial *dial, struct span bytes)
 {
-    struct peer_wire *wire = dial->wire;
     struct buf said = {0}, out = {0};
     enum peer_refusal refusal = peer_tls_take(dial->tls, bytes, &said, &out);
     uv_buf_t answer = uv_buf_init((char *)out.ptr, (unsigned)out.len);
@@ -403,30 +374,63 @@ static void prove(struct dial *dial, struct span bytes)
     /* The first bytes on this way fit the socket. */
     bool sent = out.len == 0 ||
                 (proving && uv_try_write((uv_stream_t *)&dial->tcp, &answer, 1) == (int)out.len);
-    bool good = refusal == PEER_OK && sent && said.len == 0;
+    bool tells = dial->expected == PEER_WHO && said.len == sizeof(uint32_t);
+    uint32_t node = tells ? load_u32(said.ptr) : dial->expected;
+    bool good = refusal == PEER_OK && sent && (said.len == 0 || tells);
+    bool proved = proving && peer_tls_open(dial->tls) && node < NODE_COUNT_MAX;
     buf_release(&said);
     buf_release(&out);
-    if (good && proving && peer_tls_open(dial->tls)) {
+    if (!good && proving) {
+        on_denied(dial, refusal);
+    } else if (!good) {
+        hang_up(dial);
+        dial->secret = 0;
+    } else if (proved && expects_own_node(dial)) {
         vouched(dial);
         connected(dial);
-    } else if (!good) {
-        bool other = proving && dial->secret + 1 < peer_tls_secrets(wire->keys);
-        if (proving && !other)
-            wire->callbacks.on_denied(wire->callbacks.ctx, dial->address, dial->node, refusal);
-        if (proving)
-            pause_longer(dial);
-        hang_up(dial);
-        dial->secret = other ? dial->secret + 1 : 0;
-        if (other)
-            try_again(dial);
+    } else if (proved) {
+        on_found(dial, node);
     }
+}
+
+static void on_found(struct dial *dial, uint32_t node)
+{
+    const struct peer_wire_callbacks *callbacks = &dial->wire->callbacks;
+    char address[ADDRESS_TEXT_LEN];
+    memcpy(address, dial->address, sizeof address);
+    pause_longer(dial);
+    hang_up(dial);
+    callbacks->on_found(callbacks->ctx, node, address);
+}
+
+/* The address is tried with each secret, and then as that of another node. */
+static void on_denied(struct dial *dial, enum peer_refusal refusal)
+{
+    const struct peer_wire *wire = dial->wire;
+    uint32_t expected = dial->expected;
+    dial->secret = (dial->secret + 1) % peer_tls_secrets(wire->keys);
+    if (dial->secret == 0 && expects_own_node(dial))
+        wire->callbacks.on_denied(wire->callbacks.ctx, dial->address, dial->node, refusal);
+    if (dial->secret == 0)
+        expected = addresses_expect_next(dial, expected);
+    pause_longer(dial);
+    hang_up(dial);
+    if (expected != PEER_NOBODY) {
+        dial->expected = expected;
+        try_again(dial);
+    }
+}
+
+static bool expects_own_node(const struct dial *dial)
+{
+    return !dial->is_seed && dial->expected == dial->node;
 }
 
 /* The same address, at once; after hang_up. */
 static void try_again(struct dial *dial)
 {
     dial->address_next--;
-    dial->pause_ms = 0;
+    dial->is_retry = true;
 }
 
 void peer_wire_tls_only(struct peer_wire *wire)
@@ -455,21 +459,16 @@ const struct sockaddr *peer_wire_judge(struct peer_wire *wire, uint32_t node, bo
         return NULL;
     bool hinted = peer_wire_by_hint(wire, node);
     dial->proven = alive && (dial->vouched || !hinted);
-    if (dial->proven)
-        return hinted ? (const struct sockaddr *)&dial->addresses[dial->address_next - 1] : NULL;
+    if (dial->proven) {
+        addresses_on_proven(dial);
+        return hinted ? (const struct sockaddr *)addresses_current(dial) : NULL;
+    }
     uint64_t until_ms = dial->vouched ? dial->patient_until_ms : dial->since_ms + VOUCH_MS;
-    if (wire->callbacks.hints != NULL && now_ms >= until_ms) {
+    if ((wire->callbacks.hints != NULL || peer_wire_by_heard(wire, node)) && now_ms >= until_ms) {
         log_debug(wire->log, "peer.doubted", "node=%u address=\"%s\"", node, dial->address);
         hang_up(dial);
     }
     return NULL;
-}
-
-bool peer_wire_by_hint(const struct peer_wire *wire, uint32_t node)
-{
-    const struct dial *dial = &wire->dials[node];
-    /* address_next has gone on from the one that is in use. */
-    return dial->state == DIAL_CONNECTED && dial->address_next > dial->hints_from;
 }
 
 /* The connection goes, and with it what was on its way; the next try comes after the pause. */
@@ -500,6 +499,7 @@ static void hang_up(struct dial *dial)
         dial->connected_ms = uv_now(wire->loop);
     dial->proven = dial->vouched = dial->answered = dial->plain = dial->unwanted = false;
     dial->vouch_len = 0;
+    dial->expected = dial->is_seed ? PEER_WHO : dial->node;
     enter(dial, DIAL_CLOSING);
     dial->address[0] = '\0';
     uv_close((uv_handle_t *)&dial->tcp, on_closed);
@@ -525,12 +525,6 @@ bool peer_wire_ready(const struct peer_wire *wire, uint32_t node)
 {
     const struct dial *dial = &wire->dials[node];
     return dial->state == DIAL_CONNECTED && !dial->writing;
-}
-
-const char *peer_wire_address(const struct peer_wire *wire, uint32_t node)
-{
-    const struct dial *dial = &wire->dials[node];
-    return dial->state == DIAL_CONNECTED ? dial->address : "";
 }
 
 uint8_t *peer_wire_room(struct peer_wire *wire, uint32_t node, size_t len)

@@ -50,6 +50,8 @@ struct peer_node {
     /* What it told. */
     uint64_t last_boot, age_ms;
     uint64_t listed, directory; /* as in its hello */
+    struct buf announced;       /* the host name in its hello; empty: none */
+    bool is_address_checked;    /* against the list, in this session */
     char version[PEER_VERSION_LEN_MAX];
     size_t version_len;
     uint64_t health, load;
@@ -80,6 +82,8 @@ struct peers {
     uint32_t node_count;     /* the highest index + 1 */
     const struct roster *roster;
     uint64_t roster_hash;
+    struct buf own_name; /* as in hellos */
+    struct buf seeds;    /* unsigned: the entries of network.peers that no node is dialled by */
     struct buf scratch; /* the frame being read, unpacked */
     struct buf body;    /* the gossip being sent */
     struct buf detour_scratch, detour_frame, detour_message;
@@ -128,7 +132,11 @@ bool peers_is_displaced(const struct peers *peers, uint32_t node, uint64_t liste
  * on a detour. */
 enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
                                const struct peer_head *head, struct span frame);
-/* A session has begun: tells on_moved if the list's address is of no use. */
+/* Every tick: while a member has no connection, asks who is at the seeds. */
+void peers_ask_seeds(struct peers *peers);
+/* As peer_wire_callbacks has it. */
+void peers_on_found(void *ctx, uint32_t index, const char *address);
+/* After each gossip: tells on_moved if the list's address is of no use. */
 void peers_check_address(struct peer_node *node);
 /* The frame of a node that joins. False: close. */
 bool peers_on_join(struct peers *peers, struct peer_source *source, struct span frame);

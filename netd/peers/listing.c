@@ -1,4 +1,8 @@
-/* Which nodes there are, and where: from the list, the configuration, and what nodes say. */
+/* Which nodes there are, and where: from the list, the configuration, and what nodes say.
+ *
+ * Each node is dialled by one name. The other entries of network.peers are seeds, which are asked
+ * who they are while a member is missing. One seed reunites a cluster whose addresses have all
+ * changed: the hellos tell it where the other nodes are, and it spreads that in the list. */
 #include "common/address.h"
 #include "common/assert.h"
 #include "common/config_keys.h"
@@ -10,6 +14,12 @@
 
 static struct peer_node *place_of(struct peers *peers, uint32_t index);
 static void name_node(struct peer_node *node, const struct roster_entry *entry);
+static bool names_all_nodes(const struct config *config);
+static void find_seeds(struct peers *peers);
+static void describe_self(struct peers *peers, const struct roster_entry *own);
+static bool is_host_name(const char *address);
+static void take_addresses(struct peer_node *node, const struct peer_source *source,
+                           const struct msg_peer_hello *hello);
 static bool read_message(struct buf *scratch, const struct peer_head *head, struct span frame,
                          struct msg *ret_msg);
 
@@ -29,15 +39,17 @@ void peers_take_nodes(struct peers *peers)
         const struct roster_entry *entry = roster_find(roster, i);
         if (i != peers->own.node && (entry != NULL || roster->count == 0))
             name_node(place_of(peers, i), entry);
+        /* A node that network.peers names may have moved, and only the list knows. */
+        if (i != peers->own.node && entry != NULL && entry->version > 0)
+            peer_wire_heard_at(peers->wire, i, entry->address);
     }
     peers->node_count = (uint32_t)max_u64(peers->node_count, count);
     peers_set_heartbeats(peers);
     peers->roster_hash = roster_hash(roster);
+    find_seeds(peers);
     const struct roster_entry *own = roster_find(roster, peers->own.node);
-    if (own == NULL)
-        return;
-    peers->own.listed = own->directory == peers->own.directory ? own->version + 1 : 1;
-    peers->own.port = address_port(config->network.cluster_address);
+    if (own != NULL)
+        describe_self(peers, own);
 }
 
 static struct peer_node *place_of(struct peers *peers, uint32_t index)
@@ -62,11 +74,10 @@ static void name_node(struct peer_node *node, const struct roster_entry *entry)
 {
     struct peers *peers = node->peers;
     const struct config *config = peers->config;
-    const struct config_peers *configured = &config->network.peers;
-    bool in_order = !config_joins(config) && configured->count == config->node.count;
     struct buf name = {0};
-    if (in_order && node->node < configured->count && (entry == NULL || entry->directory == 0))
-        config_print_peer(&configured->list[node->node], &name);
+    if (names_all_nodes(config) && node->node < config->node.count &&
+        (entry == NULL || entry->directory == 0))
+        config_print_peer(&config->network.peers.list[node->node], &name);
     else if (entry != NULL)
         buf_printf(&name, "%s", entry->address);
     node->removed = entry != NULL && entry->removed;
@@ -83,6 +94,79 @@ static void name_node(struct peer_node *node, const struct roster_entry *entry)
     peer_wire_dial(peers->wire, node->node, node->named.list);
     if (!node->alive)
         peer_wire_redial(peers->wire, node->node);
+}
+
+/* network.peers has the bootstrapped nodes, in the order of their indexes. */
+static bool names_all_nodes(const struct config *config)
+{
+    return !config_joins(config) && config->node.count > 1 &&
+           config->network.peers.count == config->node.count;
+}
+
+static void find_seeds(struct peers *peers)
+{
+    const struct config *config = peers->config;
+    struct buf name = {0};
+    peers->seeds.len = 0;
+    for (unsigned seed = 0; seed < config->network.peers.count; seed++) {
+        bool is_known = names_all_nodes(config) && seed == peers->own.node;
+        name.len = 0;
+        config_print_peer(&config->network.peers.list[seed], &name);
+        for (uint32_t i = 0; i < peers->node_count && !is_known; i++)
+            is_known = span_equal(buf_span(&name), buf_span(&peers->nodes[i].name));
+        if (!is_known)
+            BUF_PUSH(unsigned, &peers->seeds, seed);
+    }
+    buf_release(&name);
+}
+
+static void describe_self(struct peers *peers, const struct roster_entry *own)
+{
+    const struct config *config = peers->config;
+    const char *address = config->network.cluster_address;
+    struct buf *name = &peers->own_name;
+    peers->own.listed = own->directory == peers->own.directory ? own->version + 1 : 1;
+    peers->own.port = address_port(address);
+    peers->own.address = span_str(address_is_any(address) ? "" : address);
+    if (!names_all_nodes(config) || name->len > 0)
+        return;
+    config_print_peer(&config->network.peers.list[peers->own.node], name);
+    *buf_reserve(name, 1) = '\0';
+    if (name->len < ROSTER_ADDRESS_LEN && is_host_name((char *)name->ptr))
+        peers->own.name = buf_span(name);
+}
+
+static bool is_host_name(const char *address)
+{
+    struct sockaddr_storage parsed;
+    socklen_t len;
+    return address[0] != '\0' && !address_parse(address, &parsed, &len);
+}
+
+void peers_ask_seeds(struct peers *peers)
+{
+    bool misses = false;
+    for (uint32_t i = 0; i < peers->node_count && peers->seeds.len > 0 && !misses; i++) {
+        const struct peer_node *node = &peers->nodes[i];
+        misses = node->peers != NULL && !node->removed && !node->connected;
+    }
+    const unsigned *seeds = (const unsigned *)peers->seeds.ptr;
+    for (size_t i = 0; misses && i < peers->seeds.len / sizeof *seeds; i++)
+        peer_wire_ask(peers->wire, seeds[i], &peers->config->network.peers.list[seeds[i]]);
+}
+
+void peers_on_found(void *ctx, uint32_t index, const char *address)
+{
+    struct peers *peers = ctx;
+    /* An unknown node has joined while this one was away. Only a list has such nodes. */
+    if (index == peers->own.node ||
+        (peers->nodes[index].peers == NULL && peers->roster->count == 0))
+        return;
+    if (place_of(peers, index)->connected)
+        return;
+    log_debug(peers->log, "peer.found", "node=%u address=%s", index, address);
+    peer_wire_heard_at(peers->wire, index, address);
+    peer_wire_hurry(peers->wire, index);
 }
 
 void peers_set_directory(struct peers *peers, uint64_t directory)
@@ -117,12 +201,26 @@ enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
             peers_take_rival(node, peer_source_address(source));
         return PEER_REFUSED_SETTINGS;
     }
-    if (source != NULL && hello->port != 0 && hello->port <= UINT16_MAX && !node->connected) {
-        char address[ADDRESS_TEXT_LEN];
-        address_join(peer_source_address(source), (uint16_t)hello->port, address);
-        peer_wire_heard_at(peers->wire, node->node, address);
-    }
+    if (source != NULL && !node->connected)
+        take_addresses(node, source, hello);
     return PEER_OK;
+}
+
+/* A machine with several IPs may listen on another one than it dials from. Behind NAT, only the
+ * latter may be reachable. */
+static void take_addresses(struct peer_node *node, const struct peer_source *source,
+                           const struct msg_peer_hello *hello)
+{
+    char address[ADDRESS_TEXT_LEN];
+    if (hello->port != 0 && hello->port <= UINT16_MAX) {
+        address_join(peer_source_address(source), (uint16_t)hello->port, address);
+        peer_wire_heard_at(node->peers->wire, node->node, address);
+    }
+    if (hello->address.len > 0 && hello->address.len < sizeof address) {
+        memcpy(address, hello->address.ptr, hello->address.len);
+        address[hello->address.len] = '\0';
+        peer_wire_heard_at(node->peers->wire, node->node, address);
+    }
 }
 
 /* Of a frame that came by TLS. */
@@ -134,18 +232,26 @@ static bool read_message(struct buf *scratch, const struct peer_head *head, stru
            msg_unpack(&body, ret_msg) == ERR_OK;
 }
 
-/* A name stays: it will mean the new address soon. */
+/* The check waits until both nodes have the same list, because a new version of a stale entry could
+ * undo a removal. A host name is replaced only by another name: DNS may just be late. */
 void peers_check_address(struct peer_node *node)
 {
     const struct peers *peers = node->peers;
-    const struct roster_entry *entry = roster_find(peers->roster, node->node);
-    const char *address = peer_wire_address(peers->wire, node->node);
-    struct sockaddr_storage parsed;
-    socklen_t len;
-    if (entry == NULL || entry->directory != node->directory ||
-        !peer_wire_by_heard(peers->wire, node->node) || strcmp(entry->address, address) == 0)
+    if (node->is_address_checked || !node->has_told || node->list != peers->roster_hash)
         return;
-    if (entry->address[0] == '\0' || address_parse(entry->address, &parsed, &len))
+    node->is_address_checked = true;
+    const struct roster_entry *entry = roster_find(peers->roster, node->node);
+    if (entry == NULL || entry->directory != node->directory ||
+        !peer_wire_by_heard(peers->wire, node->node))
+        return;
+    const char *address = peer_wire_address(peers->wire, node->node);
+    if (node->announced.len > 0) {
+        *buf_reserve(&node->announced, 1) = '\0';
+        address = (char *)node->announced.ptr;
+    } else if (is_host_name(entry->address)) {
+        return;
+    }
+    if (strcmp(entry->address, address) != 0)
         peers->callbacks.on_moved(peers->callbacks.ctx, node->node, address);
 }
 

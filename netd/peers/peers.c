@@ -88,6 +88,7 @@ enum err peers_new(struct netd_env *env, const struct peers_config *config,
                                      .ctx = peers,
                                      .on_frame = on_frame,
                                      .on_denied = peers_on_denied,
+                                     .on_found = peers_on_found,
                                      .on_source_lost = on_source_lost,
                                      .on_connected = on_connected,
                                      .on_disconnected = on_disconnected,
@@ -141,6 +142,7 @@ static void free_nodes(struct peers *peers)
         struct peer_node *node = &peers->nodes[i];
         buf_release(&node->name);
         config_release_peers(&node->named);
+        buf_release(&node->announced);
         buf_release(&node->holds);
         buf_release(&node->refusal);
         buf_release(&node->note);
@@ -152,6 +154,8 @@ static void free_nodes(struct peers *peers)
     }
     free(peers->nodes);
     peer_key_free(peers->hello_key);
+    buf_release(&peers->own_name);
+    buf_release(&peers->seeds);
     buf_release(&peers->scratch);
     buf_release(&peers->body);
     buf_release(&peers->detour_scratch);
@@ -222,6 +226,7 @@ void peers_tick(struct peers *peers)
     if (peers->mdns != NULL)
         mdns_tick(peers->mdns);
     peer_wire_tick(peers->wire);
+    peers_ask_seeds(peers);
     for (uint32_t i = 0; i < peers->node_count; i++) {
         struct peer_node *node = &peers->nodes[i];
         if (node->peers == NULL)
@@ -460,6 +465,7 @@ static enum peer_refusal on_messages(struct peer_node *node, struct origin origi
             else if (node->peers->callbacks.on_gossip != NULL)
                 node->peers->callbacks.on_gossip(node->peers->callbacks.ctx, node->node,
                                                  &msg.u.gossip);
+            peers_check_address(node);
         } else if ((msg.tag == TAG_nodes || msg.tag == TAG_hold) &&
                    node->peers->callbacks.on_growth != NULL) {
             node->peers->callbacks.on_growth(node->peers->callbacks.ctx, &msg);

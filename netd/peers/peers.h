@@ -46,7 +46,7 @@ struct peers_callbacks {
     /* A node at this IP wants to join: packs the join_reply. */
     void (*on_join)(void *ctx, const struct msg_join_req *request, const char *ip,
                     struct buf *answer);
-    /* The list has no address of this node, or an IP at which it isn't any more. */
+    /* The list has no address of this node, or one at which it isn't any more. */
     void (*on_moved)(void *ctx, uint32_t node, const char *address);
 };
 

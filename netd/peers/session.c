@@ -88,6 +88,8 @@ size_t peer_session_seal_hello(struct peer_session *session, bool tls,
         .listed = session->own->listed,
         .directory = session->own->directory,
         .port = session->own->port,
+        .address = session->own->address,
+        .name = session->own->name,
         .generation = settings->generation,
         .log_id = settings->log_id,
         .continues = session->open && session->has_sent &&

@@ -48,6 +48,7 @@ struct peer_identity {
     struct span version;
     struct peer_settings settings;
     uint64_t listed, directory, port; /* as in peer_hello */
+    struct span address, name;        /* the same */
 };
 
 struct peer_session {

@@ -40,7 +40,7 @@ struct peer_tls {
     uint32_t node;               /* the other one */
     unsigned secret;             /* to dial with */
     char identity[IDENTITY_LEN]; /* to dial with */
-    bool open, joins;
+    bool open, joins, asks;
     enum peer_refusal refusal; /* the reason if it fails now */
     uint64_t taken;            /* bytes of the handshake */
     uint64_t given;            /* bytes with the present key */
@@ -188,10 +188,11 @@ static int find_key(SSL *ssl, const unsigned char *identity, size_t len, SSL_SES
     uint32_t from = (uint32_t)strtoul(text + IDENTITY_HEAD_LEN, &rest, 10);
     uint32_t to = (uint32_t)strtoul(rest, NULL, 10);
     tls->joins = to == PEER_ANY;
-    tls->refusal = tls->joins           ? PEER_REFUSED_MAC
-                   : from == keys->node ? PEER_REFUSED_FROM_NODE
-                   : to != keys->node   ? PEER_REFUSED_TO_NODE
-                                        : PEER_REFUSED_MAC;
+    tls->asks = to == PEER_WHO;
+    tls->refusal = tls->joins || tls->asks ? PEER_REFUSED_MAC
+                   : from == keys->node    ? PEER_REFUSED_FROM_NODE
+                   : to != keys->node      ? PEER_REFUSED_TO_NODE
+                                           : PEER_REFUSED_MAC;
     for (unsigned i = 0; tls->refusal == PEER_REFUSED_MAC && i < keys->count; i++) {
         print_identity(&keys->list[i], from, to, expected);
         if (strlen(expected) != len || memcmp(text, expected, len) != 0)
@@ -299,6 +300,18 @@ bool peer_tls_joins(const struct peer_tls *tls)
     return tls->joins;
 }
 
+bool peer_tls_has_told(const struct peer_tls *tls)
+{
+    return tls->asks && tls->open;
+}
+
+static void tell_number(struct peer_tls *tls, struct buf *out)
+{
+    uint8_t number[sizeof(uint32_t)];
+    store_u32(number, tls->keys->node);
+    peer_tls_give(tls, span_of(number, sizeof number), out);
+}
+
 /* SSL_get_error looks at what others left, too. To look is cheaper than to clear. */
 static void forget_errors(void)
 {
@@ -322,6 +335,8 @@ enum peer_refusal peer_tls_take(struct peer_tls *tls, struct span bytes, struct 
             return PEER_REFUSED_TLS;
         if (tls->open) /* only strangers are too many to keep their buffers */
             SSL_clear_mode(tls->ssl, SSL_MODE_RELEASE_BUFFERS);
+        if (tls->open && tls->asks)
+            tell_number(tls, out);
     }
     /* OpenSSL doesn't read ahead, and each read takes a whole record. */
     while (done == 1 && tls->in.len > 0) {

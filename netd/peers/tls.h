@@ -21,6 +21,9 @@
 
 /* In place of the other node's number, from a node that joins: it knows only an address. */
 #define PEER_ANY (UINT32_MAX - 1)
+/* In the same place, from a node that asks who is at an address. The listener sends its own number
+ * (u32) as soon as the handshake is finished. Older programs refuse the handshake. */
+#define PEER_WHO (UINT32_MAX - 2)
 
 /* What all connections of a node share. */
 struct peer_tls_keys;
@@ -50,5 +53,7 @@ bool peer_tls_open(const struct peer_tls *tls);
 uint32_t peer_tls_node(const struct peer_tls *tls);
 /* Who dialled has asked for PEER_ANY. Its own number may be this node's. */
 bool peer_tls_joins(const struct peer_tls *tls);
+/* Who dialled has asked for PEER_WHO, and this node has sent its number. */
+bool peer_tls_has_told(const struct peer_tls *tls);
 /* Appends `plain` to `out` as the socket is to send it. Only when open. */
 void peer_tls_give(struct peer_tls *tls, struct span plain, struct buf *out);

@@ -82,8 +82,11 @@ enum err peer_wire_new(struct netd_env *env, const struct config *config, const 
         TAILQ_INIT(&wire->sources[i].list);
     wire->unproven_max = PEER_STRANGERS_MAX;
     ASSERT(getrandom(&wire->hash_seed, sizeof wire->hash_seed, 0) == sizeof wire->hash_seed);
-    wire->dials = calloc(NODE_COUNT_MAX, sizeof *wire->dials); /* untouched pages cost nothing */
+    /* Untouched pages cost nothing. */
+    wire->dials = calloc(NODE_COUNT_MAX + config->network.peers.count, sizeof *wire->dials);
     ASSERT(wire->dials != NULL);
+    wire->seeds = wire->dials + NODE_COUNT_MAX;
+    wire->seed_count = config->network.peers.count;
     int error = uv_tcp_init(loop, &wire->listener);
     ASSERT(error == 0);
     uv_timer_init(loop, &wire->accept_timer);
@@ -123,6 +126,8 @@ void peer_wire_close(struct peer_wire *wire)
     }
     for (uint32_t node = 0; node < wire->node_count; node++)
         dial_close(&wire->dials[node]);
+    for (unsigned i = 0; i < wire->seed_count; i++)
+        dial_close(&wire->seeds[i]);
     uv_close((uv_handle_t *)&wire->listener, listener_closed);
     uv_close((uv_handle_t *)&wire->accept_timer, listener_closed);
 }
@@ -143,6 +148,19 @@ void peer_wire_tick(struct peer_wire *wire)
     }
     for (uint32_t node = 0; node < wire->node_count; node++)
         dial_tick(&wire->dials[node], now_ms);
+    for (unsigned i = 0; i < wire->seed_count; i++) {
+        if (wire->seeds[i].state != DIAL_IDLE)
+            dial_tick(&wire->seeds[i], now_ms);
+    }
+}
+
+void peer_wire_ask(struct peer_wire *wire, unsigned seed, const struct config_peer *name)
+{
+    struct dial *dial = &wire->seeds[seed];
+    if (dial->wire == NULL)
+        dial_init(dial, wire, seed, true);
+    dial->peer = name;
+    dial_tick(dial, uv_now(wire->loop));
 }
 
 void peer_wire_get_stats(const struct peer_wire *wire, struct peer_wire_stats *ret_stats)
@@ -417,7 +435,8 @@ static void close_source(struct peer_source *source)
     struct peer_wire *wire = source->wire;
     source->closing = true;
     wire->stats.connections--;
-    wire->stats.strangers += source->standing != SOURCE_BELIEVED;
+    wire->stats.strangers += source->standing != SOURCE_BELIEVED &&
+                             !(source->tls != NULL && peer_tls_has_told(source->tls));
     wire->sources[source->standing].count--;
     TAILQ_REMOVE(&wire->sources[source->standing].list, source, others);
     if (!wire->closing)

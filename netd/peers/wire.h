@@ -5,7 +5,8 @@
  * way between two nodes. It dials every other node for ever: names are resolved anew for each try,
  * without blocking the loop, and a try takes DIAL_MS at most; a connection whose bytes nobody
  * acknowledges is given up by the kernel (TCP_USER_TIMEOUT), so that an interrupted network is back
- * soon after it works again, whatever TCP's own patience.
+ * soon after it works again, whatever TCP's own patience. A node that isn't at its name is looked
+ * for at the other addresses that are known (netd/peers/addresses.c).
  *
  * Who connects to us is unproven until one of its frames is believed. It may send one small frame
  * (PEER_HELLO_BYTES_MAX) at a time, and has STRANGER_MS. There are PEER_STRANGERS_MAX places for
@@ -39,7 +40,7 @@ struct peer_wire;
 /* A connection that was made to us. */
 struct peer_source;
 
-/* None comes from within a call of this interface, except from peer_wire_tick and
+/* None comes from within a call of this interface, except from peer_wire_tick, peer_wire_ask and
  * peer_wire_judge. */
 struct peer_wire_callbacks {
     void *ctx;
@@ -48,6 +49,9 @@ struct peer_wire_callbacks {
     /* A connection isn't a node's, or not that node's. `node`: whom we dialled; PEER_NOBODY: it was
      * made to us. It closes. */
     void (*on_denied)(void *ctx, const char *address, uint32_t node, enum peer_refusal refusal);
+    /* The node has proved to be at this "ip:port", where none or another one was expected. It may
+     * be this node itself, or one that isn't dialled yet. */
+    void (*on_found)(void *ctx, uint32_t node, const char *address);
     /* The connection has ended, by us or the other side; the pointer is invalid from here on. */
     void (*on_source_lost)(void *ctx, struct peer_source *source);
     void (*on_connected)(void *ctx, uint32_t node);
@@ -75,9 +79,13 @@ enum err peer_wire_new(struct netd_env *env, const struct config *config, const 
 /* Dials this node from now on: by its name, which is borrowed and may be NULL, and by hints. Called
  * again, the name replaces the one before. */
 void peer_wire_dial(struct peer_wire *wire, uint32_t node, const struct config_peer *name);
-/* The node has proved itself from this address: it is tried when those of its name fail. */
+/* Every tick, for as long as it matters who is at this entry of network.peers: asks now and then.
+ * The name is borrowed, and the answer comes to on_found. */
+void peer_wire_ask(struct peer_wire *wire, unsigned seed, const struct config_peer *name);
+/* The node may be at this "ip:port", which is tried when those of its name fail. The last few are
+ * kept, until the name changes or a session begins. Any other text is ignored. */
 void peer_wire_heard_at(struct peer_wire *wire, uint32_t node, const char *address);
-/* The connection to the node is at that address. */
+/* The connection to the node is at such an address. */
 bool peer_wire_by_heard(const struct peer_wire *wire, uint32_t node);
 /* The connection may lead to a machine that isn't the node any more: it ends with the next tick. */
 void peer_wire_redial(struct peer_wire *wire, uint32_t node);
@@ -101,9 +109,10 @@ bool peer_wire_is_tls(const struct peer_wire *wire, uint32_t node);
 void peer_wire_demand_tls(struct peer_wire *wire, uint32_t node);
 /* The node seems to be there: dials it now, if a pause is all that it waits for. */
 void peer_wire_hurry(struct peer_wire *wire, uint32_t node);
-/* Every tick: looks whether the connection to the node leads to it. Where there are hints, one that
- * doesn't seem to ends, and the next address is tried. alive: there is a session. Returns the
- * address once it is proven right, where it was a hint; else NULL. */
+/* Every tick: looks whether the connection to the node leads to it. Where there are hints, or the
+ * address was only heard of, one that doesn't seem to ends, and the next address is tried. alive:
+ * there is a session. Returns the address once it is proven right, where it was a hint; else
+ * NULL. */
 const struct sockaddr *peer_wire_judge(struct peer_wire *wire, uint32_t node, bool alive);
 /* There is a connection to the node, at an address that was a hint. */
 bool peer_wire_by_hint(const struct peer_wire *wire, uint32_t node);

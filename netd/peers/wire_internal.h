@@ -1,5 +1,5 @@
 /* What wire.c (connections made to us) and dial.c (those that we make) share. wire.c uses dial.c,
- * both use sockets.c. */
+ * dial.c uses addresses.c, and all use sockets.c. */
 #pragma once
 
 #include <sys/queue.h>
@@ -11,6 +11,7 @@
 #include "netd/peers/wire.h"
 
 #define PEER_ADDRESSES_MAX 8u  /* of one name */
+#define PEER_HEARD_MAX     4u  /* and so many that were learned */
 #define PEER_HINTS_MAX     17u /* and so many more that somebody else knows */
 
 enum dial_state {
@@ -22,10 +23,13 @@ enum dial_state {
     DIAL_CLOSING
 };
 
-/* The connection to one node. */
+/* The connection to one node. The dial of a seed only asks who is at its name. */
 struct dial {
     struct peer_wire *wire;
-    uint32_t node;
+    uint32_t node; /* of a seed: its place in network.peers */
+    bool is_seed;
+    uint32_t expected; /* by the handshake at hand: `node`, PEER_WHO, or a guess */
+    uint32_t guess;    /* the search for the next one begins at this node */
     const struct config_peer *peer; /* NULL: it has no name, only hints */
     enum dial_state state;
     uint64_t since_ms;     /* of this state */
@@ -36,9 +40,10 @@ struct dial {
     bool late;             /* ... and now it is here, for the next round */
     struct sockaddr_storage named[PEER_ADDRESSES_MAX]; /* what the name meant when last known */
     unsigned named_count;
-    struct sockaddr_storage heard; /* where its hellos came from; family 0: nowhere */
-    /* One round of tries: the name's addresses, then that one, then hints. */
-    struct sockaddr_storage addresses[PEER_ADDRESSES_MAX + 1 + PEER_HINTS_MAX];
+    struct sockaddr_storage heard[PEER_HEARD_MAX]; /* learned addresses, the newest first */
+    unsigned heard_count;
+    /* One round of tries: the name's addresses, then the learned ones, then hints. */
+    struct sockaddr_storage addresses[PEER_ADDRESSES_MAX + PEER_HEARD_MAX + PEER_HINTS_MAX];
     unsigned heard_from, hints_from, address_count, address_next;
     bool proven;               /* the connection is right; else the round goes on after it */
     bool vouched;              /* the node has answered on it */
@@ -56,6 +61,7 @@ struct dial {
     struct buf sealed;    /* `out` as TLS sends it */
     bool answered;        /* something came back on this connection */
     bool plain;           /* the next one: the node has closed a TLS connection without a byte */
+    bool is_retry;        /* the next one goes to the same address, without the pause */
     bool unwanted;        /* it ends: it is plain in vain, or leads to another machine */
     unsigned secret;      /* which one the node takes, as far as is known */
 };
@@ -99,6 +105,8 @@ struct peer_wire {
     unsigned warnings, warnings_quiet;
     unsigned resolving; /* names being looked up, each in a thread of libuv's pool */
     struct dial *dials; /* by node; unused ones are zero */
+    struct dial *seeds; /* one for each entry of network.peers, in the memory of `dials` */
+    unsigned seed_count;
     unsigned user_timeout_ms;
     bool closing;
     unsigned open_handles; /* the memory goes with the last of them */
@@ -106,7 +114,25 @@ struct peer_wire {
     uint8_t sealed[64 << 10]; /* what a TLS connection has just read */
 };
 
+/* --- addresses.c --- */
+/* If the dial's name is an IP, that becomes its one named address. */
+bool addresses_take_literal(struct dial *dial);
+/* Begins a round of tries, with the name's addresses as they were last looked up. */
+void addresses_collect(struct dial *dial);
+/* The connection at hand has a session, so the other learned addresses are dropped. */
+void addresses_on_proven(struct dial *dial);
+/* The address at hand has refused a handshake that expected `refused`. Returns whom the next one
+ * there expects, or PEER_NOBODY if the address is given up for this round. */
+uint32_t addresses_expect_next(struct dial *dial, uint32_t refused);
+
+/* The address of the try at hand. */
+static inline const struct sockaddr_storage *addresses_current(const struct dial *dial)
+{
+    return &dial->addresses[dial->address_next - 1];
+}
+
 /* --- dial.c --- */
+void dial_init(struct dial *dial, struct peer_wire *wire, uint32_t node, bool is_seed);
 void dial_tick(struct dial *dial, uint64_t now_ms);
 void dial_close(struct dial *dial);
 

@@ -8,6 +8,7 @@
 /* NOLINTBEGIN(misc-unused-parameters) */
 /* clang-format off */
 void peer_wire_heard_at(struct peer_wire *wire, uint32_t node, const char *address) {}
+void peer_wire_ask(struct peer_wire *wire, unsigned seed, const struct config_peer *name) {}
 void peer_wire_tls_only(struct peer_wire *wire) {}
 void peer_source_greet(struct peer_source *source) {}
 void peer_source_believe(struct peer_source *source) {}
