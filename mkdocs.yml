@@ -12,7 +12,7 @@ extra:
 theme:
   name: material
   font: false
-  features: [navigation.sections, navigation.footer, search.highlight, content.code.copy]
+  features: [navigation.sections, navigation.footer, search.highlight, content.code.copy, content.tabs.link]
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default}
     - {media: "(prefers-color-scheme: dark)", scheme: slate}
@@ -20,6 +20,7 @@ theme:
 markdown_extensions:
   - pymdownx.highlight
   - pymdownx.superfences
+  - pymdownx.tabbed: {alternate_style: true}
   - pymdownx.tasklist: {custom_checkbox: true}
   - toc: {permalink: true}
 
@@ -35,20 +36,23 @@ nav:
       - Choosing SierraDB: start/choosing.md
       - Installation: start/install.md
       - Tutorial: start/tutorial.md
+      - A tour with Redis clients: start/tour.md
       - Concepts and glossary: start/concepts.md
   - Guides:
       - Client libraries: guides/libraries.md
-      - Running a service: guides/services.md
-      - Redis clients and frameworks: guides/clients.md
-      - Go: guides/go.md
-      - Connecting and retries: guides/connecting.md
+      - Commands and retries: guides/commits.md
       - Modelling: guides/modelling.md
       - Transactions: guides/transactions.md
       - Tags and conditions: guides/tags.md
+      - Projections: guides/projections.md
       - Global order: guides/order.md
       - Consumer groups: guides/groups.md
       - Deadlines and queues: guides/workers.md
       - Deletion and retention: guides/deletion.md
+      - Running a service: guides/services.md
+      - Redis clients and frameworks: guides/clients.md
+      - Go: guides/go.md
+      - Connecting a Redis client: guides/connecting.md
       - Migration: guides/moving.md
   - Operate:
       - Production: operate/production.md
@@ -62,13 +66,19 @@ nav:
       - Upgrading: operate/upgrading.md
   - Reference:
       - Commands: reference/commands.md
-      - Redis compatibility: reference/redis.md
-      - Commits and checkpoints: reference/commits.md
+      - Libraries: reference/libraries.md
+      - Commits, checkpoints and tickets: reference/commits.md
+      - MULTI and EXEC: reference/transactions.md
+      - Queries: reference/queries.md
+      - Groups and schedules: reference/groups.md
+      - Deletion: reference/deletion.md
       - Subscriptions: reference/subscriptions.md
+      - Redis compatibility: reference/redis.md
       - Failover settings: reference/failover.md
       - Writing an adapter: reference/adapters.md
       - Command line: reference/command-line.md
       - Configuration: reference/configuration.md
+      - Metrics: reference/metrics.md
       - Performance: reference/performance.md
   - Internals:
       - Replication: internals/replication.md

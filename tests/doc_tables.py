@@ -138,7 +138,7 @@ REFERENCE = "docs/reference/commands.md"
 # Table -> the document that has it.
 TABLES = {"commands": (commands, REFERENCE), "as in Redis": (as_in_redis, REFERENCE),
           "configuration": (config, "docs/reference/configuration.md"),
-          "errors": (errors, "docs/guides/connecting.md"), "metrics": (metrics, "docs/operate/monitoring.md"),
+          "errors": (errors, "docs/guides/connecting.md"), "metrics": (metrics, "docs/reference/metrics.md"),
           "operator commands": (operator_commands, "docs/reference/command-line.md")}
 
 
@@ -235,20 +235,27 @@ def check_reference(write):
 
 
 FENCE = re.compile(r"^```(\w*)(?: ([^\n]*))?\n(.*?)^```$", re.M | re.S)
+# One example in several languages has a <details> for each. A forge folds them, and the site shows them as tabs.
+TAB_START = "</summary>\n\n"
+REST_OF_TABS = re.compile(r"\n</details>\n(?:<details>.*?^</details>\n)*", re.M | re.S)
 
 
 class Snippet:
-    """A fenced block. Its first line is ```LANGUAGE, or ```LANGUAGE no-run: WHY. A ```text block right behind it is
-    what it prints."""
+    """A fenced block. Its first line is ```LANGUAGE, or ```LANGUAGE no-run: WHY. A ```text block right behind it, or
+    behind the last of its tabs, is what it prints."""
 
     def __init__(self, document, text, match):
         self.language, self.note, self.body = match[1], match[2] or "", match[3]
         self.place = f"{document}:{text.count(chr(10), 0, match.start()) + 1}"
-        behind = FENCE.match(text, match.end() + 1)
+        self.is_tab = text.endswith(TAB_START, 0, match.start())
+        end = REST_OF_TABS.match(text, match.end()).end() if self.is_tab else match.end()
+        behind = FENCE.match(text, end + 1)
         self.output = behind[3] if behind and behind[1] == "text" else None
 
     @property
     def why_not(self):
+        if self.is_tab and self.language != "python":
+            return "needs its library; tests/libraries/test_packages.py runs it"
         return self.note.partition("no-run:")[2].strip()
 
 

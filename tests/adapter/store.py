@@ -29,7 +29,8 @@ def users_line(tenant):
 def shop_lines():
     """`shop` has its application's keys, and what the guide adds. `wide` has more. `older` and `writer` may not run
     ECOMMIT, and `plain` has no permission for snapshots."""
-    guide = Path(ROOT, "docs", "guides", "libraries.md").read_text(encoding="utf-8").partition("\n## Permissions\n")[2]
+    page = Path(ROOT, "docs", "reference", "libraries.md").read_text(encoding="utf-8")
+    guide = page.partition("\n## Permissions\n")[2]
     added = " ".join(pattern for pattern in re.findall(r"`(\S*~\S+)`", guide)
                      if not re.search("partition|command", pattern))
     own = "~*t" + "[0-9a-f]" * 12 + "* ~*{school} ~? ~s-* ~account-* ~person-* ~order-* ~routed-* ~$ce-* ~$et-* ~$tag-*"

@@ -98,9 +98,10 @@ def test_the_client_library_installs_beside_it(store, tmp_path, source):
 def test_the_printed_installation_works_with_the_system_s_python(store, tmp_path, name, document):
     """Debian's own pip refuses to install anything (PEP 668). tests/wire/test_documents_pip.py checks other pages."""
     text = Path(ROOT, document).read_text(encoding="utf-8")
-    commands = re.search(r"`(.*pip install \./clients/python)`|^```sh\n((?s:.*?))^```", text, re.M)
+    block = re.search(r"^```sh.*\n([^`]*pip install [^`]*)^```", text, re.M)[1]
+    commands = re.sub(r"^[^#\n]*apt-get.*\n", "", block, flags=re.M)  # tests/platforms/readme runs that line
     shutil.copytree(f"{ROOT}/clients/python", tmp_path / "clients" / "python")
-    script = f'PATH=/usr/bin:/bin\n{commands[1] or commands[2]}\npython3 -c "$@"'.replace("~/", f"{tmp_path}/")
+    script = f'PATH=/usr/bin:/bin\n{commands}\npython3 -c "$@"'.replace("~/", f"{tmp_path}/")
     run(tmp_path, "bash", "-ec", script, "bash", LIBRARY_PROGRAM, name, *store.urls())
 
 

@@ -1,4 +1,4 @@
-"""Runs the client programs of this folder, those of docs/guides/clients.md, and README.md's follower, against nodes of
+"""Runs the client programs of this folder, those of docs/guides/clients.md, and the tour's follower, against nodes of
 their own. See `run`."""
 
 import os
@@ -60,9 +60,9 @@ def run_program(node, name, command, environment):
         raise AssertionError(f"exit code {done.returncode}\n{done.stdout}{done.stderr}")
 
 
-def readme_program(port):
-    """The Python of README.md's tour, to the letter but for the port."""
-    with open(os.path.join(ROOT, "README.md"), encoding="utf-8") as file:
+def tour_program(port):
+    """The Python of docs/start/tour.md, to the letter but for the port."""
+    with open(os.path.join(ROOT, "docs", "start", "tour.md"), encoding="utf-8") as file:
         program = re.search(r"^```python\n(.*?)^```$", file.read(), re.M | re.S)[1]
     assert program.count("9090") == 1, "the port stands in it once"
     return program.replace("9090", str(port))
@@ -89,7 +89,7 @@ def follow(node, python, environment):
         for id, name, payload in (("0-1", "OrderPlaced", '{"item":"tea","qty":2}'),
                                   ("1-1", "OrderPaid", '{"amount":12.5}')):
             client.ok("XADD", "order-17", id, "event_name", name, "payload", payload)
-        with subprocess.Popen([python, "-u", "-c", readme_program(node.port)], env={**os.environ, **environment},
+        with subprocess.Popen([python, "-u", "-c", tour_program(node.port)], env={**os.environ, **environment},
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
             try:
                 seen = read_until(process, '2-1 OrderShipped {"carrier": "post"}')
@@ -187,7 +187,7 @@ def main():
         for version, (python, environment) in followers.items():
             port += 1
             with Node(os.path.join(folder, version), port) as node:
-                results.append(attempt(f"README's follower, redis-py {version}",
+                results.append(attempt(f"the tour's follower, redis-py {version}",
                                        partial(follow, node, python, environment)))
         if programs is PROGRAMS:
             results.append(attempt("programs of docs/guides/clients.md", run_page))

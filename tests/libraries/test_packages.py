@@ -13,11 +13,13 @@ import pytest
 import tidy
 from sierradb import Client, NewEvent
 from sierradb.testing import temporary_node
-from support.node import ROOT, build_dir, wait_for
+from support.node import ROOT, Node, build_dir, wait_for
+from support.page import OWN_NODES, Page
 from support.timing import RUN_DEADLINE_S
 
 PROGRAMS = Path(build_dir(), "supervisor")
-GUIDE = "docs/guides/libraries.md"
+REFERENCE = "docs/reference/libraries.md"
+GUIDES = [document for document in doc_tables.DOCUMENTS if any(one.is_tab for one in doc_tables.snippets(document))]
 TSC = "npx tsc --strict --module node16 --target es2022 "
 PNPM = "pnpm@12.31.0"
 CLASSPATH = "mvn -B -q compile org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
@@ -101,6 +103,46 @@ def dependencies(checkout):
     return printed("clients/java/README.md", "xml").body
 
 
+@pytest.fixture(scope="module")
+def ts_runner(node_project):
+    """Returns the command that the libraries' guide prints. Node.js replaces its shell, so that Page.run can end it."""
+    run("npm install @electric-sql/pglite@0.6.4", node_project)
+    command = re.search(r"`(npx tsc .*?)`", doc_tables.read("docs/guides/libraries.md"))[1]
+    return ["bash", "-ec", f"cd {node_project}; cp {{}} example.mts; {command.replace('&& ', '&& exec ')}"]
+
+
+@pytest.fixture(scope="module")
+def java_runner(dependencies, tmp_path_factory):
+    """Returns a command for Page.run. Without a provider, SLF4J would add a warning to the output."""
+    folder = tmp_path_factory.mktemp("guides")
+    more = element("dependency", "com.h2database", "h2", "2.5.252") + \
+        element("dependency", "org.slf4j", "slf4j-nop", "2.0.20")
+    write(folder / "pom.xml", POM.format(parent="", dependencies=dependencies + more, plugins=""))
+    run(CLASSPATH, folder)
+    return ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{folder}/target/dependency/*", "{}"]
+
+
+@pytest.mark.parametrize("document", GUIDES)
+@pytest.mark.parametrize("language", ["ts", "java"])
+def test_the_tabs_of_a_guide(language, document, tmp_path, request):
+    """tests/wire/test_documents.py runs Python's tabs, which must print the same."""
+    runner = request.getfixturevalue(f"{language}_runner")
+    page, snippets = Page(tmp_path), doc_tables.snippets(document)
+    tabs = [one for one in snippets if one.is_tab]
+    assert [one.language for one in tabs] == ["python", "ts", "java"] * (len(tabs) // 3)
+    node = Node(tmp_path / "data", page.ports, wait=None if OWN_NODES in doc_tables.read(document) else True)
+    try:
+        for snippet in snippets:
+            if snippet.language == "sh" and not snippet.why_not:
+                page.run(snippet)
+            elif snippet.is_tab and snippet.language == language:
+                assert snippet.output, snippet.place
+                page.run(snippet, runner=runner)
+    finally:
+        page.end()
+        node.kill()
+
+
 @pytest.mark.parametrize("kind", ["m", "c"], ids=["import", "require"])
 def test_typescript_s_readme(node_project, url, kind):
     example = printed("clients/typescript/README.md", "ts")
@@ -131,8 +173,8 @@ def test_typescript_from_its_source(url, tmp_path, source):
     assert said.endswith(example.output)
 
 
-def test_typescript_s_guide(node_project):
-    write(node_project / "guide.mts", printed(GUIDE, "ts").body)
+def test_typescript_s_reference(node_project):
+    write(node_project / "guide.mts", printed(REFERENCE, "ts").body)
     run(f"{TSC} guide.mts; node guide.mjs", node_project)
 
 
@@ -146,13 +188,13 @@ def test_node_exits_without_close_and_leaves_nothing(node_project, tmp_path_fact
     wait_for("its node is gone", lambda: not list(scratch.iterdir()))
 
 
-def test_java_s_readme_and_guide(dependencies, url, tmp_path):
+def test_java_s_readme_and_reference(dependencies, url, tmp_path):
     example = printed("clients/java/README.md", "java")
     write(tmp_path / "pom.xml", POM.format(
         parent="", dependencies=dependencies + element("dependency", "org.junit.jupiter", "junit-jupiter", "5.14.5"),
         plugins=element("plugin", "org.apache.maven.plugins", "maven-surefire-plugin", "3.6.1")))
     write(tmp_path / "src/main/java/Shop.java", example.body.replace("redis://localhost:9090", url))
-    write(tmp_path / "src/test/java/WalletTest.java", printed(GUIDE, "java").body)
+    write(tmp_path / "src/test/java/WalletTest.java", printed(REFERENCE, "java").body)
     assert run(f"{CLASSPATH}; {JAVA} Shop; {JAVA} Shop", tmp_path) == 2 * example.output
     assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0" in run("mvn -B test", tmp_path)
     for wrong in "new OrderPlaced(17)", '"tea"':

@@ -3,6 +3,7 @@
 import logging
 import posixpath
 import re
+import textwrap
 from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
@@ -11,6 +12,7 @@ from mkdocs.structure.pages import Page
 LOG = logging.getLogger("mkdocs.hooks")
 ROOT = Path(__file__).resolve().parents[2]
 FENCE = re.compile(r"(^```.*?^```$)", re.MULTILINE | re.DOTALL)
+TAB = re.compile(r"^<details(?: open)?><summary>(.*?)</summary>\n\n(.*?)^</details>$", re.MULTILINE | re.DOTALL)
 ITEM = r"(?:[*-]|\d+\.) "
 FOREIGN = re.compile(r"""<(?:script|img|source|link)\b[^>]*\b(?:src|srcset|href)=["']?(?:https?:)?//[^>]*>""")
 
@@ -37,11 +39,12 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, **_: objec
     parts[::2] = [prose(part, folder, config.extra["source_url"]) for part in parts[::2]]
     # What follows a block's language is for the tests.
     parts[1::2] = [re.sub(r"\A(```\w*).*", r"\1", part) for part in parts[1::2]]
-    return "".join(parts)
+    # A forge has no tabs, so the pages fold an example's languages instead.
+    return TAB.sub(lambda tab: f'=== "{tab[1]}"\n\n{textwrap.indent(tab[2], "    ")}', "".join(parts))
 
 
 def on_page_content(html: str, page: Page, **_: object) -> str:
-    if re.search(r"```|\|---", html):
+    if re.search(r"```|\|---|<details", html):
         LOG.warning("%s has a block or a table that isn't rendered", page.file.src_uri)
     # In a table, a forge needs a backslash before each bar, also in code, where Python-Markdown keeps it.
     return re.sub(r"<td>.*?</td>", lambda cell: cell[0].replace("\\|", "|"), html)

@@ -89,15 +89,15 @@ class Page:
             return None
         return f"no Redis client for {language}"
 
-    def run(self, snippet, may_fail=False):
-        """False: it has ended with an error, as it may."""
+    def run(self, snippet, may_fail=False, runner=None):
+        """False: it has ended with an error, as it may. `runner` takes the place of the language's row in RUNNERS."""
         if name := snippet.note.partition("file: ")[2]:  # the block is the next part of that file
             with open(self.folder / name, "a", encoding="utf-8") as file:
                 file.write(self.text(snippet.body))
             return True
         path = self.folder / f"program.{snippet.language}"
         path.write_text(self.text(snippet.body))
-        command = [part.format(path) for part in RUNNERS[snippet.language]]
+        command = [part.format(path) for part in runner or RUNNERS[snippet.language]]
         with open(self.folder / "output", "w+b") as output:
             process = subprocess.Popen(command, cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL,
                                        stdout=output, stderr=subprocess.STDOUT, start_new_session=True)

@@ -1,4 +1,4 @@
-"""The line for a restricted user in the libraries' guide allows what the guide says, and no other stream."""
+"""The line for a restricted user in the libraries' reference allows what that page says, and no other stream."""
 
 import re
 from collections.abc import Callable
@@ -13,7 +13,7 @@ from support.timing import DEADLINE_S
 
 @pytest.mark.slow
 def test_the_user_of_a_library(start: Callable[..., Node], tmp_path: Path) -> None:
-    [line] = re.findall(r"^user .*\n", doc_tables.read("docs/guides/libraries.md"), re.M)
+    [line] = re.findall(r"^user .*\n", doc_tables.read("docs/reference/libraries.md"), re.M)
     users = tmp_path / "users"
     users.write_text(line)
     users.chmod(0o600)

@@ -50,7 +50,7 @@ def test_programs_run_with_the_recommended_permissions(start: Callable[..., Node
     users.chmod(0o600)
     node = start({"network.users_file": str(users), "deletion.streams": "person-*"})
     programs = [snippet.body.replace(":9090", f":{node.port}")
-                for snippet in doc_tables.snippets("docs/guides/modelling.md") if '"$all"' in snippet.body]
+                for snippet in doc_tables.snippets("docs/guides/projections.md") if snippet.language == "python"]
     assert len(programs) == 1
     for words in *(["-c", program] for program in programs), \
             [str(ACCOUNTS / "bank.py"), "--url", f"redis://127.0.0.1:{node.port}", "richest"]:
@@ -64,7 +64,7 @@ def test_the_process_manager_with_any_partition_key(start: Callable[..., Node]) 
     invoices = {"order-17": "invoice-order-17", "order-{cart-9}": "invoice-order-{cart-9}",
                 "{acme}order-18": "invoice-{acme}order-18", f"{key}order-19": f"invoice-{key}order-19"}
     [program] = [snippet.body.replace(", follow=False", "") for snippet in doc_tables.snippets("docs/guides/groups.md")
-                 if "InvoiceSent" in snippet.body]
+                 if "InvoiceSent" in snippet.body and snippet.language == "python"]
     with node.client() as client, \
             subprocess.Popen([sys.executable, "-c", program.replace(":9090", f":{node.port}")]) as worker:
         try:
