@@ -189,14 +189,16 @@ static int find_key(SSL *ssl, const unsigned char *identity, size_t len, SSL_SES
     uint32_t to = (uint32_t)strtoul(rest, NULL, 10);
     tls->joins = to == PEER_ANY;
     tls->asks = to == PEER_WHO;
-    tls->refusal = tls->joins || tls->asks ? PEER_REFUSED_MAC
-                   : from == keys->node    ? PEER_REFUSED_FROM_NODE
-                   : to != keys->node      ? PEER_REFUSED_TO_NODE
-                                           : PEER_REFUSED_MAC;
-    for (unsigned i = 0; tls->refusal == PEER_REFUSED_MAC && i < keys->count; i++) {
+    /* Another secret is the first reason: its node tries other nodes' numbers here, too. */
+    tls->refusal = PEER_REFUSED_MAC;
+    for (unsigned i = 0; i < keys->count; i++) {
         print_identity(&keys->list[i], from, to, expected);
         if (strlen(expected) != len || memcmp(text, expected, len) != 0)
             continue;
+        if (!tls->joins && !tls->asks && (from == keys->node || to != keys->node)) {
+            tls->refusal = from == keys->node ? PEER_REFUSED_FROM_NODE : PEER_REFUSED_TO_NODE;
+            break;
+        }
         tls->node = from;
         *ret_session = make_key(tls, &keys->list[i], text);
         break;

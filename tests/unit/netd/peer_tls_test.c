@@ -131,6 +131,20 @@ START_TEST(strangers_are_refused)
 }
 END_TEST
 
+/* Node 1 may also ask itself, by an address that it doesn't know to be its own. */
+START_TEST(a_node_tells_who_it_is_only_to_those_with_the_secret)
+{
+    const bool has_secret = _i < 2;
+    start(&dialler, has_secret ? SECRET : OTHER, "c", (uint32_t)_i);
+    start(&listener, SECRET, "c", 1);
+    shake_hands(PEER_WHO, 0, 7);
+    ck_assert_int_eq(listener.refusal, has_secret ? PEER_OK : PEER_REFUSED_MAC);
+    ck_assert_int_eq(peer_tls_has_told(listener.tls), has_secret);
+    ck_assert_uint_eq(dialler.plain.len, has_secret ? sizeof(uint32_t) : 0);
+    ck_assert(!has_secret || load_u32(dialler.plain.ptr) == 1);
+}
+END_TEST
+
 /* --- Who is no node --- */
 
 static char overheard[80];
@@ -317,6 +331,7 @@ int main(void)
     tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, the_secret_opens_a_connection);
     tcase_add_loop_test(tcase, strangers_are_refused, 0, sizeof strangers / sizeof *strangers);
+    tcase_add_loop_test(tcase, a_node_tells_who_it_is_only_to_those_with_the_secret, 0, 3);
     tcase_add_test(tcase, an_identity_that_was_overheard_is_not_enough);
     tcase_add_test(tcase, a_certificate_is_not_enough);
     SLOW(tcase_add_test(tcase, noise_opens_nothing));
