@@ -225,7 +225,8 @@ void changes_on_request(struct cluster *cluster, const struct msg_change_req *re
     for (uint32_t node = 0; node < cluster->roster.count; node++)
         reply.node_count +=
             cluster->roster.entries[node].listed && !cluster->roster.entries[node].removed;
-    if (reply.address.len == 0)
+    /* Only other nodes correct the list's address after a move. */
+    if (reply.address.len == 0 || (config->listed == 1 && config->network.peers.count == 0))
         reply.address = span_str(config->network.cluster_address);
     msg_pack_change_reply(to_supervisor(cluster), &reply);
     buf_release(&why);

@@ -12,9 +12,12 @@ def report(node):
     return json.loads(node.cli("cluster", "status", "--json", "-d", node.dir, check=False).stdout or "{}")
 
 
+def meta_of(node):
+    return json.loads(Path(node.dir, "meta.json").read_text(encoding="utf-8"))
+
+
 def listed(node):
-    meta = json.loads(Path(node.dir, "meta.json").read_text(encoding="utf-8"))
-    return [entry["address"] for entry in meta.get("nodes", [])]
+    return [entry["address"] for entry in meta_of(node).get("nodes", [])]
 
 
 def address_of(node):
@@ -25,11 +28,12 @@ def wait_united(nodes):
     """Each has a connection of its own to each other one: a detour is a problem, and isn't "ok"."""
 
     def is_united(node):
+        assert node.process.poll() is None, node.log_tail()
         said = report(node)
         return said.get("state") == "ok" and sum(each["alive"] for each in said["nodes"]) == len(nodes)
 
     for node in nodes:
-        wait_for(f"all are there:\n{node.log_tail(5)}", lambda node=node: is_united(node), every=0.1)
+        wait_for("all nodes are there", lambda node=node: is_united(node), every=0.1)
 
 
 def wait_listed(nodes, addresses):
@@ -52,7 +56,9 @@ def move(nodes: list[Node], addresses, peers):
         node.kill()
     for node, address in zip(nodes, addresses, strict=True):
         node.config |= {"network.cluster_address": address, "network.peers": peers}
-        if not peers:
+        if peers:
+            node.config["node.index"] = meta_of(node)["node"]["index"]
+        else:
             node.config.pop("node.index", None)  # It is in the data directory.
         node.start(wait=False)
 
@@ -81,10 +87,21 @@ def test_two_nodes_find_each_other_by_one_seed(machines):
 
 
 @pytest.mark.slow
+def test_a_node_moves_before_any_other_has_joined(machines):
+    first, = grow(machines, 1)
+    machines.address = f"127.0.0.2:{machines.next_port()}"
+    move([first], [machines.address], "")
+    assert f"--peers {machines.address} " in first.wait_ready().cli("cluster", "add", "-d", first.dir).stdout
+    nodes = grow(machines, 2)
+    wait_listed(nodes, list(map(address_of, nodes)))
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 2])
 def test_all_addresses_change_and_only_one_seed_answers(machines, seed):
     nodes = grow(machines, 4)
     addresses = [f"127.0.0.{2 + index}:{machines.next_port()}" for index in range(4)]
+    nodes[0].config["cluster.secret_file"] = nodes[1].config["cluster.secret_file"]
     move(nodes, addresses, f"{address_of(nodes[1])},{addresses[seed]}")
     wait_united(nodes)
     wait_listed(nodes, addresses)
