@@ -25,10 +25,12 @@ export function update(main) {
         make("path", {d: SIGNS[level]})),
       make("div", make("h1", how), make("p", meaning || (node.status ? calm() : "")),
         problems.length > 0 && list(problems))),
-    node.status && [netd()?.stats && stored() === 0 && first(), holds(), archiveNotes(), flow(), small()]);
+    node.status && [netd()?.stats && isEmpty() && first(), holds(), archiveNotes(), flow(), small()]);
 }
 
 const stored = () => buckets().reduce((sum, b) => sum + (b.events ?? 0), 0);
+// A node that lacks some buckets can't tell.
+const isEmpty = () => stored() === 0 && (!isCluster() || buckets().length === node.cluster.buckets.length);
 
 function calm() {
   const {node_count: nodes, replication_factor: copies} = node.cluster;
@@ -59,11 +61,12 @@ function flow() {
   const subscriptions = netd()?.stats?.subscriptions ?? 0;
   const counted = buckets().filter(b => b.events != null).length, part = counted < buckets().length;
   const here = isCluster() ? " on this node" : "";  // others may have other buckets
+  const where = `events in ${part ? counted + " of " : ""}${some(buckets().length, "bucket")}${here}`;
   const unit = "events per second" + (isCluster() ? ", on all nodes" : "");
   return make("section.flow", {"aria-label": "How events flow"},
     station("in", "Appends", appended, unit), pipe("a", appended.at(-1)),
     make("div.station.store", make("h2", "Stored"), make("p.big", count(stored())),
-      make("p.dim", `events in ${part ? counted + " of " : ""}${some(buckets().length, "bucket")}${here}`), columns()),
+      make("p.dim", buckets().length > 0 ? where : "events here: this node holds no replica"), columns()),
     pipe("b", read.at(-1)), pipe("c", pushed.at(-1)), station("out", "Reads", read, unit),
     station("out", "Subscribers", pushed,
       isCluster() ? unit : subscriptions ? `${unit}, ${some(subscriptions, "subscription")}` : "no subscriptions"));

@@ -16,6 +16,7 @@
 #include "common/clock.h"
 #include "common/config_keys.h"
 #include "common/data_format.h"
+#include "common/placement.h"
 #include "supervisor/backup/align.h"
 #include "supervisor/backup/copy.h"
 #include "supervisor/backup/names.h"
@@ -59,6 +60,7 @@ static bool make_whole(struct backup *backup, char part[static 4096]);
 static void forget_attempt(struct backup *backup);
 static bool find_points(struct backup *backup);
 static bool ask_node(struct backup *backup);
+static bool is_assigned_replicas(const struct meta *meta);
 static bool make_part(struct backup *backup, const char *part, const char *earlier);
 static void find_last(struct backup *backup, char last[static 4096]);
 static bool copy_buckets(struct backup *backup, json_t *buckets);
@@ -194,7 +196,8 @@ static bool ask_node(struct backup *backup)
     struct buf error = {0};
     if (!points_ask(&backup->config, &backup->points))
         return false;
-    align_ask(backup->options, &backup->config, &backup->points, &backup->alignment);
+    if (backup->points.count > 0)
+        align_ask(backup->options, &backup->config, &backup->points, &backup->alignment);
     /* After the points: its format covers all entries up to them. */
     enum err err = meta_read(backup->config.dir, &backup->meta, &error);
     if (err != ERR_OK)
@@ -202,6 +205,17 @@ static bool ask_node(struct backup *backup)
                 backup->config.dir, err_text(err), (int)error.len, (char *)error.ptr);
     buf_release(&error);
     return err == ERR_OK;
+}
+
+/* The empty backup of a node that still waits for its replicas would displace older ones. */
+static bool is_assigned_replicas(const struct meta *meta)
+{
+    const struct config config = {.node = {.count = meta->node_count, .index = meta->node_index},
+                                  .bucket.count = meta->bucket_count,
+                                  .replication.factor = meta->replication_factor};
+    uint32_t buckets[BUCKET_COUNT_MAX];
+    return (meta->listed ? placement_own_count(&config, &meta->roster)
+                         : placement_own(&config, buckets)) > 0;
 }
 
 /* earlier: the attempt before this one, or NULL. */
@@ -295,9 +309,11 @@ static bool copy_buckets(struct backup *backup, json_t *buckets)
     }
     if (backup->incomplete)
         names_mark_incomplete(backup->name);
-    if (backup->logs == 0)
-        fprintf(stderr, "sierradb: %s holds no bucket's log\n", backup->config.dir);
-    return backup->logs > 0;
+    if (backup->logs > 0 || (backup->points.count == 0 && !is_assigned_replicas(backup->meta)))
+        return true;
+    fprintf(stderr, "sierradb: %s holds no bucket's log: see `sierradb cluster status`\n",
+            backup->config.dir);
+    return false;
 }
 
 /* What may be missing, in words that `restore` repeats. */
@@ -399,7 +415,9 @@ static void print_result(const struct backup *backup, bool json)
                backup->target, backup->name, backup->logs, backup->events, copy->copied_files,
                (double)copy->copied_bytes / 1e6, copy->linked_files,
                (double)copy->linked_bytes / 1e6);
-        if (position != 0)
+        if (backup->logs == 0)
+            printf("this node holds no replica, so back up the other nodes too\n");
+        else if (position != 0)
             printf("a consistent cut at position %" PRIu64 "\n", position);
         else
             printf("no consistent cut, because %s\n", backup->alignment.why_not);

@@ -54,9 +54,7 @@ bool points_ask(const struct config *config, struct points *ret_points)
         nanosleep(&(struct timespec){.tv_nsec = POLL_MS * NS_PER_MS}, NULL);
     }
     control_client_close(client);
-    if (answered && points.count == 0)
-        fprintf(stderr, "sierradb: this node holds no bucket: see `sierradb cluster status`\n");
-    if (!answered || points.count == 0) {
+    if (!answered) {
         points_release(&points);
         return false;
     }
@@ -107,7 +105,7 @@ static bool take(struct points *points, struct span processes, uint64_t since_ns
         }
         points_add(points, &point);
     }
-    return all && points->count > 0;
+    return all;
 }
 
 static bool take_point(struct span stats, uint64_t since_ns, struct point *ret_point)

@@ -23,7 +23,8 @@ struct points {
 };
 
 /* Asks the node that runs with this configuration, until each of its buckets has told its point.
- * One that can't is POINT_UNSURE. False: a message went to stderr. */
+ * One that can't is POINT_UNSURE, and a node without replicas has no points. False: a message went
+ * to stderr. */
 bool points_ask(const struct config *config, struct points *ret_points);
 void points_add(struct points *points, const struct point *point);
 void points_release(struct points *points);

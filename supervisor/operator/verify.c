@@ -155,7 +155,8 @@ static bool find_buckets(struct verify *verify)
         };
         verify->bytes += bucket_bytes(dir);
     }
-    if (verify->buckets_count > 0 || meta->listed) /* all its copies may have moved away */
+    /* A node of a cluster may hold no replica. */
+    if (verify->buckets_count > 0 || meta->listed || meta->node_count > meta->replication_factor)
         return true;
     fprintf(stderr, "%s/buckets: no bucket's directory there\n", verify->dir);
     return false;

@@ -4,6 +4,7 @@ import json
 import os
 
 from browser import findings, go, log_in
+from conftest import next_port
 from sample_events import park_orders
 from support.groups import Group
 from support.node import build_dir, wait_for
@@ -80,3 +81,16 @@ def test_the_archive_and_its_trouble(start, open_page, tmp_path):
         client.ok("EAPPEND", "order-1", "Paid")
         page.wait_for_selector(".advice:has-text(\"Archive: node 0: can't write to\")")
         assert page.inner_text("h1") == "All is well." and findings(page, None) == []
+
+
+def test_a_node_without_a_replica(start, open_page):
+    peers = [f"127.0.0.1:{next_port()}" for _ in range(2)]
+    shared = {"network.peers": ",".join(peers), "cluster.secret": "x" * 16, "bucket.count": 1, "replication.factor": 1}
+    nodes = [start(shared | {"node.index": index, "network.cluster_address": address}, wait=False)
+             for index, address in enumerate(peers)]
+    empty, = (node for node in nodes if node.wait_ready() and 0 not in node.children())
+    page = open_page(empty.url)
+    page.wait_for_selector("h1:text('All is well.')")
+    page.wait_for_selector("text=this node holds no replica")
+    assert page.locator("text=Append your first event").count() == 0
+    assert findings(page, None) == []
