@@ -419,6 +419,18 @@ def divided(build: str, port: int, folder: str) -> None:
         maker.pack("divided", answers)
 
 
+def even(build: str, port: int, folder: str) -> None:
+    """Format 17: five nodes without zones, whose replicas have moved until they were even."""
+    with Maker(build, port, folder, 5, {"segment.size_bytes": 1 << 20}) as maker:
+        wait_placed(maker.cluster, *range(5))
+        maker.store(entries())
+        maker.cluster.wait_settled(lag_max=0)
+        answers, placed = maker.answers(), placement(maker.cluster.nodes[0])
+        for node in maker.cluster.nodes:
+            node.kill()
+        maker.pack("even", answers, [f"n{index}" for index in range(5)], placed=placed)
+
+
 def vaults(build: str, port: int, folder: str) -> None:
     """A plain and an encrypted archive, each with the node that wrote it: entries of all kinds, a transaction over two
     keys, tags, a group and a schedule, in objects of sealed segments and of the newest one."""
@@ -469,5 +481,5 @@ def placement(node: ClusterNode) -> list[list[list[object]]]:
 
 def make(build: str, port: int, folder: str) -> None:
     for kind in (single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned, transactions, tagged,
-                 merged, timed, commanded, divided, vaults):
+                 merged, timed, commanded, divided, even, vaults):
         kind(build, port, folder)

@@ -63,4 +63,5 @@ UNRELEASED = [
     Release("format-14", "617d34053674fc4b9c3cae1db83945d8c54c81c9"),
     Release("format-15", "ef62c819a1fd421ac18eb3e491716fe0f64bf2f6"),
     Release("format-16", "7817b275fe7473ba1b30b29fcc5b6ee55425c17d"),
+    Release("format-17", "5039ebc4d3412e8e8a4594a4edd0a0f1b67f44f8"),
 ]
