@@ -21,13 +21,13 @@ def shares_of(report: Report) -> tuple[list[int], list[int]]:
     return [holds[node] for node in members], [leads[node] for node in members]
 
 
-def expect_even(trial: Trial, members: list[int], when: str) -> None:
+def expect_even(trial: Trial, members: list[int], when: str, seconds_max: float = LEADERS_S) -> None:
     """Judges the nodes' own directories and the leaders in office, not the target placement."""
     cluster = trial.cluster
     wait_placed(cluster, *members)
     begin = time.monotonic()
     report = cluster.wait_leaders_settled(members[0])
-    trial.goal(f"{when}: the leaders have settled", time.monotonic() - begin, LEADERS_S)
+    trial.goal(f"{when}: the leaders have settled", time.monotonic() - begin, seconds_max)
     holds, leads = shares_of(report)
     trial.say(f"{when}: replicas {holds}, leaders {leads}")
     trial.expect(len(holds) == len(members), f"{when}: all nodes are members")

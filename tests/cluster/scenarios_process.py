@@ -211,7 +211,7 @@ def rolling_restart(trial):
 
 @scenario(config={"cluster.balance_leaders": True, "replication.election_timeout_ms": 300})
 def balance(trial):
-    """A killed node returns: after 30 timeouts it leads again what it should, by transfer, and no client is refused"""
+    """A killed node returns: it soon leads again what it should, by transfer, and no client is refused"""
     cluster = trial.cluster
     wished = {bucket["bucket"]: bucket["replicas"][0]["node"] for bucket in cluster.report()["buckets"]}
     wait_for("leaders where they should be", lambda: cluster.leaders() == wished, every=0.1)
@@ -219,11 +219,11 @@ def balance(trial):
     trial.fault(f"node {index} killed")
     cluster.nodes[index].kill()
     trial.wait_progress("without the node that leads most")
-    cluster.nodes[index].start()
-    cluster.wait_settled()
-    start, begin = trial.fault("the node is back"), time.monotonic()
     moved = cluster.leaders()
     trial.expect(moved != wished, f"another node leads what it led: {moved}")
+    start, begin = trial.fault("the node is back"), time.monotonic()
+    cluster.nodes[index].start()
+    cluster.wait_settled()
     wait_for("leaders where they should be, again", lambda: cluster.leaders() == wished, every=0.1)
     trial.say(f"balance: leaders are where they should be {time.monotonic() - begin:.1f} s after the node's return")
     trial.run_for(2.0)

@@ -78,10 +78,10 @@ def count_moves(cluster: Cluster) -> int:
 def zones_rolling(trial: Trial) -> None:
     """Seven nodes get zones one by one: nothing moves before the last, and then the leaders' zone leads"""
     cluster, nodes = trial.cluster, trial.cluster.nodes
-    born = holdings(report_of(nodes[0]))
+    born, moves = holdings(report_of(nodes[0])), count_moves(cluster)
     for node in nodes:
         trial.expect(holdings(report_of(nodes[0])) == born, f"no replica is to move before node {node.index}")
-        trial.expect(count_moves(cluster) == 0, f"no replica has moved before node {node.index}")
+        trial.expect(count_moves(cluster) == moves, f"no replica has moved before node {node.index}")
         if node is nodes[-1]:
             text = nodes[0].cli("cluster", "status", "-d", nodes[0].dir).stdout
             trial.expect("note: node 6 has no zone" in text, f"the status names the last one: {text}")

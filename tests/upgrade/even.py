@@ -6,7 +6,7 @@ import shutil
 from growth import upgrade
 from loaded import RETRIED, SMALL, trial_of
 from released import Release
-from scenarios_even import expect_even, shares_of
+from scenarios_even import LEADERS_S, expect_even, shares_of
 from scenarios_grow import command
 from scenarios_zones import count_moves, holdings, report_of
 from support.report import Result
@@ -14,6 +14,7 @@ from trial import Trial
 
 EVEN_FORMAT = 17
 NODES = 5
+PROBATION_S = 60.0  # of a node that has restarted three times
 
 
 def steps(trial: Trial, release: Release, build: str) -> None:
@@ -43,7 +44,7 @@ def steps(trial: Trial, release: Release, build: str) -> None:
     trial.expect(note in text and "nothing is wrong" in text, f"the status names the command: {text}")
     trial.fault("cluster rebalance")
     trial.expect(command(nodes[0], "rebalance").returncode == 0, "it is accepted")
-    expect_even(trial, list(range(NODES)), "after cluster rebalance")
+    expect_even(trial, list(range(NODES)), "after cluster rebalance", PROBATION_S + LEADERS_S)
     trial.expect({node.data_format() for node in nodes} == {EVEN_FORMAT}, "all nodes have the new format")
     trial.healed()
     trial.finish()
