@@ -11,7 +11,7 @@
 
 #include <stdlib.h>
 
-/* Without news for so long, a node no longer assumes that it leads. */
+/* A node that has had no news for this long no longer assumes that it leads. */
 #define NEWS_MS_MAX 30000
 
 /* The arrays with two elements are indexed by is_urgent. */

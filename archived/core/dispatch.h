@@ -20,23 +20,25 @@ struct dispatch_bucket {
     bool has_news; /* `news` or `leads` has changed since a worker last read them */
     struct bucket_news news;
     int64_t news_ms;
-    uint64_t read_term, read_generation; /* that the shipper works in; UINT64_MAX: there is none */
+    /* the shipper's term and generation; UINT64_MAX if it has no term */
+    uint64_t read_term, read_generation;
     struct step_slot slots[PLAN_SLOTS];
-    int64_t ready_ms[2]; /* for the next step of upkeep, and for the next urgent one */
+    int64_t ready_ms[2]; /* when the next step of upkeep, and the next urgent one, may begin */
     struct shipper_report report;
 };
 
 struct dispatch {
-    struct dispatch_bucket *buckets; /* by bucket */
+    struct dispatch_bucket *buckets; /* indexed by bucket */
     uint32_t count;
-    int64_t slow_ms; /* a step that takes so long no longer keeps its bucket to itself */
-    /* For upkeep, and for urgent work. */
+    int64_t slow_ms; /* A step that takes this long lets a further one of its bucket begin. */
+    /* Each array has an element for upkeep, and one for urgent work. */
     uint32_t last[2]; /* the bucket that was taken last */
-    unsigned busy[2]; /* workers */
+    unsigned busy[2]; /* how many workers are busy */
 };
 
-/* One step of one bucket. The worker calls dispatch_read, plan_next and dispatch_finish. Workers
- * of one bucket must take turns, which change only while one waits within its step. */
+/* One step of one bucket. The worker calls dispatch_read, plan_next and dispatch_finish. Only one
+ * worker at a time may use a bucket's shipper; another may take over while the first waits within
+ * its step. */
 struct dispatch_task {
     uint32_t bucket;
     unsigned slot;
@@ -45,31 +47,33 @@ struct dispatch_task {
 
 enum dispatch_mail {
     MAIL_NONE,
-    MAIL_NEWS,    /* give it to the shipper, which is made first if there is none */
-    MAIL_RELEASE, /* the node no longer leads: release the shipper, and take no step */
-    MAIL_PASS,    /* take no step: the term ends when the other steps have */
+    MAIL_NEWS,    /* Give the news to the shipper, which is made first if there is none. */
+    MAIL_RELEASE, /* The node no longer leads: release the shipper, and take no step. */
+    MAIL_PASS,    /* Take no step: the term ends when the other steps have ended. */
 };
 
 void dispatch_init(struct dispatch *dispatch, uint32_t bucket_count, uint64_t interval_ms);
 void dispatch_release(struct dispatch *dispatch);
 
-/* news: NULL if the node doesn't lead the bucket. */
+/* Posts a bucket's news. `news` is NULL if the node doesn't lead the bucket. */
 void dispatch_tell(struct dispatch *dispatch, uint32_t bucket, const struct bucket_news *news,
                    int64_t now_ms);
-/* The archive has this entry of the bucket, and this cut. */
+/* Whether the bucket's last report says that the archive has this entry and this cut. */
 bool dispatch_has_cut(const struct dispatch *dispatch, uint32_t bucket, uint64_t idx,
                       uint64_t position);
 
-/* False: there is no task before *ret_until_ms, unless there is news or a task ends. */
+/* Takes the next task. Returns false if there is none before *ret_until_ms, unless news arrives or
+ * a task ends. */
 bool dispatch_take(struct dispatch *dispatch, int64_t now_ms, struct dispatch_task *ret_task,
                    int64_t *ret_until_ms);
 enum dispatch_mail dispatch_read(struct dispatch *dispatch, const struct dispatch_task *task,
                                  struct bucket_news *ret_news);
-/* A worker asks before each upload: a former leader must not send what it has read long ago. */
+/* Whether the node still leads in this term. A worker asks before each upload, because a former
+ * leader must not send what it has read long ago. */
 bool dispatch_leads(const struct dispatch *dispatch, uint32_t bucket, uint64_t term,
                     int64_t now_ms);
-/* step: zeroed if none was taken. report: zeroed without a shipper. True: the report has changed.
- */
+/* Ends a task, and returns whether the bucket's report has changed. `step` is zeroed if none was
+ * taken, and `report` is zeroed if there is no shipper. */
 bool dispatch_finish(struct dispatch *dispatch, const struct dispatch_task *task,
                      const struct step *step, const struct shipper_report *report);
 

@@ -40,7 +40,8 @@ static struct listed_marker *marker_at(const struct plan *plan, size_t i)
     return &BUF_ITEMS(struct listed_marker, &plan->listing.markers)[i];
 }
 
-/* Without keeps_ms, only the storage's versions can tell when a deleted object has gone. */
+/* Whether only the storage's versions can tell when a deleted object has gone, even without
+ * keeps_ms. */
 static bool needs_versions(const struct plan *plan)
 {
     return plan->kept == ARCHIVE_WAIT_VERSIONING || plan->kept == ARCHIVE_WAIT_DENIED;

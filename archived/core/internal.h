@@ -7,7 +7,8 @@
 typedef bool work_propose_fn(struct plan *plan, struct step *step);
 /* Begins the step that `propose` finds, unless this work pauses or must wait for another step. */
 bool work_step(struct plan *plan, struct step *step, enum work work, work_propose_fn *propose);
-/* For deletions and rewrites: no step of this work has the object, and none has failed on it. */
+/* Whether a deletion or a rewrite may take this object: no step of this work has it, and none has
+ * failed on it. */
 bool work_may_take(const struct plan *plan, enum work work, const struct listed *object);
 void work_on_ended(struct plan *plan, const struct step *step, const struct step_result *result,
                    int64_t now_ms);
@@ -15,25 +16,25 @@ void work_check_invariants(const struct plan *plan);
 
 /* --- ownership.c: which objects are of this log --- */
 bool ownership_step(struct plan *plan, struct step *step);
-/* The archive ends in this log, and each object is judged. */
+/* Whether the archive ends in this log, and each object is judged. */
 bool ownership_allows_writes(const struct plan *plan);
-/* The last entry in an object of this log. */
+/* Returns the last entry that an object of this log has. */
 uint64_t ownership_end(const struct plan *plan);
-/* Where an object begins that ends at this entry, or continues from it. */
+/* Returns the `after` of a new object that ends at this entry, or continues from it. */
 uint64_t ownership_continue_from(const struct plan *plan, uint64_t idx);
 enum archive_state ownership_state(const struct plan *plan);
 
 /* --- upkeep.c: fewer and smaller objects --- */
 bool upkeep_delete_step(struct plan *plan, struct step *step);
 bool upkeep_rewrite_step(struct plan *plan, struct step *step);
-/* The entry behind which no intact object of higher rank has this one's entries. */
+/* Returns the entry after which no intact object of higher rank has this object's entries. */
 uint64_t upkeep_uncovered_from(const struct listing *listing, const struct listed *object);
 
 /* --- scrub.c: reading objects back --- */
-/* After a read of so many bytes, by a reader with so many eighths of a bucket's budget. */
+/* Returns the pause after a read of `bytes`, for a reader with `eighths` of a bucket's budget. */
 int64_t scrub_pause_ms(const struct scrub_config *config, unsigned eighths, uint64_t bytes,
                        uint64_t intervals_min);
-/* When the next pass needs a listing. */
+/* Returns when the next pass needs a listing. */
 int64_t scrub_list_at_ms(const struct plan *plan);
 void scrub_on_listed(struct plan *plan, const struct step *step);
 bool scrub_step(struct plan *plan, struct step *step);
@@ -43,7 +44,8 @@ const struct listed *scrub_newest(const struct plan *plan);
 /* --- repair.c: objects that are lost or damaged --- */
 /* Like listing_gapless_idx, but damaged objects count. */
 uint64_t repair_listed_idx(const struct listing *listing);
-/* Before it replaces that of the plan. False: it must be made again. */
+/* Checks a new listing for losses before it replaces the plan's. Returns false if it must be made
+ * again. */
 bool repair_accepts_listing(struct plan *plan, const struct listing *listing, int64_t now_ms);
 void repair_carry_over(struct listed *object, const struct listed *known);
 void repair_on_listed(struct plan *plan, int64_t now_ms);
@@ -52,14 +54,15 @@ void repair_on_verdict(struct plan *plan, struct listed *object, enum damage dam
 bool repair_step(struct plan *plan, struct step *step);
 
 /* --- erasure.c: the proof that erased content has left the archive --- */
-/* The archive has or has had this object, whose content may outlast it as an old version. */
+/* Notes that the archive has or has had this object, whose content may outlast it as an old
+ * version. */
 void erasure_on_object(struct plan *plan, const struct listed *object);
 void erasure_on_listed(struct plan *plan, const struct step *step);
 bool erasure_step(struct plan *plan, struct step *step);
 bool erasure_unmark_step(struct plan *plan, struct step *step);
 void erasure_status(const struct plan *plan, int64_t now_ms, struct plan_status *status);
 
-/* True: that time has come. Otherwise a waiting step ends by then. */
+/* Whether `at_ms` has come. If not, makes a waiting step end by then. */
 static inline bool step_is_due(struct step *step, int64_t at_ms)
 {
     if (at_ms > step->begun_ms && at_ms < step->until_ms)

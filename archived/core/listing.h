@@ -6,7 +6,8 @@
 
 /* Whether an object's entries are those of the log at hand. */
 enum owner { OWNER_UNKNOWN, OWNER_THIS_LOG, OWNER_FOREIGN };
-/* Whether its bytes are, too. Compaction removes content from entries, but keeps their chain. */
+/* Whether an object's bytes are the log's too. Compaction removes content from entries, but keeps
+ * their chain. */
 enum content { CONTENT_UNKNOWN, CONTENT_SAME, CONTENT_DIFFERS };
 /* Why a restore couldn't use an object. */
 enum damage {
@@ -14,23 +15,23 @@ enum damage {
     DAMAGE_MISSING,
     DAMAGE_CORRUPT,
     DAMAGE_COLD,
-    DAMAGE_UNREADABLE, /* the storage refuses this one, but not others */
+    DAMAGE_UNREADABLE, /* The storage refuses this object, but not others. */
     DAMAGE_OTHER_KEY,
 };
 
 struct listed {
     struct object_name name;
-    int64_t stored_ms; /* by the caller's clock, which may have begun later */
-    uint64_t bytes;    /* in the storage */
+    int64_t stored_ms; /* converted to the caller's clock, so it may be negative */
+    uint64_t bytes;    /* the size in the storage */
     enum owner owner;
     enum content content;
     enum damage damage;
-    bool is_cold;        /* by its storage class */
-    bool awaits_scrub;   /* the pass at hand hasn't read it yet */
-    uint64_t local_size; /* of the same entries in the log, where they differ */
+    bool is_cold;        /* The storage class doesn't allow reading at once. */
+    bool awaits_scrub;   /* The current pass hasn't read the object yet. */
+    uint64_t local_size; /* the size of the same entries in the log, if the content differs */
     uint64_t clean_idx;  /* like name.erased_idx, but proven later */
-    uint64_t usable_idx; /* a restore takes its entries up to this one */
-    /* When the last try to delete it, or to read and upload its entries, failed. 0: it didn't. */
+    uint64_t usable_idx; /* A restore takes the object's entries up to this one. */
+    /* When the last try to delete the object, or to read and upload its entries, failed; else 0. */
     int64_t delete_failed_ms, rewrite_failed_ms;
     uint64_t reach; /* the highest `last` of this object and all before it */
 };
@@ -40,7 +41,7 @@ struct listed_marker {
     int64_t stored_ms;
 };
 
-/* Zeroed is empty. */
+/* A zeroed listing is empty. */
 struct listing {
     struct buf objects; /* struct listed */
     struct buf markers; /* struct listed_marker */
@@ -51,13 +52,13 @@ static inline size_t listing_count(const struct listing *listing)
     return BUF_COUNT(struct listed, &listing->objects);
 }
 
-/* Valid until the next change. */
+/* The pointer is valid until the listing changes. */
 static inline struct listed *listing_at(const struct listing *listing, size_t i)
 {
     return &BUF_ITEMS(struct listed, &listing->objects)[i];
 }
 
-/* The erasures up to this entry concern nothing in the object. An entry erases only what stands
+/* Returns the entry up to which no erasure concerns the object. An entry erases only what stands
  * before it. */
 static inline uint64_t listed_clean_idx(const struct listed *object)
 {
@@ -67,7 +68,7 @@ static inline uint64_t listed_clean_idx(const struct listed *object)
     return max_u64(name->after, max_u64(name->erased_idx, object->clean_idx));
 }
 
-/* The object was stored before the listing for which the marker was written. */
+/* Whether the object was stored before the listing for which the marker was written. */
 static inline bool marker_has_seen(const struct listed_marker *marker, const struct listed *object,
                                    uint64_t in_flight_ms_max)
 {
@@ -76,30 +77,29 @@ static inline bool marker_has_seen(const struct listed_marker *marker, const str
 }
 
 void listing_release(struct listing *listing);
-/* Adds what the storage has listed, and ignores names of other things. listing_sort follows.
- * Returns the new object, or NULL. */
+/* Adds an object or a marker that the storage has listed, and ignores other names. Returns the new
+ * object, or NULL. Call listing_sort afterwards. */
 struct listed *listing_collect(struct listing *listing, const char *text, uint64_t bytes,
                                int64_t stored_ms);
 void listing_sort(struct listing *listing);
 void listing_insert(struct listing *listing, const struct listed *object);
-/* NULL: it isn't listed. */
+/* Returns NULL if the object isn't listed. */
 struct listed *listing_find(const struct listing *listing, const struct object_name *name);
 void listing_remove(struct listing *listing, const struct object_name *name);
 
 void listing_check_invariants(const struct listing *listing);
 
-/* The size of all objects in the storage. */
+/* Returns the size of all objects in the storage. */
 uint64_t listing_bytes(const struct listing *listing);
-/* No object before this place has an entry behind idx. */
+/* Returns the index of the first object that has an entry after idx. */
 size_t listing_first_reaching(const struct listing *listing, uint64_t idx);
-/* The first place with an object that begins at idx or behind it. */
+/* Returns the index of the first object whose `after` is at least idx. */
 size_t listing_first_from(const struct listing *listing, uint64_t idx);
-/* Where a restore takes the entries behind idx from: the highest object that has the next one, up
- * to *ret_last. NULL: none has it. */
+/* Returns the object from which a restore takes the entries after idx, up to *ret_last. That is the
+ * object of highest rank that has the next entry, or NULL if none has it. */
 const struct listed *listing_choose(const struct listing *listing, uint64_t idx,
                                     uint64_t *ret_last);
-/* The entries up to this one are all there, in objects that aren't foreign. */
+/* Returns the entry up to which usable objects that aren't foreign have all entries. */
 uint64_t listing_gapless_idx(const struct listing *listing);
-/* The object with the latest cut that ends at or before idx and isn't foreign. NULL: none has one.
- */
+/* Returns the object with the latest cut that ends at or before idx and isn't foreign, or NULL. */
 const struct listed *listing_latest_cut(const struct listing *listing, uint64_t idx);

@@ -36,7 +36,7 @@ bool ownership_step(struct plan *plan, struct step *step)
             step->key_id = object->name.key_id;
             return step_propose(step, STEP_LOCATE, object->name.last - 1, object->name.last);
         }
-        /* Without that confirmation, a later leader may have written the object. */
+        /* Only a confirmation after the listing rules out that a later leader wrote it. */
         if (plan->log.confirmed_ms >= plan->listed_ms)
             object->owner = OWNER_FOREIGN;
     }
@@ -142,8 +142,8 @@ static void judge(struct listed *object, uint64_t chain)
     object->owner = object->name.last_chain == chain ? OWNER_THIS_LOG : OWNER_FOREIGN;
 }
 
-/* This log would begin a further history. A foreign object that ends before this log's own ones do
- * proves that the archive has both already. */
+/* Whether this log's uploads would begin a further history in the archive. A foreign object that
+ * ends before this log's own ones proves that the archive has both histories already. */
 static bool ends_elsewhere(const struct plan *plan)
 {
     const uint64_t end = ownership_end(plan);

@@ -1,9 +1,11 @@
-/* Each node names its newest object in its note, and the supervisor passes on that of the next
- * node. This node reads it every PEER_INTERVALS, with its own settings.
+/* Checks that the next node's objects can be read with this node's settings (peer.h).
  *
- * A sample may be merged before it is read. So a missing one proves another storage only if a
- * listing has no object that could have replaced it. An object that is corrupt or cold proves that
- * the storage is shared, and its leader repairs it. */
+ * Each node names its newest object, the sample, in its gossiped note, and the supervisor passes on
+ * the next node's. This node reads that sample every PEER_INTERVALS.
+ *
+ * A sample may be merged before it is read. A missing one therefore proves another storage only if
+ * a listing has no object that could have replaced it. An object that is corrupt or cold proves
+ * that the storage is shared, and its leader repairs it. */
 #include "archived/core/peer.h"
 
 #include <inttypes.h>
@@ -65,7 +67,8 @@ void peer_on_result(struct peer_check *check, const struct peer_sample *sample,
                                      : "All nodes need the same archive.url, and the same mount");
 }
 
-/* What replaces an object has a higher rank, and ends no earlier. */
+/* Whether the listing has the sample or a replacement, which has a higher rank and ends no
+ * earlier. */
 static bool shows_same_storage(const struct listing *listing, const struct object_name *name)
 {
     for (size_t i = 0; i < listing_count(listing); i++) {

@@ -12,28 +12,28 @@ struct peer_sample {
     struct object_name name;
 };
 
-/* Zeroed but for `config`, it is valid. */
+/* A new check is zeroed, except for `config`. */
 struct peer_check {
     struct scrub_config config;
     bool has_sample;
     struct peer_sample sample;
     int64_t due_ms;
-    unsigned failures; /* of requests, in a row */
-    bool is_split;     /* the peer has another storage or key */
+    unsigned failures; /* failed requests in a row */
+    bool is_split;     /* The peer has another storage or key. */
     char error[SHIPPER_ERROR_SIZE];
 };
 
-/* What came of reading a sample. */
+/* The result of reading a sample. */
 struct peer_result {
-    const char *error; /* NULL: the storage has answered */
+    const char *error; /* NULL if the storage has answered */
     enum damage damage;
     uint64_t bytes;
-    /* With DAMAGE_MISSING: a listing of the sample's bucket, made after that answer. */
+    /* A listing of the sample's bucket, made after the read. Only DAMAGE_MISSING needs it. */
     const struct listing *listing;
 };
 
 void peer_on_reply(struct peer_check *check, const struct msg_archive_reply *reply);
-/* When check->sample is to be read next. INT64_MAX: not before there is one. */
+/* Returns when check->sample is to be read next, or INT64_MAX while there is none. */
 int64_t peer_due_ms(const struct peer_check *check);
 void peer_on_result(struct peer_check *check, const struct peer_sample *sample,
                     const struct peer_result *result, int64_t now_ms);

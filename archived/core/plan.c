@@ -104,7 +104,8 @@ struct step plan_next(struct plan *plan, unsigned slot, bool is_urgent, int64_t 
     return step;
 }
 
-/* With many buckets or a slow storage, a read is due whenever a worker comes by. */
+/* Chooses the next upkeep by priority. The scrub goes last after it has had a turn: with many
+ * buckets or a slow storage, a read would be due whenever a worker comes by. */
 static void choose_upkeep(struct plan *plan, struct step *step)
 {
     const bool scrub_yields = plan->scrub.had_last_turn;
@@ -210,7 +211,7 @@ bool plan_on_read(struct plan *plan, const struct step *step, struct reading *re
     struct object_name *name = &reading->name;
     ASSERT(plan->state == PLAN_JOINED && name->after <= name->last);
     ASSERT(step->key_id == plan->config.key_id);
-    if (plan->running[step->slot].is_outdated) /* nobody knows which edition was read */
+    if (plan->running[step->slot].is_outdated) /* Nobody knows which edition was read. */
         return false;
     /* The prepare was settled before it was emptied, so the next cut has its parts. */
     if (reading->lacks_parts) {
@@ -220,7 +221,7 @@ bool plan_on_read(struct plan *plan, const struct step *step, struct reading *re
         return false;
     }
     if (object_is_empty(name) && ownership_continue_from(plan, name->last) != name->last)
-        return false; /* the object that had its chain is deleted */
+        return false; /* The object that had its chain was deleted. */
     name->position = step->ships && reading->is_complete ? step->cut.position : 0;
     name->number = ++plan->number;
     name->level = step->level;
@@ -261,7 +262,7 @@ void plan_on_stored(struct plan *plan, const struct step *step, const struct rea
     if (!step->ships || !reading->is_complete)
         return;
     plan->current_ms = step->cut.taken_ms;
-    if (plan->is_cut_begun) /* otherwise a later cut has taken its place */
+    if (plan->is_cut_begun) /* Otherwise a later cut has taken its place. */
         end_cut(plan);
 }
 

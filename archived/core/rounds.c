@@ -159,7 +159,7 @@ static void take_first_points(struct rounds *rounds, struct span points, int64_t
         return;
     }
     const bool is_for_stop = rounds->stop.phase == STOP_CUTTING;
-    if (is_for_stop) /* the position may take longer than the node waits */
+    if (is_for_stop) /* The position may take longer than the node waits. */
         tell_shippers(rounds, now_ms);
     if (rounds->takes_cut && (has_one || is_for_stop) &&
         rounds->stop.status.obstacle != STOP_OBSTACLE_QUORUM)

@@ -19,64 +19,64 @@ enum round_action {
     ROUND_ASK_POSITION,      /* position_req; rounds_on_position */
     ROUND_ASK_SECOND_POINTS, /* archive_req; rounds_on_points */
     ROUND_ASK_CLUSTER,       /* cluster_req; rounds_on_cluster */
-    ROUND_WAIT,              /* until `due_ms`, or for rounds_on_wake */
-    ROUND_EXIT,              /* after a last report */
+    ROUND_WAIT,              /* wait until `due_ms`, or for rounds_on_wake */
+    ROUND_EXIT,              /* send a last report, and exit */
 };
 
-/* One bucket in the round at hand. */
+/* One bucket's state in the current round. */
 struct round_bucket {
-    bool leads;              /* by the supervisor's last answer */
-    struct bucket_news news; /* point.idx 0: it has had no point in this round */
+    bool leads;              /* according to the supervisor's last answer */
+    struct bucket_news news; /* point.idx is 0 until the bucket has a point in this round. */
     uint64_t term;
-    bool has_had_cut;  /* in that term */
-    uint64_t stop_idx; /* its first point in the cut of a stop */
+    bool has_had_cut;  /* The bucket has had a cut in this term. */
+    uint64_t stop_idx; /* the bucket's first point in the cut of a stop */
 };
 
 struct rounds {
     struct rounds_config config;
     struct dispatch *dispatch;
     enum round_action next; /* never ROUND_WAIT */
-    int64_t due_ms;         /* of that action */
-    bool is_woken;          /* the next round is due at once */
+    int64_t due_ms;         /* when that action is due */
+    bool is_woken;          /* The next round is due at once. */
     struct stop stop;
-    int64_t young_until_ms; /* until then a round without a cut is repeated soon */
+    int64_t young_until_ms; /* A round without a cut is repeated soon, until this time. */
     int64_t cut_due_ms;
-    int64_t recut_ms;          /* a cut that a stop waits for is taken again then */
-    uint64_t highest_position; /* that was told */
+    int64_t recut_ms;          /* when a cut that a stop waits for is taken again */
+    uint64_t highest_position; /* the highest position that any round was told */
 
     /* The supervisor's last answers. */
-    bool is_waiting; /* the node is empty, and asks whether the prefix is */
+    bool is_waiting; /* The node is empty, and asks whether the prefix is empty too. */
     uint64_t generation, format;
     bool are_positions_off;
     enum archive_prefix prefix;
     uint64_t wanted_position, last_position;
 
-    /* The round at hand. */
+    /* The current round. */
     struct round_bucket *buckets;
     int64_t begun_ms;
     bool can_ship;
     bool takes_cut;
-    unsigned polls; /* for the first points */
+    unsigned polls; /* how often the first points were asked for again */
     uint64_t position;
-    int64_t position_ms; /* when it was told */
+    int64_t position_ms; /* when the position was told */
 };
 
-/* dispatch is borrowed. */
+/* The rounds borrow `dispatch`. */
 void rounds_init(struct rounds *rounds, const struct rounds_config *config,
                  struct dispatch *dispatch, int64_t now_ms);
 void rounds_release(struct rounds *rounds);
 
 enum round_action rounds_next(const struct rounds *rounds, int64_t now_ms);
-/* can_ship: the key is there. */
+/* `can_ship` says that the key was loaded. */
 void rounds_on_begun(struct rounds *rounds, bool can_ship, int64_t now_ms);
 void rounds_on_points(struct rounds *rounds, const struct msg_archive_reply *reply, int64_t now_ms);
 void rounds_on_prefix(struct rounds *rounds, enum archive_prefix prefix, int64_t now_ms);
-/* For these two, a reply is NULL if the request was refused. */
+/* The next two take NULL as `reply` if the request was refused. */
 void rounds_on_position(struct rounds *rounds, const struct msg_position_reply *reply,
                         int64_t now_ms);
 void rounds_on_cluster(struct rounds *rounds, const struct msg_cluster_reply *reply,
                        int64_t now_ms);
-/* The supervisor has news: this node or another one stops. */
+/* Makes a round due, because the supervisor reports that this node or another one stops. */
 void rounds_on_wake(struct rounds *rounds, int64_t now_ms);
 
 void rounds_check_invariants(const struct rounds *rounds);

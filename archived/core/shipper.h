@@ -12,40 +12,41 @@ struct shipper_config {
     uint64_t interval_ms, undo_ms, keeps_ms;
     uint64_t key_id;
     struct span old_key_ids;   /* see struct plan_config; they outlive the shipper */
-    struct scrub_config scrub; /* its pass_ms may be 0, for the default */
+    struct scrub_config scrub; /* A pass_ms of 0 means the default. */
 };
 
-/* What a round (rounds.h) has learned about a bucket that the node leads. */
+/* A round's findings (rounds.h) about a bucket that the node leads. */
 struct bucket_news {
     uint64_t generation, format;
     struct rec_archive_point point;
-    uint64_t erased_idx; /* on all replicas */
-    bool is_awaited;     /* a stopping node waits for the bucket */
-    struct cut cut;      /* first_idx 0: there is no new one */
+    uint64_t erased_idx; /* All replicas have compacted the erasures up to this entry. */
+    bool is_awaited;     /* A stopping node waits for the bucket. */
+    struct cut cut;      /* first_idx is 0 if there is no new cut. */
 };
 
 struct bucket_shipper {
     uint32_t bucket;
     struct bucket_news news;
     struct plan plan;
-    char errors[WORKS][SHIPPER_ERROR_SIZE]; /* the last ones; they count while the work fails */
+    char errors[WORKS][SHIPPER_ERROR_SIZE]; /* each work's last error, shown while it fails */
 };
 
 struct shipper_report {
     struct rec_shipped_bucket bucket;
     uint64_t stored_bytes;
-    char error[SHIPPER_ERROR_SIZE];  /* of the most urgent work that fails */
-    char damage[SHIPPER_ERROR_SIZE]; /* the latest that was found, or empty ... */
-    int64_t damage_until_ms;         /* ... and how long operators are to see it */
+    char error[SHIPPER_ERROR_SIZE];  /* the error of the most urgent work that fails */
+    char damage[SHIPPER_ERROR_SIZE]; /* the latest damage that was found, or empty */
+    int64_t damage_until_ms;         /* how long operators are to see that damage */
     int64_t scrubbed_ms;             /* see struct scrub */
-    struct object_name sample;       /* for a peer to read; zeroed: there is none */
+    struct object_name sample;       /* an object for a peer to read, or zeroed */
 };
 
-/* All periods and pauses are multiples of this time. */
+/* Returns the time of which all periods and pauses are multiples. */
 uint64_t shipper_unit_ms(uint64_t interval_ms);
 void shipper_init(struct bucket_shipper *shipper, const struct shipper_config *config);
 void shipper_release(struct bucket_shipper *shipper);
-/* True: the caller must look for rewritten segments (plan_on_rewritten) before it tells `news`. */
+/* Whether the caller must look for rewritten segments (plan_on_rewritten) before it passes on
+ * `news`. */
 bool shipper_suspects_rewrites(const struct bucket_shipper *shipper,
                                const struct bucket_news *news);
 /* rewritten_idx: see struct log_facts. */

@@ -21,7 +21,7 @@
 /* The voters of one bucket. */
 struct voters {
     unsigned all, alive, staying;
-    bool leader_ships; /* It is also true if the bucket has no leader. */
+    bool leader_ships; /* Also true if the bucket has no leader. */
 };
 
 static void look_at_cluster(struct stop *stop, const struct stop_facts *facts);
@@ -105,7 +105,8 @@ static struct voters count_voters(const struct msg_cluster_reply *cluster, uint3
     return voters;
 }
 
-/* Without a leader that tells, the last notes of all nodes count, also of those that are gone. */
+/* Returns the bucket's cut by the last notes of all nodes, even of those that are gone. It stands
+ * in when no leader reports. */
 static uint64_t last_known_position(const struct msg_cluster_reply *cluster, uint32_t bucket)
 {
     struct rec_report_node node;

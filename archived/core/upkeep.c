@@ -28,7 +28,7 @@
 /* A run of small objects that can't grow any more is merged at this share of the usual count. */
 #define CLOSED_RUN_SHARE 10U
 
-/* Which objects count towards a cover. */
+/* The conditions for an object to count towards a cover. */
 struct cover {
     int64_t stored_by_ms;
     bool is_same;
@@ -95,7 +95,8 @@ bool upkeep_delete_step(struct plan *plan, struct step *step)
     return false;
 }
 
-/* If the object only waits for its cover to age, a waiting step ends by then. */
+/* Whether the object's cover allows its deletion now. If the cover only has to age, makes a waiting
+ * step end by then. */
 static bool is_obsolete(const struct plan *plan, const struct listed *object, struct step *step)
 {
     const struct listing *listing = &plan->listing;
@@ -117,7 +118,8 @@ static bool is_obsolete(const struct plan *plan, const struct listed *object, st
     return false;
 }
 
-/* A lower object waits for this one to age. Replacing it by a merge would restart that time. */
+/* Whether a lower object waits for this one to age. Replacing this one by a merge would restart
+ * that time. */
 static bool shields_another(const struct listing *listing, const struct listed *object)
 {
     const size_t end = listing_first_from(listing, object->name.last);
@@ -131,7 +133,7 @@ static bool shields_another(const struct listing *listing, const struct listed *
     return false;
 }
 
-/* This repeats the decision by other means: by the functions with which a restore chooses. */
+/* Repeats the decision by other means: with the functions by which a restore chooses. */
 static void assert_deletable(const struct plan *plan, const struct listed *object)
 {
     const struct listing *listing = &plan->listing;

@@ -18,7 +18,7 @@
 
 #include "common/generation.h"
 
-/* What a key is to the scan. */
+/* A key's meaning for the scan. */
 enum key_kind { KEY_HARMLESS, KEY_OWN_OBJECT, KEY_OTHER_OBJECT };
 
 static void sort(struct version_page *page);

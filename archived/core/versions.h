@@ -7,48 +7,49 @@
 #define VERSION_KEY_SIZE 1100U /* S3's keys have up to 1,024 bytes */
 
 struct version {
-    size_t key_at;    /* in the page's texts */
+    size_t key_at;    /* the key's offset in the page's texts */
     int64_t made_ms;  /* too late by at most the page's error_ms */
-    bool is_latest;   /* of its key */
+    bool is_latest;   /* the newest version of its key */
     bool is_deletion; /* S3 calls it a delete marker */
 };
 
-/* All versions of the first keys behind some key, in any order. Zeroed is empty. */
+/* All versions of the next few keys, in any order. A zeroed page is empty. */
 struct version_page {
     struct buf versions; /* struct version */
     struct buf texts;    /* the keys, each with its NUL */
     int64_t error_ms;
     bool is_last;
-    bool is_refused; /* the storage lists no versions, or not for these credentials */
+    bool is_refused; /* The storage lists no versions, or not for these credentials. */
 };
 
-/* One pass through the keys. Zeroed, none is under way. */
+/* One pass through the keys. It is zeroed while none is under way. */
 struct version_scan {
-    uint64_t idx; /* the keys so far have nothing that the entries up to this one erase */
-    char after[VERSION_KEY_SIZE]; /* the last of them */
+    uint64_t idx; /* The keys so far have nothing that the entries up to here erase. */
+    char after[VERSION_KEY_SIZE]; /* the last key that was passed */
 };
 
-/* What a scan compares the versions with. */
+/* The facts with which a scan compares the versions. */
 struct version_rules {
-    const char *folder;            /* of this bucket: GENERATION/BUCKET/ */
-    const struct listing *listing; /* for its markers */
+    const char *folder;            /* the bucket's folder: GENERATION/BUCKET/ */
+    const struct listing *listing; /* supplies the markers */
     uint64_t in_flight_ms_max;
-    uint64_t proven_idx; /* a scan that shows no more than this is worthless */
+    uint64_t proven_idx; /* A scan that shows no more than this is worthless. */
 };
 
 enum scan_state {
     SCAN_GOES_ON,
-    SCAN_BLOCKED, /* until the next key's old versions have expired */
+    SCAN_BLOCKED, /* The scan waits until the next key's old versions have expired. */
     SCAN_DONE,
 };
 
 void version_page_release(struct version_page *page);
-/* version: but for its key_at. */
+/* Adds a version of this key. version.key_at is ignored. */
 void version_page_add(struct version_page *page, const char *key, struct version version);
-/* For a listing that broke off: drops the last key, which may have further versions. False: it is
- * the only one, so it stays. */
+/* Drops the last key of a listing that broke off, because that key may have further versions.
+ * Returns false, and keeps the key, if it is the only one. */
 bool version_page_cut(struct version_page *page);
 
-/* page: behind scan->after; it gets sorted. *ret_deletions: how many the scan has passed. */
+/* Takes the page that follows scan->after, and sorts it. *ret_deletions counts the delete markers
+ * that the scan has passed. */
 enum scan_state version_scan_take(struct version_scan *scan, struct version_page *page,
                                   const struct version_rules *rules, uint64_t *ret_deletions);

@@ -93,7 +93,7 @@ bool work_step(struct plan *plan, struct step *step, enum work work, work_propos
     step->until_ms = proposed.until_ms;
     if (!has_step && backoff->failing_since_ms != 0 && !is_running(plan, work) &&
         oldest_failure_ms(plan, work) == 0)
-        *backoff = (struct backoff){0}; /* what has failed is done, or no longer needed */
+        *backoff = (struct backoff){0}; /* The failed work is done, or no longer needed. */
     return false;
 }
 

@@ -1,4 +1,10 @@
-/* Reads the keys, the credentials or what a role needs, and the CA certificates. */
+/* Loads what access to the archive needs (access.h): the encryption keys, the credentials or the
+ * settings of a role, and the CA certificates.
+ *
+ * The keys are read once, because a leader must judge all objects by one set of keys. Credentials
+ * and certificates are read again at each access_load, so that they can be replaced without a
+ * restart. A read that fails leaves the earlier value in place. Secrets are wiped from temporary
+ * memory. */
 #include "archived/storage/access.h"
 
 #include <errno.h>
@@ -93,7 +99,8 @@ static bool read_old_keys(struct access *access, struct buf *keys, struct buf *e
     return is_read && line == 0;
 }
 
-/* All or none: with a part of the list, a leader would take its own objects for foreign ones. */
+/* Loads all keys or none. With only a part of the list, a leader would take its own objects for
+ * foreign ones. */
 static bool load_keys(struct access *access, struct buf *error)
 {
     struct archive_key key;
@@ -243,7 +250,8 @@ void role_release(struct role *role)
     secret_release(&role->token);
 }
 
-/* A renewal that fails is told while the old credentials last. Afterwards, requests tell it. */
+/* Checks the role's settings, and reports a failed renewal while the old credentials still last.
+ * Once they have expired, the requests report it. */
 static bool check_role(struct access *access, struct buf *error)
 {
     struct role role = {0};

@@ -1,4 +1,5 @@
-/* What all threads need to reach the archive: its settings, and the files that they name. */
+/* The state that all threads share to reach the archive: its settings, and the contents of the
+ * files that those name. */
 #pragma once
 
 #include <pthread.h>
@@ -17,13 +18,13 @@ enum request_method { REQUEST_PUT, REQUEST_GET, REQUEST_DELETE, REQUEST_LIST };
 struct access {
     const struct config *config;
     enum archive_provider provider;
-    pthread_mutex_t opening; /* of the opener */
-    struct opener *opener;   /* NULL: this process opens files itself */
+    pthread_mutex_t opening; /* guards the opener */
+    struct opener *opener;   /* NULL if this process opens files itself */
     /* The keys are read once, before any other thread uses them. */
     struct archive_key key;
-    struct buf old_keys;      /* struct archive_key: the rest of its list */
+    struct buf old_keys;      /* struct archive_key: the list that key.next leads to */
     pthread_mutex_t renewing; /* see renewal.c; it is taken before the other two */
-    pthread_mutex_t lock;     /* of the next five, which change */
+    pthread_mutex_t lock;     /* guards the next five fields */
     struct open_part *parts;  /* the files that threads are writing now (directory.c) */
     struct credentials credentials;
     struct validity validity;
@@ -34,28 +35,30 @@ struct access {
     atomic_uint_least64_t wait_told_ms; /* when a command last said that it waits (retry.h) */
 };
 
-/* What a request to the provider of credentials needs. Zeroed is valid to release. */
+/* The inputs of a request to the provider of credentials. A zeroed role may be released. */
 struct role {
     enum archive_provider provider;
     struct buf url;
-    size_t origin_len;             /* the URL has its path behind this */
-    struct span arn, session_name; /* of a web identity; the name may be empty */
-    struct buf token;              /* it proves who asks; may be empty */
+    size_t origin_len;             /* the length of the URL without its path */
+    struct span arn, session_name; /* a web identity's; the name may be empty */
+    struct buf token;              /* proves who asks; may be empty */
 };
 
 void access_init(struct access *access, const struct config *config, struct opener *opener);
 void access_release(struct access *access);
-/* Reads the files again, and makes no request. False: *error says what is wrong, and what was read
- * before stays. */
+/* Reads the files again, and makes no request. On failure, *error says what is wrong, and what was
+ * read before stays. */
 bool access_load(struct access *access, struct buf *error);
-/* The keys in use stay as they were first read, but a restore would read the files. This replaces
- * *ids by the ids (uint64_t) of the keys that they have now. False: *error says what is wrong. */
+/* Replaces *ids by the ids (uint64_t) of the keys that the files have now. A restore would read
+ * those, while the keys in use stay as they were first read. On failure, *error says what is
+ * wrong. */
 bool access_read_key_ids(struct access *access, struct buf *ids, struct buf *error);
-/* The same as access_load for only the credentials, where they are in a file or in variables. */
+/* Like access_load, but only for credentials that are in a file or in variables. */
 bool access_reload_credentials(struct access *access, struct buf *error);
-/* From the settings, the variables and the token's file. *role is zeroed, and needs a release. */
+/* Fills a zeroed *role from the settings, the variables and the token's file. Release it even after
+ * a failure. */
 bool access_read_role(struct access *access, struct role *role, struct buf *error);
 void role_release(struct role *role);
 void access_count(struct access *access, enum request_method method, bool is_done);
-/* As in stats_reply. */
+/* Prints the counters in the form of stats_reply. */
 void access_print_stats(struct access *access, struct buf *out);

@@ -1,5 +1,11 @@
-/* The file is an INI file, as editors and shells of any system write it. A role's credentials are
- * renewed long before their end, so that its provider may be down for a while. */
+/* Parses credentials, and schedules their renewal (credentials.h).
+ *
+ * The parser takes AWS's INI file as editors and shells of any system write it: with any line
+ * ending, quotes, comments after a value, or `export`. A value must be printable ASCII, so none can
+ * break a header.
+ *
+ * A file is read again every few seconds. A role's credentials are renewed long before their end,
+ * so that their provider may be down for a while. */
 #include "archived/storage/credentials.h"
 
 #include <strings.h>
@@ -8,7 +14,8 @@
 
 #define RENEW_BEFORE_MS (15ULL * 60 * 1000)
 #define REREAD_MS       2000U
-/* Between tries. A pause after a failure is a share of the time that is left. */
+/* The bounds of a pause between renewals. A pause after a failure is a share of the time that is
+ * left. */
 #define PAUSE_MS_MIN 500U
 #define PAUSE_MS_MAX 30000U
 #define PAUSE_SHARE  10U

@@ -9,20 +9,21 @@ struct credentials {
     char token[32768]; /* may be empty */
 };
 
-/* In milliseconds of a monotonic clock. Zeroed, a renewal is due. */
+/* When credentials are renewed, in milliseconds of a monotonic clock. A zeroed one is due. */
 struct validity {
     uint64_t renew_ms, end_ms;
-    uint64_t failed_ms; /* when the last renewal failed; 0: it didn't */
+    uint64_t failed_ms; /* when the last renewal failed, or 0 */
 };
 
-/* False: one is missing, too long, or has other characters. White space around them is ignored. */
+/* Ignores white space around the values. Returns false if the id or the secret is missing, or if a
+ * value is too long or not printable ASCII. */
 bool credentials_set(struct credentials *credentials, struct span id, struct span secret,
                      struct span token);
 /* Lines before the first [section] count for every profile, so a file of shell variables works. */
 bool credentials_parse(struct span text, struct span profile, struct credentials *ret_credentials);
 bool credentials_equal(const struct credentials *one, const struct credentials *other);
-/* Replaces *token by the text without white space around it. False: it is empty, or no header's
- * value. */
+/* Replaces *token by the text without the white space around it. Returns false if that is empty, or
+ * can't be a header's value. */
 bool credentials_take_token(struct span text, struct buf *token);
 /* Wipes the whole buffer, and releases it. */
 void secret_release(struct buf *secret);
@@ -30,6 +31,6 @@ void secret_release(struct buf *secret);
 struct validity validity_of_role(uint64_t now_ms, uint64_t lasts_ms);
 /* A file tells no end, and may be replaced at any time. */
 struct validity validity_of_file(uint64_t now_ms);
-/* The storage has refused them, whatever their end. */
+/* Makes a renewal due, because the storage has refused the credentials before their end. */
 void validity_on_refused(struct validity *validity);
 bool validity_is_due(const struct validity *validity, uint64_t now_ms);
