@@ -17,8 +17,9 @@ from lint_files import ROOT, new_files
 
 SHARE_MAX = 0.03
 CHECKED = (
-    "bucketd/core/events", "bucketd/core/scan", "bucketd/core/tables", "bucketd/core/write",
-    "bucketd/core/groups", "bucketd/core/holds", "bucketd/core/repair", "bucketd/core/transactions",
+    "bucketd/core/consumers", "bucketd/core/deletion", "bucketd/core/events", "bucketd/core/groups",
+    "bucketd/core/holds", "bucketd/core/pager", "bucketd/core/repair", "bucketd/core/scan", "bucketd/core/search",
+    "bucketd/core/tables", "bucketd/core/transactions", "bucketd/core/write",
     "netd/order", "netd/routing", "netd/transactions",
 )
 PRODUCT = ("archived", "bucketd", "common", "netd", "proto", "supervisor", "webd")

@@ -1,6 +1,9 @@
-/* XACK beside appends: a condition of the transaction, and a part of its entry, or of the
- * ENTRY_SETTLED of its prepare. So an event takes effect once, however many consumers have worked
- * on it. */
+/* Acknowledges events in the same transaction as appends (XACK in MULTI).
+ *
+ * That the events are pending is a condition of the transaction. Their acknowledgement is stored in
+ * the transaction's own entry, or in the ENTRY_SETTLED of its prepare. The appends and the
+ * acknowledgement therefore commit together or not at all. Of several consumers that have worked on
+ * one event, only the first can commit, so the event takes effect once. */
 #include "bucketd/core/consumers/consumers.h"
 
 static struct groups *begin(struct consumers *consumers);
@@ -49,7 +52,7 @@ enum err acks_settle(struct consumers *consumers, struct span list, struct span 
     return ERR_OK;
 }
 
-/* NULL: the groups are lost. */
+/* Begins a decision. Returns the leader's groups, or NULL if they are lost. */
 static struct groups *begin(struct consumers *consumers)
 {
     struct events *events = consumers->events;

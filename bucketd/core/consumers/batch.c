@@ -1,15 +1,16 @@
-/* The decisions about consumer groups that are made in one go share a GROUP entry. Most have fewer
- * bytes than an entry's head and what they needn't repeat.
+/* Collects the decisions about consumer groups that are made in one go into one GROUP entry. Most
+ * decisions have fewer bytes than an entry's head and the values that they can share.
  *
- * Room for the entry is found before its first decision counts. Nothing else may enter the log
- * until it is written. */
+ * The log's room for the entry is secured before the first decision takes effect, so the write
+ * can't fail. Nothing else may enter the log until the batch is written. Answers wait for that
+ * entry. */
 #include "bucketd/core/consumers/consumers.h"
 
 #include "common/assert.h"
 
-/* Further decisions may add so much to the first one. */
+/* A batch reserves this much room for the decisions after its first. */
 #define FURTHER_BYTES_MAX 256U
-/* Behind others, changes may have to say what is 0 at an entry's beginning. */
+/* Changes that follow others may have to restate values that are 0 at an entry's beginning. */
 #define RESTATED_BYTES_MAX 20U
 
 enum err group_batch_add(struct consumers *consumers, struct span changes)

@@ -1,5 +1,13 @@
-/* Asks the rules (bucketd/core/groups) about a task, writes what they have decided into the log,
- * and answers. */
+/* Decides a task (task.h), in these steps:
+ * 1. Checks that this replica leads, and has its groups.
+ * 2. Asks the rules (bucketd/core/groups), with the events that the task has read so far.
+ * 3. If the rules wish for further events and the task may still read, drops the decision. The task
+ *    reads them, and comes back.
+ * 4. Otherwise secures room in the log, applies the changes to the leader's groups, and answers.
+ *
+ * No logged state changes before the log has room, so a decision that waits or fails leaves the
+ * group as it was. The answer leaves only when its entry is committed. An answer without an entry
+ * waits for proof that this replica still leads. */
 #include "bucketd/core/consumers/task.h"
 
 #include "bucketd/core/events/skips.h"
@@ -61,8 +69,8 @@ enum err task_decide(struct group_task *task)
     return ERR_AGAIN;
 }
 
-/* What was read for an earlier group of the same name may have had another filter, or other tags.
- */
+/* Forgets what the task has read for an earlier group of the same name, which may have had another
+ * filter or other tags. */
 static void meet_group(struct group_task *task, const struct group *group)
 {
     known_release(&task->known);
@@ -143,7 +151,7 @@ static enum err ask_rules(struct group_task *task, struct groups *groups, struct
     return err;
 }
 
-/* Where there is no group, Redis tells whether there is a stream. */
+/* Sets the outcome for a missing group. Redis's error says whether the stream exists. */
 static enum err find_no_group(struct group_task *task, const struct groups *groups)
 {
     size_t first;
@@ -171,6 +179,8 @@ static enum err create(struct group_task *task, const struct groups *groups)
     return err;
 }
 
+/* Answers with the bucket's lineage (proto/lineage.h), and logs its first history if it has
+ * none. */
 static enum err tell_lineage(const struct events *events, struct decision *decision)
 {
     const struct msg_group_req *req = decision->req;
@@ -210,8 +220,9 @@ static enum err describe(struct group_task *task, const struct groups *groups)
     return decision->found.len > 0 || req->key.len == 0 ? ERR_OK : find_no_group(task, groups);
 }
 
-/* Who gets events gets only committed ones, and keeps the ends that it has met first; that of a
- * stream is found by reading. A group that begins at the end begins behind all that the log has. */
+/* Sets known.ends. A read or a claim gets only committed events, and keeps the ends that it found
+ * first; a stream's end is found by reading. A group that is created at the end, or moved there,
+ * begins after all events of the log, committed or not. */
 static enum err find_ends(struct group_task *task, const struct groups *groups)
 {
     struct consumers *consumers = task->consumers;
@@ -244,6 +255,7 @@ static enum err find_ends(struct group_task *task, const struct groups *groups)
     return err;
 }
 
+/* Step 4. Returns ERR_AGAIN if the task must wait for room in the log. */
 static enum err carry_out(struct group_task *task, struct groups *groups, struct group *group)
 {
     struct consumers *consumers = task->consumers;
@@ -300,7 +312,7 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
     return ERR_OK;
 }
 
-/* A failure without a reason removes that of an earlier one. */
+/* A NACK without a reason removes the event's earlier reason. */
 static void keep_reasons(struct groups *groups, const struct decision *decision)
 {
     struct span places = decision->req->places;

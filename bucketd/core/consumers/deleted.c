@@ -1,21 +1,26 @@
-/* Pending events that are deleted count as acknowledged, however they went. A client's deletion
- * acknowledges them in its own entry, as far as it can (write/deletes.c). The leader finds the rest
- * here, in the chains that are suspect:
+/* Acknowledges pending events that were deleted, so that no group waits for them for ever.
  *
- * - Whatever `$deletions` lists takes all its events: a sweep looks at each one of the chain.
- * - A trim at an append takes only those that nobody will work on. In the group of a stream, these
- *   are the ones without a consumer; the others can be acknowledged until the group needs their
- *   room. An ordered group delivers trimmed events, so it loses one only when that is parked. */
+ * A client's deletion acknowledges them in its own entry, as far as it can (write/deletes.c). For
+ * the rest, the leader marks the chains (groups/chains.h) that may have such events as suspect, and
+ * checks those in the background, one event at a time:
+ * - A deletion that `$deletions` lists takes all its pending events. A sweep reads each event of
+ *   the chain to find them.
+ * - A trim at an append takes only the events that nobody will work on. In a stream's group, these
+ *   are the ones without a consumer; the others can still be acknowledged, until the group needs
+ *   their room. An ordered group delivers trimmed events, so it loses one only when that is parked.
+ *
+ * A deletion counts even before it is committed, because the acknowledgement follows it in the
+ * log. */
 #include "bucketd/core/consumers/consumers.h"
 
 #include "common/stream_name.h"
 
-/* Steps in one turn. Each reads one event, or makes changes of about so many bytes. */
+/* The most checks in one turn, and the size of the changes that one check makes. */
 #define CHECKS_MAX        64U
 #define CHANGES_BYTES_MAX 200U
-/* The log had no room for an acknowledgement. */
+/* The pause after the log had no room for an acknowledgement. */
 #define RETRY_NS (100 * NS_PER_MS)
-/* While all groups together have too many pending events, all are looked at so often. */
+/* How often all groups are checked while the bucket has too many pending events. */
 #define CLEAR_ALL_NS (1000 * NS_PER_MS)
 
 static void on_listed(struct groups *groups, uint32_t partition, const struct deletion *deletion,
@@ -34,7 +39,7 @@ static bool is_full(const struct consumers *consumers, const struct group *group
     return rules_is_full(&consumers->settings, &consumers->ledger->newest, group);
 }
 
-/* For the group of a stream. */
+/* Whether a stream's group has pending events with versions from `from` to `end` - 1. */
 static bool has_versions(const struct chain *chain, uint64_t from, uint64_t end)
 {
     return part_seek(chain->part, from) < part_seek(chain->part, end);
@@ -127,6 +132,7 @@ uint64_t deleted_pending_turn(struct consumers *consumers)
     return goes_on ? max_u64(now_ns, consumers->check_at_ns) : UINT64_MAX;
 }
 
+/* Takes one step in a suspect chain: starts the read of its next doubtful event, if it has one. */
 static void check(struct consumers *consumers, struct chain *chain)
 {
     const struct group *group = chain->group;
@@ -160,8 +166,8 @@ static void check(struct consumers *consumers, struct chain *chain)
     query_scan(consumers->events, PAGER_NO_LINK, 0, &scan, on_read, consumers);
 }
 
-/* The group of a stream knows its events by version, so none is read. Trims count even if they
- * aren't committed yet: the acknowledgements follow them in the log. False: some are left. */
+/* Acknowledges the trimmed events of a stream's group. Such a group knows its events by version, so
+ * none is read. Returns false if some are left for another step. */
 static bool drop_trimmed(struct consumers *consumers, struct chain *chain)
 {
     const struct key *key = &chain->group->key;
@@ -209,7 +215,7 @@ static void on_read(void *ctx, const struct msg_events_reply *reply)
         group_batch_write(consumers);
 }
 
-/* Also by a deletion that isn't committed yet. */
+/* Whether the event that was read is deleted, if only by an entry that isn't committed yet. */
 static bool is_taken(struct consumers *consumers, const struct chain *chain,
                      const struct pending *event, const struct msg_events_reply *reply)
 {
@@ -229,7 +235,7 @@ static bool is_taken(struct consumers *consumers, const struct chain *chain,
             record.version < ends.first);
 }
 
-/* Releases the changes. False: the log takes none now. */
+/* Adds the changes to the batch, and releases them. Returns false if the log takes none now. */
 static bool acknowledge(struct consumers *consumers, struct changes *done)
 {
     struct events *events = consumers->events;

@@ -5,7 +5,7 @@
 #include "bucketd/core/consumers/consumers.h"
 
 #define SWEEP_EVERY_NS (3600000 * NS_PER_MS)
-/* The log had no room, or this leader can't decide yet. */
+/* The pause when the log had no room, or this leader can't decide yet. */
 #define RETRY_NS        (1000 * NS_PER_MS)
 #define GROUPS_PER_TURN 256U
 

@@ -1,18 +1,21 @@
-/* A group with a filter gets only some of the events that lie before it. They are
- * counted when somebody asks for its lag, so idle groups cost appends nothing. Each part remembers
- * how far it is counted, in the leader's memory.
+/* Counts the lag of groups with a filter, which get only some of the events that lie ahead of them.
  *
- * The bucket runs one scan for this at a time, whoever asks, and other work goes on between them.
- */
+ * The events are counted only when somebody asks for the lag, so idle groups cost appends nothing.
+ * Each part remembers how far it is counted, in the leader's memory, and the next count goes on
+ * from there. Events beyond that point all count as lag, so an unfinished count gives an upper
+ * bound.
+ *
+ * The bucket runs one scan for this at a time, whoever asks, and other work goes on between
+ * scans. */
 #include "bucketd/core/consumers/consumers.h"
 
 #include "common/partition_map.h"
 
-/* A request counts for so long; what is left then makes its lag an upper bound. The console asks
- * about all groups every few seconds. */
+/* How long a request counts, for one key or for all groups. The console asks about all groups every
+ * few seconds. */
 #define KEY_NS (1000 * NS_PER_MS)
 #define ALL_NS (100 * NS_PER_MS)
-/* Short scans that follow each other without a pause. */
+/* The most scans that follow each other without a pause. */
 #define SCANS_MAX 16U
 
 static void begin(struct consumers *consumers, struct lag_count *count, uint64_t until_ns);
@@ -76,8 +79,8 @@ static void begin(struct consumers *consumers, struct lag_count *count, uint64_t
     count->first = consumers->counted_next;
 }
 
-/* True: all are counted. Each request begins behind the group that was last worked on, so that one
- * with much to count doesn't keep the others from it. */
+/* Goes on counting, and returns true when all groups are counted. Each request begins after the
+ * group that was last worked on, so that a group with much to count doesn't starve the others. */
 static bool go_on(struct consumers *consumers, const struct groups *groups, struct span key,
                   struct lag_count *count)
 {
@@ -89,7 +92,7 @@ static bool go_on(struct consumers *consumers, const struct groups *groups, stru
         const size_t i = (count->first + count->done) % all;
         const struct group *group = groups_at(groups, first + i);
         const struct part *part = find_uncounted(groups, group, ends);
-        /* Reading the group tells why a scan has failed. */
+        /* A group whose scan has failed is skipped. Reading the group reports the error. */
         if (part == NULL || (last->failed && last->group == group->number)) {
             consumers->counting.failed &= part == NULL;
             count->done++;
@@ -139,7 +142,7 @@ static void scan(struct consumers *consumers, const struct group *group, const s
     buf_release(&filter);
 }
 
-/* Where the group has moved meanwhile, the scan was in vain. */
+/* Adds a scan's count to its part, unless the group has moved in the meantime. */
 static void on_scanned(void *ctx, const struct msg_events_reply *reply)
 {
     struct consumers *consumers = ctx;

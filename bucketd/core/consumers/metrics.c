@@ -1,4 +1,8 @@
-/* How far consumer groups are: what the groups know themselves, and how many events there are. */
+/* Reports on consumer groups. A group knows its pending events (groups/describe.c); this file adds
+ * how many events it hasn't read, from the partitions' watermarks or the stream's length.
+ *
+ * The metrics take only a few groups, so they take those that most likely need attention: the full
+ * ones first, and then by the age of the oldest pending event. */
 #include "bucketd/core/consumers/consumers.h"
 
 #include <stdlib.h>
@@ -9,8 +13,8 @@
 #define WARN_EVERY_NS (600ULL * 1000 * NS_PER_MS)
 
 struct aged {
-    uint64_t oldest_ns; /* 0: it is full */
-    size_t i;           /* for groups_at */
+    uint64_t oldest_ns; /* 0 for a full group, which sorts first */
+    size_t i;           /* the group's index for groups_at */
 };
 
 static void describe(struct consumers *consumers, const struct group *group,
@@ -71,7 +75,7 @@ void group_metrics_warn(struct events *events, const struct groups *groups, stru
     buf_release(&label);
 }
 
-/* Where a stream's length can't be read, its group shows no lag: reading it tells why. */
+/* A group whose stream's length can't be read shows no lag. Reading the group reports the error. */
 static void describe(struct consumers *consumers, const struct group *group,
                      const struct lag_count *count, bool with_consumers, struct buf *out)
 {

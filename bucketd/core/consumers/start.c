@@ -1,4 +1,8 @@
-/* Where a group begins that is to get the events behind a position. */
+/* Finds where a group begins that is to get the events after a position.
+ *
+ * Positions ascend within a partition and within a stream. For each part, a bisection therefore
+ * finds the first event with a higher position, or else the part's end. `start` keeps the finished
+ * parts and the current range, so the search goes on where it was after each wait for the disk. */
 #include "bucketd/core/consumers/consumers.h"
 
 #include "common/partition_map.h"

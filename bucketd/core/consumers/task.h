@@ -1,39 +1,40 @@
-/* A request about consumer groups is a task until it is answered. It may wait for the disk, or for
- * room in the log, and others pass it meanwhile. So it keeps no decision, only events: it is
- * decided anew each time. */
+/* A task is a request about consumer groups that isn't answered yet. A task may wait for the disk
+ * or for room in the log, and other tasks pass it meanwhile. It therefore keeps only the events
+ * that it has read, and no decision: it is decided anew each time. */
 #pragma once
 
 #include "bucketd/core/consumers/consumers.h"
 
-/* A request reads no more, so that it holds up no append. Its answer says to ask again. */
+/* The most events and rounds that one task reads, so that it holds up no append. Its answer then
+ * says to ask again. */
 #define LOOKED_MAX 10000u
 #define ROUNDS_MAX 8u
 
 struct group_task {
     struct queued_request request;
     struct consumers *consumers;
-    const struct msg_group_req *req; /* that of `request` */
+    const struct msg_group_req *req; /* points into `request` */
     struct key key;
     struct known known;
-    /* Of the group that `known` is about: */
+    /* The token and the filter of the group for which `known` was read. */
     uint32_t token;
     struct buf filter;
-    struct group_start start; /* GROUP_AFTER_POSITION */
-    uint64_t watermark;       /* of a stream's partition, when `known` was begun */
-    uint64_t seen_idx;        /* the commit index then */
-    uint64_t held_bytes;      /* its part of the groups' */
+    struct group_start start; /* only with GROUP_AFTER_POSITION */
+    uint64_t watermark;       /* the watermark of a stream's partition when `known` was begun */
+    uint64_t seen_idx;        /* the commit index at that time */
+    uint64_t held_bytes;      /* the task's share of consumers->held_bytes */
 
-    struct buf wishes;      /* struct wish, of the last decision */
-    size_t wished;          /* so many of them were read */
-    uint32_t rounds;        /* decisions that had wishes */
-    bool spent;             /* a filter has taken its time */
-    struct lag_count lag;   /* GROUP_INFO */
-    struct pager_wait wait; /* for the index pages of its stream */
+    struct buf wishes;      /* struct wish: what the last decision needs */
+    size_t wished;          /* how many of the wishes were read */
+    uint32_t rounds;        /* how many decisions had wishes */
+    bool spent;             /* A scan has used up its budget, so the task reads no more. */
+    struct lag_count lag;   /* only for GROUP_INFO */
+    struct pager_wait wait; /* waits for the index pages of the stream */
 
-    bool waits;    /* for the log, or for its first step */
-    bool reads;    /* a query runs, or the pager reads for it */
-    bool stepping; /* step() is at work, and goes on by itself when the query has ended */
-    bool over;     /* it has failed, or its link is gone */
+    bool waits;    /* The task waits for the log, or for its next step. */
+    bool reads;    /* A query runs, or the pager reads for the task. */
+    bool stepping; /* step() is running, and goes on by itself when the query has ended. */
+    bool over;     /* The task has failed, or its link is gone. */
 };
 
 static inline bool task_may_read(const struct group_task *task)
@@ -42,5 +43,5 @@ static inline bool task_may_read(const struct group_task *task)
            task->known.records.len < task->req->bytes;
 }
 
-/* ERR_AGAIN: the task has wishes, or waits. Otherwise it is answered. */
+/* Returns ERR_AGAIN if the task has wishes, or waits. With any other result, it is answered. */
 enum err task_decide(struct group_task *task) MUST_CHECK;

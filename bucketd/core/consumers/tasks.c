@@ -1,12 +1,17 @@
-/* Requests about consumer groups, from their arrival until they can be decided: reads the events
- * that they need. */
+/* Takes requests about consumer groups from their arrival to their answer (task.h).
+ *
+ * A new task waits for the next turn, so that the requests of one turn share an entry. `step` then
+ * alternates between deciding (decide.c) and reading the events that the decision has wished for,
+ * until the task is answered or must wait. Each task has at most one read under way.
+ *
+ * Memory is bounded: there are at most TASKS_MAX tasks, and while too many bytes are held or
+ * unsent, only the tasks that already hold large events go on reading. */
 #include "bucketd/core/consumers/task.h"
 
 #include "bucketd/core/events/evicted.h"
 
 #define TASKS_MAX 8192u
-/* Of large events in tasks, and of answers that wait for their commit or to leave. Beyond it, only
- * tasks that have or expect a large event go on reading. */
+/* The limit for large events in tasks, plus answers that wait for their commit or to be sent. */
 #define UNSENT_BYTES_MAX (8U << 20)
 
 static enum err find_setting(struct events *events, const struct key *key,
@@ -98,7 +103,8 @@ void groups_on_pass(struct consumers *consumers, const struct msg_group_pass *pa
         wakeups_on_pass(group);
 }
 
-/* Its request is sent again. If both gave events, those of one would reach nobody. */
+/* Ends the link's tasks, because netd sends their requests again. If both copies delivered events,
+ * those of one copy would reach nobody. */
 void groups_link_lost(struct consumers *consumers, uint32_t link)
 {
     REQUEST_QUEUE_EACH (group_task, task, &consumers->tasks)
@@ -129,7 +135,7 @@ static enum err find_setting(struct events *events, const struct key *key,
     return err == ERR_OK ? evicted_find_setting(events, &stream, ret_setting) : err;
 }
 
-/* What comes from netd is trusted no more than it must be. */
+/* Checks every field that the rules rely on, so that a faulty netd can't corrupt a group. */
 static bool is_valid(const struct consumers *consumers, const struct msg_group_req *req)
 {
     struct key key = key_parse(req->key, consumers->events->config->partition_count);
@@ -157,8 +163,8 @@ static bool is_valid(const struct consumers *consumers, const struct msg_group_r
            (!gives || (req->count > 0 && req->count <= GROUP_EVENTS_MAX && req->bytes > 0));
 }
 
-/* netd repeats what takes long, and ignores the first answer. Reading for both would make the next
- * request take longer still. */
+/* Fails the earlier copies of a request. netd repeats a request that takes long, and ignores the
+ * first answer. Reading for both copies would make the next request take longer still. */
 static void end_repeated(const struct group_task *repetition)
 {
     const struct msg_group_req *req = repetition->req;
@@ -173,7 +179,7 @@ static void end_repeated(const struct group_task *repetition)
     }
 }
 
-/* Goes on as far as it can. */
+/* Reads and decides until the task is answered, or must wait. Frees a task that has ended. */
 static void step(struct group_task *task)
 {
     enum err err = ERR_AGAIN;
@@ -207,7 +213,8 @@ static void task_free(struct group_task *task)
 
 /* --- events --- */
 
-/* A decision can't wait halfway, so its stream's length and its start are looked up before. */
+/* Brings in the index pages that a decision will need, because a decision can't wait halfway.
+ * Returns false if the task now waits for them. */
 static bool has_pages(struct group_task *task)
 {
     struct events *events = task->consumers->events;
@@ -245,7 +252,7 @@ static bool must_give_way(const struct group_task *task)
     return task->held_bytes == 0 && unsent > UNSENT_BYTES_MAX;
 }
 
-/* At least so many bytes count as the task's, until it ends. */
+/* Charges the task with at least this many bytes, until it ends. */
 static void hold(struct group_task *task, uint64_t bytes)
 {
     const uint64_t more = bytes - min_u64(bytes, task->held_bytes);
@@ -263,7 +270,8 @@ static void read_wish(struct group_task *task)
     const struct wish *wish = BUF_ITEMS(struct wish, &task->wishes) + task->wished;
     const struct span filter = wish->is_new ? buf_span(&task->filter) : (struct span){0};
     uint64_t count = min_u64(wish->count, LOOKED_MAX);
-    /* Deleted events are passed over; those behind the pending ones may not be of the key. */
+    /* The scan for pending events ends with them. It passes over deleted ones, and the events after
+     * those may belong to another key. */
     uint64_t to = wish->is_new ? UINT64_MAX : wish->from.number + count - 1;
     uint64_t bytes = filter.len > 0 ? SCAN_CHUNK_BYTES : task->req->bytes - task->known.records.len;
     const bool of_stream = task->key.kind == KEY_STREAM;
@@ -282,7 +290,7 @@ static void read_wish(struct group_task *task)
                task);
 }
 
-/* reply NULL: the query has failed. */
+/* Adds a scan's answer to what the task knows. `reply` is NULL if the query has failed. */
 static void take_events(struct group_task *task, const struct msg_events_reply *reply)
 {
     const struct wish *wish = BUF_ITEMS(struct wish, &task->wishes) + task->wished++;

@@ -1,25 +1,35 @@
-/* Deletions wait in a queue until they are committed; erasures in a set until they are carried out.
- */
+/* Tracks each deletion through its three states (deletions.h):
+ * 1. Queued: the entry is in the log. Its events are in the set `queued`, and readers still see
+ *    them.
+ * 2. Committed: a trim has now taken effect, and an erasure moves to `waiting`, which hides its
+ *    events.
+ * 3. Carried out: a round of compaction has ended, and its erasures leave `waiting`.
+ *
+ * A set can't remove single records. A commit therefore only narrows the stream's range in
+ * `queued`, and that set is rebuilt from the queue after a cut, when the queue is empty, or when it
+ * has doubled. */
 #include "bucketd/core/deletion/deletions.h"
 
 #include "bucketd/core/log/decode.h"
 #include "bucketd/core/log/event.h"
 #include "common/partition_map.h"
 
-/* Names may be long: the set is also full when it has so many bytes for each of its places. */
+/* Names may be long, so the set also counts as full at this many bytes for each erasure it may
+ * hold. */
 #define BYTES_PER_ERASURE 64U
-/* While the queue doesn't get empty, its set is made anew when that has doubled, and grown by this.
- */
+/* While the queue never empties, its set is rebuilt when it has doubled and grown by this much
+ * more. */
 #define QUEUED_SLACK_BYTES (64U << 10)
-/* That is enough for about 200,000 streams. */
+/* Enough for about 200,000 streams. */
 #define TOUCHED_BYTES_MAX (8000U << 10)
 
-/* An event that deletes or trims, or a placeholder. In the queue it is the head; its deletions are
- * the body. */
+/* The head of a queue item: an event that deletes or trims, or a placeholder of one. The item's
+ * body is the event's deletions. */
 struct queued {
     uint64_t version, timestamp_ms;
     uint32_t partition;
-    bool is_listed; /* in `$deletions`; false: an append that trims its own stream */
+    /* true for an event of `$deletions`; false for an append that trims its stream */
+    bool is_listed;
 };
 
 static void push(struct deletions *deletions, uint64_t idx, const struct event_view *event);
@@ -195,7 +205,8 @@ static void apply(struct deletions *deletions, const struct queued *head, struct
     while (deletion_next(&list, &deletion)) {
         touch(deletions, head->partition, &deletion);
         deletions->rises += deletion.first > deletion.first_before;
-        if (deletions->shelf != NULL && head->is_listed) /* an append takes its trim along */
+        /* An append updates the shelf with its own trim. */
+        if (deletions->shelf != NULL && head->is_listed)
             shelf_hide(deletions->shelf, head->partition, deletion.stream);
         if (deletion_erases(&deletion))
             add_erasures(deletions, head, &deletion);

@@ -1,4 +1,8 @@
-/* Reads and writes segments/erased (log/format.h). */
+/* Reads and writes segments/erased (erased.h; log/format.h has the layout).
+ *
+ * The file is replaced atomically. Its checksum is salted with the cluster and the bucket, and its
+ * header names the disk. A file from another log therefore reads as "nothing is carried out", which
+ * only makes compaction look at everything again. */
 #include "bucketd/core/deletion/erased.h"
 
 #include "bucketd/core/log/segment.h"

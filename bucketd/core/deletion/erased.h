@@ -1,22 +1,24 @@
-/* The file segments/erased: how far deletions are carried out in this replica's files. Without it,
- * all are looked at again, which changes nothing twice. */
+/* The file segments/erased, which records how far compaction has carried out deletions in this
+ * replica's files. Without the file, all deletions are looked at again, which is harmless. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
 
-/* Zeroed: none is. */
+/* A zeroed one says that nothing is carried out. */
 struct erased {
-    uint64_t idx;         /* the erasures up to this entry are */
-    uint64_t uncut;       /* no segment below this one has cut entries, or prepares with content */
-    uint32_t planned_end; /* the last round with trims has ended before this segment */
-    bool minds_tags;      /* the round that has set `uncut` has left no trimmed event with tags */
-    struct buf versions;  /* uint64_t by slot: of `$deletions`, the first that may not be */
+    uint64_t idx;         /* The erasures up to this entry are carried out. */
+    uint64_t uncut;       /* No segment below this one has cut entries, or prepares with content. */
+    uint32_t planned_end; /* The last round with trims has ended before this segment. */
+    bool minds_tags;      /* The round that set `uncut` has left no trimmed event with tags. */
+    /* uint64_t by slot: the first version of `$deletions` that may still wait */
+    struct buf versions;
 };
 
-/* Leaves *erased zeroed where there is no whole file of this log. False: there is none at all. */
+/* Reads the file. Leaves *erased zeroed if the file is missing, damaged or of another log. Returns
+ * false only if it is missing. */
 bool erased_read(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
                  struct erased *erased);
-/* Both are durable afterwards. */
+/* The next two are durable when they return. */
 enum err erased_write(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
                       const struct erased *erased) MUST_CHECK;
 enum err erased_remove(struct disk *disk) MUST_CHECK;

@@ -1,10 +1,14 @@
-/* Records back to back, and a hash table that leads to them. Names are compared whole: a hash that
- * two streams share must never erase the wrong one. */
+/* Implements the set (erasures.h) as records that lie back to back, and a hash table of their
+ * offsets. A record's key is its partition, stream and version; a stream's range has the version
+ * WHOLE. Records are never removed singly: erasures_drop_older builds a new set.
+ *
+ * Lookups compare whole names, because a hash that two streams share must never erase the wrong
+ * one. */
 #include "bucketd/core/deletion/erasures.h"
 
 #include "bucketd/core/index/format.h"
 
-/* In the place of a version: the record of the stream's range. */
+/* The version under which a stream's range is stored. */
 #define WHOLE UINT64_MAX
 #define UNIT  8U
 
@@ -12,7 +16,7 @@ struct record {
     struct erasure_range range;
     uint32_t round;
     uint16_t partition;
-    bool is_single; /* its version is range.from */
+    bool is_single; /* The version is range.from. */
     uint8_t name_len;
     uint8_t name[];
 };

@@ -1,7 +1,10 @@
-/* Two sets take turns: when the newer one is full, the older one is forgotten. */
+/* Keeps the last erasures (last_erasures.h) in bounded memory. New ones go into the set `newer`.
+ * When that is full, it becomes `older`, and the former `older` is reduced to the highest watermark
+ * of each partition. A lookup takes the maximum of all three, so forgetting never makes an answer
+ * earlier. */
 #include "bucketd/core/deletion/last_erasures.h"
 
-/* That is enough for about 20,000 streams with their keys. */
+/* Enough for about 20,000 streams with their keys. */
 #define SET_BYTES_MAX (2U << 20)
 #define ANY_STREAM    "*"
 

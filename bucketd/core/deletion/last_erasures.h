@@ -1,15 +1,16 @@
-/* When streams and partition keys have last lost content, for the guard INTACT. The time is the
- * partition's watermark: a read at this one, or above, has seen the erasure.
+/* Tells the guard INTACT when a stream or a partition key last lost content. The time is given as
+ * the partition's watermark: a read at that watermark, or above, has seen the erasure.
  *
- * It has the recent erasures by name, so a busy queue makes no other stream look erased. Of the
- * older ones, and those before the start, it keeps only the last of each partition. So it may err
- * only towards "later", and only for reads that are older than all that it has by name. */
+ * Recent erasures are kept by name, so that a busy queue makes no other stream look erased. For
+ * older erasures, and those before the start, only the last of each partition is kept. The answer
+ * can thus only be too late, and that matters only to reads that are older than all the erasures
+ * kept by name. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
 #include "bucketd/core/log/deletion.h"
 
-/* It begins as zeros, but for the seeds of the sets, whose ranges end at these watermarks. */
+/* Begins zeroed, except for the sets' seeds. The end of each range in a set is a watermark. */
 struct last_erasures {
     struct erasures newer, older;
     struct erasures forgotten; /* one range for each partition */
@@ -18,7 +19,8 @@ struct last_erasures {
 void last_erasures_release(struct last_erasures *last);
 void last_erasures_add(struct last_erasures *last, uint32_t partition,
                        const struct deletion *deletion, uint64_t watermark);
-/* Anything in this partition may have been erased up to there. */
+/* Notes that anything in this partition may have been erased up to this watermark. */
 void last_erasures_forget(struct last_erasures *last, uint32_t partition, uint64_t watermark);
-/* name: a stream's, or the bytes of a partition key. 0: never. */
+/* Returns the watermark of the last erasure, or 0 if there was none. `name` is a stream's name, or
+ * the bytes of a partition key. */
 uint64_t last_erasures_find(const struct last_erasures *last, uint32_t partition, struct span name);

@@ -1,4 +1,8 @@
-/* Computes the rate of merges, and when the next piece of each class is due (pace.h). */
+/* Computes the rate of merges, and when the next piece of each class is due (pace.h has the rules).
+ *
+ * There are no tokens to save up. A piece is charged after it has ended, by moving the due time of
+ * its class to the piece's start plus its bytes at the current rate. An idle bucket thus earns no
+ * burst. */
 #include "bucketd/core/merges/pace.h"
 
 #include "bucketd/core/env.h"

@@ -1,5 +1,11 @@
-/* Block cache (cache.h): fixed frames found by an open-addressing table, replaced by a clock hand.
- */
+/* The block cache (cache.h): a fixed number of frames, which a hash table with linear probing finds
+ * by segment and block. When no frame is free, a clock hand evicts the next one without a recent
+ * hit.
+ *
+ * Invariants:
+ * - A frame is in the table exactly while it has bytes, and the table is at most half full.
+ * - A frame's known bytes are a prefix of its block, without gaps.
+ * - Filling a block from its start clears its marks, so a mark never vouches for other bytes. */
 #include "bucketd/core/pager/cache.h"
 
 #include <stdlib.h>
@@ -11,17 +17,17 @@
 struct frame {
     uint64_t segment;
     uint64_t block;
-    uint8_t *bytes;     /* CACHE_BLOCK_BYTES, and marks; NULL: the frame is free */
+    uint8_t *bytes; /* the block, followed by its marks; NULL if the frame is free */
     uint32_t known;     /* bytes known from the block's start */
-    uint32_t next_free; /* of a free frame: the next one, or NO_FRAME */
+    uint32_t next_free; /* links the free frames, up to NO_FRAME */
     bool referenced;    /* hit since the hand last passed */
 };
 
 struct cache {
     uint64_t seed;
-    struct frame *frames; /* frames_max of them, of which frames_made were ever used */
+    struct frame *frames; /* Only the first frames_made of frames_max were ever used. */
     uint32_t frames_max, frames_made, free_head, hand;
-    uint32_t *table; /* frame + 1; 0 = empty. Never more than half full */
+    uint32_t *table; /* a frame's number + 1, or 0 for an empty cell */
     uint32_t table_mask;
     uint64_t changes;
     struct cache_stats stats;
@@ -166,7 +172,7 @@ static void fill(struct frame *frame, uint32_t from, const void *bytes, uint32_t
     frame->known = from + len;
 }
 
-/* All events that begin there. */
+/* Marks all events that begin in this range as verified. */
 static void mark(struct frame *frame, uint32_t from, uint32_t len)
 {
     uint8_t *marks = frame->bytes + CACHE_BLOCK_BYTES;
@@ -179,8 +185,7 @@ static void mark(struct frame *frame, uint32_t from, uint32_t len)
         marks[at / 8] |= (uint8_t)(1u << at % 8);
 }
 
-/* --- the table: linear probing ------------------------------------------------------------------
- */
+/* --- the table: linear probing --- */
 
 static uint32_t home(const struct cache *cache, uint64_t segment, uint64_t block)
 {
@@ -229,8 +234,7 @@ static void discard(struct cache *cache, uint32_t number)
     cache->stats.entries--;
 }
 
-/* --- frames
- * --------------------------------------------------------------------------------------- */
+/* --- frames --- */
 
 /* Second chance: the hand passes over what was hit since it last came by. */
 static uint32_t evict(struct cache *cache)
@@ -261,7 +265,7 @@ static uint32_t take_frame(struct cache *cache)
     return number;
 }
 
-/* An empty block of this key, which isn't in the table. */
+/* Adds an empty block under a key that isn't in the table yet. Returns its frame. */
 static uint32_t insert(struct cache *cache, uint64_t segment, uint64_t block)
 {
     uint32_t number = take_frame(cache);

@@ -1,7 +1,14 @@
-/* The block cache in front of pager_read (cursor.h). */
+/* Serves a cursor's bytes (cursor.h) from the cheapest source that has all of them:
+ * 1. the cached block at the cursor, which cursor_move has already looked up;
+ * 2. the window, which is the cursor's last read;
+ * 3. several cached blocks, copied together;
+ * 4. pager_read, which fills the window, and the cache too if it reads whole blocks.
+ *
+ * A place points into the cache's memory. cursor_move therefore forgets all places when the cache
+ * has changed, and so does the cursor's own cache_put. */
 #include "bucketd/core/pager/cursor.h"
 
-/* The first bytes of a record that are asked of the memory ahead. */
+/* How much of an expected record the CPU prefetches. */
 #define PREFETCH_BYTES 320U
 
 static struct cached_place find_place(struct pager *pager, uint64_t segment, uint64_t offset);
@@ -110,7 +117,7 @@ static void forget_places(struct page_cursor *cursor)
     cursor->place.block.len = 0;
 }
 
-/* These three return NULL where they don't have all the bytes. */
+/* in_place, in_window and in_cache return NULL unless they have all the bytes. */
 static const uint8_t *in_place(const struct cached_place *place, size_t len)
 {
     const size_t at = place->offset - place->block_offset;

@@ -1,4 +1,9 @@
-/* The pager's open files (files.h). */
+/* The pager's open files (files.h). A path's hash picks a set of WAYS entries. A path that isn't in
+ * its set replaces the least recently used entry there.
+ *
+ * A handle that is lent to a job is never closed or replaced. If its file is forgotten meanwhile,
+ * the entry only loses its path, so that no lookup finds it, and the last job's return closes
+ * it. */
 #include "bucketd/core/pager/files.h"
 
 #include <stdlib.h>

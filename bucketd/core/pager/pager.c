@@ -1,4 +1,17 @@
-/* Attempts, their misses, and the jobs that read them (pager.h). */
+/* Runs attempts, collects their misses, and reads those in jobs (pager.h).
+ *
+ * A wait goes round this cycle until an attempt ends without a miss:
+ *
+ *   attempt -> queue `to_start` -> job -> queue `to_resume` -> attempt
+ *
+ * Invariants:
+ * - A wait's extents are those that were read for it, followed by its `misses` unread ones. Only
+ *   the job touches them while it runs.
+ * - No attempt sees bytes of a replaced file: pager_forget raises the epoch, and pager_enter drops
+ *   the extents of an older one.
+ * - Every work ends: after ROUNDS_MAX jobs without progress, its reads block.
+ * - Memory is bounded: the queues stall while too many bytes are being read or wait to be sent.
+ *   Work for appends, and work that holds a reply, goes first, so that it can free memory. */
 #include "bucketd/core/pager/pager.h"
 
 #include <stdlib.h>
@@ -6,46 +19,46 @@
 #include "bucketd/core/pager/files.h"
 #include "common/assert.h"
 
-/* Bytes that are being read or wait to be used, unless one job alone has more; and replies that are
- * held or wait to leave, beyond which no job is started and no work goes on. */
+/* The limit for bytes that are being read or wait to be used, unless one job alone has more. Then
+ * the limit for replies that are held or unsent, beyond which no job starts and no work resumes. */
 #define READING_BYTES_MAX (8ull << 20)
 #define REPLY_BYTES_MAX   (8ull << 20)
-/* Of one attempt. Its first miss is always read. */
+/* The limits for one attempt's misses. Its first miss is always read. */
 #define MISSES_MAX       128u
 #define MISSED_BYTES_MAX (1u << 20)
-/* A cold lookup takes about ten rounds. Work that needs more bytes at once than the pager keeps for
- * it would never end. */
+/* A cold lookup takes about ten rounds. Without this limit, work that needs more bytes at once than
+ * the pager keeps for it would never end. */
 #define ROUNDS_MAX 16u
 #define KEPT_MAX   (2 * MISSES_MAX)
-/* An attempt copies so much from the page cache for a scan. Then a job takes over, and others get
- * their turn. */
+/* An attempt copies at most this much from the page cache for a scan. Then a job takes over, and
+ * other work gets its turn. */
 #define COPIED_BYTES_MAX (4u << 20)
-/* What is read of a file whose size is asked for: its header. */
+/* Asking for a closed file's size reads this much of it: its header. */
 #define HEADER_BYTES 4096u
 
-/* A part of a file that an attempt has missed. */
+/* A range of a file that an attempt has missed. */
 struct extent {
     char path[PAGED_PATH_MAX];
-    uint64_t hash; /* of the path */
+    uint64_t hash; /* the hash of the path */
     uint64_t from, to;
     bool sequential;
-    bool hint;                 /* it is only brought into the page cache */
-    bool used;                 /* by the attempt at hand, so the next one may need it again */
-    struct paged_file *lender; /* of the handle that the job uses; NULL: the job opens the file */
+    bool hint; /* The range is only brought into the page cache. */
+    bool used; /* The current attempt has used it, so the next one may need it again. */
+    struct paged_file *lender; /* the owner of the job's handle; NULL if the job opens the file */
 
     /* The job's results. */
     struct buf bytes;
     enum err err;
-    bool opened;         /* else `err` is that of the opening */
-    struct file *handle; /* NULL: an earlier extent has this file's, or the pager has taken it */
+    bool opened;         /* If false, `err` is the error of opening. */
+    struct file *handle; /* NULL if an earlier extent has the file's handle, or the pager took it */
     uint64_t size;
 };
 
-/* Which of a wait's extents stay for its next attempt. */
+/* The extents that a wait keeps for its next attempt. */
 enum kept_extents {
     KEEP_NONE,
-    KEEP_USED,   /* the same work is attempted again; its misses stay, too */
-    KEEP_UNUSED, /* other work follows */
+    KEEP_USED,   /* The same work is attempted again. Its misses stay too. */
+    KEEP_UNUSED, /* Other work follows. */
 };
 
 static const struct disk_ops paged_ops;
@@ -205,7 +218,8 @@ static bool blocks(const struct pager *pager)
     return wait == NULL || wait->rounds >= ROUNDS_MAX || wait->rounds_before >= ROUNDS_MAX;
 }
 
-/* ERR_AGAIN: the file isn't open, and its directory may have to come from the disk. */
+/* Opens the file unless it is open. Returns ERR_AGAIN if its directory may have to come from the
+ * disk. */
 static enum err open_now(struct pager *pager, struct paged_file *file)
 {
     struct disk *disk = pager->env->disk;
@@ -235,8 +249,8 @@ static enum err read_now(struct pager *pager, struct paged_file *file,
     return request->from + scratch->len >= request->offset + request->len ? ERR_OK : ERR_AGAIN;
 }
 
-/* One of the attempt's, read or missed, that has these bytes or tells that the file can't be
- * opened. */
+/* Returns the attempt's extent, read or missed, that covers these bytes or tells that the file
+ * can't be opened. Returns NULL if there is none. */
 static struct extent *find_extent(const struct pager *pager, const struct paged_file *file,
                                   uint64_t offset, uint64_t len)
 {
@@ -358,13 +372,15 @@ static void start_job(struct pager *pager, struct pager_wait *wait)
     env_start_job(pager->env, &wait->job);
 }
 
-/* Its job starts at once, and it is resumed before others, who may be waiting for it. */
+/* Whether the wait's job starts at once, and the wait resumes before others, which may depend on
+ * it. */
 static bool goes_first(const struct pager_wait *wait)
 {
     return wait->for_appends || wait->held_bytes > 0;
 }
 
-/* What was read may be much smaller than the reply: it may be compressed. */
+/* Whether the wait's link has room for a reply. The size of the read is no guide, because the data
+ * may be compressed. */
 static bool may_reply(const struct pager *pager, const struct pager_wait *wait)
 {
     const struct buf *out =
@@ -373,7 +389,7 @@ static bool may_reply(const struct pager *pager, const struct pager_wait *wait)
     return held + (out != NULL ? out->len : 0) <= REPLY_BYTES_MAX;
 }
 
-/* The extent that opens this one's file: the first of them. */
+/* Returns the first extent of the same file, which opens the file for all of them. */
 static struct extent *opener_of(struct extent *first, const struct extent *extent)
 {
     while (first->hash != extent->hash || first->sequential != extent->sequential ||
@@ -436,7 +452,8 @@ static enum err paged_open(struct disk *disk, const char *path, enum open_mode m
     ASSERT(mode == OPEN_READ);
     struct paged_file *file = files_find(pager, path, false);
     enum err err = open_now(pager, file);
-    if (err == ERR_AGAIN) { /* its first read opens it, and the next attempt learns of a failure */
+    /* The first read opens the file, and the next attempt learns of a failure. */
+    if (err == ERR_AGAIN) {
         const struct extent *failure = find_extent(pager, file, UINT64_MAX, 0);
         err = failure != NULL ? failure->err : ERR_OK;
     }
@@ -473,7 +490,7 @@ static enum err paged_pread(struct disk *disk, struct file *file, uint64_t offse
     return ERR_OK;
 }
 
-/* Only beside a miss: it adds to that round trip, and causes none. */
+/* A prefetch only joins the round trip of a miss, and never causes one. */
 static void paged_prefetch(struct disk *disk, struct file *file, uint64_t offset, uint64_t len)
 {
     struct pager *pager = (struct pager *)disk;

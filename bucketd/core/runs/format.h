@@ -40,23 +40,24 @@ struct run_id {
 struct run_header {
     uint64_t magic;
     uint32_t version;
-    uint32_t crc; /* of this struct with this field 0, and of the pages' first hashes */
+    uint32_t crc; /* covers this struct with this field 0, and the pages' first hashes */
     struct run_id id;
     uint64_t hash_from, hash_end;
-    uint64_t chain; /* of the log at the end of its segments, whichever editions they are of */
+    uint64_t chain; /* the log's hash chain at the end of the run's segments, in any edition */
     uint32_t directory, slots;
-    uint32_t has_copies : 1; /* 0: it has only addresses, and so no content of events */
+    uint32_t has_copies : 1; /* 0 if all items are addresses, so that the file has no content */
     uint32_t stamp : 31; /* see run_stamp_of; 0 without copies, or from version 0.5.0 and before */
-    uint32_t families;   /* the sum of those of its segments: see run_edition_family */
-    uint64_t items;      /* in all slices */
-    uint64_t copied_bytes; /* of all items, uncompressed; 0 without copies */
+    uint32_t families;   /* the sum of run_edition_family over the run's segments */
+    uint64_t items;      /* the count over all slices */
+    uint64_t copied_bytes; /* the uncompressed size of all items; 0 without copies */
 };
 _Static_assert(sizeof(struct run_header) == 120, "fixed layout");
 
-/* A run has no content that its segments lack: compaction takes it from the run first, and gives
- * the segment an edition of the same family. A repair, or the compaction of version 0.4.0, doesn't
- * mind the runs, and its edition begins another family. A start drops the runs that this concerns.
- */
+/* An edition is one version of a segment's file, and a family is a line of editions that the runs
+ * may trust. A run must have no content that its segments lack. Compaction takes content from the
+ * run first, and gives the segment an edition of the same family. A repair, or the compaction of
+ * version 0.4.0, ignores the runs, and its edition begins another family. A start then drops the
+ * runs over that segment. */
 #define EDITION_FAMILY_MASK 0x4c494e45U
 static inline uint32_t run_edition_family(uint64_t edition)
 {
@@ -83,7 +84,7 @@ struct run_entry {
 
 #define RUN_PAGE_SLOTS 510U
 struct run_page {
-    uint32_t crc; /* of the rest */
+    uint32_t crc; /* covers the rest of the page */
     uint32_t count;
     struct run_entry entries[RUN_PAGE_SLOTS + 1]; /* one more tells where the last slot ends */
 };
@@ -103,5 +104,5 @@ _Static_assert(sizeof(struct run_address) == 16, "fixed layout");
 #define SLICE_ITEMS_MAX      128U
 #define SLICE_BYTES_MAX      (32U << 10)
 #define SLICE_COPY_BYTES_MAX (4U << 10)
-/* Only names that were made to collide come near it. */
+/* The limit of a slot. Only stream names that were made to collide come near it. */
 #define RUN_SLOT_BYTES_MAX (1U << 20)

@@ -1,4 +1,9 @@
-/* Chooses the next merge by the rules in policy.h. */
+/* Chooses the next merge by the five rules in policy.h, which merge_policy_choose tries in their
+ * order.
+ *
+ * Every merge ends with the newest run, or with the new segments. `widen` then moves its start back
+ * over older runs for as long as count_due finds them too narrow for their place. No merge reaches
+ * into an unfinished one (first_free_run), so outputs never overlap. */
 #include "bucketd/core/runs/policy.h"
 
 /* This many uncovered segments start a merge, and each run is RUN_RATIO times as wide as the next.

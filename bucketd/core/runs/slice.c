@@ -1,4 +1,11 @@
-/* Reads and writes the bytes of a slice (slice.h). */
+/* Reads and writes the bytes of a slice (slice.h).
+ *
+ * slice_read checks every field against the limits of format.h, and slice_unpack checks that the
+ * items fill their length exactly. Other code may therefore walk an unpacked slice without bounds.
+ *
+ * A merge usually appends items to a slice that was compressed before. slice_compress then keeps
+ * the old lz4 sequences, and compresses only the rest, so that a merge's work follows the new
+ * bytes. */
 #include "bucketd/core/runs/slice.h"
 
 #include <lz4.h>

@@ -1,10 +1,12 @@
-/* Searches: each reads backwards through the log, and keeps what it wants (search_filter.h).
+/* Runs searches. Each reads backwards through the log, and keeps what it wants (search_filter.h).
  *
- * Appends come first. All searches share one background reader, and take turns chunk by chunk. A
- * chunk stays within a segment, whose index of names may spare reading it.
+ * Appends come first: all searches share one background reader, and take turns chunk by chunk. A
+ * chunk stays within a segment, whose index of names may spare reading it. A search answers when
+ * its result is full, the log ends, or ANSWER_NS has passed.
  *
- * Between requests a search stands at an event, not at an offset: replicas have the same events in
- * the same order, but in other places of other files. So it can go on at any replica. */
+ * An answer's cursor names an event, not an offset. Replicas have the same events in the same
+ * order, though at other offsets, so the next request can go to any replica. Within a request, the
+ * search stands at an offset, and fails if a compaction moves the events. */
 #include "bucketd/core/search/search.h"
 
 #include <stdlib.h>
@@ -15,20 +17,20 @@
 #include "bucketd/core/scan/partition.h"
 #include "common/assert.h"
 
-/* More wait only if somebody floods the bucket: they get ERR_BUSY. */
+/* Only a flood of requests exceeds this, and gets ERR_BUSY. */
 #define SEARCHES_MAX 256u
-/* Then a search answers with what it has, so that its asker can show how far it is. */
+/* A search answers with what it has after this time, so that its asker can show progress. */
 #define ANSWER_NS (250 * NS_PER_MS)
 
 struct search {
     TAILQ_ENTRY(search) in_turn;
     uint32_t link;
     uint64_t req_id, answer_ns;
-    uint64_t partition, need; /* as in find_req */
+    uint64_t partition, need; /* the cursor, as in find_req */
     bool gentle;
     bool has_begun, has_moved;
     uint32_t layout; /* see struct scans */
-    uint64_t at;     /* as in a backwards_source */
+    uint64_t at;     /* the place, as in a backwards_source */
     struct search_filter filter;
 };
 
@@ -47,7 +49,7 @@ static void answer(struct events *events, struct search *search,
 static uint64_t thousandths_before(const struct events *events, uint64_t number);
 static void search_end(struct searches *searches, struct search *search);
 
-/* The next turn goes on. */
+/* Nothing is to do, because search_turn polls the reader. */
 static void resume(void *ctx)
 {
     (void)ctx;
@@ -88,7 +90,8 @@ void search_on_request(struct searches *searches, uint32_t link, const struct ms
         search_end(searches, search);
 }
 
-/* False: the request is failed. */
+/* Sets up the search's filter, and checks its cursor. Otherwise fails the request, and returns
+ * false. */
 static bool is_valid(struct events *events, struct search *search, const struct msg_find_req *req)
 {
     const struct partition *partition = commit_partition(&events->partitions, req->partition);
@@ -147,12 +150,13 @@ static void take_turn(struct searches *searches, struct search *search)
     search_end(searches, search);
 }
 
-/* ERR_OK: it has moved on. ERR_FULL: it is time to answer, and it stands at *next. ERR_NOTFOUND: no
- * event is left. ERR_CHANGED: its place is void. */
+/* Moves the search on by a chunk, or by what an index lets it skip, and returns ERR_OK. Returns
+ * ERR_FULL if it is time to answer, with *next as the cursor; ERR_NOTFOUND if no event is left; and
+ * ERR_CHANGED if the search's place is void. */
 static enum err step(struct searches *searches, struct search *search, struct backwards_event *next)
 {
     struct events *events = searches->events;
-    /* Where events are missing another replica has them; without one it shows what there is. */
+    /* Another replica has the events that are missing here. A sole replica shows what it has. */
     if (events->segments->holed && !raft_is_alone(events->raft))
         return ERR_CORRUPT;
     if (search->has_begun && search->layout != events->scans.layout)
@@ -184,7 +188,7 @@ static enum err step(struct searches *searches, struct search *search, struct ba
     return read_chunk(searches, search);
 }
 
-/* At the event of its cursor, or behind the last committed one. */
+/* Puts the search at the event of its cursor, or without one at the last committed event. */
 static enum err find_start(struct events *events, struct search *search)
 {
     search->layout = events->scans.layout;
@@ -204,7 +208,8 @@ static enum err find_start(struct events *events, struct search *search)
     return ERR_OK;
 }
 
-/* A sealed segment tells how many events have each name. ERR_NOTFOUND: they must be read. */
+/* Takes a whole sealed segment's counts from its index of names. Returns ERR_NOTFOUND if the events
+ * must be read instead. */
 static enum err take_counts(struct events *events, struct search *search,
                             const struct backwards_event *next)
 {
@@ -224,7 +229,8 @@ static enum err take_counts(struct events *events, struct search *search,
     return ERR_OK;
 }
 
-/* It also tells when they were stored, and where they are. ERR_NOTFOUND: the next one may fit. */
+/* Skips the stretches of the segment in which its index of names shows no wanted name or time.
+ * Returns ERR_NOTFOUND if the next event may be wanted. */
 static enum err skip_by_names(struct events *events, struct search *search,
                               const struct backwards_event *next)
 {
@@ -266,7 +272,7 @@ static enum err read_chunk(struct searches *searches, struct search *search)
     return err == ERR_FULL || err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* next NULL: it has looked at all events. */
+/* `next` is NULL if the search has looked at all events. */
 static void answer(struct events *events, struct search *search, const struct backwards_event *next)
 {
     struct msg_find_reply reply = {.req_id = search->req_id,
@@ -282,7 +288,8 @@ static void answer(struct events *events, struct search *search, const struct ba
         msg_pack_find_reply(out, &reply);
 }
 
-/* Of the log, as if all older segments were equally long. */
+/* Estimates how much of the log lies before this place, as if all sealed segments were equally
+ * long. */
 static uint64_t thousandths_before(const struct events *events, uint64_t number)
 {
     const struct lsn end = wal_durable(events->wal);

@@ -6,7 +6,7 @@
 
 struct searches {
     struct events *events;
-    TAILQ_HEAD(, search) list; /* the first one has the reader */
+    TAILQ_HEAD(, search) list; /* The first search has the reader. */
     uint32_t count;
     struct reader reader;
     bool is_in_chunk;
@@ -14,6 +14,6 @@ struct searches {
 
 void search_init(struct searches *searches, struct events *events);
 void search_on_request(struct searches *searches, uint32_t link, const struct msg_find_req *req);
-/* Goes on with those that wait. Returns the next wanted time. */
+/* Gives the next search its turn. Returns the next wanted time. */
 uint64_t search_turn(struct searches *searches);
 void search_release(struct searches *searches);

@@ -1,4 +1,9 @@
-/* Compares events with what a search wants, and keeps or counts those that pass. */
+/* Applies a search's conditions to each event, the cheapest first: the time, the user's right to
+ * read, and then the text in the payload or the metadata, ignoring the case of ASCII letters.
+ *
+ * A match is kept (FIND_EVENTS), kept if it is the first of its stream (FIND_STREAMS), or counted
+ * under its name (FIND_NAMES). The last two use tallies in a hash table of fixed size. The answer
+ * counts as full long before that table is. */
 #include "bucketd/core/search/search_filter.h"
 
 #include <stdlib.h>
@@ -8,14 +13,14 @@
 #include "common/assert.h"
 #include "common/json_quote.h"
 
-/* The answer is full with so many names. One segment's file may add as many at once. */
+/* The answer is full at this many names. One segment's index may add as many again at once. */
 #define TALLIES_MAX INDEX_NAMES_MAX
 #define CELLS       (4 * (size_t)TALLIES_MAX)
 
 _Static_assert(FIND_COUNT_MAX <= TALLIES_MAX, "each stream that is found has a tally");
 
 struct tally {
-    size_t key_at, key_len; /* in the keys */
+    size_t key_at, key_len; /* the key's place in filter->keys */
     uint64_t events, bytes, first_ms, last_ms;
 };
 
@@ -84,7 +89,7 @@ uint64_t search_filter_add(struct search_filter *filter, const struct event_view
     return cost + event->metadata.len + event->payload.len;
 }
 
-/* As it is, or as JSON encoders escape it. */
+/* Whether the bytes contain the text, either literally or with JSON's escapes. */
 static bool has_text(struct search_filter *filter, struct span bytes)
 {
     if (filter->text.len == 0 || bytes.len < filter->text.len)
@@ -141,7 +146,7 @@ static void take(struct search_filter *filter, const struct event_view *event, u
     filter->count++;
 }
 
-/* Adds one where there is none. */
+/* Returns the key's tally, and adds one if there is none. */
 static struct tally *find_tally(struct search_filter *filter, struct span key)
 {
     size_t cell = XXH3_64bits_withSeed(key.ptr, key.len, filter->hash_seed) % CELLS;

@@ -1,4 +1,9 @@
-/* The table of ages; ages.h states its contract. */
+/* The table of ages (ages.h has the contract): an array of marks, sorted by point and by time
+ * alike.
+ *
+ * One bisection therefore serves lookups by either. A new commit appends a mark. A merged fact
+ * replaces the marks that it makes needless. Thinning joins neighbours, and always keeps the later
+ * time, so no step makes an event older than it is. */
 #include "bucketd/core/timers/ages.h"
 
 #include "common/assert.h"

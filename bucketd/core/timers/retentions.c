@@ -1,4 +1,11 @@
-/* The retention settings; retentions.h states the algorithm and its invariant. */
+/* Keeps the retention settings in step with the log (retentions.h has the algorithm and its
+ * invariant).
+ *
+ * Whenever an entry replaces or removes a setting, `change` first logs the old value for a cut. The
+ * idle flag and the leader's waits have no undo: the leader checks them before it acts.
+ *
+ * A setting's one timer is in `loads` while the setting is unloaded, and otherwise in the set's
+ * heap, or in none. retentions_check_invariants asserts that, and the counts. */
 #include "bucketd/core/timers/internal.h"
 
 #include <stdlib.h>
