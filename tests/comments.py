@@ -20,7 +20,7 @@ CHECKED = (
     "bucketd/core/consumers", "bucketd/core/deletion", "bucketd/core/events", "bucketd/core/groups",
     "bucketd/core/holds", "bucketd/core/pager", "bucketd/core/repair", "bucketd/core/scan", "bucketd/core/search",
     "bucketd/core/tables", "bucketd/core/transactions", "bucketd/core/write",
-    "netd/order", "netd/routing", "netd/transactions",
+    "netd/clients", "netd/order", "netd/routing", "netd/subscriptions", "netd/transactions",
 )
 PRODUCT = ("archived", "bucketd", "common", "netd", "proto", "supervisor", "webd")
 

@@ -1,4 +1,9 @@
-/* Users from their file, and the connections that they have. */
+/* Puts a set of users in force, and logs refused logins and commands (accounts.h).
+ *
+ * When the users change, each connection is compared with the new user of the same name. If that
+ * user keeps all rights and the connection's password, the connection goes on under it. Otherwise
+ * the connection takes no further command, and ends. No running command is thus ever checked a
+ * second time. */
 #include "netd/clients/accounts.h"
 
 #include <stdio.h>
@@ -11,7 +16,7 @@
 #include "netd/clients/clients.h"
 #include "netd/users/equivalent_commands.h"
 
-/* Changed users that are named in the log; the rest is counted. */
+/* The log names this many changed users, and only counts the rest. */
 #define CHANGES_MAX 100u
 
 static void log_warnings(const struct clients *clients, const struct users *users);
@@ -29,7 +34,7 @@ void accounts_init(struct clients *clients)
         accounts->refusals = calloc(1, sizeof *accounts->refusals);
         ASSERT(accounts->refusals != NULL);
     }
-    /* Without a file, or with one that can't be used: then only the operator gets in. */
+    /* There is no file, or it can't be used. In the second case, only the operator gets in. */
     if (accounts->users == NULL) {
         const char *text = accounts->in_file                     ? "user default off"
                            : config->network.password[0] == '\0' ? "user default on nopass ~* +@all"
@@ -37,7 +42,7 @@ void accounts_init(struct clients *clients)
         accounts->users =
             users_parse(span_str(text), accounts->acts, config->network.password, &error);
         ASSERT(accounts->users != NULL);
-        /* Without a file, passwords may differ. */
+        /* The hash leaves out network.password, which may differ between nodes. */
         accounts->hash = accounts->in_file ? XXH3_64bits(text, strlen(text)) : XXH3_64bits("", 0);
     }
     buf_release(&error);
@@ -116,8 +121,7 @@ static void log_changes(const struct log *log, const struct users *before, const
         log_info(log, "user.changed", "further=%u", changes - CHANGES_MAX);
 }
 
-/* What waits for events ends at once, the rest when it is answered: so nothing that is under way
- * must be checked again. */
+/* Ends a connection at once if it waits for events, and otherwise after its last answer. */
 static void end(struct client *client)
 {
     bool follows = client->subscriptions != NULL;
@@ -165,7 +169,7 @@ void accounts_refused(const struct client *client, struct span user, const char 
     const char *port = strrchr(client->address, ':');
     size_t len = port != NULL ? (size_t)(port - client->address) : strlen(client->address);
     snprintf(refusal.address, sizeof refusal.address, "%.*s", (int)len, client->address);
-    /* Where there is no such user, the name may be a password. */
+    /* An unknown name isn't logged, because it may be a mistyped password. */
     const struct user *known = users_find(clients->accounts.users, user);
     snprintf(refusal.user, sizeof refusal.user, "%s", known != NULL ? known->name : "?");
     snprintf(refusal.what, sizeof refusal.what, "%s", command != NULL ? command : "");

@@ -1,5 +1,5 @@
-/* Who clients are, with network.users_file: takes over what has changed in the file. A
- * connection whose user has lost a right, or the password that it logged in with, ends; all others
+/* The users that clients log in as, and what happens when network.users_file changes. A connection
+ * ends if its user has lost a right, or the password that it logged in with. All other connections
  * go on, with their new rights. */
 #pragma once
 
@@ -11,12 +11,12 @@ struct clients;
 
 struct accounts {
     const struct acts *acts; /* set by the caller of clients_init */
-    struct users *users;     /* without a file: `default` alone */
+    struct users *users;     /* only `default` if there is no file */
     bool in_file;            /* network.users_file is set */
-    uint64_t hash;           /* of the text that they are made of: nodes compare it */
+    uint64_t hash;           /* the hash of the file's text, which nodes compare */
     struct refusals *refusals;
-    struct buf wrong; /* with the file; empty: nothing */
-    bool locked_out;  /* none of the users in force can log in */
+    struct buf wrong; /* why the file is wrong; empty if it is fine */
+    bool locked_out;  /* None of the users in force can log in. */
 };
 
 enum accounts_state {
@@ -25,18 +25,18 @@ enum accounts_state {
     ACCOUNTS_LOCKED_OUT, /* nobody but the operator can log in */
 };
 
-/* After the file was read for the first time, if there is one. */
+/* Call it after the file was read for the first time, if there is one. */
 void accounts_init(struct clients *clients);
-/* These users, which it takes, are in force from now on. */
+/* Puts these users in force, and takes ownership of them. */
 void accounts_take_over(struct clients *clients, struct users *users);
-/* Every 100 ms or more often. */
+/* Logs the counts of repeated refusals. Call it at least every 100 ms. */
 void accounts_tick(struct clients *clients);
 /* *ret_why: a sentence that names the file, valid until the next tick; empty if all is fine. */
 enum accounts_state accounts_get_state(const struct accounts *accounts, struct span *ret_why);
 /* Prints `users_locked_out` 0 or 1, and `users_file` with what is wrong with it, if anything. */
 void accounts_print_stats(const struct accounts *accounts, struct buf *out);
 
-/* This connection is this user's from now on. NULL: nobody's, or its user may do everything. */
+/* Sets the connection's user. NULL means that it has none, or that its user may do everything. */
 void account_set(struct client *client, struct user *user, uint64_t mark);
-/* Logs that this user was refused a command, or (NULL) the login. */
+/* Logs that this user was refused a command, or the login if `command` is NULL. */
 void accounts_refused(const struct client *client, struct span user, const char *command);

@@ -1,8 +1,13 @@
-/* Follows network.users_file (sockets.h). */
+/* Watches network.users_file by polling its status, and reads it when that has changed (sockets.h).
+ *
+ * A changed file is read only when two looks in a row agree, so that a half-written one is unlikely
+ * to be taken. A file with an error leaves the users as they were. If there are none yet, only the
+ * operator gets in. An error that may pass, such as a lack of descriptors, is tried again at each
+ * look. */
 #include "netd/clients/sockets.h"
 #include "netd/clients/users_file.h"
 
-/* A file counts once it hasn't changed between two looks: nobody is still writing it. */
+/* The time between two looks at the file. */
 #define LOOK_MS 250U
 
 static void take_file(struct clients *clients, struct accounts_file *source);

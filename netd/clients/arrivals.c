@@ -1,4 +1,11 @@
-/* Two lists and a sum. */
+/* Accounts for the memory of incomplete commands (arrivals.h has the rules).
+ *
+ * Invariants:
+ * - `bytes` is the sum of all clients' held bytes and watched bytes.
+ * - A large arrival is in exactly one list: `waiting`, in the order in which they were stopped, or
+ *   `coming`, in the order of their last input. A small one is in neither.
+ * - At most one arrival is privileged. It stays so until it is small again, so some command is
+ *   always completed. */
 #include "netd/clients/arrivals.h"
 
 #include <stddef.h>

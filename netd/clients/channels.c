@@ -1,4 +1,6 @@
-/* A small set of names and patterns. */
+/* Keeps a connection's channels (channels.h) in one buffer, in the order of subscription. Each
+ * entry is a byte for its kind, a byte for its length, and its text. There are at most CHANNELS_MAX
+ * entries, so lookups are linear. No entry is there twice. */
 #include "netd/clients/channels.h"
 
 #include <string.h>
@@ -65,7 +67,7 @@ void channels_release(struct channels *channels)
     *channels = (struct channels){0};
 }
 
-/* The entry's offset, or the end. */
+/* Returns the entry's offset, or the buffer's length if it isn't there. */
 static size_t find(const struct channels *channels, struct channel_entry entry)
 {
     struct channel_entry other;

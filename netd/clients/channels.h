@@ -3,7 +3,8 @@
 
 #include "common/buf.h"
 
-/* Of both kinds together. Libraries take up to six, and Sentinel's longest name has 33 bytes. */
+/* The limits count names and patterns together. Libraries take up to six, and Sentinel's longest
+ * name has 33 bytes. */
 #define CHANNELS_MAX    64U
 #define CHANNEL_LEN_MAX 64U
 
@@ -17,23 +18,23 @@ struct channel_entry {
     struct span text;
 };
 
-/* Zeroed, it is empty. */
+/* A zeroed set is empty. */
 struct channels {
     struct buf entries; /* each text after a byte with its kind and one with its length */
-    uint32_t count;     /* of both kinds */
+    uint32_t count;     /* names and patterns together */
     uint32_t pattern_count;
 };
 
-/* False: the text is too long, or there are too many. An entry that is there stays as it is. */
+/* Adds an entry unless it is there. Returns false if its text is too long, or the set is full. */
 bool channels_add(struct channels *channels, struct channel_entry entry);
 void channels_remove(struct channels *channels, struct channel_entry entry);
-/* The entry at *offset, which begins at 0 and is moved on. False: there are no more. Its text is
- * valid until the next change. */
+/* Returns the entry at *offset, which begins as 0, and advances *offset. Returns false at the end.
+ * The text is valid until the set changes. */
 bool channels_next(const struct channels *channels, size_t *offset,
                    struct channel_entry *ret_entry);
-/* Messages of this channel are for the entry. */
+/* Whether the entry gets this channel's messages. */
 bool channel_entry_matches(struct channel_entry entry, struct span channel);
-/* To be released by the caller. */
+/* The caller releases the copy. */
 struct channels channels_copy(const struct channels *channels);
-/* It is empty afterwards, and can be used again. */
+/* Leaves the set empty and usable. */
 void channels_release(struct channels *channels);

@@ -1,4 +1,9 @@
-/* One client's socket: polls it, and reads from it (sockets.h). */
+/* One client's socket (sockets.h): polls it, reads from it, and closes it.
+ *
+ * If the node has a certificate, a connection is first opened (opening.h), and nothing is parsed
+ * before. Each readable event then makes one read into the client's input. Closing takes two steps:
+ * the socket closes at once, and the client is freed in libuv's callback, after the turn that may
+ * still use it. */
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
@@ -55,8 +60,8 @@ bool connection_get_dialled(const struct client *client, struct sockaddr_storage
     return getsockname(client->fd, (struct sockaddr *)ret_address, &len) == 0;
 }
 
-/* If input is left unread, the kernel answers with a reset, and the client may lose the last reply.
- */
+/* Ends the output, and discards some unread input. With unread input, the kernel would answer the
+ * close with a reset, and the client might lose the last reply. */
 void connection_hang_up(struct client *client)
 {
     uint8_t discarded[4096];
@@ -93,7 +98,8 @@ static void on_poll(uv_poll_t *handle, int status, int events)
         read_input(client);
 }
 
-/* False: there is nothing to read yet. */
+/* Goes on opening the connection. Returns false if there is nothing to read yet, or it was
+ * closed. */
 static bool open_up(struct client *client)
 {
     const enum err err = opening_go_on(client);
@@ -127,7 +133,8 @@ static void read_input(struct client *client)
         client_close(client);
 }
 
-/* What carries no data counts, too, while the client is a stranger. */
+/* Reads through TLS. The bytes of records without data count too, against the limit of a client
+ * that hasn't logged in. */
 static ssize_t read_tls(struct client *client, void *to, size_t room)
 {
     struct connection *connection = connection_of(client);

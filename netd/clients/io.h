@@ -1,5 +1,6 @@
-/* What the clients' core needs from outside: their sockets, and the files that say who may log in.
- * sockets.h has the real ones. None of these calls back, except `open` and `tick`. */
+/* The interface between the clients' core and the outside: the sockets, and the files that say who
+ * may log in. sockets.h has the real implementation. Only `open` and `tick` call back into the
+ * core. */
 #pragma once
 
 #include <stdbool.h>
@@ -11,24 +12,25 @@ struct faults;
 struct sending;
 struct sockaddr_storage;
 
-/* What a connection is watched for. */
+/* The events that a connection is watched for. */
 enum client_event { CLIENT_READABLE = 1, CLIENT_WRITABLE = 2, CLIENT_DISCONNECT = 4 };
 
 struct clients_io {
-    /* Once: sets clients->max, and reads what the configuration names. */
+    /* Called once. Sets clients->max, and reads the files that the configuration names. */
     void (*open)(struct clients *);
-    /* Every 100 ms or more often. */
+    /* Called at least every 100 ms. */
     void (*tick)(struct clients *);
-    /* No further connection is wanted. */
+    /* Stops accepting connections. */
     void (*stop)(struct clients *);
-    /* Adds what keeps clients out. */
+    /* Adds the faults that keep clients out. */
     void (*find_faults)(const struct clients *, struct faults *faults);
 
-    /* client->events has changed. */
+    /* Applies a change of client->events. */
     void (*watch)(struct client *);
-    /* Bytes have come that weren't read. True also where that isn't known. */
+    /* Whether unread bytes have arrived. Also true if that can't be found out. */
     bool (*has_input)(const struct client *);
-    /* The address by which the client has reached this node. False: it isn't known. */
+    /* Finds the address by which the client has reached this node. Returns false if it isn't
+     * known. */
     bool (*get_dialled)(const struct client *, struct sockaddr_storage *ret_address);
     /* Returns when each socket has taken what it can. */
     void (*send)(struct clients *, struct sending *list, size_t count);

@@ -1,5 +1,11 @@
-/* The first byte, and handshakes: few in each turn, as each takes half a millisecond of the loop,
- * which also carries the ticks of the replicas. */
+/* Opens a connection to a node that has a certificate (opening.h).
+ *
+ * 1. The first byte is peeked at. Unless it begins a TLS handshake, the connection is plain, and
+ *    network.tls_only decides whether its commands will be refused.
+ * 2. The handshake goes on whenever the socket is readable, up to a limit on its bytes.
+ *
+ * A turn takes at most HANDSHAKES_MAX steps of handshakes. Each takes half a millisecond of the
+ * loop, which also carries the replicas' heartbeats. */
 #include "netd/clients/opening.h"
 
 #include <errno.h>
@@ -33,7 +39,7 @@ static enum err look_at_first_byte(struct client *client)
     if (len < 0)
         return errno == EAGAIN || errno == EINTR ? ERR_AGAIN : ERR_PROTOCOL;
     if (len == 0)
-        return ERR_OK; /* its end is read like that of any other */
+        return ERR_OK; /* The normal read will find the end. */
     if (first != TLS_FIRST_BYTE) {
         client->wants_tls = clients->config->network.tls_only && !client->own_machine;
         return ERR_OK;
@@ -46,8 +52,8 @@ static enum err look_at_first_byte(struct client *client)
     return ERR_OK;
 }
 
-/* The poll tells again of those that are left for the next turn. What a client waits for us doesn't
- * count as its time to log in. */
+/* The poll reports a postponed handshake again in the next turn. Time that the client spends
+ * waiting for this node doesn't count towards its time to log in. */
 static enum err shake_hands(struct client *client)
 {
     struct connection *connection = connection_of(client);
@@ -71,7 +77,7 @@ static enum err shake_hands(struct client *client)
     return err;
 }
 
-/* Who doesn't trust the certificate says so here. */
+/* A client's distrust of the certificate shows in this warning. */
 static void warn(struct client *client, const char *reason)
 {
     struct clients *clients = client->clients;

@@ -1,9 +1,10 @@
-/* How a connection begins where the node has a certificate: its first byte tells whether it speaks
- * TLS. */
+/* The beginning of a connection to a node that has a certificate. The first byte tells whether the
+ * client speaks TLS. */
 #pragma once
 
 #include "netd/clients/client.h"
 
-/* When there is something to read. ERR_OK: commands follow; client->tls and client->wants_tls are
- * set. ERR_AGAIN: call it again when there is more. ERR_PROTOCOL: it has to be closed. */
+/* Call it when the socket is readable. Returns ERR_OK when commands may follow; the connection's
+ * `tls` and client->wants_tls are then set. Returns ERR_AGAIN if it needs more input, and
+ * ERR_PROTOCOL if the connection must be closed. */
 enum err opening_go_on(struct client *client) MUST_CHECK;

@@ -1,4 +1,12 @@
-/* Whoever is free takes the next output, so a thread that is late delays nobody. */
+/* Sends a list of outputs with several threads (senders.h).
+ *
+ * netd's thread publishes the list by setting `left`, wakes some helpers, and takes part itself.
+ * Each thread claims the next output by decrementing `left`. No output is thus sent twice, and a
+ * thread that wakes late delays nobody.
+ *
+ * `unsent` counts the outputs that aren't finished, plus 1 for netd's thread. If that thread brings
+ * it to 0, it returns at once. Otherwise it waits for `done`, which the helper that reaches 0
+ * posts. No helper touches the list afterwards, because `left` is no longer positive. */
 #include "netd/clients/senders.h"
 
 #include <errno.h>
@@ -13,18 +21,18 @@
 
 #define PROCESSORS_MIN 3u
 #define THREADS_MAX    3u
-/* To wake a thread takes as long as sending to some clients. */
+/* Waking a thread takes as long as sending to a few clients. */
 #define OUTPUTS_PER_THREAD 4u
 
 struct senders {
     unsigned count;
     uv_thread_t threads[THREADS_MAX];
-    uv_sem_t wanted; /* a thread, each time */
+    uv_sem_t wanted; /* Each post wakes one helper. */
     uv_sem_t done;
     atomic_bool stopping;
     struct sending *list;
-    atomic_long left;   /* of the list, its end first; 0 or less: all are taken */
-    atomic_long unsent; /* and 1 until netd's own thread finds nothing left */
+    atomic_long left;   /* the unclaimed outputs, which are taken from the end; may fall below 0 */
+    atomic_long unsent; /* the unfinished outputs, plus 1 until netd's thread has done its part */
 };
 
 static void run(void *ctx);
@@ -39,7 +47,7 @@ struct senders *senders_new(unsigned processors)
     ASSERT(senders != NULL);
     ASSERT(uv_sem_init(&senders->wanted, 0) == 0 && uv_sem_init(&senders->done, 0) == 0);
     unsigned count = (unsigned)min_u64(processors - 1, THREADS_MAX);
-    /* Where the system has no more threads, fewer do. */
+    /* If the system refuses a thread, fewer threads do the work. */
     while (senders->count < count &&
            uv_thread_create(&senders->threads[senders->count], run, senders) == 0)
         senders->count++;
@@ -70,7 +78,7 @@ void senders_send(struct senders *senders, struct sending *list, size_t count)
     }
     senders->list = list;
     senders->unsent = (long)count + 1;
-    senders->left = (long)count; /* from here on, threads may take part */
+    senders->left = (long)count; /* Helpers may take part from here on. */
     for (size_t i = 1; i < parts; i++)
         uv_sem_post(&senders->wanted);
     long sent = take_part(senders) + 1;
@@ -81,7 +89,7 @@ void senders_send(struct senders *senders, struct sending *list, size_t count)
 static void run(void *ctx)
 {
     struct senders *senders = ctx;
-    pthread_setname_np(pthread_self(), "sender"); /* for `top -H` */
+    pthread_setname_np(pthread_self(), "sender"); /* the name in `top -H` */
     for (;;) {
         uv_sem_wait(&senders->wanted);
         if (senders->stopping)
@@ -92,7 +100,8 @@ static void run(void *ctx)
     }
 }
 
-/* Returns how many it has sent. A thread that wakes late finds nothing, or the next list. */
+/* Sends outputs until none is left, and returns how many. A helper that wakes late finds nothing,
+ * or the next list. */
 static long take_part(struct senders *senders)
 {
     long sent = 0;

@@ -1,4 +1,6 @@
-/* Joins the parts of the real io.h (sockets.h). */
+/* Fills the table of io.h with the real sockets (sockets.h), and reports the faults that keep
+ * clients out: a bad users file or certificate, and a lack of connections. Each tick also looks
+ * whether the certificate or the users file has changed. */
 #include "netd/clients/sockets.h"
 
 #include <stdio.h>

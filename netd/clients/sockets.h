@@ -14,16 +14,16 @@
 #include "netd/clients/clients.h"
 #include "netd/tls/server.h"
 
-/* Of network.client_address and network.sentinel_address, and of ::1 for each. */
+/* One each for network.client_address and network.sentinel_address, and for ::1 beside each. */
 #define LISTENERS_MAX 4U
 
 struct sockets {
-    struct clients_io io; /* first */
+    struct clients_io io; /* must be the first member */
     uv_loop_t *loop;
-    struct senders *senders; /* NULL: the loop's thread sends alone */
+    struct senders *senders; /* NULL if the loop's thread sends alone */
 
     struct tls_server tls;
-    unsigned handshakes; /* in this turn */
+    unsigned handshakes; /* the steps of handshakes in this turn */
     uint64_t handshake_warning_at_ms;
 
     struct listener {
@@ -36,19 +36,19 @@ struct sockets {
 
     struct accounts_file {
         struct opener *opener; /* set when the sandbox is entered */
-        /* As it was when it was read, and when it was looked at last. */
+        /* The file's status when it was last read, and when it was last looked at. */
         struct stat read, seen;
-        bool tries_again; /* it couldn't be opened just now */
+        bool tries_again; /* The file couldn't be opened just now. */
         uint64_t look_at_ms;
     } accounts_file;
 };
 
-/* One client's. */
+/* The socket's side of one client. */
 struct connection {
     uv_poll_t poll;
     SSL *tls;              /* NULL: plain */
-    uint64_t tls_received; /* bytes, as far as they are counted */
-    bool is_open;          /* it is known whether it speaks TLS, and hands are shaken */
+    uint64_t tls_received; /* the received bytes that have been counted */
+    bool is_open;          /* The first byte was seen, and any handshake is complete. */
 };
 
 static inline struct sockets *sockets_of(const struct clients *clients)
@@ -64,19 +64,20 @@ static inline struct connection *connection_of(const struct client *client)
 void sockets_init(struct sockets *sockets, uv_loop_t *loop);
 
 /* --- listener.c --- */
-/* Accepts from the sockets that stand from this descriptor on: the supervisor holds them, too, so
- * clients wait while netd is started again (supervisor/node/ports.h). */
+/* Accepts from `count` listening sockets, from descriptor `fd` on. The supervisor holds them too,
+ * so clients wait while netd is restarted (supervisor/node/ports.h). */
 void clients_listen(struct clients *clients, int fd, unsigned count);
 void clients_stop_listening(struct clients *clients);
-/* A client went away, or time has passed: there may be room for another. */
+/* Resumes accepting if it was paused. Call it when a client has gone, or time has passed. */
 void clients_resume_accept(struct clients *clients);
-/* Clients must not take the files that links to other nodes and processes need. */
+/* Sets clients->max, so that clients leave enough descriptors for the links to other nodes and
+ * processes. */
 void clients_limit(struct clients *clients);
 
 /* --- connection.c --- */
-/* Takes over the connected socket. address: of its other end. */
+/* Takes over the connected socket. `address` is that of its other end. */
 struct client *connection_open(struct clients *clients, int fd, const char *address);
-/* As in io.h. */
+/* The next five implement io.h. */
 void connection_watch(struct client *client);
 bool connection_has_input(const struct client *client);
 bool connection_get_dialled(const struct client *client, struct sockaddr_storage *ret_address);
@@ -84,5 +85,5 @@ void connection_hang_up(struct client *client);
 void connection_close(struct client *client);
 
 /* --- accounts_file.c --- */
-/* Reads the file if it is another one than before, and has stopped changing. */
+/* Reads the file if it has changed, and has since stopped changing. */
 void accounts_file_tick(struct clients *clients);

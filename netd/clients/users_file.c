@@ -1,4 +1,8 @@
-/* The file's mode and size, and its text. */
+/* Reads and parses network.users_file (users_file.h).
+ *
+ * The file must be regular, of bounded size, and closed to others, and all of that is checked on
+ * the open descriptor. A file whose size changes during the read is refused as being written. The
+ * text has passwords, so its buffer is wiped. */
 #include "netd/clients/users_file.h"
 
 #include <errno.h>

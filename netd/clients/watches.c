@@ -1,5 +1,9 @@
-/* A hash table of streams. A failed WATCH may have named any number of them, and may have failed
- * for lack of memory: so only a Bloom filter of bounded size remembers those. */
+/* Keeps a connection's watched streams in a hash table, and in a list in the order of their first
+ * WATCH.
+ *
+ * A failed WATCH may have named any number of streams, and may have failed for lack of memory. Only
+ * a Bloom filter of bounded size therefore remembers its names. The filter never forgets a name,
+ * but may rarely report one that wasn't missed. */
 #include "netd/clients/watches.h"
 
 #include <stdlib.h>
@@ -7,7 +11,8 @@
 
 #include "common/assert.h"
 
-/* Beside an entry: its pointers in the list and the index, which both double, and malloc's. */
+/* An entry's further cost: its pointers in the list and the index, which both grow by doubling, and
+ * malloc's header. */
 #define ENTRY_OVERHEAD_BYTES 48U
 /* One name in 2,000 is mistaken for a missed one, up to WATCHED_MAX of them one in 400. */
 #define MISSED_BYTES_PER_NAME 2U
@@ -16,7 +21,7 @@
 #define MISSED_PROBES         8U
 
 struct entry {
-    struct hash_entry in_index; /* first: a look-up leads here */
+    struct hash_entry in_index; /* must be the first member */
     struct watched stream;
     uint8_t name[];
 };

@@ -1,4 +1,10 @@
-/* Counts the sources that are before their end, and sends the notice when none is left. */
+/* Sends `caughtup` once all of a subscription's sources have reached the ends that they had at its
+ * start (caught_up.h).
+ *
+ * A source goes from REPLAY_UNKNOWN through REPLAY_READING to REPLAY_DONE, and
+ * subscription->replaying counts the sources that aren't done. A source is done when its next
+ * position reaches its end. It is also done when a replica that has all events up to the source's
+ * watermark has no more, as after a deletion. The notice is sent once, after all owed positions. */
 #include "netd/subscriptions/caught_up.h"
 
 static void finish_replay(struct source *source);
@@ -34,7 +40,8 @@ bool caught_up_end_chunk(struct source *source, const struct msg_events_reply *c
     return !source_is_replaying(source) || chunk->more;
 }
 
-/* The search begins where reads take their turns, since the sources before that are done first. */
+/* The search begins at the source whose turn it is, because the sources before that one finish
+ * first. */
 bool caught_up_has_priority(const struct subscription *subscription)
 {
     const uint32_t count = subscription->source_count;

@@ -1,4 +1,13 @@
-/* Who of a group's waiting consumers asks which bucket, and when. */
+/* Decides which waiting consumer of a group asks which bucket, and when (line.h).
+ *
+ * A line has a source for each bucket of its key. A source is due if the bucket has sent news, if
+ * its last answer said that there is more, or if its rest has ended. `dispatch` wakes sleeping
+ * waiters from the head of the queue while any source is due, and each woken waiter takes one
+ * question at once.
+ *
+ * No news is lost. A source stays due until a waiter asks it, and becomes due again if that waiter
+ * leaves before the answer. If nobody is free, the news is passed back to the bucket, which wakes
+ * another node. Even a bucket that has promised news is asked again after QUIET_REST_MS. */
 #include "netd/subscriptions/line.h"
 
 #include <search.h>
@@ -11,11 +20,12 @@
 #include "proto/key.h"
 
 #define FAILED_REST_MS 1000u
-/* Of a bucket that tells no news. Each line adds a millisecond, up to FAILED_REST_MS. */
+/* The rest of a bucket that sends no news. Each line adds a millisecond, up to FAILED_REST_MS. */
 #define POLL_REST_MS 50u
-/* No news should ever be lost. If some are, that is no reason to wait for ever. */
+/* The rest of a bucket that has promised news, in case the news gets lost. */
 #define QUIET_REST_MS 60000u
-/* A line outlives its last waiter, who will probably be back: a new one has to ask all buckets. */
+/* A line outlives its last waiter, who will probably be back, because a new line has to ask all
+ * buckets. */
 #define KEPT_MS    10000u
 #define WANTED_MAX 1024u
 
@@ -24,25 +34,25 @@ struct line_name {
     uint64_t claim;
 };
 
-/* What a line knows of a bucket. */
+/* A line's knowledge of one bucket. */
 struct source {
-    uint64_t rest_until_ms;  /* then it counts as having news; 0: it isn't resting */
-    uint32_t wanted;         /* so many more waiters should ask it */
-    uint32_t owed;           /* the node + 1 that expects a read or a pass; 0: none does */
-    bool has_news;           /* since it was last asked */
-    bool will_wake, is_full; /* by its last answer */
+    uint64_t rest_until_ms;  /* when it counts as having news; 0 if it isn't resting */
+    uint32_t wanted;         /* how many more waiters should ask the bucket */
+    uint32_t owed;           /* the node + 1 that expects a read or a pass, or 0 */
+    bool has_news;           /* News has come since the bucket was last asked. */
+    bool will_wake, is_full; /* taken from the bucket's last answer */
 };
 
 struct line {
     struct line_name name;
-    struct buf texts; /* of the name */
+    struct buf texts; /* holds the name's texts */
     struct lines *lines;
     LIST_ENTRY(line) all;
     TAILQ_HEAD(, waiter) idle_waiters;
     uint32_t members, asking;
-    uint64_t left_ms;      /* the last member */
-    uint64_t look_ms;      /* no rest ends earlier */
-    bool may_be_due;       /* false: no source is */
+    uint64_t left_ms;      /* when the last member left */
+    uint64_t look_ms;      /* No rest ends earlier. */
+    bool may_be_due;       /* false if no source is due */
     uint32_t first, count; /* the key's buckets */
     struct source sources[];
 };
@@ -65,7 +75,7 @@ static bool is_due(const struct source *source)
     return source->has_news || source->wanted > 0;
 }
 
-/* NULL: the key has no partition in that bucket. */
+/* Returns NULL if the key has no partition in that bucket. */
 static struct source *source_of(struct line *line, uint32_t bucket)
 {
     return bucket - line->first < line->count ? &line->sources[bucket - line->first] : NULL;
@@ -124,8 +134,8 @@ void lines_tick(struct lines *lines, uint64_t now_ms)
 
 /* --- waiters --- */
 
-/* Only the bucket can say that the group is full, or what has gone wrong: a new command hears it.
- */
+/* Prefers a due source. Otherwise picks one that is full, or for a new command one that is polled,
+ * because only the bucket itself can report a full group or an error. */
 uint32_t waiter_pick(const struct waiter *waiter, const bool *done, uint32_t from)
 {
     const struct line *line = waiter->line;
@@ -164,7 +174,7 @@ void waiter_note(struct waiter *waiter, const struct msg_group_reply *reply)
     source->is_full = reply != NULL && reply->outcome >= GROUP_FULL;
     if (reply != NULL && reply->more && reply->found.len > 0)
         source->wanted = (uint32_t)min_u64(source->wanted + 2, WANTED_MAX);
-    else /* all who wait get the same refusal, one after another */
+    else /* All waiters get the same refusal, one after another. */
         source->wanted =
             reply != NULL && (reply->more || (reply->outcome != GROUP_DONE && !source->is_full));
     line->may_be_due |= source->wanted > 0;
@@ -298,8 +308,8 @@ static bool has_due(struct line *line)
     return line->may_be_due &= i < line->count;
 }
 
-/* Each waiter that is woken takes one due question at once. Those who are asking go on to the rest,
- * or their end comes here again. */
+/* Wakes waiters while a source is due. Waiters that are already asking go on to the remaining
+ * sources, or call this again when they end. If nobody asks, owed news is passed back. */
 static void dispatch(struct line *line)
 {
     for (struct waiter *waiter;

@@ -1,4 +1,12 @@
-/* Finds the start, pushes events and positions, and tries again what has failed. */
+/* Feeds a subscription from a reader in the global order (ordered.h).
+ *
+ * 1. With LATEST or CAUGHTUP, the source first asks for the end of the store.
+ * 2. With CAUGHTUP, it reads up to that end, and then sends the notice.
+ * 3. It follows the live events, as far as the window and the client's output have room.
+ *
+ * An event leaves the reader only after it was pushed, and a failed read is repeated from the same
+ * position. The subscriber therefore gets each event once, in order. If a filter has skipped
+ * events, a `position` push tells the subscriber how far it has come, about once a second. */
 #include "netd/subscriptions/ordered.h"
 
 #include <stdlib.h>
@@ -15,9 +23,9 @@ struct ordered_source {
     struct subscription *subscription;
     struct order_filters filters;
     struct order_reader reader;
-    struct store_end end; /* of LATEST and CAUGHTUP */
-    bool is_blocked;      /* the next event has found no room */
-    bool owes_start;      /* the subscriber doesn't know where it begins */
+    struct store_end end; /* the end that LATEST and CAUGHTUP need */
+    bool is_blocked;      /* The next event has found no room. */
+    bool owes_start;      /* The subscriber doesn't know yet where it begins. */
     uint64_t told;        /* the next position, as far as the subscriber knows */
     uint64_t tell_at_ms, retry_at_ms;
     size_t key_len;
@@ -81,7 +89,7 @@ void ordered_source_free(struct ordered_source *source)
     free(source);
 }
 
-/* After a failure it goes on from the same position, for as long as it takes. */
+/* A failed read is retried from the same position, without a limit. */
 void ordered_source_pump(struct ordered_source *source)
 {
     struct order_reader *reader = &source->reader;
@@ -114,7 +122,7 @@ static void on_wake(void *ctx)
         ordered_source_pump(source);
 }
 
-/* Events that its filters skip don't wake it. */
+/* Events that the filters skip don't wake the source, so this looks whether it has moved. */
 static uint32_t on_reminder(void *ctx)
 {
     struct ordered_source *source = ctx;
@@ -148,7 +156,7 @@ static void find_start(struct ordered_source *source)
     ops->created(ops->ctx, subscription, err);
 }
 
-/* ORDER_READY: there is no room for the next event. */
+/* Pushes events while there is room. Returns ORDER_READY if the room has run out. */
 static enum order_step push_events(struct ordered_source *source)
 {
     struct subscription *subscription = source->subscription;
@@ -177,7 +185,8 @@ static enum order_step push_events(struct ordered_source *source)
     return ORDER_READY;
 }
 
-/* Sends the notice, and goes on with live events. False: there is no room. */
+/* Sends `caughtup`, and goes on with live events. Returns false if there is no room for the
+ * notice. */
 static bool finish_replay(struct ordered_source *source)
 {
     struct order_reader *reader = &source->reader;

@@ -1,5 +1,8 @@
-/* The pushes `subscribe`, `position`, `caughtup` and `message`. All messages of a subscription
- * begin alike. */
+/* Writes a subscription's pushes as RESP: `subscribe`, `position`, `caughtup` and `message`.
+ *
+ * A push is written whole or not at all, so a caller that finds no room can repeat it. Only
+ * `message` takes a cursor, and so a place in the window. All messages of a subscription begin with
+ * the same bytes, which are formatted once. */
 #include "netd/subscriptions/push.h"
 
 #include "common/assert.h"
@@ -31,7 +34,8 @@ void push_subscribed(const struct subscription *s, struct buf *out, uint64_t cou
     resp_number(out, (int64_t)count);
 }
 
-/* Its kind and the subscription's id, of `count` elements. NULL: there is no room. */
+/* Begins a push of `count` elements with its kind and the subscription's id. Returns NULL if there
+ * is no room. */
 static struct buf *begin_notice(const struct subscription *s, const char *kind, uint32_t count)
 {
     struct buf *out = s->active ? s->hubs->ops.push_room(s->hubs->ops.ctx, s->owner) : NULL;
@@ -79,7 +83,7 @@ bool push_caught_up(struct subscription *s)
 
 bool push_event(struct subscription *s, struct live_event *event)
 {
-    /* It takes no cursor, and so no place in the window. */
+    /* A skipped event takes no cursor, and so no place in the window. */
     if (s->form.skips_deletions && is_deletions(&event->record.partition_key, event->record.stream))
         return true;
     if (!s->active || s->cursor - s->acknowledged >= s->window)

@@ -1,18 +1,20 @@
-/* What a subscription sends to its client, as RESP. Pure. */
+/* The pushes that a subscription sends to its client. Pure. */
 #pragma once
 
 #include "netd/subscriptions/subscription.h"
 
 struct live_event;
 
-/* count: of the client's subscriptions. */
+/* `count` is the number of the client's subscriptions. */
 void push_subscribed(const struct subscription *subscription, struct buf *out, uint64_t count);
-/* Where a source goes on: a stream, or the partition if that is NULL. False: there is no room. */
+/* Tells where a source goes on: a stream, or the partition if `stream` is NULL. Returns false if
+ * there is no room. */
 bool push_position(const struct subscription *subscription, const struct span *stream,
                    uint32_t partition, uint64_t next);
-/* The same in the order of all events. */
+/* Like push_position, for a key in the global order. */
 bool push_ordered_position(const struct subscription *subscription, struct span key, uint64_t next);
-/* Takes no cursor, and clears `owes_caught_up`. False: the client's buffer has no room. */
+/* Takes no cursor, and clears `owes_caught_up`. Returns false if the client's output has no
+ * room. */
 bool push_caught_up(struct subscription *subscription);
-/* Takes the next cursor. False: the window or the client's buffer has no room. */
+/* Takes the next cursor. Returns false if the window or the client's output has no room. */
 bool push_event(struct subscription *subscription, struct live_event *event);

@@ -1,11 +1,13 @@
-/* All reminders are set for the same time ahead, so a queue keeps them in order. */
+/* Rings reminders (reminders.h). All are set for about the same time ahead, so a plain queue keeps
+ * them in order. Each tick rings all punctual ones that are due, and budgeted ones while there is
+ * credit. The credit grows with time, and a ring is charged afterwards, so it may go below zero. */
 #include "netd/subscriptions/reminders.h"
 
 #include <stddef.h>
 
 #include "common/bytes.h"
 
-/* Unused credit is saved for so long: a tick must not keep appends waiting. */
+/* Credit is saved for at most this long, because a tick must not keep appends waiting. */
 #define SAVED_MS 100U
 
 static void join(struct reminder_queue *queue, struct reminder *reminder, uint64_t due_ms);

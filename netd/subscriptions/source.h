@@ -10,12 +10,13 @@ enum source_state {
     SOURCE_LIVE,
 };
 
-/* With CAUGHTUP: what was stored when the subscription began. */
+/* The part of a source that CAUGHTUP waits for: the events that were stored when the subscription
+ * began. */
 struct replay {
     enum { REPLAY_DONE, REPLAY_UNKNOWN, REPLAY_READING } state;
-    bool is_blocked;    /* its next event is one to deliver, and has found no room */
+    bool is_blocked;    /* The next event is to be delivered, and has found no room. */
     uint64_t end;       /* the position after its last event */
-    uint64_t watermark; /* of the partition, at that time */
+    uint64_t watermark; /* the partition's watermark at that time */
 };
 
 struct source {
@@ -24,16 +25,16 @@ struct source {
     enum source_state state;
     bool waiting;      /* counted in subscription->waiting */
     bool busy;         /* `call` is on its way */
-    bool failed;       /* its last read failed; hubs_tick tries again */
-    bool moved;        /* by events that the filter doesn't let through: `next` is to be told */
-    bool is_unchecked; /* it begins at a checkpoint that may be beyond the partition's end */
+    bool failed;       /* The last read failed; hubs_tick tries again. */
+    bool moved;        /* The filter has skipped events, so the subscriber must be told `next`. */
+    bool is_unchecked; /* The start is a checkpoint that may be beyond the partition's end. */
     bool is_stream;
     uint8_t stream_len;
-    uint64_t next;           /* position of its next event: a version or a sequence */
-    uint64_t complete_below; /* streams: events of lower sequences are delivered or unwanted */
+    uint64_t next;           /* the version or the sequence of the next event */
+    uint64_t complete_below; /* A stream's events with lower sequences are delivered or unwanted. */
     struct replay replay;
     struct uuid key;
-    const uint8_t *stream; /* behind the subscription's sources */
+    const uint8_t *stream; /* points behind the subscription's sources */
     struct call call;
 };
 
@@ -49,8 +50,8 @@ static inline void source_catch_up(struct source *source)
     }
 }
 
-/* Sends a `position` push if events were skipped: others carry their own. False: there is no room.
- */
+/* Sends a `position` push if events were skipped; a delivered event carries its own position.
+ * Returns false if there is no room. */
 static inline bool source_tell_position(struct source *source)
 {
     const struct span stream = span_of(source->stream, source->stream_len);

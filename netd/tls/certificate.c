@@ -1,4 +1,11 @@
-/* Reads a certificate and its key, and tells whether they belong together. */
+/* Loads the node's certificate and key, and accepts them only if they can be served:
+ * 1. Both files are read, within a size limit. The key's file must be closed to others.
+ * 2. Their text is tidied, because OpenSSL skips some PEM blocks that editors and `cat` produce.
+ * 3. The key picks the node's own certificate from the file, in whatever order that is.
+ * 4. The rest is sorted into a chain, and both are printed again as clean PEM.
+ * 5. A trial with OpenSSL applies the system's rules on weak keys and signatures.
+ *
+ * Each failure gives a message that names the setting. Buffers with the key's text are wiped. */
 #include "netd/tls/certificate.h"
 
 #include <errno.h>
@@ -156,8 +163,8 @@ static enum err read_text(struct opener *opener, enum opener_file which, const c
     return ERR_OK;
 }
 
-/* OpenSSL skips a block whose lines are indented or end with CR, and stops at two blocks that `cat`
- * has put into one line. Adds a 0. */
+/* Removes indents and CRs, with which OpenSSL skips a block, and separates two blocks that `cat`
+ * has put into one line. Ends the text with a NUL. */
 static void tidy(struct buf *text)
 {
     struct buf tidied = {0};
@@ -196,7 +203,8 @@ static BIO *reader_of(const struct buf *text)
     return reader;
 }
 
-/* All of the file, in its order: the key tells which is the server's own. */
+/* Parses all certificates of the file, in their order. The key later tells which is the server's
+ * own. */
 static enum err parse_chain(const struct config *config, struct certificate *certificate,
                             struct buf *error)
 {
@@ -251,7 +259,8 @@ static enum err parse_key(const struct config *config, struct certificate *certi
     return ERR_OK;
 }
 
-/* Each one's issuer follows it, as TLS 1.2 demands. Others stay behind those, in their order. */
+/* Puts each certificate's issuer after it, as TLS 1.2 demands. Unrelated ones stay at the end, in
+ * their order. */
 static void sort_chain(struct certificate *certificate)
 {
     STACK_OF(X509) *chain = certificate->chain;

@@ -1,5 +1,8 @@
-/* Builds the further indexes of segment_files.h, one at a time: behind the index files of each
- * segment, and where a read has missed one. They only spare work, so nothing waits for them. */
+/* Builds a sealed segment's further indexes (segment_files.h) in the background.
+ *
+ * A file is wanted when its segment's index files are written, and when a read finds it missing.
+ * The wanted files form a stack, from which one job at a time is started. A failure of the disk
+ * puts the file back after a pause. These indexes only spare work, so nothing waits for them. */
 #include <stdlib.h>
 
 #include "bucketd/core/index/catalog.h"
@@ -8,14 +11,14 @@
 struct wanted_file {
     uint64_t segment;
     enum segment_file_kind kind;
-    struct retry retry; /* of its earlier tries */
+    struct retry retry; /* the backoff after earlier tries */
 };
 
 struct building_job {
     struct job job;
     struct segments *segments;
     enum segment_file_kind kind;
-    struct format_salt salt; /* which segment */
+    struct format_salt salt; /* names the segment */
     enum err err;
 };
 
@@ -42,7 +45,7 @@ void building_want_all(struct segments *segments, struct segment *segment)
     }
 }
 
-/* The one that was asked for last is the first: the newest segments are read most. */
+/* Starts the file that was wanted last, because the newest segments are read most. */
 void building_turn(struct segments *segments)
 {
     struct wanted_file wanted;

@@ -1,11 +1,13 @@
-/* The index cache (cache.h). Its pages are in a dense list, so that one can be picked at random. */
+/* The index cache (cache.h has its invariants). All pages are in one dense list, so that eviction
+ * can pick one at random. Each page knows its place in the list, and the last page fills the gap of
+ * a removed one. */
 #include "bucketd/core/index/cache.h"
 
 #include <stdlib.h>
 
 #include "common/assert.h"
 
-/* Beside its own bytes, a page takes its entry in the list and the allocator's header. */
+/* A page also costs its header, its entry in the list, and the allocator's header. */
 #define PAGE_OVERHEAD_BYTES (sizeof(struct cached_page) + 3 * sizeof(void *))
 
 static void remove_page(struct index_cache *cache, struct cached_page *page);
@@ -66,7 +68,6 @@ uint32_t index_cache_pick(struct index_cache *cache, uint32_t count)
     return (uint32_t)((cache->random >> 32) * count >> 32);
 }
 
-/* The last page of the list takes its place. */
 static void remove_page(struct index_cache *cache, struct cached_page *page)
 {
     struct cached_page *last = page_list(cache)[page_count(cache) - 1];

@@ -21,18 +21,18 @@
 
 struct cached_page {
     struct cached_page **slot;
-    uint32_t number; /* in the cache's list */
+    uint32_t number; /* the page's index in the cache's list */
     uint32_t len : 30, uses : 2;
     uint8_t bytes[]; /* aligned for any field of a file */
 };
 
-/* It begins as zeros, but for bytes_max. */
+/* A new cache is zeroed, except for bytes_max. */
 struct index_cache {
     uint64_t bytes, bytes_max;
     uint64_t pinned_bytes; /* see index_cache_pin */
     struct buf pages;      /* struct cached_page *, in no order */
     uint64_t random;       /* the state of the generator that picks pages */
-    struct buf scratch;    /* for owners to join bytes that lie in two pages */
+    struct buf scratch;    /* Owners join bytes that lie in two pages here. */
 };
 
 /* All pages were dropped before. */

@@ -1,5 +1,7 @@
-/* Walks the buckets of an index.eidx (ids.h). A bucket's number and an entry's tag are the top bits
- * of the id's hash. */
+/* Lists the hashes in an index.eidx (ids.h). The file is a hash table: a bucket's number is the top
+ * bits of an id's hash, and an entry's tag the next 32. Walking the buckets in order thus gives
+ * ascending hashes. Any gap or descent is reported as ERR_CORRUPT, because a table of ids that
+ * lacked one would let a duplicate in. */
 #include "bucketd/core/index/ids.h"
 
 #include "bucketd/core/index/file.h"

@@ -1,4 +1,13 @@
-/* The names of a segment's events (name.nidx): gathered from the data, written, looked up. */
+/* Builds and reads name.nidx, a sealed segment's index of event names.
+ *
+ * The segment's file is divided into NAMES_STRETCHES stretches of equal length. For each name, the
+ * index has a bit for each stretch in which such an event begins, and the events' count, bytes and
+ * range of times. A filter on names reads only the stretches whose bits are set. The names are
+ * sorted, and found by bisection.
+ *
+ * The index is built from the offsets in index.eidx and the events themselves, and depends on
+ * nothing else. A check therefore builds it again, and compares the bytes. A segment with more than
+ * NAMES_MAX names gets a file without names, which rules nothing out. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <xxhash.h>
@@ -12,18 +21,18 @@
 _Static_assert(NAMES_MAX <= INDEX_NAMES_MAX, "what index.h promises");
 
 struct named {
-    struct span name; /* in the texts */
+    struct span name; /* points into names->texts */
     struct nidx_entry entry;
 };
 
-/* What is known of the names so far. */
+/* The names that have been gathered so far. */
 struct names {
     uint32_t count;
-    uint32_t cells[CELLS]; /* by the name's hash: number + 1; 0: empty */
+    uint32_t cells[CELLS]; /* a hash table: a name's number + 1, or 0 */
     size_t text_bytes;
     bool too_many;
     uint64_t hash_seed, stretch_bytes;
-    /* Large, so only what is used is written to. All above begins with zeros. */
+    /* The next two are large, so they aren't zeroed like the fields above. */
     struct named list[NAMES_MAX];
     uint8_t texts[NAMES_MAX * EVENT_NAME_LEN_MAX];
 };
@@ -77,7 +86,7 @@ enum err index_names_check(struct disk *disk, const struct format_salt *salt)
     return err == ERR_TRUNCATED ? ERR_CORRUPT : err;
 }
 
-/* On ERR_OK its bytes are the caller's to free. */
+/* Builds the file in memory. After ERR_OK, the caller releases the image. */
 static enum err make_image(struct disk *disk, const struct format_salt *salt,
                            struct index_image *image)
 {
@@ -112,10 +121,10 @@ static enum err make_image(struct disk *disk, const struct format_salt *salt,
     return err;
 }
 
-/* --- from the data
- * -------------------------------------------------------------------------------- */
+/* --- from the data --- */
 
-/* The places of all events, ascending, malloc'ed, and the head of the file that they are from. */
+/* Returns the ascending offsets of all events, which the caller frees, and the header of
+ * index.eidx. */
 static enum err read_positions(struct disk *disk, const struct format_salt *salt,
                                struct index_header *ret_header, uint32_t **ret_positions)
 {
@@ -146,7 +155,7 @@ static enum err read_positions(struct disk *disk, const struct format_salt *salt
     return ERR_OK;
 }
 
-/* By 11 bits at a time: a tenth of the work of comparing them. */
+/* A radix sort by 11 bits at a time, which takes a tenth of the work of comparing. */
 void index_sort_positions(uint32_t *positions, uint32_t count)
 {
     enum { DIGIT_BITS = 11, DIGITS = 1 << DIGIT_BITS };
@@ -196,7 +205,7 @@ static enum err gather(struct names *names, struct disk *disk, const struct form
     return err;
 }
 
-/* Its CRC is compared: a name that is read wrong would hide the event. */
+/* Verifies the event's CRC, because a misread name would hide the event from filters. */
 static enum err read_event(struct wal_reader *reader, const struct format_salt *salt,
                            uint32_t position, struct event_view *ret_event, uint64_t *ret_len)
 {
@@ -214,7 +223,7 @@ static enum err read_event(struct wal_reader *reader, const struct format_salt *
     return wal_decode_event(salt, position, span_of(bytes, len), NULL, ret_event);
 }
 
-/* NULL: there are too many. */
+/* Returns NULL if there are too many names. */
 static struct named *find_or_add(struct names *names, struct span name)
 {
     uint64_t hash = XXH3_64bits_withSeed(name.ptr, name.len, names->hash_seed);
@@ -237,8 +246,7 @@ static struct named *find_or_add(struct names *names, struct span name)
     return named;
 }
 
-/* --- the file
- * ------------------------------------------------------------------------------------- */
+/* --- the file --- */
 
 int index_compare_names(struct span a, struct span b)
 {
@@ -288,8 +296,7 @@ enum err index_file_named(struct index_file *file, uint32_t i, struct nidx_entry
     return ret_name->ptr != NULL ? ERR_OK : ERR_CORRUPT;
 }
 
-/* --- lookups
- * -------------------------------------------------------------------------------------- */
+/* --- lookups --- */
 
 enum err index_find_names(struct index *index, const struct span *names, uint32_t count,
                           struct stretches *ret_stretches)
@@ -365,7 +372,7 @@ void index_renew_names(struct index *index)
         index_files_close(index->files, INDEX_NAMES);
 }
 
-/* Its few pages are read at once. */
+/* Opens the file, and reads its few pages at once. */
 static enum err open_names(struct index_files *files)
 {
     const enum err err = index_files_open(files, INDEX_NAMES);
@@ -378,7 +385,7 @@ static enum err open_names(struct index_files *files)
     return ERR_OK;
 }
 
-/* Where its events lie. ERR_NOTFOUND: there are none. */
+/* Finds the stretches that have events with this name. Returns ERR_NOTFOUND if there are none. */
 static enum err find_name(struct index_file *file, struct span name, uint64_t *ret_stretches)
 {
     uint32_t from = 0, to = file->header.keys;

@@ -1,4 +1,7 @@
-/* Reads the end of a sealed segment's data, to which its index files are compared (origin.h). */
+/* Reads the end of a sealed segment's data, to which its index files are compared (origin.h).
+ *
+ * The footer is at a known place. The last event isn't, so the search tries each offset backwards
+ * from the end, until bytes parse as an event and have the checksum for that offset. */
 #include "bucketd/core/index/origin.h"
 
 #include <stdio.h>

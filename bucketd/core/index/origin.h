@@ -1,4 +1,4 @@
-/* What ties an index file to the data.evts that it was made from. Compaction moves the events of a
+/* The origin ties an index file to the data.evts it was made from. Compaction moves the events of a
  * segment, so the index of another edition would lead to the wrong ones, and a lookup would take
  * that for "not found".
  *

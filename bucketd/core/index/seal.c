@@ -1,4 +1,8 @@
-/* Turns the index of a sealed segment, which is in memory, into its files. */
+/* Turns the in-memory index of a sealed segment into its files.
+ *
+ * A job writes the files, while lookups go on using the index in memory. Only when the files are
+ * written does the segment switch to them, and free the memory. After a failure it keeps the index
+ * in memory, and the job is retried, so no lookup ever lacks an index. */
 #include "bucketd/core/index/catalog.h"
 
 #include <stdlib.h>
@@ -142,8 +146,8 @@ static void seal_resume(struct job *base)
 }
 
 /* Replaces the index in memory by its files, unless writing them has failed (err), or opening them
- * does. Within a lookup's attempt, that would return ERR_AGAIN, so it is left to their first use.
- */
+ * fails. Within a lookup's attempt, opening would return ERR_AGAIN, so it is left to their first
+ * use. */
 static enum err sealed(struct segments *segments, struct segment *segment, enum err err)
 {
     segments_forget_files(segments, segment->number);

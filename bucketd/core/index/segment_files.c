@@ -1,4 +1,9 @@
-/* The table of a sealed segment's further files, and the job that writes a snapshot. */
+/* The table of a sealed segment's further files (segment_files.h), and the job that writes a
+ * snapshot.
+ *
+ * The job owns the snapshot's bytes. It replaces the file atomically, syncs the directory, and only
+ * then prunes older snapshots. After an error of the disk, it keeps the bytes and is retried, until
+ * a newer snapshot of its kind makes a large one needless. */
 #include "bucketd/core/index/segment_files.h"
 
 #include <inttypes.h>

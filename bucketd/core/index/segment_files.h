@@ -9,11 +9,11 @@ enum segment_file_kind { SEGMENT_FILE_NAMES, SEGMENT_FILE_GROUPS, SEGMENT_FILE_H
 
 struct segment_file {
     const char *name;
-    const char *failure; /* the log's event where it can't be written */
-    /* A further index: writes it from the segment's data and index files, in a job (building.c).
-     * NULL: it is a snapshot of state at the segment's end, whose owner gives the bytes. */
+    const char *failure; /* the event that is logged if the file can't be written */
+    /* Builds a further index from the segment's data and index files, in a job (building.c). NULL
+     * for a snapshot of state at the segment's end, whose owner supplies the bytes. */
     enum err (*build)(struct disk *disk, const struct format_salt *salt);
-    /* A further index was built: lookups use the new file from now on. */
+    /* Makes lookups use the file that `build` has written. */
     void (*open)(struct index *index);
 };
 extern const struct segment_file segment_files[SEGMENT_FILES];
@@ -24,7 +24,7 @@ void segment_file_submit(struct env *env, enum segment_file_kind kind, uint64_t 
                          struct buf *bytes);
 void segment_file_write(struct env *env, enum segment_file_kind kind, uint64_t segment,
                         struct buf *bytes);
-/* As segment_file_submit, and then removes needless older snapshots (log/snapshot.h). Without
+/* Like segment_file_submit, and then removes needless older snapshots (log/snapshot.h). Without
  * bytes, it only removes. */
 void segment_file_supersede(struct env *env, enum segment_file_kind kind, uint64_t segment,
                             struct buf *bytes);

@@ -1,19 +1,20 @@
-/* A hash table from terms to growing lists of positions. Many terms occur once, and take 16 bytes
- * and a cell. */
+/* A hash table from terms to growing lists of positions (term_table.h). Many terms occur only once,
+ * so a record holds a single position itself, and takes 16 bytes and a cell. From its second
+ * position on, a term has a list, which doubles when it is full. */
 #include "bucketd/core/index/term_table.h"
 
 #include <xxhash.h>
 
 #include "bucketd/core/index/table.h"
 
-/* Cells are spread over so many tables. A single one would grow by megabytes at once, past the
- * bound of the segment's index, and leave holes of that size in the heap. */
+/* The cells are spread over this many tables. A single table would grow by megabytes at once, past
+ * the bound of the segment's index, and leave holes of that size in the heap. */
 #define SHARDS 64U
 
 struct term_record {
     uint64_t term;
     uint32_t count;
-    uint32_t list; /* number of its head; where count is 1 the position itself */
+    uint32_t list; /* the number of the list's head, or the position itself if count is 1 */
 };
 _Static_assert(sizeof(struct term_record) == 16, "one for each term");
 
@@ -21,10 +22,10 @@ _Static_assert(sizeof(struct term_record) == 16, "one for each term");
  * cut only shortens both arrays. */
 struct term_table {
     uint64_t seed;
-    struct table shards[SHARDS]; /* each without cells until its first term comes */
+    struct table shards[SHARDS]; /* A shard has no cells until it gets a term. */
     size_t shard_bytes;
-    struct chunked records; /* of term_record */
-    struct chunked heads;   /* of uint32_t *: a list with the room list_room(count) */
+    struct chunked records; /* struct term_record */
+    struct chunked heads;   /* uint32_t *: each a list with the room list_room(count) */
     struct lists lists;
     uint32_t last; /* no position is higher */
 };
@@ -51,7 +52,7 @@ static const uint32_t *positions_of(const struct term_table *table,
     return record->count == 1 ? &record->list : *head_of(table, record);
 }
 
-/* Its low bits choose the shard, and its high ones the cell. */
+/* The hash's low bits choose the shard, and its high ones the cell. */
 static uint64_t hash_of(const struct term_table *table, uint64_t term)
 {
     return XXH3_64bits_withSeed(&term, sizeof term, table->seed);

@@ -3,15 +3,16 @@
 
 #include "common/bytes.h"
 
-/* What a term that occurs once takes: its record, and its share of the cells. */
+/* The memory for a term that occurs once: its record, and its share of the cells. */
 #define TERM_BYTES 28U
 
 struct term_table;
 
-/* hash_seed: a secret of the process. Anybody can compute terms, so cells go by a second hash. */
+/* `hash_seed` is a secret of the process. Anybody can compute terms, so cells go by a second
+ * hash. */
 struct term_table *term_table_new(uint64_t hash_seed);
 void term_table_free(struct term_table *table);
-/* 0 until it gets a term. */
+/* Returns the table's memory, which counts as 0 until it gets a term. */
 size_t term_table_bytes(const struct term_table *table);
 
 /* Positions must not descend. A term has each of them once. */
@@ -23,7 +24,7 @@ void term_table_cut(struct term_table *table, uint32_t from);
 uint32_t term_table_count(const struct term_table *table);
 bool term_table_find(const struct term_table *table, uint64_t term, uint32_t *ret_number);
 
-/* Valid until the table changes. */
+/* A view is valid until the table changes. */
 struct term_view {
     uint64_t term;
     const uint32_t *positions;

@@ -1,4 +1,6 @@
-/* Computes terms, and looks them up in either form of a segment's index (terms.h). */
+/* Computes terms, and looks them up in a segment's index (terms.h), whether that is in memory
+ * (term_table.h) or in the file tag.tidx. Both forms give a term's positions by number, so one
+ * galloping search, index_seek_term, serves both. */
 #include "bucketd/core/index/terms.h"
 
 #include <xxhash.h>
@@ -9,7 +11,7 @@
 #include "common/event_tags.h"
 #include "common/stream_name.h"
 
-/* The first half of a cluster's id. */
+/* A cluster whose id begins with these bytes has narrow terms (term_space_narrow). */
 #define NARROW_MARK "8bitterm"
 #define NARROW_MASK (0xffULL << 56)
 /* A walk outside the index cache keeps the pages of so many terms in memory. */
@@ -131,8 +133,8 @@ enum err index_term_at(struct index *index, uint32_t number, uint64_t *ret_term,
     return err;
 }
 
-/* Narrows [low, high) down to the first position at or above `bound`. Once a step has passed it,
- * all further ones would leave the range, which is halved instead. */
+/* Narrows [low, high) down to the first position at or above `bound`. The steps double until one
+ * has passed that position. All further ones would leave the range, which is halved instead. */
 enum err index_seek_term(struct index *index, struct term_list *list, uint32_t from, bool backward,
                          uint32_t *ret_position)
 {

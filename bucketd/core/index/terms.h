@@ -10,16 +10,17 @@
 
 #include "bucketd/core/index/index.h"
 
-/* How a bucket's terms are computed: the same in all its segments, and on all replicas. */
+/* The parameters of a bucket's terms, which are the same in all its segments and on all
+ * replicas. */
 struct term_space {
     uint64_t seed, mask;
 };
 struct term_space term_space_of(const struct format_salt *salt);
-/* For tests: changes a cluster's id into one whose terms have 8 bits, so that collisions are
- * common. The id carries this because all who read or write the files must agree. */
+/* Changes a cluster's id into one whose terms have 8 bits, so that tests meet collisions often. The
+ * id carries this, because all that read or write the files must agree. */
 void term_space_narrow(struct uuid *cluster_id);
 
-/* partition_key NULL: the tag under any key. */
+/* Returns the term of the tag under this key, or under any key if partition_key is NULL. */
 uint64_t term_of_tag(const struct term_space *space, const struct uuid *partition_key,
                      struct span tag);
 uint64_t term_of_name(const struct term_space *space, struct span name);
@@ -29,14 +30,15 @@ struct event_terms {
     const struct term_space *space;
     struct uuid partition_key;
     struct span name, rest;
-    struct span tag; /* its term with the key is the next one, unless it is empty */
+    struct span tag; /* unless empty, the tag whose term with the key comes next */
     bool named;
 };
 struct event_terms event_terms_begin(const struct term_space *space,
                                      const struct index_event *event);
 bool event_terms_next(struct event_terms *terms, uint64_t *ret_term);
 
-/* For the newest event of an index in memory, where only its terms are known, and not its tags. */
+/* Adds a term to the newest event of an index in memory. This is for events whose terms are known,
+ * but not their tags. */
 void index_add_term(struct index *index, uint64_t term, uint32_t position);
 
 /* A term's positions in one index, and a cursor in them. It holds no pointer, and survives
@@ -49,24 +51,26 @@ struct term_list {
     uint32_t steps; /* positions that seeks have compared; the owner may reset it */
 };
 
-/* How many different terms the segment has; 0: none of its events has tags. */
+/* Returns how many different terms the segment has. 0 means that none of its events has tags. */
 uint32_t index_term_count(const struct index *index);
 /* ERR_NOTFOUND: no event of the segment has it. ERR_CORRUPT: tag.tidx is missing or damaged, and
  * the owner rebuilds the index. ERR_AGAIN if the disk is the pager's. */
 enum err index_find_term(struct index *index, uint64_t term, struct term_list *ret_list) MUST_CHECK;
 /* A hint for the CPU's caches: the term will be looked up soon. */
 void index_expect_term(const struct index *index, uint64_t term);
-/* For walks over an index in files: number < index_term_count. Errors as above. */
+/* Returns the term with this number, below index_term_count, of an index in files. Errors as
+ * above. */
 enum err index_term_at(struct index *index, uint32_t number, uint64_t *ret_term,
                        struct term_list *ret_list) MUST_CHECK;
-/* The first position at or above `from`; backwards the last one at or below it. It takes doubling
- * steps from where the last seek has ended, or else from the end at which the direction begins. Any
- * order of seeks is right; short distances are cheap. ERR_NOTFOUND: there is none. Other errors as
- * above: the same seek may be repeated after them. */
+/* Finds the first position at or above `from`, or backwards the last one at or below it. The search
+ * takes doubling steps from where the last seek has ended, or else from the end at which the
+ * direction begins. Seeks may come in any order, but short distances are cheap. Returns
+ * ERR_NOTFOUND if there is none. After the other errors above, the same seek may be repeated. */
 enum err index_seek_term(struct index *index, struct term_list *list, uint32_t from, bool backward,
                          uint32_t *ret_position) MUST_CHECK;
 /* Whether the term has this position; false on errors, too. For `verify`. */
 bool index_term_has(struct index *index, uint64_t term, uint32_t position);
 
-/* ERR_NOTFOUND: in none of its segments; ERR_AGAIN. ERR_OK also where the filter is damaged. */
+/* Returns ERR_NOTFOUND if none of the summary's segments has the term, and ERR_OK if one may, or if
+ * the filter is damaged. ERR_AGAIN is the pager's. */
 enum err index_summary_find_term(struct index_summary *summary, uint64_t term) MUST_CHECK;
