@@ -26,7 +26,8 @@ void roster_add_birth(struct roster *roster, const struct config *config, uint64
         struct buf address = {0};
         if (node < peers->count)
             config_print_peer(&peers->list[node], &address);
-        else if (node == config->node.index && !address_is_any(config->network.cluster_address))
+        else if (node == config->node.index && config->node.count == 1 &&
+                 !address_is_any(config->network.cluster_address))
             buf_printf(&address, "%s", config->network.cluster_address);
         roster_set_address(&entry, buf_span(&address));
         buf_release(&address);

@@ -37,8 +37,8 @@ struct roster {
 };
 
 void roster_release(struct roster *roster);
-/* Adds the nodes that the cluster began with, in version 0. The list is even if the store's data
- * format allows that. */
+/* Adds the nodes that the cluster began with, in version 0. Those that multicast DNS finds have no
+ * address. The list is even if the store's data format allows that. */
 void roster_add_birth(struct roster *roster, const struct config *config, uint64_t format);
 /* NULL: that index isn't in the list. Valid until the next change. */
 const struct roster_entry *roster_find(const struct roster *roster, uint64_t node);

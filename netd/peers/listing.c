@@ -211,6 +211,9 @@ enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
 static void take_addresses(struct peer_node *node, const struct peer_source *source,
                            const struct msg_peer_hello *hello)
 {
+    const struct roster_entry *entry = roster_find(node->peers->roster, node->node);
+    if (node->peers->mdns != NULL && entry != NULL && entry->address[0] == '\0')
+        return; /* multicast DNS finds this node, so the list needs no address for it */
     char address[ADDRESS_TEXT_LEN];
     if (hello->port != 0 && hello->port <= UINT16_MAX) {
         address_join(peer_source_address(source), (uint16_t)hello->port, address);
