@@ -32,6 +32,7 @@ static void reply_vote(struct raft *raft, uint32_t node, uint64_t term, uint64_t
 static struct peer *best_successor(struct raft *raft, uint64_t now);
 static bool is_better(const struct raft *raft, const struct peer *peer, const struct peer *other);
 static bool is_near(const struct raft *raft, const struct peer *peer);
+static bool finds_cold_start(const struct raft *raft, uint64_t now);
 static bool may_stand(const struct raft *raft);
 static bool gives_way(struct raft *raft, uint64_t now);
 
@@ -41,12 +42,33 @@ uint64_t election_turn(struct raft *raft, uint64_t now)
 {
     if (raft_leads(raft))
         return UINT64_MAX;
+    if (finds_cold_start(raft, now)) {
+        raft->is_cold_start = true;
+        raft_reset_timer(raft, true);
+        raft->election_ns += raft->config.tick_ns; /* by then the others have found it, too */
+    }
     if (now >= raft->election_ns) {
         raft_reset_timer(raft, false);
         if (may_stand(raft) && !gives_way(raft, now))
             start_prevote(raft);
     }
     return raft->election_ns;
+}
+
+/* A new process waits one timeout for a leader. That is needless once every other voter has said,
+ * knowing this process, that it doesn't lead and has seen no election since its own start. A log
+ * that never had a leader does wait: other nodes may have the real one (birth.c). */
+static bool finds_cold_start(const struct raft *raft, uint64_t now)
+{
+    if (raft->is_cold_start || raft->leader != 0 || wal_term(raft->log) != raft->opened_term ||
+        wal_commit_idx(raft->log) < LOG_BEGUN_IDX || members_is_sole(raft))
+        return false;
+    uint32_t count = members_self_is_voter(raft);
+    for (uint32_t i = 0; i < raft->peer_count; i++) {
+        const struct peer *peer = &raft->peers[i];
+        count += members_is_live(raft, peer, now) && peer->confirmed && peer->is_fresh;
+    }
+    return count == wal_voters(raft->log)->count;
 }
 
 /* A leader must have all committed entries. A damaged newest segment may lack some. */
@@ -256,7 +278,7 @@ static bool leader_is_alive(const struct raft *raft, uint64_t now)
     uint64_t timeout = raft->config.election_timeout_ns;
     if (raft_leads(raft))
         return members_quorum_echoes(raft, now);
-    if (now - raft->started_ns < timeout)
+    if (now - raft->started_ns < timeout && !raft->is_cold_start)
         return true;
     return raft->leader_heard_ns != 0 && now - raft->leader_heard_ns < timeout;
 }

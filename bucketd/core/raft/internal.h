@@ -83,6 +83,7 @@ struct peer {
     uint64_t told_boot;                    /* the newest of these processes */
     bool old_copy;                         /* it has come back with less */
     bool confirmed; /* it has echoed a tick of this process: what it says is newer than this boot */
+    bool is_fresh;  /* it doesn't lead, and its term is still the one that its process began with */
     uint64_t echoed;        /* the highest of our ticks that it has echoed */
     uint64_t echoed_ns;     /* when that one was sent */
     uint64_t unwanted_tick; /* the last one that told it that it isn't wanted */
@@ -246,6 +247,7 @@ struct raft {
     uint64_t vote_batch;      /* durable: the own vote, or the term */
     uint32_t gave_way;        /* election timeouts that a fuller replica was left to lead */
     uint64_t leader_heard_ns; /* 0: none, or it is known to be gone */
+    bool is_cold_start;       /* all voters have restarted, so no earlier leader is left */
     struct pending_grant grant;
 
     /* Following. */

@@ -13,6 +13,7 @@
 static bool is_unnamed(const struct raft *raft);
 static void name_disk(struct raft *raft);
 static uint32_t rank_of_self(const struct raft *raft, uint64_t now);
+static bool has_precedence(const struct raft *raft, const struct peer *peer);
 
 bool raft_adopt_term(struct raft *raft, uint64_t term)
 {
@@ -156,10 +157,23 @@ static uint32_t rank_of_self(const struct raft *raft, uint64_t now)
     bool full = wal_disk_full(raft->log);
     for (uint32_t i = 0; i < raft->peer_count; i++) {
         const struct peer *peer = &raft->peers[i];
-        bool older = peer->age < raft->config.age ||
-                     (peer->age == raft->config.age && peer->node < raft->config.wal.node);
-        bool first = peer->full != full ? full : peer->slow != raft->slow ? raft->slow : older;
+        bool first = peer->full != full         ? full
+                     : peer->slow != raft->slow ? raft->slow
+                                                : has_precedence(raft, peer);
         rank += first && members_is_live(raft, peer, now);
     }
     return rank;
+}
+
+/* After a cold start, age tells nothing. The preferred leader then stands first, because it most
+ * likely has the longest log, and needs no transfer afterwards. */
+static bool has_precedence(const struct raft *raft, const struct peer *peer)
+{
+    const uint32_t self = raft->config.wal.node;
+    const uint32_t preferred = raft->wanted.nodes[0];
+    if (raft->is_cold_start && wal_term(raft->log) == raft->opened_term &&
+        raft->config.balance_leaders && raft->wanted.count > 0 &&
+        (preferred == self || preferred == peer->node))
+        return preferred == peer->node;
+    return peer->age < raft->config.age || (peer->age == raft->config.age && peer->node < self);
 }

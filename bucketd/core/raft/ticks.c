@@ -88,6 +88,7 @@ static void note_sender(struct raft *raft, struct peer *peer, const struct msg_t
     peer->commit_idx = tick->commit_idx;
     peer->health = (enum log_health)tick->health;
     peer->term = tick->term;
+    peer->is_fresh = !tick->leads && tick->term == tick->opened_term;
     peer->owes_tick |= tick->ask;
     peer->full = tick->full != 0;
     peer->slow = tick->slow != 0;

@@ -97,6 +97,52 @@ START_TEST(nobody_votes_against_a_leader_that_may_be_alive)
 }
 END_TEST
 
+enum start { TOGETHER, ONE_SILENT, ONE_DEAF, ONE_RAN_BEFORE, NEWER_TERM, NEVER_LED, STARTS };
+
+START_TEST(voters_that_start_together_wait_for_no_leader)
+{
+    if (_i == NEVER_LED)
+        script_begin_new(3);
+    else
+        script_begin(3);
+    const uint64_t term = script_state().term + (_i == NEWER_TERM);
+    one->says.term = one->says.opened_term = two->says.term = two->says.opened_term = term;
+    one->is_up = true;
+    two->is_up = _i != ONE_SILENT;
+    two->is_deaf = _i == ONE_DEAF;
+    two->says.opened_term -= _i == ONE_RAN_BEFORE;
+    script_pass(TIMEOUT - 1);
+    ck_assert_uint_eq(one->vote_reqs, _i == TOGETHER);
+    ck_assert_int_eq(ask(1, candidacy(3, true)), _i == TOGETHER ? GRANTED : REFUSED);
+}
+END_TEST
+
+START_TEST(after_a_cold_start_the_preferred_leader_stands_first)
+{
+    const uint64_t rank = TIMEOUT / 5;
+    const struct {
+        const char *wanted;
+        uint64_t age, wait_ns; /* the age of both peers; the replica's is 10 */
+        bool is_balanced;
+    } cases[] = {
+        {"012", 9, 0, true},        {"012", 9, 2 * rank, false}, {"201", 11, rank, true},
+        {"201", 9, 2 * rank, true}, {"201", 11, 0, false},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        script_begin(3);
+        script.config.balance_leaders = cases[i].is_balanced;
+        script_restart();
+        script_want(cases[i].wanted, (struct msg_wanted){0});
+        for (uint32_t node = 1; node < 3; node++) {
+            script.peers[node].says.age = cases[i].age;
+            script.peers[node].says.opened_term = script.peers[node].says.term = 1;
+            script_tick(node);
+        }
+        ck_assert_uint_eq(script_await(&one->vote_reqs), TICK + cases[i].wait_ns);
+    }
+}
+END_TEST
+
 START_TEST(a_full_disk_neither_votes_nor_stands)
 {
     script_begin(3);
@@ -615,6 +661,8 @@ int main(void)
     tcase_add_test(tcase, a_vote_needs_a_log_that_is_as_new);
     tcase_add_test(tcase, a_term_has_one_vote_which_is_durable_before_it_is_sent);
     tcase_add_test(tcase, nobody_votes_against_a_leader_that_may_be_alive);
+    tcase_add_loop_test(tcase, voters_that_start_together_wait_for_no_leader, 0, STARTS);
+    tcase_add_test(tcase, after_a_cold_start_the_preferred_leader_stands_first);
     tcase_add_test(tcase, a_full_disk_neither_votes_nor_stands);
     tcase_add_test(tcase, an_unnamed_disk_votes_only_if_all_replicas_are_new);
     tcase_add_test(tcase, only_grants_of_this_round_by_voters_count);
