@@ -39,6 +39,7 @@ class Fault(enum.Enum):
     NEVER_EXPIRES = "retention by age keeps an event far longer"
     NOT_RESCUED = "after a loss, something that is intact doesn't work"
     NEVER_MERGED = "sealed segments don't get into sorted runs"
+    NEVER_MOVED = "replicas don't reach their nodes"
     REFUSED = "a valid request is refused, or gets no reply"
     CRASHED = "a process has crashed, or its files are corrupt"
 

@@ -3,6 +3,7 @@
 import contextlib
 import copy
 import itertools
+import json
 import os
 import shlex
 import shutil
@@ -13,7 +14,7 @@ from pathlib import Path
 
 from support.archive import wait_archived
 
-from . import deleters, writers
+from . import deleters, members, writers
 from .broken import Fault, expect
 from .history import World, observe_all
 from .model import PARTITIONS, Model, Trim
@@ -25,11 +26,11 @@ DISASTER_S = 2
 
 @dataclass
 class Saved:
-    """A moment to go back to. source: a backup, or a copy of the archive; None: `--until` the position."""
+    """A moment to go back to. sources: backups, or a copy of the archive; none: `--until` the position."""
 
     model: Model
     position: int
-    source: Path | None
+    sources: list[Path]
     generation: str | None = None  # in the archive
 
 
@@ -43,13 +44,13 @@ def save(world: World, kind: str) -> Saved:
     model, position = copy.deepcopy(world.model), int(store.ask("EPOSITION"))
     if kind == "position":
         mark_buckets(world)
-        return Saved(model, position, None)
+        return Saved(model, position, [])
     if kind == "backup" or store.archive is None:
         saved = Saved(model, position, back_up(world))
     else:
         wait_archived(store.node)
         generation, = (each["generation"] for each in store.lines("archive", "list") if each["own"])
-        saved = Saved(model, position, copy_archive(store.archive, store.folder / "saved"), generation)
+        saved = Saved(model, position, [copy_archive(store.archive, store.folder / "saved")], generation)
     observe_all(world)
     allow_compaction(model, world.model)
     return saved
@@ -75,10 +76,14 @@ def mark_buckets(world: World) -> None:
         writers.mark(world, bucket)
 
 
-def back_up(world: World) -> Path:
-    shutil.rmtree(world.store.folder / "saved", ignore_errors=True)
-    done, = world.store.lines("backup", world.store.folder / "saved", "--rate", 0)
-    return Path(done["path"])
+def back_up(world: World) -> list[Path]:
+    """One node is enough if it holds every bucket."""
+    store, folder = world.store, world.store.folder / "saved"
+    shutil.rmtree(folder, ignore_errors=True)
+    members.settle(store)
+    nodes = store.nodes if len(store.nodes) > members.REPLICAS else [store.node]
+    return [Path(json.loads(store.operate("backup", folder, "--rate", 0, "--json", node=node))["path"])
+            for node in nodes]
 
 
 def copy_archive(archive: Path, to: Path) -> Path:
@@ -101,31 +106,32 @@ def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool,
     store, lost = world.store, world.model
     store.ambush = None
     store.wait_whole()
-    source, options = saved.source or back_up(world), ["--until", saved.position] * (saved.source is None)
+    sources, options = saved.sources or back_up(world), ["--until", saved.position] * (not saved.sources)
     observe_all(world)
     erasures = listed_erasures(world)
     store.stop(store.nodes, kills=True)
     store.let_pass(DISASTER_S)
-    for folder in filter(None, [*(node.dir for node in store.nodes), store.archive]):
-        shutil.rmtree(folder, ignore_errors=True)
+    store.drop_all()
+    if store.archive:
+        shutil.rmtree(store.archive, ignore_errors=True)
     if more_buckets and int(store.config["bucket.count"]) < PARTITIONS // 2:
         store.config["bucket.count"] = int(store.config["bucket.count"]) * 2
         options += ["--buckets", store.config["bucket.count"]]
         for node in store.nodes:
             node.config["bucket.count"] = store.config["bucket.count"]
     if saved.generation:
-        source = source.rename(store.archive) / saved.generation
+        sources = [sources[0].rename(store.archive) / saved.generation]
     if while_running or store.is_cluster:
         store.start(kills)
-        store.operate("archive", "restore", saved.generation or source, *options)
+        store.operate("archive", "restore", *([saved.generation] if saved.generation else sources), *options)
         if not saved.generation:
             store.wait_whole()  # until then, the other nodes serve an empty store
     else:
-        store.operate("restore", source, *options)
+        store.operate("restore", *sources, *options)
         store.start(kills)
     store.site.happened["restores"] += 1
     world.model = saved.model
-    go_back(world, lost, to_position=saved.source is None)
+    go_back(world, lost, to_position=not saved.sources)
     repeat(world, erasures, lost)
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from support.node import Node
 
+from . import members
 from .broken import Fault
 from .history import World
 
@@ -19,6 +20,7 @@ DERIVED = ("runs/*.run", "runs/*.table", "summaries/*", "newest", "erased", "0*/
 HARMS = ("stale", "removed", "cut short", "corrupt")
 # What else a node can lose: a segment's data.evts, its second half or its directory, a bucket, or meta.json.
 PARTS = ("log", "half", "segment", "bucket", "meta")
+LOGS = "buckets/*/segments/0*/data.evts"
 UNCOVERED_SEGMENTS_MAX = 3
 
 
@@ -80,24 +82,29 @@ def remove_unnoticed(world: World) -> None:
 
 
 def lose_replica(world: World, node: Node, what: str, number: int) -> None:
-    """In a cluster, the other replicas repair it."""
+    """In a cluster, the other replicas repair it. The manual treats a node without its meta.json as lost."""
     store = world.store
-    store.wait_whole()
-    store.operate("cluster", "status", "--wait", node=node)  # After a restore, new replicas may still be filling.
+    if len(store.nodes) < members.REPLICAS:  # Two nodes are not fault tolerant.
+        return
+    members.settle(store)
     store.stop([node], kills=True)
-    lose(world, pick_log(Path(node.dir), number), what)
-    node.start(wait=False)
+    if what == "meta":
+        store.site.happened["lost disks"] += 1
+        members.replace(world, node)
+    else:
+        if any(Path(node.dir).glob(LOGS)):
+            lose(world, pick_log(Path(node.dir), number), what)
+        node.start(wait=False)
     store.wait_whole()
 
 
 def pick_log(top: Path, number: int) -> Path:
-    logs = sorted(top.glob("buckets/*/segments/0*/data.evts"))
+    logs = sorted(top.glob(LOGS))
     return logs[number % len(logs)]
 
 
 def lose(world: World, log: Path, what: str) -> None:
-    """In a cluster, the manual treats a node without its meta.json as lost, so it starts empty."""
-    meta = log.parents[4] if world.store.is_cluster else log.parents[4] / "meta.json"
+    meta = log.parents[4] / "meta.json"
     path = {"log": log, "half": log, "segment": log.parent, "bucket": log.parents[2], "meta": meta}[what]
     world.store.note("lost", what, str(path))
     world.store.site.happened["lost logs"] += 1

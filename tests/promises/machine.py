@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
+from support.cluster import make_older
 
 from . import (
     committers,
@@ -18,6 +19,7 @@ from . import (
     deleters,
     disasters,
     losses,
+    members,
     pipelines,
     projections,
     readers,
@@ -35,6 +37,7 @@ T = TypeVar("T")
 UUID = "0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11"
 STREAMS = ("job-1", "job:2", "job-mail:3", "job", "jobs-4", "bill-{job-1}", "{job:2}note", "{" + UUID + "}job-1",
            'job:"ü" [*]', "job-" + "x" * 251, "newest-1", "aged-1")
+LAST_UNEVEN_FORMAT = 16
 TYPES, TAGS, CONSUMERS = ("Sent", "Paid"), ("person:1", "person:2", "é"), ("ann", "bob", "cat")
 
 
@@ -103,17 +106,24 @@ class Product(RuleBasedStateMachine):
 
     @initialize(config=configs, has_archive=flags, refs=st.lists(one_of(*STREAMS), min_size=2, max_size=4, unique=True),
                 groups=st.lists(st.tuples(selections, group_settings), min_size=1, max_size=3), kills=first_kills,
-                error_s=one_of(0, 0, 0, -40 * DAY_S))
+                error_s=one_of(0, 0, 0, -40 * DAY_S), is_older=one_of(False, False, True),
+                joins=one_of(0, 0, 1, 2, 3, 4))
     @step
-    def begin(self, config, has_archive, refs, groups, kills, error_s):
+    def begin(self, config, has_archive, refs, groups, kills, error_s, is_older, joins):
+        may_grow = "change_members" not in self.site.without
         self.world, self.refs = World(Store(self.site, config, has_archive)), refs
         self.world.store.set_clocks(error_s)
+        if is_older and may_grow:
+            make_older(self.world.store.nodes, LAST_UNEVEN_FORMAT)
+            kills = ()
         self.world.store.start(kills)
         # A new node refuses reads until it has found its archive empty. It then reloads, which closes connections.
         self.world.store.ask("EPSEQ", 0)
         for selection, settings in groups:
             workers.create(self.world, self.selection(*selection), "a", "0", settings)
         writers.burst(self.world, [self.draft(number, TYPES[0], TAGS[:1], 0, None) for number in range(8)])
+        for _ in range(joins * may_grow):
+            members.join(self.world)
 
     # From numbers to things.
 
@@ -371,7 +381,7 @@ class Product(RuleBasedStateMachine):
             if what != "clock":
                 store.stop(nodes, kills=what != "stop")
             if error_s is not None:
-                store.set_clocks(error_s, only_first=store.is_cluster and number % 2 == 1)
+                store.set_clocks(error_s, only_first=len(store.nodes) >= members.REPLICAS and number % 2 == 1)
             for each in nodes if what != "clock" else []:
                 each.start(wait=False)
 
@@ -401,6 +411,17 @@ class Product(RuleBasedStateMachine):
             losses.lose_replica(self.world, node, what, number)
         else:
             rescues.rehearse(self.world, what, number)
+
+    changes = st.tuples(one_of("join", "join", "remove", "remove", "retire", "keep", "abandon", "rebalance"), numbers)
+
+    @rule(changes=st.lists(changes, min_size=1, max_size=3))
+    @step
+    def change_members(self, changes):
+        for what, node in changes:
+            if what in ("remove", "abandon"):
+                getattr(members, what)(self.world, pick(self.world.store.nodes, node))
+            else:
+                getattr(members, what)(self.world)
 
     @rule(partitions=one_of(PARTITIONS, 4, 32), buckets=one_of(1, 2), run=one_of(*copies.RUNS),
           erasures=one_of(*copies.ERASURES))
@@ -467,7 +488,7 @@ class Product(RuleBasedStateMachine):
     def check_files(self) -> None:
         """Also that a search of the files finds what is there, or it would prove nothing of erased content."""
         store = self.world.store
-        store.wait_whole()
+        members.settle(store)
         store.stop(store.nodes, kills=True)
         store.check_processes()
         losses.remove_unnoticed(self.world)

@@ -23,7 +23,7 @@ from support.timing import DEADLINE_S
 from . import commands, users
 from .broken import Broken
 from .machine import Product
-from .store import Site
+from .store import MACHINES, Site
 
 # With ten or more, Hypothesis begins with small ones.
 BATCH_EXAMPLES = 9
@@ -34,9 +34,10 @@ STEPS_FOR_ALL_COMMANDS = 5000
 class Run:
     def __init__(self, options: argparse.Namespace, folder: Path) -> None:
         self.options, self.began = options, time.monotonic()
-        disks = [Disk(folder / f"disk{index}") for index in range(options.nodes)]
+        machines = options.nodes if "change_members" in options.without else MACHINES
+        disks = [Disk(folder / f"disk{index}") for index in range(machines)]
         clocks = [Clocks(folder / f"clocks{index}", disk.build) for index, disk in enumerate(disks)]
-        self.site = Site(folder, options.port, clocks, disks, options.patience, set(options.without))
+        self.site = Site(folder, options.port, options.nodes, clocks, disks, options.patience, set(options.without))
         users.write_file(self.site.users_file, has_password=options.nodes > 1)
         self.failures: Counter[str] = Counter()
         self.is_failing = False
@@ -85,7 +86,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=30, help="no example begins after this time")
     parser.add_argument("--steps", type=int, default=10**9, help="nor after so many steps")
     parser.add_argument("--length", type=int, default=120, help="steps of an example")
-    parser.add_argument("--nodes", type=int, choices=(1, 3), default=1, help="of the store")
+    parser.add_argument("--nodes", type=int, choices=(1, 3), default=1, help="that the store begins with")
     parser.add_argument("--port", type=int, default=first_port(9700), help="the first of five")
     parser.add_argument("--patience", type=float, default=DEADLINE_S, help="seconds after which a wait has hung")
     parser.add_argument("--without", nargs="+", default=[], metavar="STEP",
@@ -97,7 +98,7 @@ def parse() -> argparse.Namespace:
 
 def check_commands(result: Result, site: Site) -> None:
     result.expect(not (problems := commands.problems()), "; ".join(problems))
-    if site.steps >= STEPS_FOR_ALL_COMMANDS and not site.without:
+    if site.steps >= STEPS_FOR_ALL_COMMANDS and site.without <= {"change_members"}:
         unsent = {name.partition("|")[0] for name in commands.with_rules()} - set(site.sent)
         result.expect(not unsent, f"no rule has sent {sorted(unsent)}")
 

@@ -1,4 +1,4 @@
-"""The real store of one example: one node or three, their clocks, and a client that retries as the manual says."""
+"""The real store of one example: its nodes, their clocks, and a client that retries as the manual says."""
 
 import json
 import math
@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from support.clocks import Clocks
 from support.disks import Disk
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import LoopbackCluster, Member, Ports, host_of
 from support.node import Node, wait_for
 from support.resp import Client, Closed, Error, encode
 from support.timing import DEADLINE_S
@@ -25,6 +25,7 @@ from .broken import Fault, expect
 from .model import MAX_DELIVERIES, PARTITIONS, RULES
 
 Command = Sequence[object]
+MACHINES = 5  # a store grows to so many nodes
 HEARTBEATS_S = 0.5
 AGREEMENT_S = 3  # a leader learns from heartbeats that the other nodes' clocks were set
 NOT_STORED = ("TRYAGAIN", "UPGRADE", "LOADING", "CLUSTERDOWN", "READONLY")
@@ -38,11 +39,12 @@ SETTINGS = {
 
 @dataclass
 class Site:
-    """What all examples of a run share. clocks, disks: one for each node. patience_s: what takes longer has hung.
-    without: the names of steps that are left out."""
+    """What all examples of a run share. founders: the nodes that a store begins with. clocks, disks: one for each
+    machine. patience_s: what takes longer has hung. without: the names of steps that are left out."""
 
     folder: Path
     port: int
+    founders: int
     clocks: list[Clocks]
     disks: list[Disk]
     patience_s: float
@@ -79,13 +81,19 @@ class Store:
         shutil.rmtree(self.folder, ignore_errors=True)
         self.folder.mkdir()
         self.journal = (self.folder / "journal").open("w", encoding="utf-8")
-        if len(site.clocks) == 1:
-            self.nodes = [Node(self.folder / "node", site.port, self.config, wait=None)]
+        self.ports = Ports(*range(site.port, site.port + 4))
+        if site.founders == 1:
+            addresses = {"network.cluster_address": f"127.0.0.1:{self.ports.cluster}",
+                         "cluster.secret": LoopbackCluster.SECRET}
+            self.founders = [Node(self.folder / "node", site.port, self.config | addresses, wait=None)]
         else:
-            ports = Ports(*range(site.port, site.port + 4))
-            self.nodes = LoopbackCluster(self.folder, ports, len(site.clocks), self.config).nodes
-        for node, clocks, disk in zip(self.nodes, site.clocks, site.disks, strict=True):
-            node.build, node.prefix = clocks.build, disk.prefix
+            self.founders = LoopbackCluster(self.folder, self.ports, site.founders, self.config).nodes
+        self.nodes = list(self.founders)
+        self.leaving: list[Node] = []  # removed, but still running
+        self.machines: dict[Node, int] = {}
+        for machine, node in enumerate(self.nodes):
+            self.install(node, machine)
+        for clocks, disk in zip(site.clocks, site.disks, strict=True):
             clocks.set(0, 0)
             disk.fill(0)
             disk.stop_after(None)
@@ -98,6 +106,7 @@ class Store:
         self.passed_s = 0.0
         self.clock_changes: list[Moment] = []  # when each was made, and what the clock had reached
         self.clock_was_wrong = False
+        self.error_s = 0.0  # of the majority's clocks
 
     @property
     def is_cluster(self) -> bool:
@@ -112,6 +121,46 @@ class Store:
         while what := lacking():
             expect(time.monotonic() < deadline, fault, f"not within {self.site.patience_s:g} s: {what}")
             time.sleep(0.02)
+
+    # Machines.
+
+    def install(self, node: Node, machine: int) -> None:
+        self.machines[node] = machine
+        node.build, node.prefix = self.site.clocks[machine].build, self.disk_of(node).prefix
+
+    def disk_of(self, node: Node) -> Disk:
+        return self.site.disks[self.machines[node]]
+
+    def add_node(self, index: int, seed: str) -> Node:
+        """On a free machine, and not started yet."""
+        machine = min({*range(MACHINES)} - {self.machines[node] for node in self.nodes})
+        config = {key: value for key, value in self.founders[0].config.items() if not key.endswith("_address")}
+        node = Member(self.folder, host_of(machine), self.ports, config | {"node.index": index, "network.peers": seed})
+        self.note("node", index, "joins on", node.listen)
+        self.install(node, machine)
+        self.nodes.append(node)
+        return node
+
+    def drop_node(self, node: Node) -> None:
+        """The node is stopped, and its machine is wiped."""
+        self.note("gone for good", node.listen)
+        self.check_log(node)
+        self.ambush = None
+        self.nodes.remove(node)
+        self.leaving = [other for other in self.leaving if other is not node]
+        shutil.rmtree(node.dir, ignore_errors=True)
+        if node is self.node and self.nodes:
+            self.use(0)
+
+    def drop_all(self) -> None:
+        """The nodes are stopped. Empty ones take their place, with the settings that the store began with."""
+        in_use = self.nodes.index(self.node)
+        for node in list(self.nodes):
+            self.drop_node(node)
+        self.nodes += self.founders
+        self.use(in_use)
+        if not self.is_cluster and len(self.machines) > 1:
+            self.set_clocks(self.error_s)  # No majority corrects the first machine's clock any more.
 
     # Time.
 
@@ -139,6 +188,7 @@ class Store:
 
     def set_clocks(self, error_s: float, only_first: bool = False) -> None:
         self.note("clock error", error_s, only_first)
+        self.error_s = self.error_s if only_first else error_s
         before = self.moment()
         self.site.happened["wrong clocks"] += error_s != 0
         self.clock_was_wrong |= error_s != 0
@@ -251,8 +301,8 @@ class Store:
         self.note("a start is killed after", changes)
         Path(self.node.log_path).touch()
         starts = self.node.log_text().count("event=node.ready")
-        for node, disk in zip(self.nodes, self.site.disks, strict=True):
-            disk.stop_after(changes)
+        for node in self.nodes:
+            self.disk_of(node).stop_after(changes)
             node.start(wait=False)
         wait_for("the start ends", lambda: any(disk.has_stopped for disk in self.site.disks)
                  or self.node.log_text().count("event=node.ready") > starts)
@@ -266,7 +316,7 @@ class Store:
         self.note("full disk", seconds, *(node.listen for node in nodes))
         self.site.happened["full disks"] += 1
         for node in nodes:
-            self.site.disks[self.nodes.index(node)].fill(seconds)
+            self.disk_of(node).fill(seconds)
 
     def wait_whole(self) -> None:
         for node in self.nodes:
@@ -277,7 +327,7 @@ class Store:
         self.note("kill" if kills else "stop", *(node.listen for node in nodes))
         self.site.happened["restarts"] += 1
         for node in nodes:
-            self.site.disks[self.nodes.index(node)].fill(0)
+            self.disk_of(node).fill(0)
             if kills:
                 node.kill()
             elif node.process is not None:
@@ -291,13 +341,15 @@ class Store:
             os.kill(pid, signal.SIGKILL)
 
     def check_processes(self) -> None:
-        """The supervisor hides crashes from clients. Those of the example's own making are by SIGKILL."""
         for node in self.nodes:
-            log = node.log_text()
-            self.site.happened["compacted segments"] += log.count("event=segment.emptied")
+            self.site.happened["compacted segments"] += node.log_text().count("event=segment.emptied")
             self.site.happened["sorted runs at the end"] += len(list(Path(node.dir).glob("buckets/*/*/runs/*.run")))
-            crash = re.search(r'(assert\.failed|Sanitizer|process\.ended.* how="signal (?!9 |15 )).*', log)
-            expect(crash is None, Fault.CRASHED, crash and crash[0])
+            self.check_log(node)
+
+    def check_log(self, node: Node) -> None:
+        """The supervisor hides crashes from clients. Those of the example's own making are by SIGKILL."""
+        crash = re.search(r'(assert\.failed|Sanitizer|process\.ended.* how="signal (?!9 |15 )).*', node.log_text())
+        expect(crash is None, Fault.CRASHED, crash and crash[0])
 
     def close(self) -> None:
         self.disconnect()

@@ -38,7 +38,9 @@ def endurance() -> list[Step]:
     return [
         on(RELEASE, "promises-cluster", SEEDS, f"tests/promises/run {SEED_AND_PORT} --seconds 1800 --nodes 3",
            load=WAITING),
-        on(RELEASE, "promises-node", SEEDS, f"tests/promises/run {SEED_AND_PORT} --seconds 900"),
+        on(RELEASE, "promises-node", SEEDS,
+           f"tests/promises/run {SEED_AND_PORT} --seconds 900 --without change_members"),
+        on(RELEASE, "promises-growing", SEEDS, f"tests/promises/run {SEED_AND_PORT} --seconds 600", load=WAITING),
         on(RELEASE, "cluster-order", SCENARIOS, f"{long} order-faults", goal_factor=1),
         on(RELEASE, "cluster-bank", SCENARIOS, f"{long} bank-faults", goal_factor=1),
         on(RELEASE, "crash-bank", SCENARIOS, f"{long} bank-single", goal_factor=1),

@@ -22,7 +22,7 @@ def short() -> list[Step]:
         unit("unit", ASAN, quick=True),
         on(ASAN, "cluster", SCENARIOS, "tests/cluster/run --quick --seed 1 --port {port}", selection=["node-killed"]),
         on(ASAN, "upgrade", SCENARIOS, "tests/upgrade/run --quick"),
-        on(ASAN, "promises", SEEDS, "tests/promises/run --seed 1 --seconds 30 --port {port}"),
+        on(ASAN, "promises", SEEDS, "tests/promises/run --seed 1 --seconds 30 --port {port} --without change_members"),
         on(ASAN, "crash-kills", SCENARIOS, "tests/crash/run --cycles 10 --seed 1"),
         adapter("adapter", ASAN, "-m 'not slow'"),
         on(ASAN, "redis-suite", CASES, "tests/redis/run", load=WAITING),

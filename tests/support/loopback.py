@@ -21,6 +21,10 @@ class Ports(NamedTuple):
     http: int
 
 
+def host_of(machine: int) -> str:
+    return f"127.0.0.{11 + machine}"
+
+
 class Member(Node):
     def __init__(self, folder: Path, host: str, ports: Ports, config: Mapping[str, object]) -> None:
         self.listen, self.ports = host, ports
@@ -30,7 +34,8 @@ class Member(Node):
 
     def client(self, hello: int | None = 3, **options: object) -> Client:
         client = Client(self.port, None, host=self.listen, **options)
-        client.ok("AUTH", self.config["network.password"])
+        if password := self.config.get("network.password"):
+            client.ok("AUTH", password)
         if hello:
             client.ok("HELLO", hello)
         return client
@@ -61,12 +66,12 @@ class Member(Node):
 class LoopbackCluster:
     """config may override the defaults. The nodes are killed at the end of a `with`."""
 
-    PASSWORD = "5c1f0a7e"
+    PASSWORD, SECRET = "5c1f0a7e", "93d1b7e04a6c52f8"
 
     def __init__(self, folder: Path, ports: Ports, count: int = 3, config: Mapping[str, object] | None = None) -> None:
-        hosts = [f"127.0.0.{11 + index}" for index in range(count)]
+        hosts = [host_of(index) for index in range(count)]
         shared = {"network.peers": ",".join(f"{host}:{ports.cluster}" for host in hosts), "bucket.count": 2,
-                  "network.password": self.PASSWORD, "cluster.secret": "93d1b7e04a6c52f8", **(config or {})}
+                  "network.password": self.PASSWORD, "cluster.secret": self.SECRET, **(config or {})}
         self.ports = ports
         self.nodes = [Member(folder, host, ports, {**shared, "node.index": index}) for index, host in enumerate(hosts)]
 

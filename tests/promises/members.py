@@ -1,0 +1,139 @@
+"""Nodes join and leave, by the steps of docs/operate/cluster.md. The next steps go on while the replicas move."""
+
+import contextlib
+import json
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from support.node import Node
+
+from .broken import Fault
+from .history import World
+from .store import MACHINES, Store
+
+# A cluster never scales in below so many nodes, and each bucket then has so many replicas.
+REPLICAS = 3
+
+
+def join(world: World) -> None:
+    store = world.store
+    if len(store.nodes) == MACHINES:
+        return
+    advice, = store.lines("cluster", "add")
+    store.site.happened["joins" if store.is_cluster else "single nodes that became a cluster"] += 1
+    # A node that is still joining has taken an index of which the cluster may not know yet.
+    index = max(advice["index"], *(index_of(node) + 1 for node in store.nodes))
+    store.add_node(index, advice["peers"]).start(wait=False)
+
+
+def remove(world: World, node: Node) -> None:
+    """The operator interrupts the command, and the move continues. The node goes on serving clients."""
+    store = world.store
+    if node in store.leaving or not can_spare(world, node):
+        return
+    store.wait_whole()
+    words = [store.node.binary, "-d", store.node.dir, "cluster", "remove", str(index_of(node))]
+    store.note(*words[3:])
+    with subprocess.Popen(words, env=store.node.environment(), stdout=store.journal, stderr=store.journal) as command:
+        try:
+            store.eventually(Fault.REFUSED, lambda: not is_removed(store.node, index_of(node)) and words)
+        finally:
+            command.terminate()
+    store.leaving.append(node)
+    store.site.happened["removals"] += 1
+
+
+def keep(world: World) -> None:
+    store = world.store
+    if store.leaving:
+        store.wait_whole()
+        index = index_of(store.leaving.pop())
+        store.eventually(Fault.NEVER_MOVED, lambda: not is_removed(store.node, index) and "the removal is unknown")
+        store.operate("cluster", "keep", index)
+        store.site.happened["undone removals"] += 1
+
+
+def retire(world: World) -> None:
+    """The machine of a removed node is switched off when the command allows it."""
+    store = world.store
+    if store.leaving:
+        store.wait_whole()
+        store.operate("cluster", "remove", index_of(store.leaving[0]))
+        store.stop(store.leaving[:1], kills=False)
+        store.drop_node(store.leaving[0])
+        store.site.happened["retired nodes"] += 1
+
+
+def abandon(world: World, node: Node) -> None:
+    """A lost machine won't be replaced."""
+    store = world.store
+    if not can_spare(world, node):
+        return
+    settle(store)
+    store.stop([node], kills=True)
+    store.drop_node(node)
+    store.operate("cluster", "remove", index_of(node))
+    store.site.happened["abandoned nodes"] += 1
+
+
+def rebalance(world: World) -> None:
+    """Replicas move only in a store that an older version has created."""
+    world.store.operate("cluster", "rebalance")
+    world.store.site.happened["rebalances"] += 1
+
+
+def replace(world: World, node: Node) -> None:
+    """The node is stopped, and its disk is lost."""
+    store = world.store
+    if node in store.leaving or [node] == store.founders:  # The settings of a single node would start a new store.
+        store.drop_node(node)
+        join(world)
+        store.operate("cluster", "remove", index_of(node))
+        return
+    shutil.rmtree(node.dir)
+    if node not in store.founders:  # Its seed may have been retired.
+        other = next(other for other in store.nodes if other is not node)
+        node.config["network.peers"] = json.loads(store.operate("cluster", "add", "--json", node=other))["peers"]
+    node.start(wait=False)
+
+
+def can_spare(world: World, node: Node) -> bool:
+    """Nodes join until enough others stay, if there are machines for them."""
+    store = world.store
+    while len({*store.nodes} - {*store.leaving, node}) < REPLICAS:
+        if len(store.nodes) == MACHINES:
+            return False
+        join(world)
+    return True
+
+
+def settle(store: Store) -> None:
+    """Until all nodes know each other, and each replica is where it belongs."""
+    store.wait_whole()
+    leaving = set(map(index_of, store.leaving))
+
+    def lacking() -> object:
+        for node in store.nodes:
+            done = store.attempt("cluster", "status", "--wait", "--timeout", 0, "--json", node=node)
+            if done.returncode != 0:
+                return done.stdout + done.stderr
+            for bucket in json.loads(done.stdout)["buckets"]:
+                holders = {replica["node"] for replica in bucket["replicas"]}
+                if len(holders) != min(len(store.nodes), REPLICAS) or holders & leaving:
+                    return f"on {node.listen}: {bucket}"
+        return None
+
+    store.eventually(Fault.NEVER_MOVED, lacking)
+
+
+def index_of(node: Node) -> int:
+    return int(node.config.get("node.index", 0))
+
+
+def is_removed(witness: Node, index: int) -> bool:
+    entries: list[dict[str, Any]] = []
+    with contextlib.suppress(FileNotFoundError):
+        entries = json.loads(Path(witness.dir, "meta.json").read_text(encoding="utf-8")).get("nodes", [])
+    return any(entry["index"] == index and entry["removed"] for entry in entries)
