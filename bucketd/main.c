@@ -42,6 +42,7 @@ struct daemon {
     struct log log;
     struct config config;
     struct child_args args;
+    struct msg_split_plan plan; /* of a staged replica; otherwise it has no children */
     struct child *child;
     struct env_posix env;
     struct bucket *bucket;
@@ -59,6 +60,7 @@ struct daemon {
 };
 
 static void init_relay(struct daemon *d, const struct bucket_config *config);
+static void enter_stage(struct daemon *d);
 static void open_shelf(struct daemon *d, struct bucket_config *config);
 static struct disk *open_disk(const struct daemon *d);
 static void open_bucket(struct daemon *d);
@@ -257,6 +259,8 @@ int main(int argc, char **argv)
                                         .on_shelf_limit = on_shelf_limit,
                                         .on_merge_share = on_merge_share,
                                         .on_format_raised = on_format_raised};
+    if (d->args.attached.len > 0)
+        enter_stage(d);
     struct disk *disk = open_disk(d); /* makes the directory that remains to it */
     if (disk == NULL)
         return EXIT_FAILURE;
@@ -268,6 +272,8 @@ int main(int argc, char **argv)
     struct bucket_config config;
     settings_of_bucket(&d->config, &d->args, resources_open_files(), &config);
     open_shelf(d, &config);
+    if (d->plan.children > 0)
+        settings_stage(&d->plan, &config);
     d->replicated = config.replica_count > 1 || config.listed;
     d->log_begun = d->args.had_log;
     init_relay(d, &config);
@@ -283,6 +289,15 @@ int main(int argc, char **argv)
     turns_start(&d->turns, &d->loop, end_turn, d);
     uv_run(&d->loop, UV_RUN_DEFAULT);
     abort(); /* it ends in child_bye */
+}
+
+/* A staged replica has its plan behind its configuration, and its files below SPLIT_DIR_NEXT. */
+static void enter_stage(struct daemon *d)
+{
+    ASSERT(split_plan_read(buf_span(&d->args.attached), &d->plan));
+    d->config.dir = strdup(layout_path(d->config.dir, SPLIT_DIR_NEXT).text);
+    ASSERT(d->config.dir != NULL);
+    snprintf(d->log.proc, sizeof d->log.proc, "staged-%lu", d->args.index);
 }
 
 /* Without one, the block cache may be twice as large. */

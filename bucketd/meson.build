@@ -1,7 +1,7 @@
 # The core: deterministic, no clock, threads, sockets or files (checked by tests/check_core_symbols.py).
 bucket_core_sources = [
   'core/bucket.c', 'core/deleting.c', 'core/repairs.c', 'core/replica.c', 'core/stats.c',
-  'core/division.c', 'core/division_prepare.c', 'core/dispatch.c', 'core/env.c', 'core/merging.c',
+  'core/division.c', 'core/splitting.c', 'core/dispatch.c', 'core/env.c', 'core/merging.c',
   'core/merge_budget.c', 'core/stalls.c', 'core/timed_disk.c',
   'core/inventory.c', 'core/turn.c',
   'core/derived/derived.c',
@@ -57,6 +57,8 @@ bucket_core_sources = [
   'core/raft/catchup.c', 'core/raft/changes.c', 'core/raft/election.c', 'core/raft/follow.c', 'core/raft/lead.c',
   'core/raft/members.c', 'core/raft/peers.c', 'core/raft/raft.c', 'core/raft/roles.c', 'core/raft/state.c',
   'core/raft/ticks.c', 'core/raft/birth.c', 'core/raft/pair.c', 'core/raft/rounds.c',
+  'core/split/divider.c', 'core/split/share.c', 'core/split/share_prepare.c', 'core/split/source.c',
+  'core/split/stage.c', 'core/split/steps.c',
   'core/repair/sample.c', 'core/repair/scope.c',
   'core/repair/aside.c', 'core/repair/build.c', 'core/repair/segment_compaction.c', 'core/repair/lend.c',
   'core/repair/notes.c', 'core/repair/purge.c', 'core/repair/reclaim.c', 'core/repair/reclaim_plan.c',

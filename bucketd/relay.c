@@ -160,6 +160,8 @@ static bool is_request(const struct msg *msg)
     case TAG_settle_req:
     case TAG_outcome_req:
     case TAG_holds_req:
+    case TAG_split_req:
+    case TAG_split_entries_req:
         return true;
     default:
         return false;

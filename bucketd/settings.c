@@ -10,6 +10,7 @@
 /* A file of a sorted run is as large as a segment, within these bounds. */
 #define RUN_FILE_BYTES_MIN (16U << 20)
 #define RUN_FILE_BYTES_MAX (256U << 20)
+#define STAGED_CACHE_BYTES (8U << 20)
 
 void settings_of_bucket(const struct config *c, const struct child_args *args, uint64_t open_files,
                         struct bucket_config *ret_config)
@@ -59,6 +60,22 @@ void settings_of_bucket(const struct config *c, const struct child_args *args, u
     struct span word;
     const char *expected = retention_parse(span_str(c->deletion.rules), &ret_config->rules, &word);
     ASSERT(expected == NULL); /* the configuration was checked */
+}
+
+/* A staged replica serves no reads, and the node's caches belong to the parents. It is born like a
+ * bucket of a new cluster, whose nodes are those of the plan. */
+void settings_stage(const struct msg_split_plan *plan, struct bucket_config *config)
+{
+    const struct placement nodes = split_nodes(plan, config->bucket);
+    config->staged_plan = plan->number;
+    config->bucket_count = (uint32_t)plan->children;
+    config->listed = false;
+    config->replica_count = nodes.count;
+    memcpy(config->replicas, nodes.nodes, sizeof config->replicas);
+    config->cache_bytes = min_u64(config->cache_bytes, STAGED_CACHE_BYTES);
+    config->index_cache_bytes = min_u64(config->index_cache_bytes, STAGED_CACHE_BYTES);
+    config->rules.count = 0;
+    config->scrub_bytes_per_s = 0;
 }
 
 void settings_on_format(struct bucket *bucket, const struct config *c, uint64_t format)

@@ -32,6 +32,7 @@ enum data_format {
     DATA_FORMAT_COMMITS,
     DATA_FORMAT_RECEIPTS, /* marks of erasures in a divided log (proto/receipts.h) */
     DATA_FORMAT_EVEN,     /* the flag for even placement in the list of the nodes */
+    DATA_FORMAT_SPLIT,    /* plans and steps of a split in the log (proto/split.h) */
     DATA_FORMAT_END
 };
 /* The newest that this program knows. */
@@ -49,7 +50,7 @@ static inline const char *data_format_version(unsigned format)
         [DATA_FORMAT_TRANSACTIONS] = "0.3.0", [DATA_FORMAT_TAGS] = "0.3.0",
         [DATA_FORMAT_RUNS] = "0.4.0",         [DATA_FORMAT_WORKERS] = "0.4.0",
         [DATA_FORMAT_COMMITS] = "0.5.0",      [DATA_FORMAT_RECEIPTS] = "0.6.0",
-        [DATA_FORMAT_EVEN] = "0.6.0",
+        [DATA_FORMAT_EVEN] = "0.6.0",         [DATA_FORMAT_SPLIT] = "0.6.0",
     };
     return format < DATA_FORMAT_END && versions[format] != 0 ? versions[format] : "a newer one";
 }

@@ -22,7 +22,7 @@ static void on_link_dial(void *ctx, uint64_t link, uint64_t peer_index, uint64_t
                          const char *path)
 {
     struct netd *netd = ctx;
-    if (peer_index < netd->services.config->bucket.count)
+    if (peer_index < links_slots(netd->services.config))
         links_dial(netd->links, (uint32_t)peer_index, link, peer_boot, path);
 }
 

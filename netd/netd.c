@@ -57,7 +57,8 @@ static void on_process(void *ctx, uint32_t bucket, bool up)
 {
     struct netd *netd = ctx;
     cluster_on_local(netd->services.cluster, bucket, up);
-    router_local_state(netd->services.router, bucket, up);
+    if (bucket < netd->services.config->bucket.count)
+        router_local_state(netd->services.router, bucket, up);
 }
 
 static void on_message(void *ctx, uint32_t bucket, const struct msg *msg)

@@ -303,7 +303,8 @@ static void on_message(void *ctx, struct link *link, const struct msg *msg)
                                    (enum bucket_state)msg->u.bucket_state.state,
                                    msg->u.bucket_state.held);
     else if (callbacks->on_growth != NULL &&
-             (msg->tag == TAG_nodes || msg->tag == TAG_cluster_open || msg->tag == TAG_change_req))
+             (msg->tag == TAG_nodes || msg->tag == TAG_cluster_open || msg->tag == TAG_change_req ||
+              msg->tag == TAG_split_stored))
         callbacks->on_growth(callbacks->ctx, msg);
     else if (callbacks->on_archive != NULL &&
              (msg->tag == TAG_node_note || msg->tag == TAG_position_req ||

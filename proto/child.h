@@ -21,7 +21,7 @@ struct child_callbacks {
                          const char *path);
     /* netd; may be NULL */
     void (*on_bucket_state)(void *ctx, uint64_t bucket, enum bucket_state state, bool held);
-    /* nodes, cluster_open, change_req */
+    /* nodes, cluster_open, change_req, split_stored */
     void (*on_growth)(void *ctx, const struct msg *msg);
     /* node_note, position_req, stop_intake */
     void (*on_archive)(void *ctx, const struct msg *msg);

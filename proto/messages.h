@@ -100,7 +100,14 @@ enum overload { OVERLOAD_READS, OVERLOAD_APPENDS, OVERLOAD_KEYS, OVERLOAD_LINK }
 #define OVERLOAD_KINDS 4U
 
 /* What an operator wants of the list of nodes. */
-enum node_change { NODE_ADD, NODE_REMOVE, NODE_KEEP, NODE_REBALANCE };
+enum node_change {
+    NODE_ADD,
+    NODE_REMOVE,
+    NODE_KEEP,
+    NODE_REBALANCE,
+    NODE_BUCKETS, /* a split (proto/split.h); the request's `node` is the new bucket count */
+    NODE_CANCEL_BUCKETS
+};
 
 /* What becomes of a copy of a bucket. */
 enum copy_change {

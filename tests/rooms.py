@@ -68,11 +68,14 @@ ROOMS = {
     "bucketd/core/write": "bucketd/core/consumers/consumers.h bucketd/core/events/ack_floor.h bucketd/core/log"
                           " bucketd/core/timers/ages.h"
                           " bucketd/core/events/evicted.h",
+    "bucketd/core/split": "bucketd/core/events/events.h bucketd/core/events/requests.h bucketd/core/groups"
+                          " bucketd/core/log",
     "bucketd/core/transactions": "bucketd/core/write/write.h bucketd/core/log",
     # It keeps its place among the events, but drives the folders that build on them.
     "bucketd/core/events/append.h": "bucketd/core/transactions/transactions.h bucketd/core/write/read_ahead.h",
     "bucketd/core": "bucketd/core/search bucketd/core/events bucketd/core/raft bucketd/core/repair bucketd/core/groups"
-                    " bucketd/core/scan bucketd/core/index bucketd/core/log bucketd/core/holds bucketd/core/tables",
+                    " bucketd/core/scan bucketd/core/index bucketd/core/log bucketd/core/holds bucketd/core/tables"
+                    " bucketd/core/split",
     "bucketd": "bucketd/core",
     "bucketd/readonly": "bucketd/core/env.h bucketd/core/log",
 

@@ -91,6 +91,7 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
     init_groups(bucket);
     init_appends(bucket);
     deleting_init(bucket);
+    splitting_init(bucket);
     return bucket;
 }
 
@@ -255,6 +256,7 @@ static void fill_defaults(struct bucket_config *config)
 void bucket_free(struct bucket *bucket)
 {
     env_detach(bucket->env);
+    splitting_release(bucket);
     query_release(&bucket->events);
     streams_release(&bucket->events);
     search_release(&bucket->searches);
@@ -354,6 +356,8 @@ void bucket_stop(struct bucket *bucket)
     if (bucket->copy == COPY_KEPT)
         aging_stop(&bucket->writer);
     bucket->stopping = true;
+    if (raft_is_paused(bucket->raft)) /* These appends would wait for good. */
+        append_fail_waiting(&bucket->appends);
     if (!raft_is_alone(bucket->raft)) {
         raft_stop(bucket->raft);
         repairer_stop(bucket->repairer);

@@ -56,6 +56,8 @@ struct bucket_config {
                                         on all nodes, in the same order */
     uint32_t replica_count;
     bool listed;   /* nodes may have come or gone since: `wanted` tells where the copies belong */
+    /* Not 0: a staged replica of this plan, whose divider is replicas[0] (proto/split.h). */
+    uint64_t staged_plan;
     uint64_t boot; /* of this process: grows with each start */
     uint64_t age;  /* of this node: smaller is older, and leads rather */
     /* A new term is at least this: more than any that was reached before this start, so that a term

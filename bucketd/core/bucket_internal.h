@@ -8,6 +8,7 @@
 #include "bucketd/core/repair/repair.h"
 #include "bucketd/core/repair/scrub.h"
 #include "bucketd/core/search/search.h"
+#include "bucketd/core/split/split.h"
 #include "bucketd/core/stalls.h"
 #include "bucketd/core/tables/jobs.h"
 
@@ -59,6 +60,7 @@ struct bucket {
     struct lender *lender;
     struct scrub scrub;
     struct reclaim reclaim;
+    struct split split;
     uint64_t opened_ns;
     uint64_t flush_took_ns; /* the last one */
     uint64_t reads_at_flush;                  /* counts.reads when it began */
@@ -140,6 +142,15 @@ static inline bool merging_owes_room(const struct bucket *bucket)
     return bucket->run_jobs.scheduler.owes_room || bucket->id_jobs.scheduler.owes_room ||
            bucket->term_jobs.scheduler.owes_room;
 }
+
+/* --- splitting.c --- */
+void splitting_init(struct bucket *bucket);
+void splitting_release(struct bucket *bucket);
+void splitting_on_link_up(struct bucket *bucket, uint32_t link);
+void splitting_on_message(struct bucket *bucket, uint32_t link, const struct msg *msg);
+/* Before and after raft's turn, if split_has_work. Both return the next wanted time. */
+uint64_t splitting_write(struct bucket *bucket, uint64_t now);
+uint64_t splitting_report(struct bucket *bucket, uint64_t now);
 
 /* --- deleting.c --- */
 /* Before wal_open, and after it. */

@@ -54,6 +54,13 @@ void bucket_on_message(struct bucket *bucket, uint32_t link, const struct msg *m
     case TAG_info_req:
         bucket_answer_info(bucket, link, &msg->u.info_req);
         break;
+    case TAG_split_step:
+    case TAG_split_req:
+    case TAG_split_entries_req:
+    case TAG_split_entries_reply:
+    case TAG_fail_reply:
+        splitting_on_message(bucket, link, msg);
+        break;
     case TAG_peer_down:
         raft_on_peer_down(bucket->raft, &msg->u.peer_down);
         break;
@@ -125,6 +132,7 @@ void bucket_on_link_up(struct bucket *bucket, uint32_t link)
 {
     env_tell_reached(bucket->env, link);
     bucket->transactions.netd_link = link;
+    splitting_on_link_up(bucket, link);
 }
 
 void bucket_on_link_lost(struct bucket *bucket, uint32_t link)

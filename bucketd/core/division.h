@@ -1,22 +1,9 @@
-/* Divides a bucket: its log is read once, and written as the logs of the buckets that have its
- * partitions when there are more buckets (`sierradb restore --buckets`).
+/* Divides a bucket that doesn't run: its log is read once, and written as the logs of the buckets
+ * that have its partitions when there are more buckets (`sierradb restore --buckets`).
  *
- *   a transaction   goes to the child with its partition, byte for byte. Only "entry" in the
- *                   metadata of `$deletions` changes: it is the event's idx in the child.
- *                   With `marks_erasures`, a CHANGE_DIVIDED precedes each erasure, so every prefix
- *                   of the log has the marks of its erasures (proto/receipts.h)
- *   NOOP, BOUND     go to all children
- *   CONFIG          goes to all, with their own bucket numbers
- *   GROUP           a child gets the groups whose keys show one of its partitions, and their
- * changes but those of other partitions. Groups and consumers keep their numbers, which
- *                   acknowledgements in transactions refer to
- *   PREPARE         a child gets the keys and acknowledgements of its partitions, if there are any.
- *                   One that is emptied doesn't say where its parts are, and goes to all
- *   SETTLED         goes to the children that got some of its prepare, with their own changes
- *
- * Each segment becomes a sealed segment of the same age in every child that gets an entry of it.
- * Positions stay, so they lie in the parent's lane, which is wider than the child's. A BOUND of
- * POSITION_OLD_END, which binds nobody, says so before the first such event of each term. */
+ * split/share.h says which child gets what. Entries keep their terms, and every child also gets the
+ * parent's NOOP and CONFIG entries, the latter with its own bucket number. Each segment becomes a
+ * sealed segment of the same age in every child that gets an entry of it. */
 #pragma once
 
 #include "bucketd/core/log/log.h"

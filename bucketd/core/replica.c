@@ -30,6 +30,7 @@ struct raft *replica_new(struct bucket *bucket)
         .stale_after_ns = config->stale_after_ns,
         .large_entry_bytes = config->large_entry_bytes,
         .balance_leaders = config->balance_leaders,
+        .is_staged = config->staged_plan != 0,
     };
     struct raft_callbacks callbacks = {
         .ctx = bucket,

@@ -48,8 +48,13 @@ static uint64_t work(struct bucket *bucket)
         replica_remove(bucket);
     if (bucket->copy == COPY_REMOVED)
         return next;
+    const bool splits = split_has_work(&bucket->split) && !bucket->stopping;
+    if (splits)
+        next = min_u64(next, splitting_write(bucket, now_of(bucket)));
     next = min_u64(next, write_when_due(bucket));
     next = min_u64(next, replicate(bucket));
+    if (splits)
+        next = min_u64(next, splitting_report(bucket, now_of(bucket)));
     bucket->has_put_off_upkeep = may_put_off && is_flush_due(bucket) && is_flush_brief(bucket);
     if (!bucket->has_put_off_upkeep)
         next = min_u64(next, do_upkeep(bucket));

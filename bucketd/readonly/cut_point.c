@@ -36,6 +36,7 @@ bool cut_point_position(const struct wal_entry *entry, uint64_t *ret_position)
     case ENTRY_GROUP:
     case ENTRY_BOUND:
     case ENTRY_SETTLED:
+    case ENTRY_STEP:
         break;
     }
     return false;

@@ -95,6 +95,15 @@ static void begin_list(struct cluster *cluster)
         roster_add_birth(&cluster->roster, cluster->config.config, cluster->config.format);
 }
 
+bool changes_begin_list(struct cluster *cluster, struct buf *why)
+{
+    if (!cluster_is_listed(cluster) && may_change(cluster, NODE_COUNT_MAX, why)) {
+        begin_list(cluster);
+        publish(cluster);
+    }
+    return cluster_is_listed(cluster);
+}
+
 /* --- This node's zone --- */
 
 void changes_tell_zone(struct cluster *cluster, uint64_t now_ms)
@@ -326,12 +335,15 @@ static bool read_entry(const struct msg_join_req *request, const char *ip,
 static bool fits(const struct cluster *cluster, const struct msg_join_req *request, struct buf *why)
 {
     const struct config *config = cluster->config.config;
+    /* After a split, settings with an earlier bucket count keep working. */
+    const bool is_outgrown =
+        cluster->config.format >= DATA_FORMAT_SPLIT && request->bucket_count < config->bucket.count;
     const struct {
         const char *name;
         uint64_t given, here;
     } numbers[] = {
         {"node.count", request->node_count, config->node.count},
-        {"bucket.count", request->bucket_count, config->bucket.count},
+        {"bucket.count", is_outgrown ? 0 : request->bucket_count, config->bucket.count},
         {"partition.count", request->partition_count, config->partition.count},
         {"replication.factor", request->replication_factor, config->replication.factor},
     };

@@ -4,6 +4,7 @@
 
 #include "netd/cluster/ranks.h"
 #include "netd/cluster/relay.h"
+#include "netd/cluster/split.h"
 
 /* A bucket, as far as this node has to do with it. */
 struct local_bucket {
@@ -89,6 +90,7 @@ struct cluster {
     struct cluster_stats stats;
     struct speed speed;
     struct moves moves;
+    struct split split;
 };
 
 static inline bool cluster_is_listed(const struct cluster *cluster)
@@ -103,6 +105,12 @@ static inline bool cluster_awaits_even_list(const struct cluster *cluster)
     return cluster->newness != NEWNESS_NO && !cluster->roster.is_even &&
            (cluster_is_listed(cluster) ||
             cluster->config.config->replication.factor >= LISTED_COPIES_MIN);
+}
+
+/* GENERATION_NONE: this node has just joined, and hasn't learned it yet. */
+static inline uint64_t cluster_generation(const struct cluster *cluster)
+{
+    return cluster->peers != NULL ? peers_generation(cluster->peers) : cluster->config.generation;
 }
 
 static inline struct clock_reading cluster_read_clocks(const struct cluster *cluster)
@@ -137,6 +145,8 @@ void changes_take(struct cluster *cluster, struct span records);
 void changes_tell_zone(struct cluster *cluster, uint64_t now_ms);
 /* Finds out whether the store is new, and then makes its placement even. At each tick. */
 void changes_place_new_store(struct cluster *cluster, uint64_t now_ms);
+/* Begins the list, unless there is one. False: `why` says what prevents that. */
+bool changes_begin_list(struct cluster *cluster, struct buf *why);
 /* Answers the supervisor. */
 void changes_on_request(struct cluster *cluster, const struct msg_change_req *request);
 /* As peers_callbacks has them. */

@@ -109,6 +109,7 @@ static enum err open_peers(struct cluster *cluster)
                                         .on_gone = on_gone,
                                         .on_gossip = on_gossip,
                                         .on_growth = on_growth,
+                                        .on_refused = split_on_refused,
                                         .on_join = changes_on_join,
                                         .on_moved = changes_on_moved};
     return peers_new(config->env, &peers_config, &callbacks, &cluster->peers);
@@ -126,7 +127,9 @@ static void on_item(void *ctx, uint32_t node, uint64_t boot, uint32_t bucket, en
 {
     struct cluster *cluster = ctx;
     if (bucket >= cluster->bucket_count) {
-        log_warn(cluster->config.log, "item.refused", "node=%u bucket=%u", node, bucket);
+        staged_on_item(
+            cluster, bucket,
+            &(struct msg_relay){.kind = kind, .node = node, .boot = boot, .bytes = bytes});
         return;
     }
     switch (kind) {
@@ -259,6 +262,7 @@ static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip)
         peers_set_new(cluster->peers, false);
     }
     cluster->moves.stale = true;
+    split_on_gossip(cluster, node, gossip->split);
     cluster->wanted_cut =
         max_u64(cluster->wanted_cut, archive_stop_of(archive_note_of(gossip->note).stop).position);
     if (cluster_is_listed(cluster) && gossip->silences.len > 0)
@@ -293,6 +297,11 @@ static void on_growth(void *ctx, const struct msg *msg)
 
 void cluster_on_local(struct cluster *cluster, uint32_t bucket, bool up)
 {
+    if (bucket >= cluster->bucket_count) {
+        staged_on_local(cluster, bucket);
+        return;
+    }
+    split_on_local(cluster, bucket);
     struct local_bucket *local = &cluster->locals[bucket];
     local->linked = up;
     local->known = false;
@@ -311,9 +320,17 @@ void cluster_on_local(struct cluster *cluster, uint32_t bucket, bool up)
 
 void cluster_on_local_message(struct cluster *cluster, uint32_t bucket, const struct msg *msg)
 {
+    if (bucket >= cluster->bucket_count) {
+        staged_on_local_message(cluster, bucket, msg);
+        if (msg->tag == TAG_split_progress)
+            split_update(cluster);
+        return;
+    }
     cluster->locals[bucket].silent_ticks = 0;
     if (msg->tag == TAG_replica_state)
         on_replica_state(cluster, bucket, &msg->u.replica_state);
+    else if (msg->tag == TAG_split_plan || msg->tag == TAG_split_step)
+        split_on_committed(cluster, msg);
     else if (msg->tag != TAG_relay)
         router_on_local(cluster->config.router, bucket, msg);
     else if (cluster->peers != NULL && msg->u.relay.node < NODE_COUNT_MAX &&
@@ -463,6 +480,11 @@ void cluster_on_growth(struct cluster *cluster, const struct msg *msg)
         if (msg->u.nodes.directory != 0 && cluster->peers != NULL)
             peers_set_directory(cluster->peers, msg->u.nodes.directory);
         changes_take(cluster, msg->u.nodes.nodes);
+    } else if (msg->tag == TAG_split_stored) {
+        split_on_stored(cluster, &msg->u.split_stored);
+    } else if (msg->tag == TAG_change_req && (msg->u.change_req.change == NODE_BUCKETS ||
+                                              msg->u.change_req.change == NODE_CANCEL_BUCKETS)) {
+        split_on_request(cluster, &msg->u.change_req);
     } else if (msg->tag == TAG_change_req) {
         changes_on_request(cluster, &msg->u.change_req);
     } else if (cluster->peers == NULL) {
@@ -483,6 +505,7 @@ void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users)
         return;
     cluster->tick_at_ms = now + TICK_MS;
     watch_locals(cluster);
+    split_tick(cluster, now);
     if (cluster->peers == NULL)
         return;
     if (now >= cluster->load_at_ms) {

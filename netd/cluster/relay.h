@@ -41,7 +41,8 @@ struct cluster_config {
 /* ERR_IO: it can't listen for other nodes; the log says why. */
 enum err cluster_new(const struct cluster_config *config, struct cluster **ret_cluster) MUST_CHECK;
 
-/* --- From the local processes; from the router, for other nodes' processes --- */
+/* --- From the local processes, staged ones included; from the router, for other nodes' processes
+ * --- */
 void cluster_on_local(struct cluster *cluster, uint32_t bucket, bool up);
 void cluster_on_local_message(struct cluster *cluster, uint32_t bucket, const struct msg *msg);
 bool cluster_send(struct cluster *cluster, uint32_t node, uint32_t bucket, struct span bytes);
@@ -51,7 +52,7 @@ void cluster_on_bucket_state(struct cluster *cluster, uint32_t bucket, enum buck
                              bool held);
 /* The data directory has this format now. */
 void cluster_on_format(struct cluster *cluster, uint64_t format);
-/* nodes, cluster_open or change_req. After cluster_open a single node has peers. */
+/* nodes, cluster_open, change_req or split_stored. After cluster_open a single node has peers. */
 void cluster_on_growth(struct cluster *cluster, const struct msg *msg);
 /* For the other nodes, and for reports: see the message node_note. */
 void cluster_set_note(struct cluster *cluster, const struct msg_node_note *note);

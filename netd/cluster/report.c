@@ -138,11 +138,12 @@ void cluster_get_view(struct cluster *cluster, struct cluster_view *ret_view)
         struct peer_info info;
         if (i == cluster->self)
             view_self(cluster, &ret_view->nodes[i]);
-        if (cluster->peers == NULL || !peers_get_node(cluster->peers, i, &info))
-            continue;
-        view_peer(cluster, &info, &ret_view->nodes[i]);
-        for (unsigned k = 0; k < info.bucket_count; k++)
-            view_hear(ret_view, i, &info.buckets[k]);
+        if (cluster->peers != NULL && peers_get_node(cluster->peers, i, &info)) {
+            view_peer(cluster, &info, &ret_view->nodes[i]);
+            for (unsigned k = 0; k < info.bucket_count; k++)
+                view_hear(ret_view, i, &info.buckets[k]);
+        }
+        ret_view->nodes[i].holds_unknown |= split_may_have_copies(cluster, i);
     }
     for (uint32_t i = 0; i < cluster->bucket_count; i++) {
         struct rec_gossip_bucket bucket = describe(cluster, i);
@@ -312,10 +313,12 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
     strain_notes_pack(&view, &cluster->report_notes);
     zone_notes_pack(&view, cluster->config.config, buf_span(&cluster->zone_wait),
                     &cluster->report_notes);
-    size_notes_pack(&view, cluster->config.config->partition.count, &cluster->report_notes);
+    const struct span split = rounds_report(cluster, &cluster->report_notes);
+    if (cluster->split.staged == NULL)
+        size_notes_pack(&view, cluster->config.config->partition.count, &cluster->report_notes);
     const bool balances = cluster->config.config->cluster.balance_leaders;
     const bool is_forming = cluster_awaits_even_list(cluster);
-    if (!is_forming)
+    if (!is_forming && cluster->split.staged == NULL)
         size_notes_pack_uneven(&view, balances, &cluster->report_notes);
     for (uint32_t i = 0; i < view.node_count; i++) {
         if (view_shows(&view, i))
@@ -338,6 +341,7 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
                                             .copies = view.copies,
                                             .moving = buf_span(&cluster->report_moving),
                                             .notes = buf_span(&cluster->report_notes),
+                                            .split = split,
                                             .settles = settles};
     view_release(&view);
 }

@@ -67,6 +67,12 @@ void peers_set_activity(struct peers *peers, struct span activity)
     buf_append_span(&peers->activity, activity);
 }
 
+void peers_set_split(struct peers *peers, struct span split)
+{
+    peers->split.len = 0;
+    buf_append_span(&peers->split, split);
+}
+
 void peers_set_silences(struct peers *peers, struct span silences)
 {
     peers->silences.len = 0;
@@ -120,6 +126,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .faults = peers->faults,
                                       .note = buf_span(&peers->note),
                                       .activity = buf_span(&peers->activity),
+                                      .split = buf_span(&peers->split),
                                       .wall_ns = netd_env_wall_ns(peers->env),
                                       .clock = peers->clock,
                                       .client_host = span_str(own->client.host),

@@ -98,7 +98,7 @@ struct peers {
     uint64_t users, rules, faults, overloads, clock;
     bool is_new; /* as in gossip */
     struct endpoints endpoints;
-    struct buf buckets, silences, note, activity;
+    struct buf buckets, silences, note, activity, split;
     struct peer_settings model; /* of a node whose generation this one has taken, or might */
     struct node_set neighbours, detoured, unstable; /* as of the last tick */
     uint64_t format_heard;

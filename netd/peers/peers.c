@@ -162,6 +162,7 @@ static void free_nodes(struct peers *peers)
     buf_release(&peers->detour_frame);
     buf_release(&peers->detour_message);
     buf_release(&peers->buckets);
+    buf_release(&peers->split);
     buf_release(&peers->silences);
     buf_release(&peers->note);
     buf_release(&peers->activity);
@@ -486,8 +487,10 @@ static enum peer_refusal on_item(struct peer_node *node, struct origin origin,
         peers_end_session(node, "this node's directory must note first that it gets newer data");
         return PEER_REFUSED_SESSION;
     }
-    if (item->bucket >= peers->config->bucket.count ||
-        peer_inbox_put(&node->inbox, item, &whole, &bytes) != ERR_OK)
+    /* Staged replicas have addresses above the buckets (netd/cluster/split_staged.c). */
+    const uint64_t end =
+        relay_is_of_replicas(item->kind) ? UINT32_MAX : peers->config->bucket.count;
+    if (item->bucket >= end || peer_inbox_put(&node->inbox, item, &whole, &bytes) != ERR_OK)
         return PEER_REFUSED_BODY;
     if (!whole && item->kind == RELAY_REPLY && peers->callbacks.on_reply_part != NULL)
         peers->callbacks.on_reply_part(peers->callbacks.ctx, node->node, (uint32_t)item->bucket);

@@ -43,6 +43,8 @@ struct peers_callbacks {
     void (*on_gossip)(void *ctx, uint32_t node, const struct msg_gossip *gossip);
     /* These three may be NULL where the cluster never changes. Another node's `nodes` or `hold`. */
     void (*on_growth)(void *ctx, const struct msg *msg);
+    /* A live node of this cluster has other settings, or another generation. May be NULL. */
+    void (*on_refused)(void *ctx, const struct msg_peer_hello *hello);
     /* A node at this IP wants to join: packs the join_reply. */
     void (*on_join)(void *ctx, const struct msg_join_req *request, const char *ip,
                     struct buf *answer);
@@ -147,6 +149,12 @@ void peers_set_gossip(struct peers *peers, enum node_health health, uint64_t loa
 void peers_set_silences(struct peers *peers, struct span silences);
 void peers_set_note(struct peers *peers, struct span note);
 void peers_set_activity(struct peers *peers, struct span activity);
+/* A split_node record, told with the next gossip. */
+void peers_set_split(struct peers *peers, struct span split);
+/* This store's buckets are children of a split (proto/split.h), as each hello says from now on. */
+void peers_set_parent_generation(struct peers *peers, uint64_t generation);
+/* GENERATION_NONE: this node has joined, and hasn't learned it yet. */
+uint64_t peers_generation(const struct peers *peers);
 /* Fills in what an empty node must know of the others. */
 void peers_get_others_data(const struct peers *peers, struct rec_netd_state *state);
 /* The same as lines of stats_reply. */

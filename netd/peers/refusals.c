@@ -10,6 +10,17 @@ void peers_has_data(struct peers *peers)
     peers->own.settings.has_data = true;
 }
 
+void peers_set_parent_generation(struct peers *peers, uint64_t generation)
+{
+    peers->own.settings.parent_generation = generation + 1;
+}
+
+uint64_t peers_generation(const struct peers *peers)
+{
+    const struct peer_settings *own = &peers->own.settings;
+    return peer_settings_have_generation(own) ? own->generation : GENERATION_NONE;
+}
+
 /* Takes the text. */
 static void keep_refusal(struct peer_node *node, struct buf text, bool refuses_us,
                          const char *event)
@@ -37,6 +48,8 @@ void peers_take_refusal(struct peer_node *node, const struct msg_peer_hello *hel
         node->peers->model = theirs;
     peer_settings_explain(own, &theirs, node->node, hello->version, &text);
     keep_refusal(node, text, peer_settings_own_wrong(own, &theirs), "peer.other_settings");
+    if (node->peers->callbacks.on_refused != NULL)
+        node->peers->callbacks.on_refused(node->peers->callbacks.ctx, hello);
 }
 
 void peers_get_others_data(const struct peers *peers, struct rec_netd_state *state)

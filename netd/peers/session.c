@@ -92,6 +92,7 @@ size_t peer_session_seal_hello(struct peer_session *session, bool tls,
         .name = session->own->name,
         .generation = settings->generation,
         .log_id = settings->log_id,
+        .parent_generation = settings->parent_generation,
         .continues = session->open && session->has_sent &&
                      uuid_equal(&session->heard_nonce, &session->peer_nonce),
     };

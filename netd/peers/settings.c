@@ -28,7 +28,8 @@ struct peer_settings peer_settings_of(const struct msg_peer_hello *hello)
                                   .knows = max_u64(hello->knows, DATA_FORMAT_FIRST),
                                   .format = max_u64(hello->format, DATA_FORMAT_FIRST),
                                   .generation = hello->generation,
-                                  .log_id = hello->log_id};
+                                  .log_id = hello->log_id,
+                                  .parent_generation = hello->parent_generation};
 }
 
 bool peer_settings_have_generation(const struct peer_settings *settings)
@@ -78,6 +79,14 @@ void peer_settings_explain(const struct peer_settings *own, const struct peer_se
 {
     if (explain_format(own, theirs, node, version, to))
         return;
+    if (own->parent_generation == theirs->generation + 1 ||
+        theirs->parent_generation == own->generation + 1) {
+        buf_printf(
+            to,
+            "this node has %lu buckets and node %u has %lu: the one with fewer is about to switch",
+            own->bucket_count, node, theirs->bucket_count);
+        return;
+    }
     if (fit(own, theirs) && !are_of_one_store(own, theirs)) {
         buf_printf(to,
                    "this node has the generation %s, and node %u has %s: one of them was restored. "

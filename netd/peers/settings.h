@@ -15,7 +15,8 @@ struct peer_settings {
     /* Of its store (common/generation.h). Nodes of two generations have no session. One that has
      * just joined, or joined under an older program, has none yet and takes the first it meets. */
     uint64_t generation;
-    struct uuid log_id; /* zero: it has no generation */
+    struct uuid log_id;         /* zero: it has no generation */
+    uint64_t parent_generation; /* as in peer_hello */
 };
 
 struct peer_settings peer_settings_own(const struct config *config, bool has_data, uint64_t format);

@@ -177,6 +177,7 @@ static inline bool call_needs_leader(const struct call *call)
 {
     return call->msg.tag == TAG_close_req || call->msg.tag == TAG_settle_req ||
            call->msg.tag == TAG_outcome_req || call->msg.tag == TAG_holds_req ||
+           call->msg.tag == TAG_split_req ||
            (call->msg.tag == TAG_sequence_req && call->msg.u.sequence_req.mode == READ_STRONG) ||
            (call->msg.tag == TAG_group_req && call->msg.u.group_req.op != GROUP_COUNT);
 }

@@ -24,7 +24,8 @@ struct links {
     const struct log *log;
     uint64_t own_boot;
     struct links_callbacks callbacks;
-    bool packed; /* for any of them */
+    bool packed;    /* for any of them */
+    uint32_t count; /* of `locals`, up to the last that was dialled */
     struct local_link locals[];
 };
 
@@ -36,14 +37,14 @@ static void lost(struct local_link *local);
 struct links *links_new(struct netd_env *env, const struct config *config, const struct log *log,
                         uint64_t own_boot, const struct links_callbacks *callbacks)
 {
-    struct links *links = calloc(1, sizeof *links + config->bucket.count * sizeof links->locals[0]);
+    struct links *links = calloc(1, sizeof *links + links_slots(config) * sizeof links->locals[0]);
     ASSERT(links != NULL);
     links->loop = netd_env_loop(env);
     links->config = config;
     links->log = log;
     links->own_boot = own_boot;
     links->callbacks = *callbacks;
-    for (uint32_t i = 0; i < config->bucket.count; i++)
+    for (uint32_t i = 0; i < links_slots(config); i++)
         links->locals[i] = (struct local_link){.links = links, .bucket = i};
     return links;
 }
@@ -52,9 +53,10 @@ void links_dial(struct links *links, uint32_t bucket, uint64_t link, uint64_t pe
                 const char *path)
 {
     const struct config *c = links->config;
-    ASSERT(bucket < c->bucket.count);
+    ASSERT(bucket < links_slots(c));
+    links->count = (uint32_t)max_u64(links->count, bucket + 1);
     struct local_link *local = &links->locals[bucket];
-    if (c->listed == 0 &&
+    if (c->listed == 0 && bucket < c->bucket.count &&
         !placement_holds(bucket, c->node.count, c->replication.factor, c->node.index)) {
         log_error(links->log, "link.failed", "bucket=%u error=\"no replica is placed here\"",
                   bucket);
@@ -94,7 +96,7 @@ void links_may_wait(struct links *links, uint32_t bucket, size_t before)
 
 void links_hurry(struct links *links)
 {
-    for (uint32_t i = 0; i < links->config->bucket.count; i++) {
+    for (uint32_t i = 0; i < links->count; i++) {
         struct local_link *local = &links->locals[i];
         if (local->patient_bytes == 0)
             continue;
@@ -118,7 +120,7 @@ void links_flush(struct links *links, uint32_t bucket)
 
 void links_flush_all(struct links *links)
 {
-    for (uint32_t i = 0; links->packed && i < links->config->bucket.count; i++)
+    for (uint32_t i = 0; links->packed && i < links->count; i++)
         links_flush(links, i);
     links->packed = false;
 }

@@ -5,7 +5,7 @@
 
 #include "common/config.h"
 #include "netd/env/env.h"
-#include "proto/messages.h"
+#include "proto/split.h"
 
 struct links;
 
@@ -17,6 +17,13 @@ struct links_callbacks {
     void (*on_process)(void *ctx, uint32_t bucket, bool up);
     void (*on_message)(void *ctx, uint32_t bucket, const struct msg *msg);
 };
+
+/* Staged replicas have links, too, whose numbers follow those of the buckets (split_slot). */
+static inline uint32_t links_slots(const struct config *config)
+{
+    return config->bucket.count +
+           (uint32_t)min_u64(config->bucket.count * SPLIT_FACTOR_MAX, BUCKET_COUNT_MAX);
+}
 
 struct links *links_new(struct netd_env *env, const struct config *config, const struct log *log,
                         uint64_t own_boot, const struct links_callbacks *callbacks);

@@ -49,6 +49,7 @@ void route_on_message(struct target *target, const struct msg *msg)
     case TAG_settle_reply:
     case TAG_outcome_reply:
     case TAG_holds_reply:
+    case TAG_split_entries_reply:
     case TAG_waits:
         /* Every answer begins with its req_id. */
         on_reply(target, msg->u.fail_reply.req_id, msg);

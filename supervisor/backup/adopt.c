@@ -178,6 +178,11 @@ static enum err write_segment(struct disk *disk, const struct adoption *adoption
     struct rewrite rewrite = {0};
     const struct format_salt salt = wal_salt(adoption->config, start->segment);
     enum err err = rewrite_begin(&rewrite, disk, adoption->config, start, UINT64_MAX, NULL);
+    /* A split ends with its generation, and so does its fence. */
+    const uint32_t first_step = 0;
+    if (err == ERR_OK && start->state.stamps.step != first_step)
+        err = rewrite_add_short(&rewrite, ENTRY_STEP, start->state.term,
+                                span_of(&first_step, sizeof first_step));
     if (err == ERR_OK && adoption->high != 0)
         err = rewrite_add_short(&rewrite, ENTRY_BOUND, start->state.term,
                                 span_of(&adoption->high, sizeof adoption->high));

@@ -235,7 +235,7 @@ static void read_changes(struct reading *reading, const struct wal_entry *entry)
             (void)lineage_extend(&reading->lifetimes->lineage, reader.change.histories);
             continue;
         }
-        if (reader.change.kind == CHANGE_DIVIDED || reader.change.kind == CHANGE_AGES)
+        if (!change_has_group(reader.change.kind))
             continue;
         end_shape(reading, &reader.change);
         if (reader.change.kind == CHANGE_CREATE)
@@ -287,6 +287,8 @@ static void read_change(struct reading *reading, const struct change *change)
     case CHANGE_HOLD:
     case CHANGE_LINEAGE:
     case CHANGE_DIVIDED:
+    case CHANGE_PLAN:
+    case CHANGE_COPIED:
     case CHANGE_AGES:
     case CHANGE_CREATE:
         break;

@@ -102,6 +102,8 @@ static void filter_change(struct lost_groups *groups, const struct change *chang
     case CHANGE_CONFIG:
     case CHANGE_LINEAGE:
     case CHANGE_DIVIDED:
+    case CHANGE_PLAN:
+    case CHANGE_COPIED:
     case CHANGE_AGES:
         break;
     }

@@ -106,6 +106,7 @@ enum err refill_log_add_entry(struct refill_log *log, const struct wal_entry *en
         return is_stray ? ERR_OK : add_config(log, entry);
     case ENTRY_NOOP:
     case ENTRY_BOUND:
+    case ENTRY_STEP:
         break;
     }
     if (is_stray)

@@ -221,6 +221,7 @@ static bool transaction_of(const struct wal_entry *entry, struct uuid *ret_id)
     case ENTRY_CONFIG:
     case ENTRY_GROUP:
     case ENTRY_BOUND:
+    case ENTRY_STEP:
     case ENTRY_PREPARE:
         break;
     }

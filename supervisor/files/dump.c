@@ -303,6 +303,10 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
         dump_put(&line, "position", dump_as(DUMP_POSITION, entry->position));
         dump_end(&line, DUMP_ENTRY_LAYOUT ", position {position}");
         break;
+    case ENTRY_STEP:
+        dump_put(&line, "step", dump_number(entry->head->step));
+        dump_end(&line, DUMP_ENTRY_LAYOUT " {step}");
+        break;
     case ENTRY_PREPARE:
         dump_prepare(dump, &line, entry->bytes);
         break;

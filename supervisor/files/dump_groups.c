@@ -6,12 +6,14 @@
 
 #include "bucketd/core/groups/file.h"
 #include "proto/filter.h"
+#include "proto/split.h"
 #include "supervisor/files/escaped.h"
 
 static void print_change(const struct change *change, struct buf *out);
 static void print_holding(const struct holding *holding, struct buf *out);
 static void print_config(struct span packed, struct buf *out);
 static void print_histories(struct span list, struct buf *out);
+static void print_plan(struct span packed, struct buf *out);
 static void print_ages(struct span list, struct buf *out);
 static bool dump_timers(struct span bytes);
 
@@ -64,6 +66,16 @@ static void print_change(const struct change *change, struct buf *out)
     case CHANGE_DIVIDED:
         buf_printf(out, "no group, but a division has renumbered the erasure at idx %lu",
                    change->divided_idx);
+        break;
+    case CHANGE_PLAN:
+        print_plan(change->plan, out);
+        break;
+    case CHANGE_COPIED:
+        if (change->copied == UINT64_MAX)
+            buf_printf(out, "no group, but entries of a split's parent follow");
+        else
+            buf_printf(out, "no group, but a split has copied its parent up to idx %lu",
+                       change->copied);
         break;
     case CHANGE_AGES:
         print_ages(change->ages, out);
@@ -142,6 +154,16 @@ static void print_histories(struct span list, struct buf *out)
     buf_printf(out, "no group, but the store's lineage");
     for (struct rec_history history; rec_next_history(&list, &history) == ERR_OK;)
         buf_printf(out, "; history %lx shares up to position %lu", history.id, history.shared);
+}
+
+static void print_plan(struct span packed, struct buf *out)
+{
+    struct msg_split_plan plan;
+    if (!split_plan_read(packed, &plan))
+        buf_printf(out, "no group, but a malformed plan of a split");
+    else
+        buf_printf(out, "no group, but plan %lu of a split from %lu to %lu buckets%s", plan.number,
+                   plan.parents, plan.children, plan.phase == SPLIT_CANCELLED ? ", cancelled" : "");
 }
 
 static void print_ages(struct span list, struct buf *out)

@@ -177,6 +177,10 @@ static const char *change_name(const struct change *change)
         return "lineage";
     case CHANGE_DIVIDED:
         return "divided";
+    case CHANGE_PLAN:
+        return "plan";
+    case CHANGE_COPIED:
+        return "copied";
     case CHANGE_AGES:
         return "ages";
     case CHANGE_NEXT:

@@ -303,6 +303,9 @@ static void compare_with_before(struct walk *walk, const struct wal_scan_result 
     const struct wal_stamps stamps = wal_checkpoint_stamps(checkpoint);
     if (stamps.high != before->stamps.high || stamps.reached != before->stamps.reached)
         problem(walk, FORMAT_BLOCK, "checkpoint: the positions aren't those of the segment before");
+    if (stamps.step != before->stamps.step)
+        problem(walk, FORMAT_BLOCK,
+                "checkpoint: the step of a split isn't that of the segment before");
     if (checkpoint->disk_id != now->header.disk_id)
         problem(walk, 0, "header: the disk's id is not that of the checkpoint");
     if (checkpoint->events != before->checkpoint.events + before->events)

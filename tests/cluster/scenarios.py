@@ -20,6 +20,7 @@ import scenarios_network  # noqa: F401
 import scenarios_order  # noqa: F401
 import scenarios_power  # noqa: F401
 import scenarios_process  # noqa: F401
+import scenarios_split  # noqa: F401
 import scenarios_subscribe  # noqa: F401
 import scenarios_transactions  # noqa: F401
 import scenarios_zones  # noqa: F401

@@ -77,7 +77,7 @@ static inline bool groups_may_decide(struct consumers *consumers)
 {
     struct events *events = consumers->events;
     uint64_t term, chain;
-    return raft_leads(events->raft) && !consumers->ledger->lost &&
+    return raft_leads(events->raft) && !consumers->ledger->lost && !raft_is_paused(events->raft) &&
            (raft_is_alone(events->raft) ||
             (wal_point(events->wal, wal_commit_idx(events->wal), &term, &chain) &&
              term == wal_term(events->wal)));

@@ -36,7 +36,7 @@ void group_metrics_describe(struct consumers *consumers, const struct group *gro
 void group_metrics_of_oldest(struct consumers *consumers, size_t count, struct buf *out)
 {
     struct events *events = consumers->events;
-    if (!raft_leads(events->raft))
+    if (!raft_leads(events->raft) || raft_is_paused(events->raft))
         return;
     const struct groups *groups =
         ledger_newest(consumers->ledger, events->env->ops->now_ns(events->env));

@@ -70,6 +70,10 @@ void changes_add(struct changes *changes, const struct change *change)
         put_text(out, change->histories);
     if (change->kind == CHANGE_DIVIDED)
         varint_append(out, change->divided_idx);
+    if (change->kind == CHANGE_PLAN)
+        put_text(out, change->plan);
+    if (change->kind == CHANGE_COPIED)
+        varint_append(out, change->copied);
     if (change->kind == CHANGE_NEXT)
         varint_append(out, change->place.number);
 }
@@ -250,7 +254,7 @@ static void take_fields(struct change_reader *reader, unsigned kind)
     struct varint_reader *at = &reader->at;
     struct change *change = &reader->change;
     bool tagged = kind == (CHANGE_ADD | TAGGED) || kind == (CHANGE_WAIT | TAGGED);
-    at->bad |= !tagged && (kind < CHANGE_CREATE || kind > CHANGE_DIVIDED);
+    at->bad |= !tagged && (kind < CHANGE_CREATE || kind > CHANGE_COPIED);
     change->kind = at->bad ? CHANGE_DESTROY : (enum change_kind)(kind & ~(unsigned)TAGGED);
     if (change->kind == CHANGE_CREATE) {
         change->holding.token = take_word(at);
@@ -266,6 +270,10 @@ static void take_fields(struct change_reader *reader, unsigned kind)
         change->histories = varint_take_text(at);
     if (change->kind == CHANGE_DIVIDED)
         change->divided_idx = varint_take(at);
+    if (change->kind == CHANGE_PLAN)
+        change->plan = varint_take_text(at);
+    if (change->kind == CHANGE_COPIED)
+        change->copied = varint_take(at);
     if (change->kind == CHANGE_NEXT)
         change->place.number = varint_take(at);
     if (change_is_of_event(change->kind)) {

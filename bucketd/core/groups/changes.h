@@ -33,12 +33,19 @@ enum change_kind {
     /* The following concern the bucket, not a group. */
     CHANGE_LINEAGE, /* histories */
     CHANGE_DIVIDED, /* divided_idx */
+    CHANGE_PLAN,    /* plan */
+    CHANGE_COPIED,  /* copied */
     CHANGE_AGES,    /* ages; changes.c stores it without a kind of its own */
 };
 
 static inline bool change_is_of_event(enum change_kind kind)
 {
     return kind >= CHANGE_ADD && kind <= CHANGE_DONE;
+}
+
+static inline bool change_has_group(enum change_kind kind)
+{
+    return kind < CHANGE_LINEAGE;
 }
 
 static inline bool change_has_partition(enum change_kind kind)
@@ -76,6 +83,8 @@ struct change {
         struct span config;    /* one group_config */
         struct span histories; /* entries to append to the lineage (proto/lineage.h) */
         uint64_t divided_idx;  /* a division has renumbered this erasure (proto/receipts.h) */
+        struct span plan;      /* one split_plan, which replaces the last one (proto/split.h) */
+        uint64_t copied;       /* how far a divider has come (split/divider.c) */
         struct span ages;      /* a list of recorded_age, which replaces the last one */
     };
 };

@@ -18,6 +18,10 @@ void groups_save(const struct groups *groups, struct changes *out)
     if (groups->divided_idx != 0)
         changes_add(out,
                     &(struct change){.kind = CHANGE_DIVIDED, .divided_idx = groups->divided_idx});
+    if (groups->plan.len > 0)
+        changes_add(out, &(struct change){.kind = CHANGE_PLAN, .plan = buf_span(&groups->plan)});
+    if (groups->copied != 0)
+        changes_add(out, &(struct change){.kind = CHANGE_COPIED, .copied = groups->copied});
     if (groups->ages.len > 0)
         changes_add(out, &(struct change){.kind = CHANGE_AGES, .ages = buf_span(&groups->ages)});
 }

@@ -62,7 +62,8 @@ void groups_clear(struct groups *groups)
     buf_release(&groups->lineage);
     buf_release(&groups->ages);
     buf_release(&groups->reasons);
-    groups->divided_idx = 0;
+    buf_release(&groups->plan);
+    groups->divided_idx = groups->copied = 0;
 }
 
 bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns)
@@ -225,6 +226,16 @@ static bool apply(struct groups *groups, const struct change *change, uint64_t n
         return lineage_extend(&groups->lineage, change->histories);
     if (change->kind == CHANGE_DIVIDED) {
         groups->divided_idx = change->divided_idx;
+        return true;
+    }
+    if (change->kind == CHANGE_PLAN) {
+        groups->plan.len = 0;
+        buf_append_span(&groups->plan, change->plan);
+        groups->plan_is_new = true;
+        return true;
+    }
+    if (change->kind == CHANGE_COPIED) {
+        groups->copied = change->copied;
         return true;
     }
     if (change->kind == CHANGE_AGES) {

@@ -107,6 +107,9 @@ struct groups {
     uint64_t parts, consumers, pending; /* totals over all groups */
     struct buf lineage;                 /* proto/lineage.h */
     uint64_t divided_idx;               /* proto/receipts.h */
+    struct buf plan;                    /* the last CHANGE_PLAN */
+    bool plan_is_new;                   /* split/steps.c hasn't told netd of it yet */
+    uint64_t copied;                    /* the last CHANGE_COPIED */
     struct buf ages;                    /* the last CHANGE_AGES */
     bool ages_are_new;                  /* write/aging.c hasn't merged them yet */
 

@@ -127,6 +127,7 @@ static void short_entry_read(struct varint_reader *at, uint64_t term, struct wal
     struct prepare prepare = {0};
     struct settled settled;
     uint64_t behind = 0;
+    uint32_t step = 0;
     switch (kind) {
     case ENTRY_TX: /* transaction_read has these */
     case ENTRY_NOOP:
@@ -135,6 +136,11 @@ static void short_entry_read(struct varint_reader *at, uint64_t term, struct wal
         const uint8_t *bound = varint_take_bytes(at, sizeof ret->position);
         ret->position = bound != NULL ? load_u64(bound) : 0;
         at->bad |= ret->position < POSITION_OLD_END || ret->position > POSITION_MAX;
+        break;
+    }
+    case ENTRY_STEP: {
+        const uint8_t *bytes = varint_take_bytes(at, sizeof step);
+        step = bytes != NULL ? load_u32(bytes) : 0;
         break;
     }
     case ENTRY_PREPARE:
@@ -156,6 +162,7 @@ static void short_entry_read(struct varint_reader *at, uint64_t term, struct wal
     struct entry_head *head = &ret->entry;
     *head = (struct entry_head){.len = (uint32_t)(sizeof *head + ret->bytes.len),
                                 .kind = kind,
+                                .step = step,
                                 .idx = point->idx + 1,
                                 .term = term,
                                 .chain = behind};
@@ -234,6 +241,13 @@ enum err wal_entry_follows(const struct wal_group_id *group, const struct wal_st
     return head.kind == ENTRY_CONFIG ? wal_config_parse(bytes, group, ret_voters) : ERR_OK;
 }
 
+struct span wal_entry_body(const struct wal_entry *entry)
+{
+    struct varint_reader at = fields_of(entry->bytes);
+    (void)varint_take(&at); /* term */
+    return span_of(at.at, (size_t)(at.end - at.at));
+}
+
 struct span wal_entry_changes(const struct wal_entry *entry)
 {
     struct event_read event;
@@ -247,11 +261,9 @@ struct span wal_entry_changes(const struct wal_entry *entry)
         if (settled_read(entry->bytes, &settled))
             return settled.changes;
         break;
-    case ENTRY_GROUP: {
-        struct varint_reader at = fields_of(entry->bytes);
-        (void)varint_take(&at); /* term */
-        return span_of(at.at, (size_t)(at.end - at.at));
-    }
+    case ENTRY_GROUP:
+        return wal_entry_body(entry);
+    case ENTRY_STEP:
     case ENTRY_NOOP:
     case ENTRY_CONFIG:
     case ENTRY_BOUND:

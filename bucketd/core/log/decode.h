@@ -37,16 +37,19 @@ static inline bool wal_point_equal(const struct wal_point *a, const struct wal_p
 }
 
 /* What an entry without events does to the stamps. */
-static inline void wal_stamps_move(struct wal_stamps *stamps, enum entry_kind kind)
+static inline void wal_stamps_move(struct wal_stamps *stamps, const struct entry_head *head)
 {
-    switch (kind) {
+    switch (head->kind) {
     case ENTRY_BOUND:
     case ENTRY_PREPARE:
         stamps->reached = max_u64(stamps->reached, POSITION_OLD_END);
-        stamps->open_prepares += kind == ENTRY_PREPARE;
+        stamps->open_prepares += head->kind == ENTRY_PREPARE;
         break;
     case ENTRY_SETTLED:
         stamps->open_prepares -= stamps->open_prepares > 0;
+        break;
+    case ENTRY_STEP:
+        stamps->step = head->step;
         break;
     case ENTRY_TX:
     case ENTRY_NOOP:
@@ -65,7 +68,7 @@ static inline void wal_state_move(struct wal_state *state, const struct entry_he
         state->next_seq[slot_of(head->partition, bucket_count)] = head->first_seq + head->count;
         stamps->reached = max_u64(stamps->reached, position);
     } else {
-        wal_stamps_move(stamps, head->kind);
+        wal_stamps_move(stamps, head);
     }
     stamps->high = max_u64(stamps->high, position);
     state->last_idx = head->idx;

@@ -44,6 +44,7 @@
  *                  POSITION_OLD_END also allows its term positions outside the lane (division.h)
  *   ENTRY_PREPARE  term | what a transaction over several keys holds and will append, see prepare.h
  *   ENTRY_SETTLED  term | the end of such a hold
+ *   ENTRY_STEP     term | u32: the log's step in a split, which fences it while odd (proto/split.h)
  *   RECORD_VOTE    term | voted for
  *   RECORD_CUT     first dead idx | by which term | idx, term and chain (u64) of the entry before:
  *                  the entries from there on that stand before this record are dead. It never
@@ -116,7 +117,8 @@ struct checkpoint {
                    * 4096, for both copies */
     uint32_t partitions;
     uint64_t term;
-    uint64_t voted_for; /* node + 1; 0 = nobody */
+    uint32_t voted_for; /* node + 1; 0 = nobody */
+    uint32_t step;      /* see struct wal_stamps */
     uint64_t last_idx;
     uint64_t last_term;
     uint64_t last_chain;

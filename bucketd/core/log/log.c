@@ -97,6 +97,11 @@ uint64_t wal_high(const struct wal *wal)
     return wal->tail.stamps.high;
 }
 
+uint32_t wal_step(const struct wal *wal)
+{
+    return wal->tail.stamps.step;
+}
+
 uint32_t wal_open_prepares(const struct wal *wal)
 {
     return wal->tail.stamps.open_prepares;
@@ -270,6 +275,11 @@ uint64_t wal_commit_idx(const struct wal *wal)
 uint64_t wal_commit_reached(const struct wal *wal)
 {
     return wal->undo.commit_stamps.reached;
+}
+
+struct wal_stamps wal_commit_stamps(const struct wal *wal)
+{
+    return wal->undo.commit_stamps;
 }
 
 void wal_commit(struct wal *wal, uint64_t idx)

@@ -68,6 +68,7 @@ struct wal_stamps {
     /* One more with each ENTRY_PREPARE, one less with each ENTRY_SETTLED: so every ENTRY_SETTLED
      * must have its prepare in the same log. */
     uint32_t open_prepares;
+    uint32_t step; /* of the last ENTRY_STEP, whatever the positions are */
 };
 
 /* What an entry is. It travels between replicas as this and its records as they are stored. */
@@ -77,7 +78,7 @@ struct entry_head {
     uint8_t reserved;
     uint16_t partition;
     uint32_t count; /* events */
-    uint32_t reserved_too;
+    uint32_t step;  /* of an ENTRY_STEP; else 0 */
     uint64_t idx, term, chain;
     uint64_t first_seq;
 };
@@ -100,6 +101,7 @@ static inline struct entry_head wal_tail_head(const struct tail_entry *entry)
                                .kind = entry->kind,
                                .partition = (uint16_t)entry->partition,
                                .count = entry->count,
+                               .step = entry->kind == ENTRY_STEP ? entry->stamps.step : 0,
                                .idx = entry->idx,
                                .term = entry->term,
                                .chain = entry->chain,
@@ -247,6 +249,7 @@ uint64_t wal_last_chain(const struct wal *wal);
 uint64_t wal_reached(const struct wal *wal);
 uint64_t wal_high(const struct wal *wal);
 uint32_t wal_open_prepares(const struct wal *wal);
+uint32_t wal_step(const struct wal *wal);
 /* Entries up to here are durable: never more than last_idx; a cut takes it back. */
 uint64_t wal_durable_idx(const struct wal *wal);
 /* The number that the open group's batch will have, and that of the last durable one: what is
@@ -267,6 +270,8 @@ uint64_t wal_config_idx(const struct wal *wal);
 uint64_t wal_commit_idx(const struct wal *wal);
 /* wal_reached behind that entry. It may be too low where damage hides entries. */
 uint64_t wal_commit_reached(const struct wal *wal);
+/* All stamps behind that entry, with the same caveat. */
+struct wal_stamps wal_commit_stamps(const struct wal *wal);
 /* Moves it up to idx <= last_idx; forgets the tail entries up to there, so look at them before.
  * Goes into the marks of the batches to come. */
 void wal_commit(struct wal *wal, uint64_t idx);
@@ -330,6 +335,13 @@ uint64_t wal_append_group(struct wal *wal, struct span changes);
 /* A BOUND entry, after wal_fits(WAL_BOUND_BYTES_MAX). POSITION_OLD_END <= bound <= POSITION_MAX. */
 #define WAL_BOUND_BYTES_MAX (WAL_GROUP_BOUND + sizeof(uint64_t))
 uint64_t wal_append_bound(struct wal *wal, uint64_t bound);
+/* Any entry but a transaction or a CONFIG, after wal_fits(WAL_GROUP_BOUND + body.len). body: what
+ * stands behind its term (format.h), which must be valid. */
+uint64_t wal_append_short(struct wal *wal, enum entry_kind kind, struct span body);
+/* The records of a transaction as another bucket's log stores them, after wal_fits(records.len).
+ * They get the next idx and this log's term. ERR_CORRUPT: they aren't whole. ERR_INVALID: they name
+ * a term, or don't follow in a partition of this bucket. Then nothing was appended. */
+enum err wal_append_records(struct wal *wal, struct span records) MUST_CHECK;
 /* A CONFIG entry: in force at once. */
 #define WAL_CONFIG_BOUND                                                                           \
     (32u + sizeof(struct config_body) + REPLICAS_MAX * sizeof(struct config_voter))
@@ -411,6 +423,8 @@ enum err wal_decode_event(const struct format_salt *salt, uint64_t offset, struc
  * *ret_position: offset of the event in its segment. */
 enum err wal_entry_event(const struct wal_entry *entry, uint64_t *at, struct buf *scratch,
                          struct event_view *ret_event, uint32_t *ret_position) MUST_CHECK;
+/* What stands behind the term of an entry that isn't a transaction. */
+struct span wal_entry_body(const struct wal_entry *entry);
 /* What an entry, whose CRCs have been checked, changes in consumer groups; mostly nothing. */
 struct span wal_entry_changes(const struct wal_entry *entry);
 /* The parts of a CONFIG entry's record; ret_voters: struct config_voter[]. */
@@ -421,7 +435,8 @@ static inline struct wal_stamps wal_checkpoint_stamps(const struct checkpoint *c
 {
     return (struct wal_stamps){.reached = checkpoint->high != 0 ? checkpoint->reached : 0,
                                .high = checkpoint->high,
-                               .open_prepares = checkpoint->open_prepares};
+                               .open_prepares = checkpoint->open_prepares,
+                               .step = checkpoint->step};
 }
 
 /* --- whole segments, for rebuild, verify and dump --- */

@@ -116,6 +116,13 @@ uint64_t wal_append_bound(struct wal *wal, uint64_t bound)
     return append_short(wal, ENTRY_BOUND, span_of(&bound, sizeof bound));
 }
 
+uint64_t wal_append_short(struct wal *wal, enum entry_kind kind, struct span body)
+{
+    ASSERT(kind != ENTRY_TX && kind != ENTRY_CONFIG);
+    wal->has_cuts |= entry_traits(kind).has_content;
+    return append_short(wal, kind, body);
+}
+
 uint64_t wal_append_prepare(struct wal *wal, const struct prepare *prepare,
                             struct wal_entry *ret_entry)
 {
@@ -253,6 +260,25 @@ enum err wal_append_entry(struct wal *wal, struct span bytes, struct wal_entry *
         wal_undo_config(&wal->undo, head.idx, &voters);
     *ret_entry = (struct wal_entry){
         .segment = wal->head.segment, .offset = where, .head = &wal->copied, .bytes = copy};
+    return ERR_OK;
+}
+
+enum err wal_append_records(struct wal *wal, struct span records)
+{
+    ASSERT(!wal->damaged);
+    const struct wal_config *config = &wal->config;
+    struct wal_point point = wal_state_point(&wal->tail);
+    struct wal_record record;
+    if (wal_record_read(records, &point, &record) != NULL || record.kind != ENTRY_TX ||
+        record.bytes.len != records.len)
+        return ERR_CORRUPT;
+    const struct entry_head *head = &record.entry;
+    if (head->term != wal->tail.term || head->partition >= config->partition_count ||
+        bucket_of(head->partition, config->bucket_count) != config->bucket ||
+        head->first_seq != wal_next_seq(wal, head->partition))
+        return ERR_INVALID;
+    entry_added(wal, head, batch_add_copy(&wal->open->batch, wal->base, records).len,
+                record.position);
     return ERR_OK;
 }
 

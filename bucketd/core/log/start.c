@@ -46,7 +46,7 @@ static enum err take_first_batch(struct wal_reader *reader, uint32_t base, bool 
         return replicated ? ERR_CORRUPT : ERR_OK;
     front->checkpoint.batch_no = mark.number - 1;
     front->checkpoint.term = mark.term;
-    front->checkpoint.voted_for = mark.voted_for;
+    front->checkpoint.voted_for = (uint32_t)mark.voted_for;
     return ERR_OK;
 }
 

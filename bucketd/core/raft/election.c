@@ -74,6 +74,9 @@ static bool finds_cold_start(const struct raft *raft, uint64_t now)
 /* A leader must have all committed entries. A damaged newest segment may lack some. */
 static bool may_stand(const struct raft *raft)
 {
+    const struct wal_config *wal = &raft->config.wal;
+    if (raft->config.is_staged && wal->replicas[0] != wal->node)
+        return false;
     return !raft->damaged && !raft->stopping && members_self_is_voter(raft) &&
            members_may_vote(raft, 0);
 }
@@ -303,7 +306,7 @@ static void reply_vote(struct raft *raft, uint32_t node, uint64_t term, uint64_t
 void raft_transfer(struct raft *raft, uint32_t node)
 {
     uint64_t now = raft->env->ops->now_ns(raft->env);
-    if (!raft_leads(raft) || raft->leading.transfer_to != 0)
+    if (!raft_leads(raft) || raft->leading.transfer_to != 0 || raft->config.is_staged)
         return;
     struct peer *peer = node == UINT32_MAX ? best_successor(raft, now) : raft_peer(raft, node);
     if (peer == NULL || !members_is_live(raft, peer, now))

@@ -25,6 +25,7 @@ static bool is_behind_parked(struct raft *raft, const struct msg_entries *m);
 static void park(struct raft *raft, uint64_t prev_idx, uint64_t count, struct span entries);
 static void take_parked(struct raft *raft);
 static void note_level(struct raft *raft);
+static uint64_t in_sync_until(const struct raft *raft);
 static void send_ack(struct raft *raft, uint32_t node, const struct msg_entries_ack *ack);
 
 void follow_on_entries(struct raft *raft, uint32_t node, const struct msg_entries *m)
@@ -299,7 +300,8 @@ enum freshness raft_freshness(const struct raft *raft, uint64_t now)
 {
     if (now < raft_level_until(raft))
         return FRESH_LEVEL;
-    if (now - raft->quorum_ns < raft->config.stale_after_ns)
+    /* Behind a fence, the children may have taken over. Not even a stale read is served then. */
+    if (now - raft->quorum_ns < raft->config.stale_after_ns || raft_is_paused(raft))
         return FRESH_BEHIND;
     /* A log that was begun anew holds nothing yet, or only a part, until it has a vote again. */
     bool known = members_disk_id(raft, raft->config.wal.node) == wal_disk_id(raft->log);
@@ -307,6 +309,16 @@ enum freshness raft_freshness(const struct raft *raft, uint64_t now)
 }
 
 uint64_t raft_level_until(const struct raft *raft)
+{
+    return raft_is_paused(raft) ? 0 : in_sync_until(raft);
+}
+
+bool raft_is_in_sync(const struct raft *raft, uint64_t now)
+{
+    return raft_is_alone(raft) || now < in_sync_until(raft);
+}
+
+static uint64_t in_sync_until(const struct raft *raft)
 {
     /* A damaged log may lack committed events. */
     if (raft->damaged)

@@ -279,8 +279,6 @@ struct raft {
 };
 
 /* --- state.c --- */
-/* Leading: an entry of this term is committed, so all that earlier leaders committed is. */
-bool raft_is_settled(const struct raft *raft);
 /* The term is durable: messages may name it. */
 bool raft_term_durable(const struct raft *raft);
 struct peer *raft_peer(struct raft *raft, uint32_t node);

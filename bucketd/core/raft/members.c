@@ -84,7 +84,7 @@ uint64_t members_sendable_idx(const struct raft *raft, const struct peer *peer)
     const struct wal *wal = raft->log;
     if (!members_is_voter(raft, peer->node, peer->disk_id))
         return wal_commit_idx(wal);
-    bool unsynced = wal_config_idx(wal) > wal_durable_idx(wal);
+    bool unsynced = wal_config_idx(wal) > wal_durable_idx(wal) || raft->config.is_staged;
     return unsynced ? wal_durable_idx(wal) : wal_last_idx(wal);
 }
 

@@ -242,6 +242,17 @@ bool raft_is_leaderless(const struct raft *raft, uint64_t now)
     return now - raft->quorum_ns >= min_u64(patience, raft->config.stale_after_ns);
 }
 
+bool raft_is_outdated(const struct raft *raft, uint64_t now)
+{
+    for (uint32_t i = 0; i < raft->peer_count; i++) {
+        const struct peer *peer = &raft->peers[i];
+        if (peer->confirmed && peer_is_alive(raft, peer, now) &&
+            peer->last_idx > wal_last_idx(raft->log))
+            return true;
+    }
+    return false;
+}
+
 bool raft_is_orphan(const struct raft *raft, uint64_t now)
 {
     return !raft_is_alone(raft) && wal_voters(raft->log)->count == 1 &&

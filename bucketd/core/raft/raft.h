@@ -21,6 +21,8 @@ struct raft_config {
     uint64_t boot, age, term_min;
     uint64_t tick_ns, election_timeout_ns, stale_after_ns, large_entry_bytes;
     bool balance_leaders;
+    /* Only wal.replicas[0] may lead. It sends only durable entries, so its log is the longest. */
+    bool is_staged;
 };
 
 /* How much this replica's answers are worth. */
@@ -135,6 +137,16 @@ uint32_t raft_leader(const struct raft *raft);
 uint64_t raft_sendable_idx(const struct raft *raft, uint32_t node);
 /* Leading: appends may go to the log; otherwise the callback resumed, or deposed, follows. */
 bool raft_takes_appends(const struct raft *raft);
+/* The same for a split's own entries, which a paused log takes, too. */
+bool raft_may_append(const struct raft *raft);
+/* The log is fenced or staged (proto/split.h), so this replica serves no clients. */
+bool raft_is_paused(const struct raft *raft);
+/* Leading: an entry of this term is committed, so all that earlier leaders committed is. */
+bool raft_is_settled(const struct raft *raft);
+/* A live replica has more entries than this one. */
+bool raft_is_outdated(const struct raft *raft, uint64_t now);
+/* As FRESH_LEVEL, but it holds in a paused log, too. */
+bool raft_is_in_sync(const struct raft *raft, uint64_t now);
 /* The disks of so many voters are full that no quorum takes new entries. */
 bool raft_lacks_room(const struct raft *raft);
 /* The log takes no entries: its end is damaged, or it isn't the group's. */

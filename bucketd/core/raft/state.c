@@ -2,6 +2,8 @@
  * entries, its birth. Decides nothing. */
 #include "bucketd/core/raft/internal.h"
 
+#include "proto/split.h"
+
 #include "common/assert.h"
 
 bool raft_is_alone(const struct raft *raft)
@@ -26,6 +28,16 @@ bool raft_is_settled(const struct raft *raft)
 }
 
 bool raft_takes_appends(const struct raft *raft)
+{
+    return raft_may_append(raft) && !raft_is_paused(raft);
+}
+
+bool raft_is_paused(const struct raft *raft)
+{
+    return raft->config.is_staged || split_is_fenced(wal_step(raft->log));
+}
+
+bool raft_may_append(const struct raft *raft)
 {
     return raft->leading.transfer_to == 0 && (raft_is_alone(raft) || raft->leading.begun_idx != 0);
 }

@@ -243,6 +243,7 @@ static bool empty_entry(struct segment_compaction *compaction, struct span entry
     case ENTRY_GROUP:
     case ENTRY_BOUND:
     case ENTRY_SETTLED:
+    case ENTRY_STEP:
         break;
     }
     buf_append(out, entry.ptr, kept_len);

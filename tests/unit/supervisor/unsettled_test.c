@@ -2,7 +2,7 @@
  * lies in the same bucket as the two prepared ones. */
 #include "supervisor/backup/unsettled.h"
 
-#include "bucketd/core/division_prepare.h"
+#include "bucketd/core/split/share_prepare.h"
 #include "bucketd/core/log/entries.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/repair/rewrite.h"
@@ -168,14 +168,14 @@ START_TEST(a_child_gets_only_its_own_keys_and_places)
         struct prepare prepare = {.keys = buf_span(&keys), .acks = buf_span(&acks)};
         struct buf share = {0};
         struct buf wanted = {0};
-        ck_assert(division_prepare_share(&prepare, &child, &share));
+        ck_assert(share_prepare(&prepare, &child, &share));
         prepare.keys.len *= bucket == with_key;
         prepare.acks.len *= bucket == with_place;
         if (bucket == with_key || bucket == with_place)
             prepare_write_body(&wanted, &prepare);
         ck_assert(span_equal(buf_span(&share), buf_span(&wanted)));
         prepare.keys = span_of(keys.ptr, keys.len - 1);
-        ck_assert(!division_prepare_share(&prepare, &child, &share));
+        ck_assert(!share_prepare(&prepare, &child, &share));
         buf_release(&share);
         buf_release(&wanted);
     }

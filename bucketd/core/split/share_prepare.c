@@ -1,5 +1,5 @@
 /* Divides a prepare by its keys. */
-#include "bucketd/core/division_prepare.h"
+#include "bucketd/core/split/share_prepare.h"
 
 #include "common/partition_map.h"
 #include "proto/messages.h"
@@ -7,8 +7,7 @@
 static bool share_keys(struct span list, const struct wal_config *child, struct buf *out);
 static bool share_acks(struct span list, const struct wal_config *child, struct buf *out);
 
-bool division_prepare_share(const struct prepare *prepare, const struct wal_config *child,
-                            struct buf *out)
+bool share_prepare(const struct prepare *prepare, const struct wal_config *child, struct buf *out)
 {
     struct buf keys = {0};
     struct buf acks = {0};

@@ -1,0 +1,54 @@
+/* Decides what a child gets of each entry in its parent's log. `restore --buckets` (division.h) and
+ * a split (divider.c) both use these rules, and differ only in where the entries go.
+ *
+ *   a transaction   goes to the child with its partition, byte for byte. Only "entry" in the
+ *                   metadata of `$deletions` changes: it is the event's idx in the child.
+ *                   With `marks_erasures`, a CHANGE_DIVIDED precedes each erasure, so every prefix
+ *                   of the log has the marks of its erasures (proto/receipts.h)
+ *   BOUND           goes to all children
+ *   GROUP           a child gets the groups whose keys show one of its partitions, and their
+ *                   changes but those of other partitions. Groups and consumers keep their numbers,
+ *                   which acknowledgements in transactions refer to
+ *   PREPARE         a child gets the keys and acknowledgements of its partitions, if there are any.
+ *                   One that is emptied doesn't say where its parts are, and goes to all
+ *   SETTLED         goes to the children that got some of its prepare, with their own changes
+ *   NOOP, CONFIG    belong to the parent's Raft group, and are left to the caller
+ *   STEP            concerns only the parent
+ *
+ * Positions stay, so they lie in the parent's lane, which is wider than the child's. A BOUND of
+ * POSITION_OLD_END, which binds nobody, says so before the first such event of each term. */
+#pragma once
+
+#include "bucketd/core/groups/changes.h"
+#include "bucketd/core/log/log.h"
+
+/* The child's log. An error of an `add` leaves the share unusable. */
+struct share_log {
+    void *ctx;
+    struct wal_point (*last)(void *ctx);
+    /* body: what stands behind the entry's term (log/format.h). */
+    enum err (*add_short)(void *ctx, enum entry_kind kind, uint64_t term, struct span body);
+    /* The records of a transaction, of which `emptied` have lost their content. */
+    enum err (*add_transaction)(void *ctx, struct span records, uint32_t emptied);
+};
+
+/* The first three fields are set by the caller, and the rest begins as zero. */
+struct share {
+    const struct wal_config *config; /* of the child */
+    struct share_log log;
+    bool marks_erasures;
+
+    bool has_marks;       /* a CHANGE_DIVIDED was written */
+    uint64_t marked_term; /* the last that has the BOUND for the parent's lane */
+    bool has_group[GROUPS_MAX];
+    struct buf open; /* struct uuid: the transactions of the child's prepares that aren't settled */
+    struct changes changes;
+    struct buf bytes, content, text;
+};
+
+void share_release(struct share *share);
+/* Writes the child's share of the parent's next entry, as entries of `term`. ERR_CORRUPT: the entry
+ * is malformed. ERR_INVALID: it belongs in no single child. Other errors are the log's. */
+enum err share_entry(struct share *share, const struct wal_entry *entry, uint64_t term) MUST_CHECK;
+/* share_entry writes at most so many bytes for this entry. */
+uint64_t share_bound(const struct wal_entry *entry);

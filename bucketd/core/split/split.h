@@ -1,0 +1,95 @@
+/* A bucket's parts in a split, whose protocol proto/split.h describes.
+ *
+ *   steps.c    A parent's leader copies committed steps into its log. The leader of SPLIT_BUCKET
+ *              also takes the coordinator's changes, and its replicas tell netd what is committed.
+ *   source.c   Any replica of a parent reads its committed entries for a divider.
+ *   divider.c  A child's leader fetches those entries, and appends its share of them (share.h).
+ *   stage.c    Each staged replica tells netd how far it is, and prepares for a quick restart.
+ *
+ * raft/ does the rest: it takes no appends while the log is fenced or staged, and lets only the
+ * divider lead a staged group. */
+#pragma once
+
+#include "bucketd/core/events/events.h"
+#include "bucketd/core/groups/ledger.h"
+#include "bucketd/core/log/history.h"
+#include "proto/split.h"
+
+/* A parent's read for one child. It is kept, since the next one goes on at the same place. */
+struct source_read {
+    struct history_read read;
+    struct split *split;
+    bool is_running;
+    uint32_t link, child, children;
+    struct msg_split_entries_reply reply; /* as of the request, without what the read finds */
+};
+
+enum divider_state {
+    DIVIDER_RESTS,   /* until due_ns, and then it asks */
+    DIVIDER_ASKS,    /* netd has a request for entries */
+    DIVIDER_APPENDS, /* some of the reply's entries wait for room in the log */
+};
+
+/* The divider's state is void in any other term than `term`. */
+struct divider {
+    uint64_t term;
+    struct share *share;
+    enum divider_state state;
+    uint64_t due_ns, req_id;
+    uint64_t copied_idx;                  /* the log has its share of the parent up to this entry */
+    struct msg_split_entries_reply reply; /* the last one; `entries` is what is left of `bytes` */
+    struct buf bytes;
+    uint32_t failed_reads;              /* in a row */
+    uint64_t caught_up_ns;              /* when it last had all committed entries; 0: never */
+    uint64_t closing_step, closing_idx; /* this entry completes the log up to that fence */
+};
+
+/* The bucket sets the fields up to `staged_plan`; the others begin as zero. */
+struct split {
+    struct events *events;
+    struct ledger *ledger;
+    void *ctx;
+    void (*on_damage)(void *ctx, uint64_t segment);
+    void (*on_unfenced)(void *ctx); /* the leader's log takes appends again */
+    uint64_t staged_plan;           /* as in struct bucket_config */
+
+    uint32_t netd_link;          /* 0: there is none */
+    struct msg_split_step heard; /* the last one from netd */
+    uint32_t told_step;          /* SPLIT_BUCKET: the committed step that netd knows */
+    struct source_read *sources[SPLIT_FACTOR_MAX]; /* by child; NULL: it hasn't asked */
+    struct divider divider;
+    const char *failure;            /* why this staged replica can't go on; NULL: it can */
+    struct msg_split_progress told; /* as netd knows it */
+    bool has_told;
+};
+
+/* False: split_turn has nothing to do. This is the only cost of a turn without a split. */
+static inline bool split_has_work(const struct split *split)
+{
+    return split->heard.step != 0 || split->staged_plan != 0 ||
+           split->ledger->committed.plan.len > 0;
+}
+
+/* --- steps.c --- */
+void steps_on_request(struct split *split, uint32_t link, const struct msg_split_req *req);
+/* Before raft's turn, so that a new entry leaves in the same turn. */
+void steps_follow(struct split *split);
+/* After raft's turn, which may have committed something. */
+void steps_tell(struct split *split);
+
+/* --- source.c --- */
+void source_on_request(struct split *split, uint32_t link, const struct msg_split_entries_req *req);
+void source_release(struct split *split);
+
+/* --- divider.c --- */
+/* A split_entries_reply or a fail_reply. */
+void divider_on_reply(struct split *split, const struct msg *msg);
+/* Returns the next wanted time. */
+uint64_t divider_turn(struct split *split, uint64_t now_ns);
+/* The step of the last fence up to which all of the parent is committed here; 0: there is none. */
+uint64_t divider_closed_step(const struct split *split);
+void divider_release(struct divider *divider);
+
+/* --- stage.c --- */
+/* At the end of a staged replica's turn. Returns the next wanted time. */
+uint64_t stage_turn(struct split *split, uint64_t now_ns, bool merges_are_behind);

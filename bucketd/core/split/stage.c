@@ -1,0 +1,88 @@
+/* A staged replica judges how far it is, and tells netd of each change.
+ *
+ * After the switch, recovery reads the newest segment of each child while clients wait. So once a
+ * round is near, the replica leaves its segment whenever that has grown beyond a few MiB. */
+#include "bucketd/core/split/split.h"
+
+#define LEAVE_BYTES     (8U << 20)
+#define READY_BYTES_MAX (2 * LEAVE_BYTES)
+/* A divider is near its parent if it has had all committed entries so recently. */
+#define NEAR_NS_MAX (2000 * NS_PER_MS)
+#define LOOK_NS     (500 * NS_PER_MS)
+
+static bool is_divider(const struct split *split);
+static enum split_stage judge(struct split *split, uint64_t now_ns, bool merges_are_behind);
+static uint64_t permille(const struct split *split);
+static void tell(struct split *split, const struct msg_split_progress *progress);
+
+uint64_t stage_turn(struct split *split, uint64_t now_ns, bool merges_are_behind)
+{
+    struct events *events = split->events;
+    const struct lsn end = wal_durable(events->wal);
+    if (split->heard.is_near && !split_is_fenced(split->heard.step) && end.offset > LEAVE_BYTES &&
+        end.segment == wal_segment(events->wal))
+        (void)wal_leave(events->wal);
+    if (events->segments->sealing <= SEALING_MAX)
+        wal_go_on_leaving(events->wal);
+    const enum split_stage stage = judge(split, now_ns, merges_are_behind);
+    tell(split, &(struct msg_split_progress){
+                    .plan = split->staged_plan,
+                    .stage = stage,
+                    .permille = permille(split),
+                    .closed_step = stage != STAGE_FAILED ? divider_closed_step(split) : 0,
+                    .failure = span_str(split->failure != NULL ? split->failure : "")});
+    return now_ns + LOOK_NS;
+}
+
+static bool is_divider(const struct split *split)
+{
+    const struct wal_config *config = split->events->config;
+    return config->replicas[0] == config->node;
+}
+
+/* A follower with a corrupt or lost log is repaired as usual. The divider's log can't be: it alone
+ * may lead, and it can't be elected with fewer entries than another replica has. */
+static enum split_stage judge(struct split *split, uint64_t now_ns, bool merges_are_behind)
+{
+    const struct events *events = split->events;
+    const struct divider *divider = &split->divider;
+    if (split->failure == NULL && is_divider(split) &&
+        (raft_is_damaged(events->raft) || raft_is_outdated(events->raft, now_ns)))
+        split->failure = "its log is corrupt or lost";
+    if (split->failure != NULL)
+        return STAGE_FAILED;
+    const bool has_all_voters = wal_voters(events->wal)->count == events->config->replica_count;
+    const bool has_caught_up =
+        divider->caught_up_ns != 0 && now_ns - divider->caught_up_ns < NEAR_NS_MAX;
+    if (!has_all_voters || !raft_is_in_sync(events->raft, now_ns) ||
+        (is_divider(split) && !has_caught_up))
+        return STAGE_COPYING;
+    const bool restarts_quickly =
+        wal_durable(events->wal).offset <= READY_BYTES_MAX && events->segments->sealing == 0;
+    return restarts_quickly && !merges_are_behind ? STAGE_READY : STAGE_NEAR;
+}
+
+static uint64_t permille(const struct split *split)
+{
+    const struct divider *divider = &split->divider;
+    if (!is_divider(split) || divider->caught_up_ns != 0)
+        return 1000;
+    if (divider->reply.commit_idx == 0)
+        return 0;
+    return min_u64(1000 * divider->copied_idx / divider->reply.commit_idx, 999);
+}
+
+static void tell(struct split *split, const struct msg_split_progress *progress)
+{
+    const struct msg_split_progress *told = &split->told;
+    if (split->has_told && progress->stage == told->stage && progress->permille == told->permille &&
+        progress->closed_step == told->closed_step)
+        return;
+    struct buf *out =
+        split->netd_link != 0 ? env_reply_to(split->events->env, split->netd_link) : NULL;
+    if (out == NULL)
+        return;
+    msg_pack_split_progress(out, progress);
+    split->told = *progress;
+    split->has_told = true;
+}

@@ -1,0 +1,69 @@
+/* Joins a bucket with split/: its messages, its link to netd, and its two places in a turn. */
+#include "bucketd/core/bucket_internal.h"
+
+static void on_unfenced(void *ctx);
+
+void splitting_init(struct bucket *bucket)
+{
+    bucket->split = (struct split){.events = &bucket->events,
+                                   .ledger = &bucket->ledger,
+                                   .ctx = bucket,
+                                   .on_damage = repair_on_damage,
+                                   .on_unfenced = on_unfenced,
+                                   .staged_plan = bucket->config.staged_plan};
+}
+
+void splitting_release(struct bucket *bucket)
+{
+    source_release(&bucket->split);
+    divider_release(&bucket->split.divider);
+}
+
+/* A new netd knows nothing of what the last one was told or asked. */
+void splitting_on_link_up(struct bucket *bucket, uint32_t link)
+{
+    struct split *split = &bucket->split;
+    split->netd_link = link;
+    split->has_told = false;
+    split->divider.due_ns = 0;
+    bucket->ledger.committed.plan_is_new = true;
+}
+
+void splitting_on_message(struct bucket *bucket, uint32_t link, const struct msg *msg)
+{
+    struct split *split = &bucket->split;
+    if (msg->tag == TAG_split_step) {
+        if (msg->u.split_step.step != split->heard.step && split->divider.state == DIVIDER_RESTS)
+            split->divider.due_ns = 0;
+        split->heard = msg->u.split_step;
+    } else if (msg->tag == TAG_split_req) {
+        steps_on_request(split, link, &msg->u.split_req);
+    } else if (msg->tag == TAG_split_entries_req) {
+        source_on_request(split, link, &msg->u.split_entries_req);
+    } else {
+        divider_on_reply(split, msg);
+    }
+}
+
+uint64_t splitting_write(struct bucket *bucket, uint64_t now)
+{
+    if (bucket->config.staged_plan != 0)
+        return divider_turn(&bucket->split, now);
+    steps_follow(&bucket->split);
+    return UINT64_MAX;
+}
+
+uint64_t splitting_report(struct bucket *bucket, uint64_t now)
+{
+    if (bucket->config.staged_plan != 0)
+        return stage_turn(&bucket->split, now, bucket_merge_lag(bucket) != MERGE_LAG_NONE);
+    if (bucket->config.bucket == SPLIT_BUCKET)
+        steps_tell(&bucket->split);
+    return UINT64_MAX;
+}
+
+static void on_unfenced(void *ctx)
+{
+    struct bucket *bucket = ctx;
+    append_retry_waiting(&bucket->appends);
+}

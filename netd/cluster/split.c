@@ -1,0 +1,247 @@
+/* Spreads what bucket 0 has committed about a split.
+ *
+ * A plan comes from the local replica of SPLIT_BUCKET or by gossip. It goes to the supervisor, and
+ * counts here as stored when that returns it. Gossip carries the plan itself only while some live
+ * node hasn't stored it. A step needs no storing, and goes straight to the local buckets.
+ *
+ * This file never concludes from a step that the switch has happened, because it may not know to
+ * which plan that step belongs. Only a replica of SPLIT_BUCKET does, or a node that has swapped. */
+#include <stdlib.h>
+
+#include "common/generation.h"
+#include "common/assert.h"
+#include "netd/cluster/internal.h"
+
+#define OFFER_EVERY_MS 1000U
+
+static void hear_plan(struct cluster *cluster, const struct msg_split_plan *plan);
+static bool is_of_this_store(const struct cluster *cluster, const struct msg_split_plan *plan);
+static void keep(struct kept_plan *kept, const struct msg_split_plan *plan);
+static void offer(struct cluster *cluster, const struct msg_split_plan *plan);
+static void hear_step(struct cluster *cluster, uint64_t step);
+static struct split_word *word_of(struct cluster *cluster, uint32_t node);
+static void describe_self(struct cluster *cluster);
+static bool differ(const struct rec_split_node *a, const struct rec_split_node *b);
+static bool some_node_lags(const struct cluster *cluster);
+
+void split_on_stored(struct cluster *cluster, const struct msg_split_stored *stored)
+{
+    struct split *split = &cluster->split;
+    struct msg_split_plan plan;
+    split->has_switched = stored->has_switched;
+    split->parent_generation = stored->parent_generation;
+    split->has_leftovers = stored->has_leftovers;
+    split->awaits_archive = stored->awaits_archive;
+    if (split_plan_read(stored->plan, &plan) && is_of_this_store(cluster, &plan) &&
+        split_revision(&plan) != split_revision(&split->stored.plan)) {
+        split->failure.len = 0;
+        staged_end(cluster);
+        keep(&split->stored, &plan);
+        if (plan.phase == SPLIT_OPEN)
+            staged_begin(cluster);
+        hear_plan(cluster, &plan);
+        for (uint32_t bucket = 0; bucket < cluster->bucket_count; bucket++)
+            split_on_local(cluster, bucket);
+    }
+    if (split->failure.len == 0)
+        buf_append_span(&split->failure, stored->failure);
+    split_update(cluster);
+}
+
+void split_on_committed(struct cluster *cluster, const struct msg *msg)
+{
+    if (msg->tag == TAG_split_plan && split_plan_is_valid(&msg->u.split_plan))
+        hear_plan(cluster, &msg->u.split_plan);
+    else if (msg->tag == TAG_split_step &&
+             msg->u.split_step.generation == cluster_generation(cluster))
+        hear_step(cluster, msg->u.split_step.step);
+    split_update(cluster);
+}
+
+/* The step goes out whatever has become of the plan, or a parent that has missed the end of a round
+ * would stay fenced. */
+void split_on_local(struct cluster *cluster, uint32_t bucket)
+{
+    const struct split *split = &cluster->split;
+    const struct msg_split_step step = {
+        .step = split->step, .plan = split->staged != NULL ? split->stored.plan.number : 0};
+    struct buf *out =
+        split->words != NULL ? links_outbox(cluster->config.links, bucket, false) : NULL;
+    if (out != NULL)
+        msg_pack_split_step(out, &step);
+}
+
+void split_on_gossip(struct cluster *cluster, uint32_t node, struct span records)
+{
+    struct rec_split_node said = {0};
+    struct msg_split_plan plan;
+    if (rec_next_split_node(&records, &said) != ERR_OK && cluster->split.words == NULL)
+        return;
+    if (split_plan_read(said.plan, &plan))
+        hear_plan(cluster, &plan);
+    hear_step(cluster, said.step);
+    struct split_word *word = word_of(cluster, node);
+    word->failure.len = 0;
+    buf_append_span(&word->failure, said.failure);
+    const bool is_news = said.plan.len > 0 || differ(&word->said, &said);
+    word->said = said;
+    word->said.plan = word->said.failure = (struct span){0};
+    if (is_news)
+        split_update(cluster);
+}
+
+/* Nodes with different bucket counts have no session, so a node that has missed the switch learns
+ * of it here. It obeys only if the switch began in its own generation, or if it has nothing to
+ * lose. So a store that was restored into more buckets can't make anybody delete data. */
+void split_on_refused(void *ctx, const struct msg_peer_hello *hello)
+{
+    struct cluster *cluster = ctx;
+    const uint64_t generation = cluster_generation(cluster);
+    const struct msg_split_plan plan = {.phase = SPLIT_SWITCHED,
+                                        .generation = generation,
+                                        .next_generation = hello->generation,
+                                        .parents = cluster->bucket_count,
+                                        .children = hello->bucket_count};
+    const bool is_empty =
+        generation == GENERATION_NONE || (!cluster->config.has_data && !cluster_is_listed(cluster));
+    if (hello->parent_generation != 0 && (hello->parent_generation - 1 == generation || is_empty) &&
+        uuid_equal(&hello->log_id, &cluster->config.cluster_id) && split_plan_is_valid(&plan) &&
+        hello->partition_count == cluster->config.config->partition.count)
+        offer(cluster, &plan);
+}
+
+void split_update(struct cluster *cluster)
+{
+    struct split *split = &cluster->split;
+    if (cluster->peers != NULL && split->has_switched)
+        peers_set_parent_generation(cluster->peers, split->parent_generation);
+    if (split->words == NULL && !split->has_leftovers)
+        return;
+    describe_self(cluster);
+    if (split->newest.packed.len == 0 || split->newest.plan.phase != SPLIT_OPEN)
+        return;
+    const struct split_tally tally = rounds_tally(cluster);
+    staged_tell_step(cluster, tally.stage >= STAGE_NEAR);
+    rounds_coordinate(cluster, &tally);
+}
+
+void split_tick(struct cluster *cluster, uint64_t now_ms)
+{
+    struct split *split = &cluster->split;
+    if (split->request.req_id != 0)
+        split_retry_request(cluster);
+    if (split_revision(&split->newest.plan) > split_revision(&split->stored.plan) &&
+        now_ms >= split->offer_ms)
+        offer(cluster, &split->newest.plan);
+    split_update(cluster);
+}
+
+/* A replica lends entries only once its own node has stored the plan (bucketd/core/split/source.c).
+ * So whoever hears that it has erased something afterwards has heard of the plan, too. */
+bool split_may_have_copies(const struct cluster *cluster, uint32_t node)
+{
+    const struct split *split = &cluster->split;
+    if (split->words == NULL)
+        return false;
+    const struct rec_split_node *said = &split->words[node].said;
+    return said->has_copies || said->revision < split_revision(&split->newest.plan);
+}
+
+static void hear_plan(struct cluster *cluster, const struct msg_split_plan *plan)
+{
+    struct split *split = &cluster->split;
+    if (!is_of_this_store(cluster, plan) ||
+        split_revision(plan) <= split_revision(&split->newest.plan))
+        return;
+    keep(&split->newest, plan);
+    (void)word_of(cluster, cluster->self);
+    split->failed_rounds = 0;
+    if (split_revision(plan) > split_revision(&split->stored.plan))
+        offer(cluster, &split->newest.plan);
+}
+
+/* That is a plan for these buckets, or the one that has made them. */
+static bool is_of_this_store(const struct cluster *cluster, const struct msg_split_plan *plan)
+{
+    const uint64_t generation = cluster_generation(cluster);
+    return (plan->generation == generation && plan->parents == cluster->bucket_count) ||
+           (plan->next_generation == generation && plan->phase == SPLIT_SWITCHED);
+}
+
+static void keep(struct kept_plan *kept, const struct msg_split_plan *plan)
+{
+    kept->packed.len = 0;
+    msg_pack_split_plan(&kept->packed, plan);
+    const bool is_valid = split_plan_read(buf_span(&kept->packed), &kept->plan);
+    ASSERT(is_valid);
+}
+
+static void offer(struct cluster *cluster, const struct msg_split_plan *plan)
+{
+    cluster->split.offer_ms = netd_env_ms(cluster->config.env) + OFFER_EVERY_MS;
+    msg_pack_split_plan(cluster->config.supervisor_outbox(cluster->config.ctx), plan);
+}
+
+static void hear_step(struct cluster *cluster, uint64_t step)
+{
+    struct split *split = &cluster->split;
+    if (step <= split->step || step > SPLIT_STEP_SWITCHED)
+        return;
+    split->failed_rounds += split_is_fenced(split->step) && step != SPLIT_STEP_SWITCHED;
+    split->step = step;
+    split->step_ms = netd_env_ms(cluster->config.env);
+    (void)word_of(cluster, cluster->self);
+    for (uint32_t bucket = 0; bucket < cluster->bucket_count; bucket++)
+        split_on_local(cluster, bucket);
+}
+
+static struct split_word *word_of(struct cluster *cluster, uint32_t node)
+{
+    struct split *split = &cluster->split;
+    if (split->words == NULL)
+        split->words = calloc(NODE_COUNT_MAX, sizeof *split->words);
+    ASSERT(split->words != NULL);
+    return &split->words[node];
+}
+
+/* All but the progress is told at once, because clients may be waiting for it. */
+static void describe_self(struct cluster *cluster)
+{
+    struct split *split = &cluster->split;
+    struct split_word *word = word_of(cluster, cluster->self);
+    struct rec_split_node own = {.revision = split_revision(&split->stored.plan),
+                                 .step = split->step,
+                                 .has_copies = split->has_leftovers};
+    staged_describe(cluster, &own);
+    const bool is_urgent = differ(&word->said, &own);
+    word->said = own;
+    word->failure.len = 0;
+    buf_append_span(&word->failure, buf_span(&split->failure));
+    if (cluster->peers == NULL)
+        return;
+    own.failure = buf_span(&split->failure);
+    own.plan = some_node_lags(cluster) ? buf_span(&split->newest.packed) : (struct span){0};
+    split->gossip.len = 0;
+    rec_pack_split_node(&split->gossip, &own);
+    peers_set_split(cluster->peers, buf_span(&split->gossip));
+    const uint64_t sent_revision = own.plan.len > 0 ? split_revision(&split->newest.plan) : 0;
+    cluster->gossip_now |= is_urgent || sent_revision > split->sent_revision;
+    split->sent_revision = sent_revision;
+}
+
+static bool differ(const struct rec_split_node *a, const struct rec_split_node *b)
+{
+    return a->revision != b->revision || a->step != b->step || a->has_copies != b->has_copies ||
+           a->stage != b->stage || a->closed_step != b->closed_step;
+}
+
+static bool some_node_lags(const struct cluster *cluster)
+{
+    const uint64_t revision = split_revision(&cluster->split.newest.plan);
+    for (uint32_t node = 0; node < peers_count(cluster->peers); node++) {
+        if (peers_boot(cluster->peers, node) != 0 &&
+            cluster->split.words[node].said.revision < revision)
+            return true;
+    }
+    return false;
+}

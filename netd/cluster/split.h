@@ -1,0 +1,122 @@
+/* netd's parts in a split, whose protocol proto/split.h describes.
+ *
+ *   split.c           Keeps the newest plan and step, and passes them between bucket 0's replica,
+ *                     the other nodes, the supervisor and the local buckets.
+ *   split_staged.c    Connects the local staged replicas with their peers and their parents.
+ *   split_rounds.c    The coordinator, which runs where bucket 0 has its leader.
+ *   split_requests.c  The operator's command.
+ *
+ * netd stores nothing, and all that it knows here only ever rises. So any message may be lost,
+ * repeated or late, and a new netd or coordinator goes on from what it hears. */
+#pragma once
+
+#include "netd/routing/call.h"
+#include "proto/split.h"
+
+struct cluster;
+
+/* A plan with its own bytes. Without any, `plan` is all zero. */
+struct kept_plan {
+    struct buf packed;
+    struct msg_split_plan plan;
+};
+
+/* A child of the stored plan, as far as this node has to do with it. */
+struct staged {
+    struct call call; /* a divider's request for entries; it is first, so that it finds the rest */
+    struct cluster *cluster;
+    uint32_t child;
+    bool is_here, divides;
+    bool has_told;   /* its process is linked, and has said that it belongs to this plan */
+    uint64_t req_id; /* the divider's own, while the call is under way; else 0 */
+    uint64_t stage, permille, closed_step;
+    struct msg_split_step told; /* to its process */
+};
+
+/* What a node has last said of its split. */
+struct split_word {
+    struct rec_split_node said; /* without its texts */
+    struct buf failure;
+};
+
+/* A change for the leader of SPLIT_BUCKET. */
+struct split_call {
+    struct call call; /* first, so that it finds the rest */
+    struct cluster *cluster;
+    struct buf plan;
+    bool is_running;
+};
+
+struct split {
+    struct kept_plan newest; /* that was heard of */
+    struct kept_plan stored; /* by the supervisor */
+    bool has_switched, has_leftovers, awaits_archive;
+    uint64_t parent_generation;
+    struct buf failure; /* of the supervisor or a staged replica; it lasts as long as the plan */
+    uint64_t step;
+    uint64_t step_ms; /* when that was first heard */
+    uint64_t failed_rounds;
+    uint32_t late_node;     /* in the last of them */
+    uint64_t sent_revision; /* of the plan that the gossip carries; 0: it carries none */
+    uint64_t offer_ms;      /* when the supervisor is given the newest plan again */
+
+    struct staged *staged;    /* by child; NULL: no open plan is stored */
+    struct split_word *words; /* by node, this one included; NULL: no plan was heard of */
+    struct buf gossip, report;
+
+    struct split_call round;
+    struct split_call operator;
+    struct msg_change_req request; /* the operator's; its req_id is 0 if there is none */
+};
+
+/* How far the nodes of the open plan are together. */
+struct split_tally {
+    enum split_stage stage;
+    uint64_t permille;
+    uint32_t open_node; /* its divider hasn't reported the current step; VIEW_NONE: all have */
+    uint32_t last_node; /* one of those that are least far */
+};
+
+/* --- split.c --- */
+/* split_stored from the supervisor. */
+void split_on_stored(struct cluster *cluster, const struct msg_split_stored *stored);
+/* split_plan or split_step from the local replica of SPLIT_BUCKET. */
+void split_on_committed(struct cluster *cluster, const struct msg *msg);
+/* A local bucket's process is new, and knows no step. */
+void split_on_local(struct cluster *cluster, uint32_t bucket);
+void split_on_gossip(struct cluster *cluster, uint32_t node, struct span records);
+/* As peers_callbacks has it. */
+void split_on_refused(void *ctx, const struct msg_peer_hello *hello);
+/* Something has changed: tells the others of it, and lets the coordinator act. */
+void split_update(struct cluster *cluster);
+void split_tick(struct cluster *cluster, uint64_t now_ms);
+/* The node may have erased content outside of its replicas, in children or in replaced parents. */
+bool split_may_have_copies(const struct cluster *cluster, uint32_t node);
+
+/* --- split_staged.c --- */
+/* After an open plan was stored, and before any other takes its place. */
+void staged_begin(struct cluster *cluster);
+void staged_end(struct cluster *cluster);
+/* The link to a staged replica is new, or lost. `slot` is above all buckets (split_slot). */
+void staged_on_local(struct cluster *cluster, uint32_t slot);
+void staged_on_local_message(struct cluster *cluster, uint32_t slot, const struct msg *msg);
+/* An item from another node that is for no bucket. */
+void staged_on_item(struct cluster *cluster, uint32_t address, const struct msg_relay *relay);
+/* Adds what the staged replicas contribute to this node's gossip. */
+void staged_describe(const struct cluster *cluster, struct rec_split_node *own);
+void staged_tell_step(struct cluster *cluster, bool is_near);
+
+/* --- split_rounds.c --- */
+/* Only while the newest plan is open. */
+struct split_tally rounds_tally(const struct cluster *cluster);
+void rounds_coordinate(struct cluster *cluster, const struct split_tally *tally);
+/* Returns a report_split record, or nothing without a plan, and adds a note while one is open. The
+ * result is valid until the next call. */
+struct span rounds_report(struct cluster *cluster, struct buf *notes);
+void rounds_submit(struct split_call *call, enum split_change change,
+                   const struct msg_split_plan *plan, uint64_t timeout_ms);
+
+/* --- split_requests.c --- */
+/* NODE_BUCKETS or NODE_CANCEL_BUCKETS. The supervisor gets its answer now or later. */
+void split_on_request(struct cluster *cluster, const struct msg_change_req *request);
+void split_retry_request(struct cluster *cluster);

@@ -1,0 +1,191 @@
+/* `sierradb cluster buckets`: checks that a split can succeed, and has bucket 0 commit its plan, or
+ * its cancellation. The data format is raised last, since that prevents a downgrade. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/data_format.h"
+#include "common/generation.h"
+#include "netd/cluster/internal.h"
+
+#define COMMIT_MS 15000U
+#define NS_PER_S  1000000000U
+/* A child needs so many tenths of its share of the log: indexes, sorted runs, and room to merge. */
+#define SPACE_TENTHS           15U
+#define SPACE_WITH_RUNS_TENTHS 24U
+
+static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why);
+static void check_nodes(const struct cluster_view *view, struct buf *why);
+static void submit_plan(struct cluster *cluster, uint32_t children);
+static uint32_t place(const struct cluster *cluster, uint32_t children, struct buf *nodes);
+static uint64_t largest_log(struct cluster *cluster);
+static void on_committed(struct call *call, const struct msg *reply);
+static void answer(struct cluster *cluster, uint64_t req_id, struct span refusal);
+
+void split_on_request(struct cluster *cluster, const struct msg_change_req *request)
+{
+    struct split *split = &cluster->split;
+    if (split->request.req_id != 0) {
+        answer(cluster, request->req_id, span_str("another such command is under way: try again"));
+        return;
+    }
+    split->request = *request;
+    split->operator.cluster = cluster;
+    split->operator.call.done = on_committed;
+    split_retry_request(cluster);
+}
+
+void split_retry_request(struct cluster *cluster)
+{
+    struct split *split = &cluster->split;
+    const struct msg_change_req *request = &split->request;
+    struct msg_split_plan plan = split->newest.plan;
+    const bool is_open = split->newest.packed.len > 0 && plan.phase == SPLIT_OPEN;
+    struct buf why = {0};
+    if (split->operator.is_running)
+        return;
+    if (request->change == NODE_CANCEL_BUCKETS && is_open) {
+        plan.reason = span_str("the operator has cancelled it");
+        rounds_submit(&split->operator, SPLIT_CANCEL, &plan, COMMIT_MS);
+    } else if (request->change == NODE_CANCEL_BUCKETS) {
+        buf_printf(&why, "no split is under way: the store has %u bucket%s", cluster->bucket_count,
+                   cluster->bucket_count == 1 ? "" : "s");
+    } else if (is_open && plan.children == request->node) {
+        answer(cluster, request->req_id, (struct span){0});
+    } else if (is_open) {
+        buf_printf(&why,
+                   "a split into %" PRIu64 " buckets is under way: wait for it, or use --cancel",
+                   plan.children);
+    } else if (may_begin(cluster, request->node, &why)) {
+        submit_plan(cluster, (uint32_t)request->node);
+    }
+    if (why.len > 0)
+        answer(cluster, request->req_id, buf_span(&why));
+    buf_release(&why);
+}
+
+/* If this returns false without a reason, the nodes are still raising their format. */
+static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why)
+{
+    const struct config *config = cluster->config.config;
+    if (!split_check_count(children, cluster->bucket_count, config->partition.count, why))
+        return false;
+    struct cluster_view view;
+    cluster_get_view(cluster, &view);
+    if (config->bucket.ids_count > 0)
+        buf_printf(why, "this node runs only the buckets of bucket.ids: leave the key out");
+    else if (config->archive.url[0] != '\0')
+        buf_printf(why, "a store with an archive can't be split yet: use restore --buckets");
+    else if (cluster_generation(cluster) == GENERATION_NONE)
+        buf_printf(why, "this node hasn't reached its cluster yet");
+    else
+        check_nodes(&view, why);
+    view_release(&view);
+    const uint64_t now_ms = netd_env_ms(cluster->config.env);
+    /* A list that begins after the format has risen is even at once, and would move the parents. */
+    return why->len == 0 && formats_are_known(cluster->config.formats, DATA_FORMAT_SPLIT, why) &&
+           (cluster->peers == NULL || changes_begin_list(cluster, why)) &&
+           formats_ask(cluster->config.formats, DATA_FORMAT_SPLIT, now_ms, why) == FORMAT_READY;
+}
+
+static void check_nodes(const struct cluster_view *view, struct buf *why)
+{
+    uint32_t members = 0;
+    for (uint32_t node = 0; node < view->node_count && why->len == 0; node++) {
+        if (!view_shows(view, node) || view->nodes[node].removed != 0)
+            continue;
+        members++;
+        if (!view->nodes[node].alive)
+            buf_printf(why, "node %u is unreachable: start it, or use `sierradb cluster remove %u`",
+                       node, node);
+    }
+    if (why->len == 0 && members == 2)
+        buf_printf(why, "a cluster of two nodes can't be split: add a third one first");
+    for (uint32_t i = 0; i < view->replica_count && why->len == 0; i++) {
+        if (view->replicas[i].damaged)
+            buf_printf(why,
+                       "bucket %" PRIu64 " is corrupt on node %" PRIu64 ": see sierradb verify",
+                       view->replicas[i].bucket, view->replicas[i].node);
+    }
+    for (uint32_t i = 0; i < view->bucket_count && why->len == 0; i++) {
+        if (view->buckets[i].leader == VIEW_NONE)
+            buf_printf(why, "bucket %u has no leader: see sierradb cluster status", i);
+    }
+}
+
+/* The lineage compares the times of generations, so the next one must not seem older. */
+static void submit_plan(struct cluster *cluster, uint32_t children)
+{
+    struct netd_env *env = cluster->config.env;
+    const uint64_t generation = cluster_generation(cluster);
+    const uint64_t time_s =
+        max_u64(netd_env_wall_ns(env) / NS_PER_S, generation_time_s(generation) + 1);
+    const uint64_t tenths = config_run_content(cluster->config.config) >= RUN_CONTENT_EVENTS
+                                ? SPACE_WITH_RUNS_TENTHS
+                                : SPACE_TENTHS;
+    uint32_t random;
+    env->ops->random(env, &random, sizeof random);
+    struct buf nodes = {0};
+    struct msg_split_plan plan = {.number = cluster->split.newest.plan.number + 1,
+                                  .generation = generation,
+                                  .next_generation = generation_new(time_s, random),
+                                  .parents = cluster->bucket_count,
+                                  .children = children,
+                                  .replicas = place(cluster, children, &nodes),
+                                  .child_bytes = largest_log(cluster) * tenths / 10 /
+                                                 (children / cluster->bucket_count)};
+    plan.nodes = buf_span(&nodes);
+    rounds_submit(&cluster->split.operator, SPLIT_PLAN, &plan, COMMIT_MS);
+    buf_release(&nodes);
+}
+
+/* The list becomes even with the switch, so the children are built where they will stay. Returns
+ * how many replicas each of them has. */
+static uint32_t place(const struct cluster *cluster, uint32_t children, struct buf *nodes)
+{
+    struct placement *wanted = calloc(children, sizeof *wanted);
+    ASSERT(wanted != NULL);
+    for (uint32_t child = 0; child < children; child++)
+        wanted[child] = (struct placement){.count = 1, .nodes = {cluster->self}};
+    struct roster even = cluster->roster;
+    even.is_even = true;
+    if (cluster_is_listed(cluster))
+        placement_of_roster(cluster->moves.ranks.list, &even,
+                            cluster->config.config->replication.factor, children, wanted);
+    const uint32_t replicas = wanted[0].count;
+    for (uint32_t child = 0; child < children; child++) {
+        ASSERT(wanted[child].count == replicas);
+        split_add_nodes(nodes, &wanted[child]);
+    }
+    free(wanted);
+    return replicas;
+}
+
+static uint64_t largest_log(struct cluster *cluster)
+{
+    struct cluster_view view;
+    uint64_t bytes = 0;
+    cluster_get_view(cluster, &view);
+    for (uint32_t i = 0; i < view.replica_count; i++)
+        bytes = max_u64(bytes, view.replicas[i].bytes);
+    for (uint32_t i = 0; i < cluster->bucket_count; i++) /* A single node's view has no sizes. */
+        bytes = max_u64(bytes, cluster->locals[i].last.bytes);
+    view_release(&view);
+    return bytes;
+}
+
+static void on_committed(struct call *call, const struct msg *reply)
+{
+    struct split_call *own = (struct split_call *)call;
+    own->is_running = false;
+    answer(own->cluster, own->cluster->split.request.req_id,
+           reply->tag == TAG_fail_reply ? reply->u.fail_reply.text : (struct span){0});
+}
+
+static void answer(struct cluster *cluster, uint64_t req_id, struct span refusal)
+{
+    if (req_id == cluster->split.request.req_id)
+        cluster->split.request.req_id = 0;
+    msg_pack_change_reply(cluster->config.supervisor_outbox(cluster->config.ctx),
+                          &(struct msg_change_reply){.req_id = req_id, .refusal = refusal});
+}
