@@ -184,6 +184,8 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['duplicates', ['bucketd/duplicates_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['split', ['bucketd/split_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['streams', ['bucketd/streams_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['costs', ['bucketd/costs_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
