@@ -29,3 +29,9 @@ const char *view_process_name(uint64_t state)
     static const char *const names[] = {"starting", "up", "down", "silent"};
     return name_of(names, 4, state);
 }
+
+const char *split_phase_name(uint64_t phase)
+{
+    static const char *const names[] = {"open", "cancelled", "switched"};
+    return name_of(names, 3, phase);
+}

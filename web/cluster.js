@@ -21,7 +21,8 @@ const LAG_MAX = 100;
 export function update(main) {
   const {cluster, status} = node;
   show(main, make("h1", title),
-    cluster ? [make("p.lead", summary(cluster)), notes(cluster), moving(cluster), map(cluster), legend(cluster)]
+    cluster ? [make("p.lead", summary(cluster)), notes(cluster), moving(cluster), splitting(cluster), map(cluster),
+               legend(cluster)]
             : make("p.lead", unknown(status)),
     status && [make("h2", "Processes of this node"), processes(status)]);
 }
@@ -55,6 +56,16 @@ function moving(c) {
     make("p", make("strong", `${some(number, "replica")} ${number === 1 ? "is" : "are"} being built`),
       `: ${bytes(done)} of ${bytes(all)} done`, left > 0 && `, about ${seconds(Math.ceil(left / 1000))} left`),
     make("progress", {max: Math.max(all, 1), value: done, "aria-label": "Copy progress"}));
+}
+
+// A note says what the switch waits for.
+function splitting(c) {
+  if (c.split?.phase !== "open") return null;
+  const {from, to, percent} = c.split;
+  return make("div.moving",
+    make("p", make("strong", `${some(from, "bucket")} ${from === 1 ? "is" : "are"} being split into ${to}`),
+      `: ${percent} % copied`),
+    make("progress", {max: 100, value: percent, "aria-label": "Split progress"}));
 }
 
 function roleOf(bucket, replica) {

@@ -59,6 +59,11 @@ void control_client_close(struct control_client *client)
     free(client);
 }
 
+void control_client_set_timeout(struct control_client *client, unsigned answer_ms_max)
+{
+    client->answer_ms_max = answer_ms_max;
+}
+
 bool control_client_ask(struct control_client *client, const struct msg *request,
                         struct msg *ret_answer)
 {

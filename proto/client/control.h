@@ -17,6 +17,8 @@ struct control_client;
 enum err control_client_dial(const struct config *config, unsigned answer_ms_max,
                              struct control_client **ret_client, struct buf *error) MUST_CHECK;
 void control_client_close(struct control_client *client);
+/* Each later request fails after this time instead. */
+void control_client_set_timeout(struct control_client *client, unsigned answer_ms_max);
 /* Sends one request (x_req) and waits for its answer (x_reply), whose views are valid until the
  * next call. False: there is none, or a refusal; a message went to stderr. */
 bool control_client_ask(struct control_client *client, const struct msg *request,

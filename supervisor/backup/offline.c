@@ -14,6 +14,7 @@
 #include "common/assert.h"
 #include "common/data_format.h"
 #include "common/layout.h"
+#include "supervisor/node/swap.h"
 #include "supervisor/operator/explain.h"
 
 static bool lock_out(const char *dir);
@@ -41,6 +42,11 @@ bool offline_open(const char *dir, struct meta **ret_meta, bool *ret_guessed,
     buf_release(&error);
     if (err != ERR_OK && !*ret_guessed)
         return false;
+    if (swap_check_complete(*ret_meta, &error) != ERR_OK) {
+        fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
+        buf_release(&error);
+        return false;
+    }
     for (uint32_t bucket = 0; bucket < (*ret_meta)->bucket_count; bucket++) {
         if (access(layout_bucket(dir, bucket).text, F_OK) == 0 ||
             (!*ret_guessed && meta_had_log(*ret_meta, bucket)))

@@ -13,6 +13,7 @@
 
 #include "common/assert.h"
 #include "common/bytes.h"
+#include "supervisor/node/datadir.h"
 
 /* Appends wait for the disk behind what is written at a time: beside pieces of 1 MiB, one in 100
  * took 3 ms; beside 128 KiB, 0.9 ms. */
@@ -236,15 +237,10 @@ bool tree_give(const char *path, const char *dir)
 
 bool tree_remove(const char *path)
 {
-    char *paths[] = {(char *)(uintptr_t)path, NULL};
-    FTS *files = fts_open(paths, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
-    ASSERT(files != NULL);
-    bool removed = true;
-    for (FTSENT *file; removed && (file = fts_read(files)) != NULL;) {
-        if (file->fts_info == FTS_D || file->fts_info == FTS_NS)
-            continue;
-        removed = remove(file->fts_accpath) == 0 || failed(file->fts_path, "remove");
-    }
-    fts_close(files);
-    return removed;
+    struct buf error = {0};
+    const bool is_removed = datadir_remove(path, &error) == ERR_OK;
+    if (!is_removed)
+        fprintf(stderr, "sierradb: %.*s", (int)error.len, (const char *)error.ptr);
+    buf_release(&error);
+    return is_removed;
 }

@@ -9,6 +9,7 @@
 
 #include "bucketd/core/log/log.h"
 #include "bucketd/readonly/disk_read.h"
+#include "common/generation.h"
 #include "common/layout.h"
 #include "supervisor/files/tree.h"
 #include "supervisor/node/datadir.h"
@@ -143,7 +144,11 @@ static enum err clear(struct meta *meta, struct buf *error)
     enum err err = meta_save(meta, error);
     if (err != ERR_OK)
         return err;
-    if (!tree_remove(buckets) || !tree_sync(meta->dir) || unlink(file) != 0) {
+    const bool is_tidy = /* A split may have left these, and only this meta.json knows of them. */
+        (meta->split.next_generation == GENERATION_NONE ||
+         tree_remove(layout_path(meta->dir, SPLIT_DIR_NEXT).text)) &&
+        (!meta->split.has_previous || tree_remove(layout_path(meta->dir, SPLIT_DIR_PREVIOUS).text));
+    if (!is_tidy || !tree_remove(buckets) || !tree_sync(meta->dir) || unlink(file) != 0) {
         buf_printf(error, "%s is of a node without data, but can't be cleared: empty it\n",
                    meta->dir);
         return ERR_IO;

@@ -12,6 +12,8 @@
 /* As the `change` of a change_req: turn on the replacement of lost nodes. The supervisor handles
  * it, so it lies outside enum node_change, which is what netd gets. */
 #define CONTROL_AUTOREPLACE 100
+/* The supervisor waits so long for netd to commit the plan of a split, or its cancellation. */
+#define CONTROL_SPLIT_MS_MAX 30000U
 
 struct control;
 

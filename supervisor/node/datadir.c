@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fts.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -39,7 +40,6 @@ static void remove_leftover(const char *dir);
 static bool is_of_first_start(const struct config *config, const char *name);
 static enum err close_dir(const char *path, struct buf *error);
 static enum err lock_dir(const char *dir, int *ret_fd, struct buf *error);
-static enum err check_run_dir(const struct config *config, struct buf *error);
 static enum err check_apart(const struct config *config, struct buf *error);
 static enum err open_numbers(struct datadir *datadir, const char *dir, struct buf *error);
 static enum err read_number(int fd, const char *name, uint64_t *ret_number, struct buf *error);
@@ -56,7 +56,7 @@ enum err datadir_open(const struct config *config, struct datadir **ret_datadir,
     struct datadir *datadir = calloc(1, sizeof *datadir);
     ASSERT(datadir != NULL);
     datadir->lock_fd = datadir->run_lock_fd = datadir->number_fd = -1;
-    enum err err = check_run_dir(config, error);
+    enum err err = datadir_check_run_dir(config, error);
     if (err == ERR_OK)
         err = original_refuse_data(config->dir, error);
     if (err == ERR_OK)
@@ -99,6 +99,27 @@ void datadir_close(struct datadir *datadir)
             close(fds[i]);
     }
     free(datadir);
+}
+
+enum err datadir_make(const char *path, struct buf *error)
+{
+    return make_dir(path, 0700, error);
+}
+
+enum err datadir_remove(const char *path, struct buf *error)
+{
+    char *paths[] = {(char *)(uintptr_t)path, NULL};
+    FTS *files = fts_open(paths, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
+    ASSERT(files != NULL);
+    enum err err = ERR_OK;
+    for (FTSENT *file; err == ERR_OK && (file = fts_read(files)) != NULL;) {
+        if (file->fts_info == FTS_D || (file->fts_info == FTS_NS && file->fts_errno != EIO))
+            continue;
+        if (remove(file->fts_accpath) != 0)
+            err = fail(error, file->fts_path, "remove");
+    }
+    fts_close(files);
+    return err;
 }
 
 /* With its parents. */
@@ -362,7 +383,7 @@ static enum err lock_dir(const char *dir, int *ret_fd, struct buf *error)
 }
 
 /* A socket's path holds 107 bytes. */
-static enum err check_run_dir(const struct config *config, struct buf *error)
+enum err datadir_check_run_dir(const struct config *config, struct buf *error)
 {
     int bucket = snprintf(NULL, 0, "/netd-b%u.%llu.ipc", config->bucket.count - 1, NUMBER_MAX);
     int netd = snprintf(NULL, 0, "/sup-netd.%llu.ipc", NUMBER_MAX);

@@ -6,9 +6,6 @@
 #include "common/config.h"
 #include "common/datadir_write.h"
 
-/* Where a backup has this file, it isn't a data directory: its files may be links, which belong to
- * other backups, too. */
-#define DATADIR_BACKUP_FILE "backup.json"
 /* In it a restore makes what will be the data directory. */
 #define DATADIR_RESTORE_DIR "restoring"
 
@@ -31,6 +28,13 @@ uint64_t datadir_next_number(struct datadir *datadir);
 
 /* Whether a start would take the file that the numbers are kept in. Changes nothing. */
 enum err datadir_check_numbers(const char *dir, struct buf *error) MUST_CHECK;
+
+/* ERR_CONFIG: run_dir is too long for the paths of this configuration's sockets. */
+enum err datadir_check_run_dir(const struct config *config, struct buf *error) MUST_CHECK;
+/* Creates a directory durably, with its parents. The path is absolute. */
+enum err datadir_make(const char *path, struct buf *error) MUST_CHECK;
+/* Removes a file, or a directory with all that is in it. It may be missing. */
+enum err datadir_remove(const char *path, struct buf *error) MUST_CHECK;
 
 /* Removes the sockets whose names begin with `prefix`, where it is sure that nobody listens on
  * them. */

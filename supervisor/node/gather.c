@@ -31,7 +31,7 @@ void gather_ask(struct node *node, uint64_t now_ms)
 {
     node->stats_asked_ms = now_ms;
     node->stats_req_id++;
-    for (unsigned i = 0; i < node->supervisor.count; i++)
+    for (unsigned i = 0; i < node->supervisor.end; i++)
         gather_ask_child(node, i);
 }
 
@@ -52,7 +52,7 @@ void gather_ask_child(struct node *node, unsigned number)
 static uint64_t node_memory(const struct node *node)
 {
     uint64_t bytes = usage_unshared_bytes(getpid());
-    for (unsigned i = 0; i < node->supervisor.count; i++)
+    for (unsigned i = 0; i < node->supervisor.end; i++)
         bytes += report_memory_of(node, i);
     for (unsigned i = 0; i < HELPER_KINDS; i++) {
         struct helper_state helper;
@@ -64,7 +64,7 @@ static uint64_t node_memory(const struct node *node)
 
 void gather_look(struct node *node)
 {
-    unsigned looks = 0, count = node->supervisor.count;
+    unsigned looks = 0, count = node->supervisor.end;
     for (unsigned i = 0; i < count && looks < LOOKS_MAX; i++) {
         node->looked_at = (node->looked_at + 1) % count;
         const struct node_child *child = &node->children[node->looked_at];
@@ -183,6 +183,7 @@ static void tell_node(const struct node *node, uint64_t archived_ms, struct buf 
         disk.f_blocks * disk.f_frsize,
         max_u64((uint64_t)backup.st_mtim.tv_sec * 1000000 + (uint64_t)backup.st_mtim.tv_nsec / 1000,
                 archived_ms * 1000));
+    split_print_stats(node, text);
 }
 
 static void tell_process(struct metrics_teller *teller, int pid, uint64_t bytes, bool up,

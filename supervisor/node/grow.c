@@ -2,8 +2,10 @@
  * come. netd decides (netd/cluster/moves.c). */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
+#include "common/assert.h"
 #include "common/layout.h"
 #include "common/placement.h"
 #include "proto/roster_records.h"
@@ -35,6 +37,28 @@ unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets)
     }
     node->sharers = (unsigned)max_u64(count, placement_own_count(config, &node->meta->roster));
     return count;
+}
+
+/* Buckets are what work is spread by: nodes beyond them are of little use. */
+void grow_log_placement(const struct node *node)
+{
+    const struct config *c = node->config;
+    struct placement_share *shares = calloc(c->node.count, sizeof *shares);
+    ASSERT(shares != NULL);
+    placement_count(c->bucket.count, c->node.count, c->replication.factor, shares);
+    unsigned spare = 0, idle = 0;
+    for (uint32_t i = 0; i < c->node.count; i++) {
+        spare += shares[i].holds == 0;
+        idle += shares[i].leads == 0;
+    }
+    bool few = spare > 0 || c->node.count > c->bucket.count;
+    const struct placement_share *own = &shares[c->node.index];
+    log_event(&node->log, few ? LOG_WARN : LOG_INFO, few ? "placement.few_buckets" : "placement",
+              "nodes=%u buckets=%u replicas=%u holds=%u leads=%u nodes_without_bucket=%u "
+              "nodes_without_lead=%u%s",
+              c->node.count, c->bucket.count, c->replication.factor, own->holds, own->leads, spare,
+              idle, few ? " reason=\"more nodes than bucket.count can use\"" : "");
+    free(shares);
 }
 
 /* --- A single node opens --- */
@@ -183,7 +207,7 @@ static void save_meta(struct node *node, uint64_t now_ms)
                  (char *)error.ptr); /* without its newline */
         node->meta_save_ms = now_ms + META_RETRY_MS;
     } else {
-        for (unsigned i = 0; i < node->supervisor.count; i++)
+        for (unsigned i = 0; i < node->supervisor.end; i++)
             grow_tell_format(&node->children[i]);
         if (node->claim_untold && node->children[0].link_up)
             roster_pack_message(&node->meta->roster, node->meta->directory,

@@ -1,8 +1,9 @@
 /* The node's state, shared by node.c (life), requests.c (what operators ask for), report.c (what
- * they see), gather.c (figures), join.c and grow.c (the cluster changes), archive.c, and
+ * they see), gather.c (figures), join.c and grow.c (the cluster changes), split.c, archive.c, and
  * empty_node.c (an empty node beside an archive, or beside a restored node). */
 #pragma once
 
+#include <pthread.h>
 #include <uv.h>
 
 #include "common/uuid.h"
@@ -86,6 +87,28 @@ struct archive_stopping {
     uint64_t wanted_position, wanted_until_ms; /* by another node */
 };
 
+/* A thread removes DIR/next or DIR/previous. It alone touches `result` and `error` until it ends.
+ */
+struct split_removal {
+    const char *dir;
+    const char *name; /* NULL: no removal runs */
+    pthread_t thread;
+    enum err result;
+    struct buf error;
+};
+
+/* What the node knows of a split beyond meta.json. */
+struct node_split {
+    struct buf failure;  /* why the node can't carry out the open plan; empty: it can */
+    struct buf switched; /* a split_plan with VERDICT_SWITCH; empty: none has come */
+    struct buf told;     /* the last split_stored on this link to netd */
+    struct split_removal removal;
+    bool children_serve;       /* as in split_facts */
+    uint64_t permille, rounds; /* of netd's last report_split */
+    uint64_t look_ms;          /* when the disk and the removal are examined next */
+    uint64_t retry_ms;         /* what the disk has refused isn't tried before this time */
+};
+
 struct node {
     struct config *config;
     struct launch launch;
@@ -119,6 +142,7 @@ struct node {
     struct archive_health archive_health;
     struct archive_stopping archive_stopping;
     struct roll_call *roll_call; /* supervisor/node/roll_call.h; NULL: none */
+    struct node_split split;
     struct supervisor supervisor;
     struct node_child *children;
     struct control *control;
@@ -194,7 +218,8 @@ void requests_on_inquiry(struct node *node, const struct msg_inquiry_req *inquir
 void requests_on_report(struct node *node, const struct msg_report_reply *report);
 void requests_on_change(struct node *node, const struct msg_change_reply *change);
 void requests_on_position(struct node *node, const struct msg_position_reply *position);
-/* Asks netd for what the recovery point needs, unless somebody has just done so. */
+/* Asks netd for what the recovery point needs, unless somebody has just done so, and for what a
+ * split needs. */
 void requests_refresh_archive(struct node *node);
 /* Those who have waited until now get an error. */
 void requests_expire(struct node *node, uint64_t now_ms);
@@ -240,9 +265,25 @@ enum err join_cluster(struct node *node, struct buf *error) MUST_CHECK;
 /* A random number for a data directory. */
 uint64_t join_new_directory(void);
 
+/* --- split.c --- */
+void split_on_plan(struct node *node, const struct msg_split_plan *plan);
+/* The link to a new netd is up, and nothing has been sent on it yet. */
+void split_on_netd(struct node *node);
+/* The node needs a newer report of netd. */
+bool split_wants_cluster(const struct node *node);
+void split_on_cluster(struct node *node, const struct msg_report_reply *report);
+/* Turns a bucket's spec into that of its staged replica. The caller closes spec->config_fd. */
+void split_fill_spec(const struct node *node, uint32_t child, struct process_spec *spec);
+/* For the metrics of the source NODE. */
+void split_print_stats(const struct node *node, struct buf *out);
+/* Follows grow_turn, which saves meta.json. Returns when it wants to be called next. */
+uint64_t split_turn(struct node *node, uint64_t now_ms);
+
 /* --- grow.c --- */
 /* Writes the buckets that the node starts with, and returns how many. */
 unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets);
+/* For a cluster without a list: logs what this node holds, and warns if buckets are few. */
+void grow_log_placement(const struct node *node);
 /* `cluster add` on a node that began alone: secret, list and port. *error says why it can't. */
 enum err grow_open(struct node *node, struct buf *error) MUST_CHECK;
 /* What netd says: nodes, hold. */

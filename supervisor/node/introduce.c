@@ -12,7 +12,7 @@ static void send_state(struct supervisor *s, uint32_t bucket, const struct super
 
 void introduce_tick(struct supervisor *s, uint64_t now_ms, uint64_t *next_ms)
 {
-    for (unsigned i = 1; i < s->count; i++) {
+    for (unsigned i = 1; i < s->end; i++) {
         struct supervised *c = &s->children[i];
         if (!can_meet(s, c))
             continue;
@@ -38,18 +38,18 @@ void introduce_on_listening(struct supervisor *s, struct supervised *child,
         return;
     }
     char path[IPC_PATH_LEN_MAX + 1];
-    s->ops.link_path(s->ops.ctx, child->index, child->link, path);
+    s->ops.link_path(s->ops.ctx, supervisor_slot(s, child), child->link, path);
     child->introduction = INTRODUCTION_DIALLING;
     msg_pack_link_dial(s->ops.outbox(s->ops.ctx, 0),
                        &(struct msg_link_dial){.link = child->link,
-                                               .peer_index = child->index,
+                                               .peer_index = supervisor_slot(s, child),
                                                .peer_boot = child->boot,
                                                .path = span_str(path)});
 }
 
 void introduce_on_link_state(struct supervisor *s, const struct msg_link_state *m, uint64_t now_ms)
 {
-    for (unsigned i = 1; i < s->count; i++) {
+    for (unsigned i = 1; i < s->end; i++) {
         struct supervised *c = &s->children[i];
         if (c->link != m->link || c->introduction == INTRODUCTION_NONE)
             continue;
@@ -64,12 +64,12 @@ void introduce_on_link_state(struct supervisor *s, const struct msg_link_state *
 
 void introduce_forget(struct supervisor *s, struct supervised *child)
 {
-    if (child->kind == CHILD_BUCKETD) {
+    if (child->kind != CHILD_NETD) {
         child->introduction = INTRODUCTION_NONE;
         child->introductions_failed = 0;
         return;
     }
-    for (unsigned i = 1; i < s->count; i++)
+    for (unsigned i = 1; i < s->end; i++)
         introduce_forget(s, &s->children[i]);
 }
 
@@ -88,7 +88,7 @@ static void introduce(struct supervisor *s, struct supervised *bucketd, uint64_t
     bucketd->link = s->ops.next_number(s->ops.ctx);
     bucketd->introduction = INTRODUCTION_LISTENING;
     bucketd->introduction_ms = now_ms + wait_ms;
-    s->ops.link_path(s->ops.ctx, bucketd->index, bucketd->link, path);
+    s->ops.link_path(s->ops.ctx, supervisor_slot(s, bucketd), bucketd->link, path);
     msg_pack_link_listen(s->ops.outbox(s->ops.ctx, (unsigned)(bucketd - s->children)),
                          &(struct msg_link_listen){.link = bucketd->link,
                                                    .peer_index = 0,

@@ -72,6 +72,8 @@ enum err meta_open_existing(struct config *config, struct meta **ret_meta, struc
         return err;
     if (meta->listed)
         err = complete(meta, config, error);
+    if (json_is_true(json_object_get(meta->json, "was_split")))
+        config->bucket.count = (uint32_t)max_u64(config->bucket.count, meta->bucket_count);
     if (err == ERR_OK)
         err = compare(meta, config, error);
     if (err == ERR_OK)
@@ -94,6 +96,10 @@ enum err meta_create_joined(const struct config *config, uint64_t directory,
     create_meta(meta, &born);
     set_cluster_id(meta, &reply->cluster_id);
     meta->directory = directory;
+    /* The cluster takes in a node with a lower count only if it has been split. */
+    if (config_where_of(config, "bucket", "count") != NULL &&
+        config->bucket.count < born.bucket.count)
+        meta_allow_lower_count(meta);
     roster_take_records(&meta->roster, reply->nodes);
     meta_on_roster(meta);
     meta_raise_format(meta, min_u64(reply->format, DATA_FORMAT));
@@ -150,12 +156,18 @@ void meta_close(struct meta *meta)
 {
     json_decref(meta->json);
     roster_release(&meta->roster);
+    buf_release(&meta->packed_plan);
+    buf_release(&meta->saved_plan);
     free(meta);
 }
 
 bool meta_had_log(const struct meta *meta, uint32_t bucket)
 {
-    const json_t *logs = json_object_get(meta->json, "logs");
+    return meta_list_has(json_object_get(meta->json, "logs"), bucket);
+}
+
+bool meta_list_has(const json_t *logs, uint32_t bucket)
+{
     for (size_t i = 0; i < json_array_size(logs); i++) {
         if (json_integer_value(json_array_get(logs, i)) == bucket)
             return true;
@@ -252,8 +264,16 @@ void meta_make_member(struct meta *meta, const struct config *config)
     meta_on_roster(meta);
 }
 
+void meta_allow_lower_count(struct meta *meta)
+{
+    json_object_set_new(meta->json, "was_split", json_true());
+    meta->unsaved = true;
+}
+
 enum err meta_save(struct meta *meta, struct buf *error)
 {
+    if (meta->is_superseded)
+        return ERR_OK;
     char *text = json_dumps(meta->json, JSON_INDENT(2));
     ASSERT(text != NULL);
     struct buf content = {0};
@@ -263,6 +283,8 @@ enum err meta_save(struct meta *meta, struct buf *error)
     if (err == ERR_OK) {
         meta->format = (uint32_t)json_integer_value(json_object_get(meta->json, "format"));
         meta->listed = meta->roster.count > 0;
+        meta->saved_plan.len = 0;
+        buf_append_span(&meta->saved_plan, buf_span(&meta->packed_plan));
     }
     buf_release(&content);
     free(text);
@@ -337,6 +359,8 @@ static enum err take_content(struct meta *meta, const char *path, struct buf *er
         return ERR_CORRUPT;
     }
     err = take_numbers(meta, path, error);
+    if (err == ERR_OK)
+        err = meta_take_split(meta, path, error);
     return err == ERR_OK ? take_nodes(meta, path, error) : err;
 }
 
@@ -472,7 +496,7 @@ static enum err compare(struct meta *meta, const struct config *config, struct b
         const char *reason;
     } numbers[] = {
         {"bucket.count", config->bucket.count, meta->bucket_count,
-         "Only `sierradb restore --buckets` can raise it"},
+         "Only `sierradb cluster buckets` or `sierradb restore --buckets` can raise it"},
         {"partition.count", config->partition.count, meta->partition_count, NEVER},
         {"node.count", config->node.count, meta->node_count, OF_BIRTH},
         {"node.index", config->node.index, meta->node_index, NEVER},

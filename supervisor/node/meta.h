@@ -1,11 +1,12 @@
 /* meta.json: what can't change after a data directory was created, which buckets have had a log in
- * it, and the list of nodes. */
+ * it, the list of nodes, and the state of a split. */
 #pragma once
 
 #include <jansson.h>
 
 #include "common/roster.h"
 #include "proto/messages.h"
+#include "supervisor/node/split_rules.h"
 
 struct meta {
     const char *dir;
@@ -19,13 +20,18 @@ struct meta {
     bool is_unborn;       /* the file isn't written until the archive is known to be empty */
     bool listed;          /* the file has a list */
     bool unsaved;         /* something has changed since it was written */
+    bool is_superseded;   /* the file has switched, and meta_save leaves it so */
+    struct split_state split;
+    /* The plan in `split` and the one on the disk, each as one split_plan; empty: none. */
+    struct buf packed_plan, saved_plan;
 };
 
 /* Creates the file on a fresh directory, but see is_unborn; else compares it with the
  * configuration, which must outlive *ret_meta. ERR_CONFIG: they contradict each other; *error names
  * both. ERR_CORRUPT: the file can't be read, or is missing where there is data. Needs the lock.
- * With a list of nodes, keys that aren't given are taken from the file. ERR_NOTFOUND: the directory
- * is fresh, and the node has to join first. */
+ * With a list of nodes, keys that aren't given are taken from the file, and after a split so is a
+ * bucket.count that is too low. ERR_NOTFOUND: the directory is fresh, and the node has to join
+ * first. */
 enum err meta_open(struct config *config, struct meta **ret_meta, struct buf *error) MUST_CHECK;
 /* The same, but it writes nothing and needs no lock. ERR_NOTFOUND: the directory is fresh. */
 enum err meta_open_existing(struct config *config, struct meta **ret_meta,
@@ -59,5 +65,31 @@ void meta_make_member(struct meta *meta, const struct config *config);
 /* Creates such a file in `dir` for a node that has nothing of the restored store yet. */
 enum err meta_create_follower(const struct config *config, const char *dir, uint64_t generation,
                               const struct uuid *cluster_id, struct buf *error) MUST_CHECK;
+/* The store has been split, so settings with a lower bucket.count stay valid. */
+void meta_allow_lower_count(struct meta *meta);
 /* Replaces the whole file durably. */
 enum err meta_save(struct meta *meta, struct buf *error) MUST_CHECK;
+
+/* --- meta_split.c --- */
+/* The plan has VERDICT_STORE. */
+void meta_set_plan(struct meta *meta, const struct msg_split_plan *plan);
+/* The plan has VERDICT_SWITCH. Writes the file of the store after the switch, which only a new
+ * start may act on: `meta` goes on describing the parents. */
+enum err meta_switch(struct meta *meta, const struct msg_split_plan *plan,
+                     struct buf *error) MUST_CHECK;
+/* The directories have followed the switch. */
+void meta_end_swap(struct meta *meta);
+/* DIR/next is for the stored plan from now on. */
+void meta_record_next(struct meta *meta);
+/* That directory is durably gone. */
+void meta_forget_next(struct meta *meta);
+void meta_forget_previous(struct meta *meta);
+/* These two are meta_had_log and meta_add_log for a staged replica. */
+bool meta_had_staged_log(const struct meta *meta, uint32_t child);
+void meta_add_staged_log(struct meta *meta, uint32_t child);
+/* For the file in a backup, which has neither DIR/next nor DIR/previous. */
+void meta_drop_split(struct meta *meta);
+
+/* --- Between meta.c and meta_split.c --- */
+enum err meta_take_split(struct meta *meta, const char *path, struct buf *error) MUST_CHECK;
+bool meta_list_has(const json_t *logs, uint32_t bucket);

@@ -15,7 +15,6 @@
 #include "common/config_keys.h"
 #include "common/generation.h"
 #include "common/operator_key.h"
-#include "common/placement.h"
 #include "common/resources.h"
 #include "common/sandbox.h"
 #include "supervisor/node/allowance.h"
@@ -24,6 +23,7 @@
 #include "supervisor/node/notify.h"
 #include "supervisor/node/original.h"
 #include "supervisor/node/password.h"
+#include "supervisor/node/swap.h"
 
 #define STATS_MS 1000
 /* Where nobody has looked for so long, and none of them has just started, they are asked less
@@ -114,6 +114,10 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
     err = datadir_open(node->config, &node->datadir, error);
     if (err == ERR_OK)
         err = open_meta(node, error);
+    if (err == ERR_OK) /* meta.json may have raised bucket.count */
+        err = datadir_check_run_dir(config, error);
+    if (err == ERR_OK)
+        err = swap_complete(node->meta, error);
     if (err == ERR_OK)
         err = password_prepare(config, &node->log, error);
     if (err != ERR_OK)
@@ -214,36 +218,14 @@ static void node_ready(void *ctx)
     notify_manager(&node->log, "READY=1");
 }
 
-/* Buckets are what work is spread by: nodes beyond them are of little use. */
-static void warn_of_placement(const struct node *node)
-{
-    const struct config *c = node->config;
-    struct placement_share *shares = calloc(c->node.count, sizeof *shares);
-    ASSERT(shares != NULL);
-    placement_count(c->bucket.count, c->node.count, c->replication.factor, shares);
-    unsigned spare = 0, idle = 0;
-    for (uint32_t i = 0; i < c->node.count; i++) {
-        spare += shares[i].holds == 0;
-        idle += shares[i].leads == 0;
-    }
-    bool few = spare > 0 || c->node.count > c->bucket.count;
-    const struct placement_share *own = &shares[c->node.index];
-    log_event(&node->log, few ? LOG_WARN : LOG_INFO, few ? "placement.few_buckets" : "placement",
-              "nodes=%u buckets=%u replicas=%u holds=%u leads=%u nodes_without_bucket=%u "
-              "nodes_without_lead=%u%s",
-              c->node.count, c->bucket.count, c->replication.factor, own->holds, own->leads, spare,
-              idle, few ? " reason=\"more nodes than bucket.count can use\"" : "");
-    free(shares);
-}
-
 static void init_children(struct node *node)
 {
     const struct config *c = node->config;
     if (c->node.count > 1 && c->listed == 0)
-        warn_of_placement(node);
-    node->children = calloc(c->bucket.count + 1, sizeof *node->children);
+        grow_log_placement(node);
+    node->children = calloc(supervisor_capacity(c->bucket.count), sizeof *node->children);
     ASSERT(node->children != NULL);
-    for (unsigned i = 0; i <= c->bucket.count; i++) {
+    for (unsigned i = 0; i < supervisor_capacity(c->bucket.count); i++) {
         node->children[i].node = node;
         node->children[i].number = i;
     }
@@ -288,6 +270,11 @@ static void start_processes(struct node *node, uint64_t now_ms)
 
 /* --- Children --- */
 
+static enum child_kind kind_of(const struct node_child *child)
+{
+    return child->node->supervisor.children[child->number].kind;
+}
+
 /* With the secrets and the list of nodes as they are now. */
 static int netd_config_fd(const struct node *node)
 {
@@ -310,7 +297,7 @@ static bool start_child(void *ctx, unsigned number, uint64_t boot)
     int len = netd ? snprintf(child->link_path, sizeof child->link_path, "%s/sup-netd.%lu.ipc",
                               node->config->run_dir, boot)
                    : snprintf(child->link_path, sizeof child->link_path, "%s/sup-b%u.%lu.ipc",
-                              node->config->run_dir, c->index, boot);
+                              node->config->run_dir, supervisor_slot(&node->supervisor, c), boot);
     ASSERT(len <= (int)IPC_PATH_LEN_MAX);
     struct process_spec spec = {
         .program = netd ? node->netd : node->bucketd,
@@ -336,13 +323,15 @@ static bool start_child(void *ctx, unsigned number, uint64_t boot)
         spec.shelves = (struct process_fds){node->shelves.readable, node->shelves.count};
         spec.ports = (struct process_fds){node->ports.fds, node->ports.count};
         spec.opens = opener_paths_of(node->config, true);
+    } else if (c->kind == CHILD_STAGED) {
+        split_fill_spec(node, c->index, &spec);
     } else if (node->shelves.count > 0) {
         spec.shelves =
             (struct process_fds){&node->shelves.writable[node_shelf_of(node, number)], 1};
     }
     child->alone = !netd && !meta->listed && meta->replication_factor == 1;
     child->process = process_start(&node->loop, &spec, on_child_exit, child, &node->log);
-    if (netd)
+    if (c->kind != CHILD_BUCKETD)
         close(spec.config_fd);
     if (child->process == NULL)
         return false;
@@ -354,7 +343,7 @@ static bool start_child(void *ctx, unsigned number, uint64_t boot)
 static void tell_shelf_limit(const struct node_child *child)
 {
     const struct shelves *shelves = &child->node->shelves;
-    if (child->number > 0 && child->link_up && shelves->count > 0)
+    if (kind_of(child) == CHILD_BUCKETD && child->link_up && shelves->count > 0)
         msg_pack_shelf_limit(link_outbox(child->link),
                              &(struct msg_shelf_limit){.bytes = shelves->limit_bytes});
 }
@@ -363,7 +352,7 @@ static void tell_shelf_limit(const struct node_child *child)
 static void set_merging(struct node_child *child, bool is_merging)
 {
     const struct node *node = child->node;
-    const struct node_child *end = node->children + node->supervisor.count;
+    const struct node_child *end = node->children + node->supervisor.end;
     unsigned count = 0;
     if (child->is_merging == is_merging)
         return;
@@ -384,10 +373,12 @@ static void on_link_up(void *ctx, struct link *link)
     (void)link;
     struct node_child *child = ctx;
     child->link_up = true;
-    if (child->number > 0)
+    if (child->number > 0) {
         grow_tell_format(child); /* it may have risen since the bucket's process was started */
-    else
+    } else {
         child->node->archive.note.len = 0; /* a new netd has none */
+        split_on_netd(child->node);
+    }
     tell_shelf_limit(child);
     supervisor_on_linked(&child->node->supervisor, child->number);
 }
@@ -407,7 +398,7 @@ static void on_stats(struct node_child *child, const struct msg_stats_reply *rep
     archive_stop_on_stats(child->node, child);
     if (child->number == 0)
         empty_node_on_peers(child->node);
-    else
+    else if (kind_of(child) == CHILD_BUCKETD)
         archive_on_stats(child->node, child);
 }
 
@@ -415,6 +406,7 @@ static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
 {
     (void)link;
     struct node_child *child = ctx;
+    const struct supervised *c = &child->node->supervisor.children[child->number];
     if (msg->tag == TAG_stats_reply)
         on_stats(child, &msg->u.stats_reply);
     else if (msg->tag == TAG_report_reply)
@@ -429,10 +421,12 @@ static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
         grow_on_message(child->node, msg);
     else if (msg->tag == TAG_cut_wanted && child->number == 0)
         archive_stop_on_wanted(child->node, msg->u.cut_wanted.position);
+    else if (msg->tag == TAG_split_plan && child->number == 0)
+        split_on_plan(child->node, &msg->u.split_plan);
     else if (msg->tag == TAG_merging && child->number > 0)
         set_merging(child, msg->u.merging.is_active);
     else if (msg->tag == TAG_log_begun)
-        meta_add_log(child->node->meta, child->node->supervisor.children[child->number].index);
+        (c->kind == CHILD_STAGED ? meta_add_staged_log : meta_add_log)(child->node->meta, c->index);
     else if (msg->tag == TAG_format_needed)
         meta_raise_format(child->node->meta, msg->u.format_needed.format);
     else
@@ -470,15 +464,15 @@ static void on_child_exit(void *ctx, const char *how, bool again)
     const struct supervised *c = &node->supervisor.children[child->number];
     char prefix[32];
     unlink(child->link_path);
-    if (c->kind == CHILD_BUCKETD) {
-        snprintf(prefix, sizeof prefix, "netd-b%u.", c->index);
+    if (c->kind != CHILD_NETD) {
+        snprintf(prefix, sizeof prefix, "netd-b%u.", supervisor_slot(&node->supervisor, c));
         datadir_remove_sockets(node->config->run_dir, prefix);
     }
     child->process = NULL;
     drop_link(child);
     set_merging(child, false);
     report_forget(child);
-    if (c->released)
+    if (c->kind == CHILD_BUCKETD && c->released)
         grow_on_released(node, c->index);
     /* Otherwise its next process frees the memory, in small steps. */
     if (c->kind == CHILD_BUCKETD && (c->released || c->failures > 0))
@@ -550,7 +544,8 @@ static void end_turn(void *ctx)
     uint64_t now_ms = node_now_ms();
     start_processes(node, now_ms);
     grow_turn(node, now_ms);
-    uint64_t next_ms = life_turn(node, now_ms);
+    uint64_t next_ms = split_turn(node, now_ms);
+    next_ms = min_u64(next_ms, life_turn(node, now_ms));
     if (node->is_started)
         next_ms = min_u64(next_ms, supervisor_tick(&node->supervisor, now_ms));
     next_ms = min_u64(next_ms, gather_turn(node, now_ms));
@@ -559,7 +554,7 @@ static void end_turn(void *ctx)
     if (next_ms != UINT64_MAX)
         next_ms = next_ms > now_ms ? next_ms - now_ms : 0;
     turns_set_wait(&node->turns, next_ms);
-    for (unsigned i = 0; i < node->supervisor.count; i++) {
+    for (unsigned i = 0; i < node->supervisor.end; i++) {
         if (node->children[i].link != NULL)
             link_flush(node->children[i].link);
     }

@@ -223,11 +223,12 @@ static const char *pack_processes(const struct node *node, struct buf *out)
                                           .pid = (uint64_t)getpid(),
                                           .uptime_ms = node_now_ms() - node->started_ms,
                                           .rss_bytes = usage_of(getpid()).rss_bytes});
-    for (unsigned i = 0; i < s->count; i++) {
+    for (unsigned i = 0; i < s->end; i++) {
         const struct supervised *c = &s->children[i];
         if (c->released)
             continue;
-        if ((c->silent || (i > 0 && c->state != CHILD_UP)) && s->stopping == STOP_NONE)
+        if (c->kind != CHILD_STAGED && (c->silent || (i > 0 && c->state != CHILD_UP)) &&
+            s->stopping == STOP_NONE)
             state = "degraded";
         pack_process(node, i, out);
     }
@@ -240,7 +241,7 @@ uint64_t report_memory_of(const struct node *node, unsigned number)
 {
     const struct process *process = node->children[number].process;
     const uint64_t own = process != NULL ? usage_unshared_bytes(process_pid(process)) : 0;
-    if (node->supervisor.children[number].kind == CHILD_NETD)
+    if (node->supervisor.children[number].kind != CHILD_BUCKETD)
         return own;
     return own + shelves_bytes(&node->shelves, node_shelf_of(node, number));
 }
@@ -248,6 +249,8 @@ uint64_t report_memory_of(const struct node *node, unsigned number)
 static void pack_process(const struct node *node, unsigned number, struct buf *out)
 {
     const struct supervised *c = &node->supervisor.children[number];
+    static const char *const kinds[] = {
+        [CHILD_NETD] = "netd", [CHILD_BUCKETD] = "bucket", [CHILD_STAGED] = "staged"};
     const struct node_child *child = &node->children[number];
     char name[24], why[READY_WHY_LEN];
     supervised_name(c, name);
@@ -255,7 +258,7 @@ static void pack_process(const struct node *node, unsigned number, struct buf *o
     ready_process(c, &word, why);
     struct rec_status_process r = {
         .name = span_str(name),
-        .kind = span_str(c->kind == CHILD_NETD ? "netd" : "bucket"),
+        .kind = span_str(kinds[c->kind]),
         .index = c->index,
         .state = span_str(supervised_state_name(c)),
         .boot = c->boot,

@@ -119,7 +119,7 @@ static void repair(struct node *node, const struct msg_repair_req *request, stru
 /* --- The cluster, as netd knows it --- */
 
 /* Returns the req_id to ask netd with. 0: `answer` says why it can't be asked. */
-static uint64_t await_netd(struct node *node, uint64_t token, struct buf *answer)
+static uint64_t await_netd(struct node *node, uint64_t token, uint64_t wait_ms, struct buf *answer)
 {
     struct node_child *netd = &node->children[0];
     struct awaited_report *awaited = NULL;
@@ -136,7 +136,7 @@ static uint64_t await_netd(struct node *node, uint64_t token, struct buf *answer
         return 0;
     }
     *awaited = (struct awaited_report){
-        .token = token, .req_id = ++node->report_req_id, .until_ms = node_now_ms() + REPORT_MS_MAX};
+        .token = token, .req_id = ++node->report_req_id, .until_ms = node_now_ms() + wait_ms};
     return awaited->req_id;
 }
 
@@ -166,7 +166,7 @@ static bool ask_report(struct node *node, uint64_t token, struct buf *answer)
 {
     archive_tell_note(node);
     node->archive_health.cluster_asked_ms = node_now_ms();
-    struct msg_report_req request = {.req_id = await_netd(node, token, answer)};
+    struct msg_report_req request = {.req_id = await_netd(node, token, REPORT_MS_MAX, answer)};
     if (request.req_id != 0)
         msg_pack_report_req(link_outbox(node->children[0].link), &request);
     return request.req_id == 0;
@@ -175,7 +175,7 @@ static bool ask_report(struct node *node, uint64_t token, struct buf *answer)
 static bool ask_position(struct node *node, uint64_t token, struct buf *answer)
 {
     node->archive_health.position_asked_ms = node_now_ms();
-    struct msg_position_req request = {.req_id = await_netd(node, token, answer)};
+    struct msg_position_req request = {.req_id = await_netd(node, token, REPORT_MS_MAX, answer)};
     if (request.req_id == 0)
         return true;
     /* netd answers only its last request, whose position also serves those who asked before. */
@@ -203,7 +203,8 @@ void requests_refresh_archive(struct node *node)
     struct buf refusal = {0};
     if (archive_wants_position(node) && !is_awaited(node, TOKEN_OF_OWN_POSITION))
         (void)ask_position(node, TOKEN_OF_OWN_POSITION, &refusal);
-    if (archive_wants_cluster(node) && !is_awaited(node, TOKEN_OF_OWN_REPORT))
+    if ((archive_wants_cluster(node) || split_wants_cluster(node)) &&
+        !is_awaited(node, TOKEN_OF_OWN_REPORT))
         (void)ask_report(node, TOKEN_OF_OWN_REPORT, &refusal);
     buf_release(&refusal);
 }
@@ -264,16 +265,17 @@ static bool ask_change(struct node *node, struct msg_change_req request, uint64_
         /* Keeping a member creates the list, and changes nobody's membership. */
         request = (struct msg_change_req){.change = NODE_KEEP, .node = node->config->node.index};
     }
+    const uint64_t wait_ms = request.change >= NODE_BUCKETS ? CONTROL_SPLIT_MS_MAX : REPORT_MS_MAX;
     bool opens = request.change == NODE_ADD && node->config->node.count == 1;
-    if (request.change > NODE_REBALANCE)
+    if (request.change > NODE_CANCEL_BUCKETS)
         control_refuse(answer, "expected a change that this version knows");
-    else if (request.change == NODE_REBALANCE && node->meta->is_unborn)
+    else if (request.change >= NODE_REBALANCE && node->meta->is_unborn)
         refuse_with(answer, span_str(empty_node_waits_for(node)));
     else if (request.change == NODE_REBALANCE && !config_has_others(node->config))
         rebalance_single(node, answer);
     else if (opens && node->children[0].link_up && grow_open(node, &error) != ERR_OK)
         refuse_with(answer, span_of(error.ptr, error.len - 1)); /* without its newline */
-    else if ((request.req_id = await_netd(node, token, answer)) != 0)
+    else if ((request.req_id = await_netd(node, token, wait_ms, answer)) != 0)
         msg_pack_change_req(link_outbox(node->children[0].link), &request);
     buf_release(&error);
     return answer->len > 0;
@@ -348,9 +350,11 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
                                       .problems = report->problems,
                                       .moving = report->moving,
                                       .notes = report->notes,
-                                      .settles = report->settles};
+                                      .settles = report->settles,
+                                      .split = report->split};
     struct buf answer = {0}, problems = {0}, note = {0};
     archive_on_cluster(node, &reply);
+    split_on_cluster(node, report);
     archive_pack_note(node, &note);
     reply.own_note = buf_span(&note);
     if (report_hidden_faults(node, &problems) > 0)

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "proto/split.h"
 
 static void start_child(struct supervisor *s, struct supervised *c, uint64_t now_ms);
 static void greet(struct supervisor *s, struct supervised *c);
@@ -44,6 +45,11 @@ static struct supervised new_child(enum child_kind kind, uint32_t index)
                                .quick_tokens = QUICK_RESTARTS_MAX};
 }
 
+unsigned supervisor_capacity(uint32_t bucket_count)
+{
+    return 1 + bucket_count + (unsigned)min_u64(bucket_count * SPLIT_FACTOR_MAX, BUCKET_COUNT_MAX);
+}
+
 void supervisor_init(struct supervisor *s, const struct supervisor_config *config,
                      uint32_t bucket_count, const uint32_t *buckets, unsigned buckets_count,
                      const struct supervisor_ops *ops, const struct log *log)
@@ -52,8 +58,9 @@ void supervisor_init(struct supervisor *s, const struct supervisor_config *confi
                              .ops = *ops,
                              .log = log,
                              .count = buckets_count + 1,
+                             .end = buckets_count + 1,
                              .bucket_count = bucket_count};
-    s->children = calloc(max_u64(bucket_count, buckets_count) + 1, sizeof *s->children);
+    s->children = calloc(max_u64(supervisor_capacity(bucket_count), s->end), sizeof *s->children);
     ASSERT(s->children != NULL);
     s->children[0] = new_child(CHILD_NETD, 0);
     for (unsigned i = 0; i < buckets_count; i++)
@@ -95,7 +102,7 @@ void supervisor_on_message(struct supervisor *s, unsigned child, const struct ms
     struct supervised *c = &s->children[child];
     if (msg->tag == TAG_child_ready) {
         on_ready(s, c, &msg->u.child_ready, now_ms);
-    } else if (msg->tag == TAG_link_listening && c->kind == CHILD_BUCKETD) {
+    } else if (msg->tag == TAG_link_listening && c->kind != CHILD_NETD) {
         introduce_on_listening(s, c, &msg->u.link_listening);
     } else if (msg->tag == TAG_link_state && c->kind == CHILD_NETD) {
         introduce_on_link_state(s, &msg->u.link_state, now_ms);
@@ -294,10 +301,53 @@ unsigned supervisor_hold(struct supervisor *s, uint32_t bucket, uint64_t now_ms)
         (child < s->count && s->children[child].state != CHILD_RELEASED))
         return 0;
     s->count += child == s->count;
+    s->end = (unsigned)max_u64(s->end, s->count);
     s->children[child] = new_child(CHILD_BUCKETD, bucket);
     start_child(s, &s->children[child], now_ms);
     introduce_bucket_state(s, &s->children[child]);
     return child;
+}
+
+/* --- Staged replicas --- */
+
+static void release(struct supervised *c)
+{
+    c->released = true;
+    c->start_ms = UINT64_MAX;
+    c->state = c->running ? CHILD_STOPPING : CHILD_RELEASED;
+}
+
+void supervisor_stage(struct supervisor *s, uint32_t index, uint64_t now_ms)
+{
+    const unsigned child = 1 + s->bucket_count + index;
+    ASSERT(child >= s->count && child < supervisor_capacity(s->bucket_count));
+    if (s->stopping != STOP_NONE)
+        return;
+    for (; s->end <= child; s->end++) {
+        s->children[s->end] = new_child(CHILD_STAGED, 0);
+        release(&s->children[s->end]);
+    }
+    ASSERT(s->children[child].state == CHILD_RELEASED);
+    s->children[child] = new_child(CHILD_STAGED, index);
+    start_child(s, &s->children[child], now_ms);
+}
+
+void supervisor_unstage(struct supervisor *s)
+{
+    for (unsigned i = s->count; i < s->end; i++) {
+        release(&s->children[i]);
+        if (s->children[i].running)
+            kill_child(s, &s->children[i], NULL);
+    }
+}
+
+bool supervisor_has_staged(const struct supervisor *s)
+{
+    for (unsigned i = s->count; i < s->end; i++) {
+        if (s->children[i].state != CHILD_RELEASED)
+            return true;
+    }
+    return false;
 }
 
 /* --- Answers --- */
@@ -371,7 +421,7 @@ void supervisor_stop(struct supervisor *s, uint64_t now_ms)
         go_on_stopping(s, now_ms);
         return;
     }
-    for (unsigned i = 0; i < s->count; i++) {
+    for (unsigned i = 0; i < s->end; i++) {
         if (s->children[i].running)
             kill_child(s, &s->children[i], "stop was asked for twice");
     }
@@ -379,7 +429,7 @@ void supervisor_stop(struct supervisor *s, uint64_t now_ms)
 
 void supervisor_kill_all(struct supervisor *s, uint64_t now_ms)
 {
-    for (unsigned i = 0; i < s->count; i++) {
+    for (unsigned i = 0; i < s->end; i++) {
         if (s->children[i].running) {
             enter(s, &s->children[i], CHILD_STOPPING);
             kill_child(s, &s->children[i], NULL);
@@ -393,7 +443,7 @@ static void go_on_stopping(struct supervisor *s, uint64_t now_ms)
     while (s->stopping != STOP_DONE) {
         bool netd = s->stopping == STOP_NETD;
         bool running = false;
-        for (unsigned i = netd ? 0 : 1; i < (netd ? 1 : s->count); i++) {
+        for (unsigned i = netd ? 0 : 1; i < (netd ? 1 : s->end); i++) {
             if (s->children[i].running) {
                 running = true;
                 ask_to_stop(s, &s->children[i], stop_timeout_ms(s, now_ms), now_ms);
@@ -436,11 +486,11 @@ static void kill_child(struct supervisor *s, struct supervised *c, const char *w
 uint64_t supervisor_tick(struct supervisor *s, uint64_t now_ms)
 {
     uint64_t next_ms = UINT64_MAX;
-    for (unsigned i = 0; i < s->count; i++)
+    for (unsigned i = 0; i < s->end; i++)
         tick_child(s, &s->children[i], now_ms);
     if (s->stopping == STOP_NONE)
         introduce_tick(s, now_ms, &next_ms);
-    for (unsigned i = 0; i < s->count; i++) {
+    for (unsigned i = 0; i < s->end; i++) {
         const struct supervised *c = &s->children[i];
         if (c->running)
             next_ms = min_u64(next_ms, c->kill_ms);
@@ -486,5 +536,6 @@ void supervised_name(const struct supervised *child, char name[static 24])
     if (child->kind == CHILD_NETD)
         snprintf(name, 24, "netd");
     else
-        snprintf(name, 24, "bucketd-%u", child->index);
+        snprintf(name, 24, "%s-%u", child->kind == CHILD_STAGED ? "staged" : "bucketd",
+                 child->index);
 }

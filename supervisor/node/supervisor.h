@@ -13,7 +13,9 @@
  *      v
  *   DOWN --every backoff_ms_max, or when the operator says so--> STARTING
  *
- * A bucket whose copy has moved away is RELEASED, until supervisor_hold starts it again. */
+ * A bucket whose copy has moved away is RELEASED, until supervisor_hold starts it again. The staged
+ * replicas of a split (proto/split.h) live like buckets, but the node is ready without them, and
+ * netd isn't told their states. */
 #pragma once
 
 #include "common/buf.h"
@@ -38,7 +40,7 @@
 /* A process that has used these up counts as crash-looping until it has been up for so long. */
 #define STABLE_MS_MIN 5000
 
-enum child_kind { CHILD_NETD, CHILD_BUCKETD };
+enum child_kind { CHILD_NETD, CHILD_BUCKETD, CHILD_STAGED };
 enum child_state {
     CHILD_STARTING,
     CHILD_UP,
@@ -54,7 +56,8 @@ enum introduction_state {
     INTRODUCTION_UP
 };
 
-/* netd is child 0; then one bucketd for each bucket that this node has run, perhaps none. */
+/* netd is child 0; then one bucketd for each bucket that this node has run, perhaps none. Staged
+ * replicas follow where the last possible bucket would end, with RELEASED children in the gaps. */
 struct supervised {
     enum child_kind kind;
     uint32_t index; /* bucket number */
@@ -120,7 +123,8 @@ struct supervisor {
     struct supervisor_config config;
     struct supervisor_ops ops;
     const struct log *log;
-    unsigned count;
+    unsigned count; /* of netd and the buckets */
+    unsigned end;   /* of all children; those from `count` on are staged or RELEASED */
     struct supervised *children;
     uint32_t bucket_count; /* of the node's whole configuration, also those that run elsewhere */
     enum stop_phase stopping;
@@ -130,6 +134,8 @@ struct supervisor {
     bool ready;         /* node_ready was called */
 };
 
+/* The most children that a node with so many buckets can have. */
+unsigned supervisor_capacity(uint32_t bucket_count);
 /* buckets: those to run here. ops is copied, log borrowed. */
 void supervisor_init(struct supervisor *s, const struct supervisor_config *config,
                      uint32_t bucket_count, const uint32_t *buckets, unsigned buckets_count,
@@ -157,6 +163,12 @@ void supervisor_on_exit(struct supervisor *s, unsigned child, const char *how, b
 void supervisor_restart(struct supervisor *s, unsigned child, uint64_t now_ms);
 /* Runs this bucket from now on. Returns its child; 0: it runs already, or the node stops. */
 unsigned supervisor_hold(struct supervisor *s, uint32_t bucket, uint64_t now_ms);
+/* Runs a staged replica of this child of the split from now on, unless the node stops. */
+void supervisor_stage(struct supervisor *s, uint32_t index, uint64_t now_ms);
+/* Kills all staged replicas, and starts none of them again. */
+void supervisor_unstage(struct supervisor *s);
+/* A staged replica is wanted, or its process hasn't ended yet. */
+bool supervisor_has_staged(const struct supervisor *s);
 /* netd first (it answers what is in flight), then the buckets; or the other way round. Called
  * again: kills what is left. */
 void supervisor_stop(struct supervisor *s, uint64_t now_ms);
@@ -165,9 +177,14 @@ void supervisor_kill_all(struct supervisor *s, uint64_t now_ms);
 /* Does what is due; returns when it wants to be called next. */
 uint64_t supervisor_tick(struct supervisor *s, uint64_t now_ms);
 
+/* The number by which netd knows a bucket's process: see split_slot. */
+static inline uint32_t supervisor_slot(const struct supervisor *s, const struct supervised *child)
+{
+    return child->index + (child->kind == CHILD_STAGED ? s->bucket_count : 0);
+}
 /* "starting", "up", ...; "silent" where it is up and doesn't answer. */
 const char *supervised_state_name(const struct supervised *child);
-/* "netd" or "bucketd-3". */
+/* "netd", "bucketd-3" or "staged-3". */
 void supervised_name(const struct supervised *child, char name[static 24]);
 
 /* --- introduce.c: links between netd and the buckets; called by supervisor.c --- */

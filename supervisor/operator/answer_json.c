@@ -8,6 +8,7 @@
 #include "proto/names.h"
 #include "supervisor/node/stats.h"
 #include "supervisor/operator/archive_json.h"
+#include "supervisor/operator/split_json.h"
 
 #define CHECKPOINT_STAT "reader_checkpoint_"
 
@@ -103,7 +104,8 @@ static json_t *process_json(const struct rec_status_process *p, bool replicated,
                             const json_t *netd_stats)
 {
     bool bucket = span_equal(p->kind, span_str("bucket"));
-    bool child = bucket || span_equal(p->kind, span_str("netd"));
+    bool staged = span_equal(p->kind, span_str("staged"));
+    bool child = bucket || staged || span_equal(p->kind, span_str("netd"));
     json_t *json =
         json_pack("{s:o, s:o, s:o, s:I}", "name", text_json(p->name), "kind", text_json(p->kind),
                   "state", text_json(p->state), "restarts", (json_int_t)p->restarts);
@@ -112,7 +114,7 @@ static json_t *process_json(const struct rec_status_process *p, bool replicated,
         json_object_set_new(json, "boot", json_integer((json_int_t)p->boot));
         json_object_set_new(json, "ready", json_boolean(p->waits_for.len == 0));
     }
-    if (bucket) {
+    if (bucket || staged) {
         json_object_set_new(json, "index", json_integer((json_int_t)p->index));
         json_object_set_new(json, "link", json_string(p->linked ? "up" : "down"));
     }
@@ -126,7 +128,7 @@ static json_t *process_json(const struct rec_status_process *p, bool replicated,
     if (p->stats.len > 0) {
         json_t *stats = stats_json(p->stats);
         json_t *events = json_object_get(stats, "events");
-        if (bucket && events != NULL)
+        if ((bucket || staged) && events != NULL)
             json_object_set(json, "events", events);
         json_t *full = json_object_get(stats, "disk_full");
         if (full != NULL)
@@ -197,6 +199,7 @@ json_t *cluster_json(const struct msg_cluster_reply *m)
     json_object_set_new(status, "notes", texts_json(m->notes));
     json_object_set_new(status, "settling", json_boolean(m->settles != 0));
     set_if_there(status, "archive", archive_json_of_cluster(m));
+    set_if_there(status, "split", split_json(m));
     struct span list = m->moving;
     struct rec_report_moving moving;
     if (rec_next_report_moving(&list, &moving) == ERR_OK)

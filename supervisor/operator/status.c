@@ -2,6 +2,7 @@
 #include "supervisor/operator/status.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "common/cli/table.h"
 #include "common/cli/text.h"
@@ -183,6 +184,8 @@ void status_print_groups(const json_t *process, unsigned columns, struct buf *ou
 {
     const json_t *stats = json_object_get(process, "stats");
     json_int_t count = json_integer_value(json_object_get(stats, "groups_full"));
+    if (strcmp(text_of(process, "kind"), "staged") == 0)
+        return; /* its parent serves these groups and keys */
     if (count > 0)
         text_print(out, columns,
                    "note: %s: %lld consumer %s no new events, because too many are pending; see "

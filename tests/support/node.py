@@ -200,7 +200,7 @@ class Node:
         return self.process.pid
 
     def children(self):
-        """{"netd": pid, 0: pid of bucket 0, ...} of the children that live now."""
+        """{"netd": pid, 0: pid of bucket 0, "staged-5": pid, ...} of the children that live now."""
         out = {}
         for pid in process_children(self.pid):
             argv = process_argv(pid)
@@ -212,7 +212,9 @@ class Node:
             elif any(arg.endswith("sierradb-archived") for arg in argv[:2]):
                 out["archived"] = pid
             elif any(arg.endswith("sierradb-bucketd") for arg in argv[:2]) and index:
-                out[index[0]] = pid
+                # The socket of a staged replica has its slot, which is never its index.
+                is_staged = not any(f"/sup-b{index[0]}." in arg for arg in argv)
+                out[f"staged-{index[0]}" if is_staged else index[0]] = pid
         return out
 
     def processor_s(self):

@@ -3,11 +3,13 @@
 import os
 import re
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 from browser import findings, go
 from conftest import next_port
 from support.node import Node
+from support.splits import Gate, splitting
 
 EVENTS, EVENT_BYTES = 640, 65536
 # The first move would take a minute.
@@ -88,3 +90,17 @@ def test_zones(start: Callable[..., Any], open_page: Callable[..., Any]) -> None
     finally:
         for node in nodes:
             node.kill()
+
+
+def test_a_split_shows_its_progress(start: Callable[..., Any], open_page: Callable[..., Any], tmp_path: Path) -> None:
+    gate = Gate(tmp_path / "gate", parents=4)
+    node = start(build=gate.build)
+    page = open_page(node.url)
+    go(page, "cluster")
+    with splitting(node, 8):
+        page.get_by_text("4 buckets are being split into 8").wait_for()
+        page.locator("tr", has_text="staged-7").wait_for()
+        assert findings(page, None) == []
+        gate.open()
+        page.locator("tr", has_text="bucketd-7").wait_for()
+        page.get_by_label("Split progress").wait_for(state="detached")

@@ -6,10 +6,10 @@
 struct supervisor s;
 uint64_t now_ms;
 static uint64_t last_number;
-uint64_t boots[CHILDREN];
-unsigned starts[CHILDREN], kills[CHILDREN], let_gos[CHILDREN], ready_calls;
+uint64_t boots[CHILDREN_MAX];
+unsigned starts[CHILDREN_MAX], kills[CHILDREN_MAX], let_gos[CHILDREN_MAX], ready_calls;
 bool start_fails;
-struct buf outboxes[CHILDREN];
+struct buf outboxes[CHILDREN_MAX];
 
 static uint64_t next_number(void *ctx)
 {
@@ -95,7 +95,7 @@ void setup(void)
 void teardown(void)
 {
     supervisor_release(&s);
-    for (unsigned i = 0; i < CHILDREN; i++)
+    for (unsigned i = 0; i < CHILDREN_MAX; i++)
         buf_release(&outboxes[i]);
 }
 
@@ -114,7 +114,7 @@ void pass(uint64_t ms)
 
 void look(unsigned child, unsigned seconds, const struct activity *each)
 {
-    static struct activity done[CHILDREN];
+    static struct activity done[CHILDREN_MAX];
     for (unsigned i = 0; i < seconds; i++) {
         done[child].run_ms += each->run_ms;
         done[child].calls += each->calls;
@@ -127,7 +127,7 @@ void look(unsigned child, unsigned seconds, const struct activity *each)
 
 struct msg take(unsigned child, enum msg_tag tag)
 {
-    static uint8_t bytes[CHILDREN][4096];
+    static uint8_t bytes[CHILDREN_MAX][4096];
     struct msg msg;
     struct span all = buf_span(&outboxes[child]);
     ck_assert_uint_le(all.len, sizeof bytes[child]);

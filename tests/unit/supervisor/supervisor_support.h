@@ -6,14 +6,15 @@
 
 #include "supervisor/node/supervisor.h"
 
-#define CHILDREN 3
+#define CHILDREN     3
+#define CHILDREN_MAX 16 /* with those that a test adds */
 
 extern struct supervisor s;
 extern uint64_t now_ms;
-extern uint64_t boots[CHILDREN]; /* of the running process; 0: none */
-extern unsigned starts[CHILDREN], kills[CHILDREN], let_gos[CHILDREN], ready_calls;
+extern uint64_t boots[CHILDREN_MAX]; /* of the running process; 0: none */
+extern unsigned starts[CHILDREN_MAX], kills[CHILDREN_MAX], let_gos[CHILDREN_MAX], ready_calls;
 extern bool start_fails;
-extern struct buf outboxes[CHILDREN];
+extern struct buf outboxes[CHILDREN_MAX];
 
 void setup(void);
 /* For the same with the other order of stopping: after teardown. */

@@ -1,0 +1,155 @@
+/* Looks at the directories, takes the step that split_rules.c names, and looks again. All of them
+ * are synced before each look, so a step never builds on a change that a power failure could undo,
+ * even if an earlier process made it. */
+#include "supervisor/node/swap.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/datadir_write.h"
+#include "common/generation.h"
+#include "common/layout.h"
+
+struct swap_paths {
+    struct layout_path buckets, previous, retired, next, children;
+};
+
+static struct swap_paths paths_of(const struct meta *meta);
+static enum err sync_all(const char *dir, const struct swap_paths *paths, struct buf *error);
+static enum err find_step(const struct meta *meta, const struct swap_paths *paths,
+                          enum swap_step *ret_step, struct buf *error);
+static enum err find(const char *path, bool *ret_exists, struct buf *error);
+static enum err take_step(enum swap_step step, const struct swap_paths *paths, struct buf *error);
+static enum err make_dir(const char *path, struct buf *error);
+static enum err move(const char *from, const char *to, struct buf *error);
+
+enum err swap_complete(struct meta *meta, struct buf *error)
+{
+    if (!meta->split.is_swapping)
+        return ERR_OK;
+    const struct swap_paths paths = paths_of(meta);
+    enum swap_step step = SWAP_RETIRE;
+    enum err err = make_dir(paths.previous.text, error);
+    while (err == ERR_OK && step != SWAP_DONE) {
+        err = sync_all(meta->dir, &paths, error);
+        if (err == ERR_OK)
+            err = find_step(meta, &paths, &step, error);
+        if (err == ERR_OK)
+            err = take_step(step, &paths, error);
+    }
+    if (err == ERR_OK)
+        meta_end_swap(meta);
+    return err;
+}
+
+enum err swap_check_complete(const struct meta *meta, struct buf *error)
+{
+    if (!meta->split.is_swapping)
+        return ERR_OK;
+    const struct swap_paths paths = paths_of(meta);
+    enum swap_step step = SWAP_DONE;
+    const enum err err = find_step(meta, &paths, &step, error);
+    if (err != ERR_OK || step == SWAP_DONE)
+        return err;
+    buf_printf(error,
+               "%s is in the middle of its switch to %" PRIu32
+               " buckets: start the node, which completes it, and try again\n",
+               meta->dir, meta->bucket_count);
+    return ERR_AGAIN;
+}
+
+uint32_t swap_read_count(const char *dir)
+{
+    struct buf ignored = {0};
+    struct meta *meta = NULL;
+    uint32_t count = 0;
+    if (meta_read(dir, &meta, &ignored) == ERR_OK) {
+        count = meta->bucket_count;
+        meta_close(meta);
+    }
+    buf_release(&ignored);
+    return count;
+}
+
+static struct swap_paths paths_of(const struct meta *meta)
+{
+    struct swap_paths paths = {.buckets = layout_path(meta->dir, "buckets"),
+                               .previous = layout_path(meta->dir, SPLIT_DIR_PREVIOUS),
+                               .next = layout_path(meta->dir, SPLIT_DIR_NEXT),
+                               .children = layout_path(meta->dir, SPLIT_DIR_NEXT "/buckets")};
+    paths.retired =
+        layout_path(paths.previous.text, generation_name(meta->split.parent_generation).text);
+    return paths;
+}
+
+static enum err sync_all(const char *dir, const struct swap_paths *paths, struct buf *error)
+{
+    enum err err = datadir_sync_dir(paths->previous.text, error);
+    if (err == ERR_OK)
+        err = datadir_sync_dir(dir, error);
+    if (err == ERR_OK && access(paths->children.text, F_OK) != 0 &&
+        access(paths->next.text, F_OK) == 0)
+        err = datadir_sync_dir(paths->next.text, error);
+    return err;
+}
+
+static enum err find_step(const struct meta *meta, const struct swap_paths *paths,
+                          enum swap_step *ret_step, struct buf *error)
+{
+    struct swap_dirs dirs = {0};
+    enum err err = find(paths->buckets.text, &dirs.has_buckets, error);
+    if (err == ERR_OK)
+        err = find(paths->retired.text, &dirs.has_retired, error);
+    if (err == ERR_OK)
+        err = find(paths->children.text, &dirs.has_children, error);
+    if (err == ERR_OK)
+        *ret_step = swap_next_step(&meta->split, meta->generation, dirs);
+    return err;
+}
+
+/* A directory that can't be examined must not count as missing. */
+static enum err find(const char *path, bool *ret_exists, struct buf *error)
+{
+    struct stat info;
+    const bool exists = lstat(path, &info) == 0;
+    if (!exists && errno != ENOENT && errno != ENOTDIR) {
+        buf_printf(error, "%s: %s\n", path, strerror(errno));
+        return ERR_IO;
+    }
+    *ret_exists = exists;
+    return ERR_OK;
+}
+
+static enum err take_step(enum swap_step step, const struct swap_paths *paths, struct buf *error)
+{
+    switch (step) {
+    case SWAP_MAKE_BUCKETS:
+        return make_dir(paths->buckets.text, error);
+    case SWAP_RETIRE:
+        return move(paths->buckets.text, paths->retired.text, error);
+    case SWAP_PROMOTE:
+        return move(paths->children.text, paths->buckets.text, error);
+    case SWAP_DONE:
+        break;
+    }
+    return ERR_OK;
+}
+
+static enum err make_dir(const char *path, struct buf *error)
+{
+    if (mkdir(path, S_IRWXU) == 0 || errno == EEXIST)
+        return ERR_OK;
+    buf_printf(error, "%s: can't create directory: %s\n", path, strerror(errno));
+    return ERR_IO;
+}
+
+static enum err move(const char *from, const char *to, struct buf *error)
+{
+    if (rename(from, to) == 0)
+        return ERR_OK;
+    buf_printf(error, "%s can't be moved to %s: %s\n", from, to, strerror(errno));
+    return ERR_IO;
+}

@@ -1,0 +1,300 @@
+/* Asks for a plan, and then polls the cluster's status until the new buckets serve or the plan is
+ * cancelled. The command only watches: the nodes do the work, also without it.
+ *
+ * The node reloads at the switch, so the command dials again whenever it gets no answer. The node
+ * may still report an earlier plan for a moment, so only a plan with a higher number than the one
+ * before the request counts. */
+#include "supervisor/operator/buckets.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "common/cli/table.h"
+#include "common/cli/terminal.h"
+#include "common/cli/text.h"
+#include "common/config_keys.h"
+#include "supervisor/node/control.h"
+#include "supervisor/operator/answer_json.h"
+#include "supervisor/operator/operate.h"
+
+#define POLL_US 200000U
+/* A node that reloads or is restarted answers again within so many polls. */
+#define SILENT_POLLS_MAX 150U
+/* In a pipe, a changed state gets a new line after so many polls. */
+#define LINE_POLLS 25U
+#define LINE_LEN   512U
+#define LINE_UP    "\033[A\r\033[K"
+
+enum outcome { OUTCOME_OPEN, OUTCOME_SERVING, OUTCOME_CANCELLED };
+
+struct watch {
+    struct config config;
+    struct control_client *client; /* NULL: the connection is lost */
+    bool is_json;
+    unsigned columns;         /* of the terminal; 0: the output is no terminal */
+    json_int_t from, to;      /* the bucket counts */
+    json_int_t number_before; /* of the last plan that isn't the command's own */
+    bool is_introduced;
+    char line[LINE_LEN]; /* the state as it was printed last */
+    unsigned polls, printed_poll;
+};
+
+static bool parse(const struct options *options, uint64_t *ret_count);
+static bool begin(struct watch *watch, uint64_t count);
+static bool ask_change(struct watch *watch, enum node_change change, uint64_t count);
+static bool cancel(struct watch *watch);
+static bool follow(struct watch *watch);
+static json_t *poll_status(struct watch *watch);
+static enum outcome show(struct watch *watch, const json_t *status);
+static void print_plan(const struct watch *watch, const json_t *plan);
+static void print_state(struct watch *watch, const json_t *plan, size_t leaderless);
+static void print_json(struct watch *watch, const json_t *plan, bool is_serving);
+static void print_end(struct watch *watch, enum outcome outcome, const json_t *plan);
+static void print_text(const struct watch *watch, struct buf *text);
+static json_int_t number_of(const json_t *object, const char *name);
+static const char *text_of(const json_t *object, const char *name);
+
+int buckets_run(const struct options *options)
+{
+    struct watch watch = {.is_json = options_get(options, "json") != NULL,
+                          .columns = terminal_columns(STDOUT_FILENO)};
+    uint64_t count = 0;
+    if (!parse(options, &count))
+        return 2;
+    if (!operate_open(options, &watch.config, &watch.client))
+        return EXIT_FAILURE;
+    const bool is_done = options_get(options, "cancel") != NULL
+                             ? cancel(&watch)
+                             : begin(&watch, count) && follow(&watch);
+    if (watch.client != NULL)
+        control_client_close(watch.client);
+    config_release(&watch.config);
+    return is_done ? EXIT_SUCCESS : EXIT_FAILURE;
+}
+
+static bool parse(const struct options *options, uint64_t *ret_count)
+{
+    if (options_get(options, "cancel") != NULL
+            ? options->words_count == 2
+            : options->words_count == 3 && config_parse_u64(options->words[2], ret_count))
+        return true;
+    fprintf(stderr,
+            "sierradb: expected `cluster buckets COUNT` with a power of two, such as 16, or "
+            "`cluster buckets --cancel`\n");
+    return false;
+}
+
+static bool begin(struct watch *watch, uint64_t count)
+{
+    struct msg answer;
+    if (!control_client_ask(watch->client, &(struct msg){.tag = TAG_cluster_req}, &answer))
+        return false;
+    json_t *status = cluster_json(&answer.u.cluster_reply);
+    const json_t *plan = json_object_get(status, "split");
+    watch->from = (json_int_t)json_array_size(json_object_get(status, "buckets"));
+    watch->to = (json_int_t)count;
+    watch->number_before = number_of(plan, "number");
+    if (strcmp(text_of(plan, "phase"), "open") == 0) /* the request succeeds only for that plan */
+        watch->number_before--;
+    json_decref(status);
+    return ask_change(watch, NODE_BUCKETS, count);
+}
+
+/* The answer comes when the change is committed, which may take longer than other requests. */
+static bool ask_change(struct watch *watch, enum node_change change, uint64_t count)
+{
+    const struct msg request = {.tag = TAG_change_req,
+                                .u.change_req = {.change = change, .node = count}};
+    struct msg answer;
+    control_client_set_timeout(watch->client, CONTROL_SPLIT_MS_MAX + CONTROL_ANSWER_MS_MAX);
+    const bool is_done = control_client_ask(watch->client, &request, &answer);
+    control_client_set_timeout(watch->client, CONTROL_ANSWER_MS_MAX);
+    return is_done;
+}
+
+static bool cancel(struct watch *watch)
+{
+    if (!ask_change(watch, NODE_CANCEL_BUCKETS, 0))
+        return false;
+    puts(watch->is_json
+             ? "{\"phase\":\"cancelled\"}"
+             : "cancelled: the store keeps its buckets, and the nodes delete the new ones");
+    return true;
+}
+
+static bool follow(struct watch *watch)
+{
+    enum outcome outcome = OUTCOME_OPEN;
+    while (outcome == OUTCOME_OPEN) {
+        json_t *status = poll_status(watch);
+        if (status == NULL) {
+            fprintf(stderr, "sierradb: the node doesn't answer. The work continues when it runs: "
+                            "see `sierradb cluster status`, or repeat this command\n");
+            return false;
+        }
+        outcome = show(watch, status);
+        json_decref(status);
+        (void)fflush(stdout);
+    }
+    return outcome == OUTCOME_SERVING;
+}
+
+/* NULL: the node has been silent for too long. */
+static json_t *poll_status(struct watch *watch)
+{
+    for (unsigned silent = 0; silent < SILENT_POLLS_MAX; silent++) {
+        struct buf error = {0};
+        struct span refusal;
+        struct msg answer;
+        if (watch->polls++ > 0)
+            usleep(POLL_US);
+        const bool is_connected =
+            watch->client != NULL || control_client_dial(&watch->config, CONTROL_ANSWER_MS_MAX,
+                                                         &watch->client, &error) == ERR_OK;
+        buf_release(&error);
+        if (!is_connected)
+            continue;
+        if (control_client_try(watch->client, &(struct msg){.tag = TAG_cluster_req}, &answer,
+                               &refusal))
+            return cluster_json(&answer.u.cluster_reply);
+        control_client_close(watch->client);
+        watch->client = NULL;
+    }
+    return NULL;
+}
+
+static enum outcome show(struct watch *watch, const json_t *status)
+{
+    const json_t *buckets = json_object_get(status, "buckets");
+    const json_t *plan = json_object_get(status, "split");
+    const bool has_switched = (json_int_t)json_array_size(buckets) == watch->to;
+    if (!has_switched && number_of(plan, "number") <= watch->number_before)
+        return OUTCOME_OPEN;
+    size_t leaderless = (size_t)watch->to;
+    for (size_t i = 0; has_switched && i < json_array_size(buckets); i++)
+        leaderless -= json_is_integer(json_object_get(json_array_get(buckets, i), "leader"));
+    enum outcome outcome = leaderless == 0 ? OUTCOME_SERVING : OUTCOME_OPEN;
+    if (!has_switched &&
+        (strcmp(text_of(plan, "phase"), "cancelled") == 0 || number_of(plan, "to") != watch->to))
+        outcome = OUTCOME_CANCELLED;
+    if (watch->is_json) {
+        print_json(watch, plan, outcome == OUTCOME_SERVING);
+    } else if (outcome == OUTCOME_OPEN) {
+        if (!watch->is_introduced && strcmp(text_of(plan, "phase"), "open") == 0)
+            print_plan(watch, plan);
+        watch->is_introduced = true;
+        print_state(watch, plan, leaderless);
+    }
+    if (outcome != OUTCOME_OPEN)
+        print_end(watch, outcome, plan);
+    return outcome;
+}
+
+static void print_plan(const struct watch *watch, const json_t *plan)
+{
+    const json_t *nodes = json_object_get(plan, "nodes");
+    json_int_t most_bytes = 0;
+    char bytes[TABLE_CELL_LEN];
+    struct buf text = {0};
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_int_t node_bytes = number_of(json_array_get(nodes, i), "bytes");
+        most_bytes = node_bytes > most_bytes ? node_bytes : most_bytes;
+    }
+    table_bytes(bytes, most_bytes);
+    buf_printf(&text, "Splitting %lld bucket%s into %lld. The new ones need ", watch->from,
+               watch->from == 1 ? "" : "s", watch->to);
+    if (json_array_size(nodes) == 1)
+        buf_printf(&text, "about %s of disk space", bytes);
+    else
+        buf_printf(&text, "up to about %s of disk space on each of %zu nodes", bytes,
+                   json_array_size(nodes));
+    buf_printf(&text, "; the old ones are deleted after the switch.");
+    print_text(watch, &text);
+    buf_printf(&text, "Ctrl-C stops only the waiting. To stop the work, run `sierradb cluster "
+                      "buckets --cancel`.");
+    print_text(watch, &text);
+}
+
+/* A terminal has one line that is rewritten. The cursor waits below it, as in
+ * common/cli/progress.c.
+ */
+static void print_state(struct watch *watch, const json_t *plan, size_t leaderless)
+{
+    char line[LINE_LEN];
+    const char *waits_for = text_of(plan, "waits_for");
+    const bool is_open = strcmp(text_of(plan, "phase"), "open") == 0;
+    if (is_open)
+        (void)snprintf(line, sizeof line, "copied: %lld %%%s%s", number_of(plan, "percent"),
+                       waits_for[0] != '\0' ? "; " : "", waits_for);
+    else
+        (void)snprintf(line, sizeof line, "switched: %zu of %lld buckets have no leader yet",
+                       leaderless, watch->to);
+    const bool is_first = watch->line[0] == '\0';
+    if (strcmp(line, watch->line) == 0 ||
+        (watch->columns == 0 && !is_first && watch->polls - watch->printed_poll < LINE_POLLS))
+        return;
+    if (watch->columns == 0)
+        puts(line);
+    else
+        printf("%s%.*s\n", is_first ? "" : LINE_UP, (int)watch->columns - 1, line);
+    memcpy(watch->line, line, sizeof line);
+    watch->printed_poll = watch->polls;
+}
+
+/* Each change gets a line. The nodes never change, so the comparison leaves them out. */
+static void print_json(struct watch *watch, const json_t *plan, bool is_serving)
+{
+    char line[LINE_LEN];
+    (void)snprintf(line, sizeof line, "%d %s %lld %lld %s", is_serving, text_of(plan, "phase"),
+                   number_of(plan, "percent"), number_of(plan, "failed_rounds"),
+                   text_of(plan, "waits_for"));
+    if (strcmp(line, watch->line) == 0)
+        return;
+    memcpy(watch->line, line, sizeof line);
+    json_t *json = plan != NULL ? json_deep_copy(plan) : json_object();
+    json_object_set_new(json, "serving", json_boolean(is_serving));
+    (void)json_dumpf(json, stdout, JSON_COMPACT);
+    putchar('\n');
+    json_decref(json);
+}
+
+static void print_end(struct watch *watch, enum outcome outcome, const json_t *plan)
+{
+    struct buf text = {0};
+    if (watch->columns > 0 && !watch->is_json && watch->line[0] != '\0')
+        printf(LINE_UP);
+    (void)fflush(stdout);
+    if (outcome == OUTCOME_CANCELLED) {
+        const char *reason = text_of(plan, "reason");
+        const bool is_known = number_of(plan, "to") == watch->to && reason[0] != '\0';
+        fprintf(stderr, "sierradb: the split into %lld buckets was cancelled%s%s\n", watch->to,
+                is_known ? ": " : "", is_known ? reason : "");
+    } else if (!watch->is_json) {
+        buf_printf(&text,
+                   "The store has %lld buckets. Settings with a lower bucket.count stay valid.",
+                   watch->to);
+        print_text(watch, &text);
+    }
+}
+
+/* Releases the text. */
+static void print_text(const struct watch *watch, struct buf *text)
+{
+    struct buf out = {0};
+    text_wrap(&out, buf_span(text), 0, 0, watch->columns);
+    (void)fwrite(out.ptr, 1, out.len, stdout);
+    buf_release(&out);
+    buf_release(text);
+}
+
+static json_int_t number_of(const json_t *object, const char *name)
+{
+    return json_integer_value(json_object_get(object, name));
+}
+
+static const char *text_of(const json_t *object, const char *name)
+{
+    const char *text = json_string_value(json_object_get(object, name));
+    return text != NULL ? text : "";
+}

@@ -1,0 +1,89 @@
+"""A split that a test holds open, and what a node shows of it.
+
+gate = Gate(tmp_path / "gate", parents=4)
+node = start(config, build=gate.build)
+with splitting(node, 16) as command:    # the plan stays open: its last staged replica can't start
+    gate.open()"""
+
+import json
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from .node import Node, build_dir, wait_for
+from .wrapper import wrapped_build
+
+
+class Gate:
+    """A build in which the staged replica of child 1 waits for the test before it runs."""
+
+    def __init__(self, folder: Path, parents: int) -> None:
+        folder.mkdir()
+        self._closed, self._broken = folder / "closed", folder / "broken"
+        self._closed.touch()
+        script = f"""case "$*" in "--index=1 "*"/sup-b{parents + 1}."*)
+    while [ -e "{self._closed}" ]; do kill -0 $PPID || exit; sleep 0.1; done
+    [ -e "{self._broken}" ] && exit 1
+esac
+exec "$REAL" "$@"
+"""
+        self.build: str = wrapped_build(build_dir(), str(folder / "build"), script)
+        (folder / "build" / "webd").symlink_to(Path(build_dir(), "webd"))
+
+    def open(self, crashes: bool = False) -> None:
+        """crashes: from now on, that replica exits at each start."""
+        if crashes:
+            self._broken.touch()
+        self._closed.unlink()
+
+
+def meta_of(node: Node) -> dict[str, Any]:
+    return json.loads(Path(node.dir, "meta.json").read_text(encoding="utf-8"))
+
+
+def split_of(node: Node) -> dict[str, Any]:
+    """The newest plan in `cluster status --json`; empty if there is none, or the node doesn't answer."""
+    done = node.cli("cluster", "status", "--json", "-d", node.dir, check=False)
+    return json.loads(done.stdout or "{}").get("split", {})
+
+
+def wait_until_held(node: Node, children: int) -> None:
+    """On a single node, all staged replicas but the gate's have begun their logs."""
+    others = sorted(set(range(children)) - {1})
+    wait_for(
+        "staged logs",
+        lambda: (
+            sorted(meta_of(node).get("split", {}).get("next", {}).get("logs", []))
+            == others
+        ),
+    )
+
+
+def wait_until_clean(node: Node) -> None:
+    """The node has deleted the buckets that aren't in service, and has recorded that."""
+    wait_for(
+        "no leftovers",
+        lambda: not {"next", "previous", "swapping"} & set(meta_of(node)["split"]),
+    )
+    assert not Path(node.dir, "next").exists()
+    assert not Path(node.dir, "previous").exists()
+
+
+@contextmanager
+def splitting(node: Node, count: int, *args: str) -> Iterator[subprocess.Popen[str]]:
+    """`cluster buckets` runs beside the block, which begins when the gate holds its plan."""
+    words = [node.binary, "cluster", "buckets", str(count), "-d", node.dir, *args]
+    with subprocess.Popen(
+        words,
+        env=node.environment(),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    ) as command:
+        try:
+            wait_until_held(node, count)
+            yield command
+        finally:
+            command.kill()

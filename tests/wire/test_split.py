@@ -1,0 +1,478 @@
+"""`sierradb cluster buckets` on a single node: the command, and the supervisor's part in a split."""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+from shared.backups import SMALL_SEGMENTS, backup, restore
+from shared.metrics import metrics_of
+from shared.terminal import Terminal
+from support.node import StartError, wait_for
+from support.ordered import append, read_all, shop
+from support.splits import (
+    Gate,
+    meta_of,
+    split_of,
+    splitting,
+    wait_until_clean,
+    wait_until_held,
+)
+from support.timing import DEADLINE_S
+
+ONE = SMALL_SEGMENTS | {"bucket.count": 1}
+needs_strace = pytest.mark.skipif(shutil.which("strace") is None, reason="needs strace")
+
+
+def buckets(node, *args, check=True):
+    return node.cli("cluster", "buckets", *map(str, args), "-d", node.dir, check=check)
+
+
+def fill(node, count=600):
+    with node.client() as client:
+        return append(client, shop(count), "x" * 500)
+
+
+def check_serves(node, stored, count):
+    """The node has exactly these events in so many buckets, and takes more."""
+    with node.client() as client:
+        assert read_all(client) == sorted(stored)
+        more = append(client, shop(101))
+        assert read_all(client) == sorted(stored + more)
+    assert metrics_of(node)["buckets"] == len(node.segments()) == count
+
+
+def check_cancelled(node, done, reason):
+    assert done.returncode == 1, done.stdout
+    assert re.search(f"was cancelled: .*{reason}", done.stderr), done.stderr
+    assert split_of(node)["phase"] == "cancelled"
+
+
+def ended(command):
+    out, errors = command.communicate(timeout=DEADLINE_S)
+    return subprocess.CompletedProcess(command.args, command.returncode, out, errors)
+
+
+@pytest.fixture
+def gate(tmp_path):
+    return Gate(tmp_path / "gate", parents=1)
+
+
+@pytest.fixture
+def gated(start, gate):
+    """A node with one bucket, whose split waits for the gate."""
+    return start(ONE, build=gate.build)
+
+
+@pytest.mark.parametrize("words", [(), ("many",), ("8", "16"), ("8", "--cancel")])
+def test_wrong_words_are_a_usage_error(node, words):
+    done = buckets(node, *words, check=False)
+    assert (done.returncode, done.stdout) == (2, "")
+    assert "expected `cluster buckets COUNT`" in done.stderr
+
+
+@pytest.mark.parametrize("count", [0, 2, 4, 12, 64, 2**32 + 8])
+def test_a_count_that_cannot_follow_is_refused_and_changes_nothing(node, count):
+    done = buckets(node, count, check=False)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert f"expected a power of two from 8 to 32, got {count}" in done.stderr
+    assert "split" not in meta_of(node)
+    assert split_of(node) == {}
+
+
+def test_there_is_nothing_to_cancel_without_a_plan(node):
+    done = buckets(node, "--cancel", check=False)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert done.stderr.startswith("sierradb: ")
+
+
+def test_a_directory_called_next_is_left_alone(start):
+    node = start(ONE)
+    own = Path(node.dir, "next", "notes")
+    own.mkdir(parents=True)
+    check_cancelled(
+        node,
+        buckets(node, 2, check=False),
+        "`next` in its data directory is in the way",
+    )
+    assert own.exists()
+
+
+@pytest.mark.slow
+def test_one_bucket_becomes_four_and_then_sixteen_with_the_old_settings(start):
+    node = start(ONE)
+    pid, stored = node.pid, fill(node)
+    assert buckets(node, 4).stdout.endswith(
+        "The store has 4 buckets. Settings with a lower bucket.count stay valid.\n"
+    )
+    stored += fill(node)
+    lines = [
+        json.loads(line) for line in buckets(node, 16, "--json").stdout.splitlines()
+    ]
+    assert [line["serving"] for line in lines] == [False] * (len(lines) - 1) + [True]
+    assert {key: lines[-1][key] for key in ("phase", "from", "to", "percent")} == {
+        "phase": "switched",
+        "from": 4,
+        "to": 16,
+        "percent": 100,
+    }
+    assert node.process.poll() is None and node.pid == pid
+    wait_until_clean(node)
+    node.stop()
+    assert node.verify()[0]
+    node.cli("--check-config", "-d", node.dir)
+    node.config["bucket.count"] = 32
+    with pytest.raises(StartError, match="bucket.count is 32 in the configuration"):
+        node.start()
+    node.config["bucket.count"] = 1
+    check_serves(node.start(), stored, 16)
+
+
+@pytest.mark.slow
+def test_an_open_plan_is_shown_and_leaves_the_node_healthy(gated, gate):
+    stored = fill(gated)
+    with splitting(gated, 4) as command:
+        assert re.match(
+            r"Splitting 1 bucket into 4\. The new ones need about [\d.]+ \w+",
+            command.stdout.readline(),
+        )
+        plan = split_of(gated)
+        assert (plan["phase"], plan["from"], plan["to"]) == ("open", 1, 4)
+        assert [(each["node"], each["replicas"]) for each in plan["nodes"]] == [(0, 4)]
+        status = gated.status()
+        assert (status["state"], status["ready"], status["problems"]) == (
+            "up",
+            True,
+            [],
+        )
+        staged = [
+            each["name"] for each in status["processes"] if each["kind"] == "staged"
+        ]
+        assert staged == [f"staged-{child}" for child in range(4)]
+        assert (
+            "nothing is wrong" in gated.cli("cluster", "status", "-d", gated.dir).stdout
+        )
+        metrics = metrics_of(gated)
+        assert (
+            metrics["buckets"],
+            metrics["split_open"],
+            metrics["split_leftovers"],
+        ) == (1, 1, 0)
+        assert not any('bucket="2"' in name for name in metrics)
+        assert buckets(gated, 8, check=False).returncode == 1
+        gated.wait_child_replaced("staged-2", gated.kill_child("staged-2"))
+        gated.wait_child_replaced("netd", gated.kill_child("netd"))
+        stored += fill(gated.wait_ready())
+        gate.open()
+        assert ended(command).returncode == 0
+    check_serves(gated, stored, 4)
+    assert metrics_of(gated)["split_open"] == 0
+
+
+@pytest.mark.slow
+def test_ctrl_c_and_restarts_leave_the_work_and_the_command_watches_again(gated, gate):
+    stored = fill(gated)
+    terminal = Terminal(gated, "cluster", "buckets", "4", columns=60)
+    wait_for("progress", lambda: "copied: " in terminal.read())
+    assert max(map(len, terminal.read().splitlines())) <= 60
+    terminal.process.send_signal(signal.SIGINT)
+    assert terminal.wait() == -signal.SIGINT
+    terminal.close()
+    wait_until_held(gated, 4)
+    number = split_of(gated)["number"]
+    gated.stop()
+    stored += fill(gated.start())
+    gated.kill()
+    with splitting(gated.start(), 4) as command:
+        assert command.stdout.readline().startswith("Splitting")
+        gate.open()
+        assert ended(command).returncode == 0
+    assert meta_of(gated)["split"]["plan"]["number"] == number
+    check_serves(gated, stored, 4)
+
+
+@pytest.mark.slow
+def test_a_cancelled_plan_leaves_nothing_and_another_may_follow(gated, gate):
+    stored = fill(gated)
+    with splitting(gated, 8) as command:
+        assert buckets(gated, "--cancel").stdout.startswith("cancelled")
+        check_cancelled(gated, ended(command), "")
+    wait_until_clean(gated)
+    assert set(gated.children()) == {"netd", 0}
+    assert buckets(gated, "--cancel", check=False).returncode == 1
+    gate.open()
+    buckets(gated, 2)
+    check_serves(gated, stored, 2)
+
+
+@pytest.mark.slow
+def test_a_staged_replica_that_keeps_crashing_cancels_the_plan(gated, gate):
+    stored = fill(gated)
+    with splitting(gated, 4) as command:
+        gate.open(crashes=True)
+        check_cancelled(gated, ended(command), "new bucket 1 keeps crashing")
+    wait_until_clean(gated)
+    check_serves(gated, stored, 1)
+
+
+@pytest.mark.slow
+def test_a_linked_directory_of_buckets_cancels_the_plan(start, tmp_path):
+    node = start(ONE)
+    stored = fill(node)
+    node.stop()
+    Path(node.dir, "buckets").rename(tmp_path / "buckets")
+    Path(node.dir, "buckets").symlink_to(tmp_path / "buckets")
+    check_cancelled(
+        node.start(), buckets(node, 2, check=False), "is a link or a mount point"
+    )
+    check_serves(node, stored, 1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        ({"bucket.ids": "0"}, "bucket.ids is set"),
+        ({"files": 60}, "limit of open files"),
+    ],
+)
+def test_a_restart_with_settings_that_do_not_fit_cancels_the_plan(
+    gated, change, reason
+):
+    with splitting(gated, 8):
+        gated.stop()
+    if "files" in change:
+        gated.config |= {"threads.read": 1, "threads.write": 1}
+        gated.prefix = ["prlimit", "--nofile=56"]
+    else:
+        gated.config |= change
+    gated.start()
+    wait_for("the cancel", lambda: split_of(gated).get("phase") == "cancelled")
+    assert reason in split_of(gated)["reason"]
+    wait_until_clean(gated)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.getuid() != 0, reason="needs root, to mount a small disk")
+def test_the_children_leave_the_parents_room_on_the_disk(start, gate):
+    node = start(ONE, build=gate.build, wait=None)
+    ballast = Path(node.dir, "ballast")
+
+    def leave_free(size):
+        ballast.unlink(missing_ok=True)
+        ballast.write_bytes(bytes(shutil.disk_usage(node.dir).free - size))
+
+    os.mkdir(node.dir)
+    subprocess.run(
+        ["mount", "-t", "tmpfs", "-o", "size=64m", "sierradb-test", node.dir],
+        check=True,
+    )
+    try:
+        stored = fill(node.start(), 6000)
+        leave_free(8_000_000)
+        check_cancelled(
+            node,
+            buckets(node, 4, check=False),
+            r"has [78] MB free, but its new buckets need about \d+ MB",
+        )
+        ballast.unlink()
+        with splitting(node, 4) as command:
+            leave_free(4_000_000)
+            check_cancelled(
+                node,
+                ended(command),
+                r"has \d MB free, but 7 MB must remain for appends",
+            )
+        wait_until_clean(node)
+        check_serves(node, stored, 1)
+    finally:
+        node.kill()
+        subprocess.run(["umount", "--lazy", node.dir], check=True)
+
+
+@pytest.mark.slow
+def test_a_node_that_cannot_write_its_switch_tries_again(start, gate, tmp_path):
+    node = start(ONE, build=gate.build)
+    stored = fill(node)
+    with splitting(node, 4) as command:
+        Path(node.dir, "meta.json.new").mkdir()
+        gate.open()
+        wait_for(
+            "a failed switch",
+            lambda: "can't switch to the new buckets" in node.log_text(),
+        )
+        assert meta_of(node)["bucket"]["count"] == 1
+        Path(node.dir, "meta.json.new").rmdir()
+        assert ended(command).returncode == 0
+    check_serves(node, stored, 4)
+
+
+def kill_at_rename(node, path, log):
+    """The supervisor is killed when it is about to rename this path. Returns the tracer."""
+    calls = "?rename,renameat,renameat2"
+    words = [
+        "strace",
+        "-o",
+        log,
+        "-p",
+        str(node.pid),
+        "-P",
+        Path(node.dir, path),
+        "-e",
+        f"inject={calls}:signal=KILL",
+    ]
+    tracer = subprocess.Popen(words, stderr=subprocess.PIPE, text=True)
+    while "attached" not in tracer.stderr.readline():
+        assert tracer.poll() is None
+    return tracer
+
+
+@pytest.mark.slow
+@needs_strace
+@pytest.mark.parametrize("path", ["buckets", "next/buckets"])
+def test_readers_refuse_an_interrupted_swap_and_a_start_completes_it(
+    gated, gate, tmp_path, path
+):
+    stored = fill(gated)
+    with (
+        splitting(gated, 4) as command,
+        kill_at_rename(gated, path, tmp_path / "calls"),
+    ):
+        gate.open()
+        assert gated.process.wait(DEADLINE_S) == -signal.SIGKILL
+        gated.kill()
+        for words in (("verify",), ("backup", "--offline", str(tmp_path / "backups"))):
+            done = gated.cli(*words, "-d", gated.dir, check=False)
+            assert done.returncode != 0
+            assert (
+                "is in the middle of its switch to 4 buckets: start the node"
+                in done.stderr
+            )
+        gated.start()
+        assert ended(command).returncode == 0
+    check_serves(gated, stored, 4)
+    wait_until_clean(gated)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "event",
+    [
+        "split.plan",
+        "split.copying",
+        "split.switched",
+        "node.starting_again",
+        "split.removed",
+    ],
+)
+def test_a_kill_at_any_stage_loses_nothing(start, event):
+    node = start(ONE)
+    stored = fill(node)
+    with subprocess.Popen(
+        [node.binary, "cluster", "buckets", "4", "-d", node.dir], env=node.environment()
+    ) as command:
+        wait_for(event, lambda: event in node.log_text(), every=0.001)
+        node.kill()
+        command.kill()
+    node.start()
+    wait_for("the switch", lambda: split_of(node).get("phase") == "switched")
+    wait_until_clean(node)
+    check_serves(node, stored, 4)
+
+
+@pytest.mark.slow
+@needs_strace
+def test_the_parents_stay_while_a_child_is_missing(gated, gate, tmp_path):
+    fill(gated)
+    with splitting(gated, 4), kill_at_rename(gated, "buckets", tmp_path / "calls"):
+        gate.open()
+        gated.process.wait(DEADLINE_S)
+    gated.kill()
+    shutil.rmtree(Path(gated.dir, "next/buckets/00002"))
+    gated.start()
+    wait_for(
+        "the loss",
+        lambda: any("bucketd-2" in text for text in gated.status()["problems"]),
+    )
+    wait_for("the removal of DIR/next", lambda: "next" not in meta_of(gated)["split"])
+    for _ in range(3):  # each of these lets the supervisor look at the buckets
+        gated.cli("cluster", "status", "-d", gated.dir, check=False)
+    assert metrics_of(gated)["split_leftovers"] == 1
+    assert Path(gated.dir, "previous/initial/00000").is_dir()
+
+
+@pytest.mark.slow
+def test_backups_from_before_and_after_the_switch_restore_without_the_plan(
+    start, gated, gate, tmp_path
+):
+    before = fill(gated)
+    with splitting(gated, 4) as command:
+        first = backup(gated, tmp_path / "backups")
+        assert gated.verify()[0]
+        gate.open()
+        assert ended(command).returncode == 0
+    after = before + fill(gated)
+    second = backup(gated, tmp_path / "backups")
+    assert (second["buckets"], second["linked_files"]) == (4, 0)
+    for made, stored, count in ((first, before, 1), (second, after, 4)):
+        assert "split" not in json.loads(
+            Path(made["path"], "meta.json").read_text(encoding="utf-8")
+        )
+        node = restore(start, made["path"], config=ONE)[0].start()
+        assert split_of(node) == {}
+        check_serves(node, stored, count)
+        buckets(node, 8)
+        assert len(node.segments()) == 8
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("reader", ["backup", "verify"])
+@needs_strace
+def test_a_reader_that_the_switch_overtakes_says_so(gated, gate, tmp_path, reader):
+    fill(gated)
+    log, target = tmp_path / "calls", tmp_path / "backups"
+    stop = [
+        "strace",
+        "-f",
+        "-o",
+        log,
+        "-P",
+        gated.segments()[0][0],
+        "-e",
+        "inject=%%stat:signal=STOP:when=1",
+    ]
+    words = [
+        *stop,
+        gated.binary,
+        reader,
+        *([target] if reader == "backup" else []),
+        "-d",
+        gated.dir,
+    ]
+    environment = gated.environment() | {"ASAN_OPTIONS": "detect_leaks=0"}
+    with (
+        splitting(gated, 4) as command,
+        subprocess.Popen(
+            words,
+            env=environment,
+            stderr=subprocess.PIPE,
+            text=True,
+            start_new_session=True,
+        ) as traced,
+    ):
+        wait_for(
+            "the reader stands", lambda: log.exists() and "stopped" in log.read_text()
+        )
+        gate.open()
+        assert ended(command).returncode == 0
+        wait_for(
+            "its end",
+            lambda: os.killpg(traced.pid, signal.SIGCONT) or traced.poll() is not None,
+        )
+        assert traced.returncode != 0
+        assert "switched to more buckets meanwhile" in traced.stderr.read()
+    assert not list(target.glob("*/meta.json"))
