@@ -1,6 +1,8 @@
 /* Writes the notes on too few or too many buckets, and on uneven shares of them. */
 #include "netd/cluster/size_notes.h"
 
+#include "proto/split.h"
+
 #define BUCKETS_USUAL        4U
 #define BUCKETS_PER_NODE_MAX 4U
 
@@ -11,14 +13,17 @@ void size_notes_pack(const struct cluster_view *view, uint32_t partition_count, 
     uint32_t best = BUCKETS_USUAL;
     while (best < nodes)
         best *= 2;
-    if (nodes > BUCKETS_USUAL && 2 * nodes >= 3 * buckets) {
-        buf_printf(&text,
-                   "%u nodes have only %u bucket%s to lead: %u would spread appends over all",
-                   nodes, buckets, buckets == 1 ? "" : "s", best);
-        if (best <= partition_count)
-            buf_printf(&text, " (sierradb restore --buckets)");
+    uint32_t next = (uint32_t)min_u64(best, (uint64_t)buckets * SPLIT_FACTOR_MAX);
+    while (next > partition_count)
+        next /= 2;
+    if (nodes >= LISTED_COPIES_MIN && nodes > buckets) {
+        buf_printf(&text, "%u nodes have only %u bucket%s to lead", nodes, buckets,
+                   buckets == 1 ? "" : "s");
+        if (next > buckets)
+            buf_printf(&text, ": `sierradb cluster buckets %u` spreads the appends over %s of them",
+                       next, next >= nodes ? "all" : "more");
         else
-            buf_printf(&text, ", but partition.count allows %u at most", partition_count);
+            buf_printf(&text, ", and partition.count allows no more");
     } else if (nodes > 1 && buckets > BUCKETS_PER_NODE_MAX * nodes) {
         buf_printf(
             &text,

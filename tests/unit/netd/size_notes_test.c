@@ -8,18 +8,21 @@ static const struct {
     const char *note;
 } cases[] = {
     {1, 64, 256, ""},
-    {3, 1, 32, ""},
+    {2, 1, 32, ""},
     {3, 4, 32, ""},
-    {5, 4, 32, ""},
+    {4, 4, 32, ""},
     {4, 16, 32, ""},
-    {20, 16, 32, ""},
     {24, 64, 256, ""},
-    {6, 4, 32,
-     "6 nodes have only 4 buckets to lead: 8 would spread appends over all (sierradb restore "
-     "--buckets)"},
-    {48, 32, 32,
-     "48 nodes have only 32 buckets to lead: 64 would spread appends over all, but "
-     "partition.count allows 32 at most"},
+    {5, 4, 32,
+     "5 nodes have only 4 buckets to lead: `sierradb cluster buckets 8` spreads the appends over "
+     "all of them"},
+    {24, 1, 32,
+     "24 nodes have only 1 bucket to lead: `sierradb cluster buckets 8` spreads the appends over "
+     "more of them"},
+    {48, 16, 40,
+     "48 nodes have only 16 buckets to lead: `sierradb cluster buckets 32` spreads the appends "
+     "over more of them"},
+    {48, 32, 32, "48 nodes have only 32 buckets to lead, and partition.count allows no more"},
     {3, 64, 256,
      "64 buckets are many for 3 nodes: each syncs its own log, so 4 would take more appends. They "
      "suit a cluster that will grow to 32 nodes or more"},
