@@ -186,7 +186,10 @@ class BankLoad(Load):
     def by_escan(self, visit: Visit) -> None:
         """From the bank's last event on."""
         got = self.history.feeds["by_escan"]
-        got += events_of(visit.ask("ESCAN", "$all", after(got), "+", "COUNT", 10 * PAGE, *FIELDS)["events"])
+        page, before = {"next": after(got), "has_more": True}, len(got)
+        while page["has_more"] and len(got) == before:  # A whole page may hold only other clients' events.
+            page = visit.ask("ESCAN", "$all", page["next"], "+", "COUNT", 10 * PAGE, *FIELDS)
+            got += events_of(page["events"])
         self.over.wait(2 * REST_S)
 
     def by_esub(self, visit: Visit) -> None:
