@@ -21,7 +21,7 @@ const LAG_MAX = 100;
 export function update(main) {
   const {cluster, status} = node;
   show(main, make("h1", title),
-    cluster ? [make("p.lead", summary(cluster)), notes(cluster), moving(cluster), splitting(cluster), map(cluster),
+    cluster ? [make("p.lead", summary(cluster)), notes(cluster), splitting(cluster), moving(cluster), map(cluster),
                legend(cluster)]
             : make("p.lead", unknown(status)),
     status && [make("h2", "Processes of this node"), processes(status)]);
@@ -58,15 +58,9 @@ function moving(c) {
     make("progress", {max: Math.max(all, 1), value: done, "aria-label": "Copy progress"}));
 }
 
-// A note says what the switch waits for.
-function splitting(c) {
-  if (c.split?.phase !== "open") return null;
-  const {from, to, percent} = c.split;
-  return make("div.moving",
-    make("p", make("strong", `${some(from, "bucket")} ${from === 1 ? "is" : "are"} being split into ${to}`),
-      `: ${percent} % copied`),
-    make("progress", {max: 100, value: percent, "aria-label": "Split progress"}));
-}
+// One of the notes says it in words.
+const splitting = c => c.split?.phase === "open" &&
+  make("div.moving", make("progress", {max: 100, value: c.split.percent, "aria-label": "Split progress"}));
 
 function roleOf(bucket, replica) {
   const leads = bucket.leader === replica.node;

@@ -24,6 +24,7 @@
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
+#include "supervisor/node/swap.h"
 #include "supervisor/operator/json_text.h"
 
 #define RATE_DEFAULT (32ull << 20)
@@ -118,6 +119,7 @@ static bool parse(struct backup *backup, const struct options *options)
 static bool make(struct backup *backup)
 {
     char part[4096];
+    const uint32_t bucket_count = swap_read_count(backup->config.dir);
     if (!find_points(backup) || !tree_make(backup->target) || !names_lock(backup->target))
         return false;
     if (tree_is_inside(backup->target, backup->config.dir))
@@ -125,12 +127,18 @@ static bool make(struct backup *backup)
                 "sierradb: warning: %s lies within the data directory: whoever loses that loses "
                 "the backup, too. Choose another disk.\n",
                 backup->target);
-    if (make_whole(backup, part) && tree_sync(part) && publish(backup, part))
+    const bool is_whole = make_whole(backup, part);
+    const bool has_switched =
+        bucket_count > 0 && swap_read_count(backup->config.dir) > bucket_count;
+    if (has_switched)
+        fprintf(stderr, "sierradb: the store has switched to more buckets meanwhile: run the "
+                        "command again\n");
+    else if (is_whole && tree_sync(part) && publish(backup, part))
         return true;
     (void)tree_remove(part); /* its room may be needed */
     fprintf(stderr, "No backup was made.\n");
     const struct copy *copy = &backup->copy;
-    if (copy->damaged &&
+    if (copy->damaged && !has_switched &&
         points_tell_damage(&backup->config, copy->damaged_bucket, copy->damaged_segment))
         fprintf(stderr, "The node repairs it from the others now: try again in a minute.\n"
                         "If no replica has it intact, stop the node and use --offline.\n");
@@ -378,6 +386,7 @@ static bool write_facts(struct backup *backup, const char *part, json_t *buckets
     ASSERT(facts != NULL && json != NULL);
     buf_printf(&text, "%s\n", json);
     backup->meta->dir = part;
+    meta_drop_split(backup->meta);
     bool written =
         meta_save(backup->meta, &error) == ERR_OK &&
         datadir_write_file(part, DATADIR_BACKUP_FILE, buf_span(&text), &error) == ERR_OK &&

@@ -15,6 +15,7 @@
 #include "common/data_format.h"
 #include "proto/roster_records.h"
 #include "supervisor/node/datadir.h"
+#include "supervisor/node/meta_plan.h"
 #include "supervisor/node/original.h"
 
 #define NODE_JSON "{s:I, s:I, s:I, s:s, s:b}"
@@ -360,7 +361,7 @@ static enum err take_content(struct meta *meta, const char *path, struct buf *er
     }
     err = take_numbers(meta, path, error);
     if (err == ERR_OK)
-        err = meta_take_split(meta, path, error);
+        err = meta_plan_read(meta, path, error);
     return err == ERR_OK ? take_nodes(meta, path, error) : err;
 }
 

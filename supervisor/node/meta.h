@@ -47,7 +47,9 @@ void meta_close(struct meta *meta);
 /* This bucket's log has begun here (log_begun in proto/messages.def): if its directory is empty
  * now, the log was lost. */
 bool meta_had_log(const struct meta *meta, uint32_t bucket);
-/* Any bucket's has. */
+/* The same for any list of buckets in the file. */
+bool meta_list_has(const json_t *logs, uint32_t bucket);
+/* Any bucket's log has begun. */
 bool meta_had_logs(const struct meta *meta);
 void meta_add_log(struct meta *meta, uint32_t bucket);
 /* The bucket's copy has moved away. */
@@ -70,7 +72,7 @@ void meta_allow_lower_count(struct meta *meta);
 /* Replaces the whole file durably. */
 enum err meta_save(struct meta *meta, struct buf *error) MUST_CHECK;
 
-/* --- meta_split.c --- */
+/* --- Splits --- */
 /* The plan has VERDICT_STORE. */
 void meta_set_plan(struct meta *meta, const struct msg_split_plan *plan);
 /* The plan has VERDICT_SWITCH. Writes the file of the store after the switch, which only a new
@@ -89,7 +91,3 @@ bool meta_had_staged_log(const struct meta *meta, uint32_t child);
 void meta_add_staged_log(struct meta *meta, uint32_t child);
 /* For the file in a backup, which has neither DIR/next nor DIR/previous. */
 void meta_drop_split(struct meta *meta);
-
-/* --- Between meta.c and meta_split.c --- */
-enum err meta_take_split(struct meta *meta, const char *path, struct buf *error) MUST_CHECK;
-bool meta_list_has(const json_t *logs, uint32_t bucket);

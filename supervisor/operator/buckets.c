@@ -209,11 +209,9 @@ static void print_plan(const struct watch *watch, const json_t *plan)
     else
         buf_printf(&text, "up to about %s of disk space on each of %zu nodes", bytes,
                    json_array_size(nodes));
-    buf_printf(&text, "; the old ones are deleted after the switch.");
+    buf_printf(&text, ".");
     print_text(watch, &text);
-    buf_printf(&text, "Ctrl-C stops only the waiting. To stop the work, run `sierradb cluster "
-                      "buckets --cancel`.");
-    print_text(watch, &text);
+    puts("Ctrl-C stops only the waiting. To cancel: sierradb cluster buckets --cancel");
 }
 
 /* A terminal has one line that is rewritten. The cursor waits below it, as in

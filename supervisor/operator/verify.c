@@ -18,6 +18,7 @@
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
+#include "supervisor/node/swap.h"
 #include "supervisor/files/tree.h"
 #include "supervisor/files/verify_bucket.h"
 #include "supervisor/operator/explain.h"
@@ -73,7 +74,11 @@ static int verify_dir(const char *dir, bool json)
     struct verify verify = {.json = json, .dir = dir};
     int status = 2;
     clock_gettime(CLOCK_MONOTONIC, &verify.started);
-    if (read_meta(&verify) && find_buckets(&verify) && check_buckets(&verify)) {
+    const bool is_checked = read_meta(&verify) && find_buckets(&verify) && check_buckets(&verify);
+    if (verify.meta != NULL && swap_read_count(dir) > verify.meta->bucket_count) {
+        fprintf(stderr, "sierradb: the store has switched to more buckets meanwhile, so these "
+                        "results are void: run the command again\n");
+    } else if (is_checked) {
         status = verify.refused != NULL;
         for (size_t i = 0; i < verify.buckets_count; i++)
             status |= verify.buckets[i].problems > 0;
@@ -101,6 +106,8 @@ static bool read_meta(struct verify *verify)
     if (!explain_dir(verify->dir, false))
         return false;
     enum err err = meta_read(verify->dir, &verify->meta, &error);
+    if (err == ERR_OK)
+        err = swap_check_complete(verify->meta, &error);
     fprintf(stderr, "%.*s", (int)error.len, (char *)error.ptr);
     buf_clear(&error, 0);
     if (err == ERR_OK && datadir_check_numbers(verify->dir, &error) != ERR_OK)
@@ -323,10 +330,9 @@ static void print_json(const struct verify *verify)
         ok = ok && verify->buckets[i].problems == 0;
     }
     bool running = verify->buckets_count > 0 && verify->buckets[0].running;
-    json_t *root =
-        json_pack("{s:b, s:b, s:o?, s:f, s:o}", "running", running, "ok", (int)ok, "dir",
-                  json_string(verify->dir), "seconds", seconds_since(&verify->started), "buckets",
-                  buckets);
+    json_t *root = json_pack("{s:b, s:b, s:o?, s:f, s:o}", "running", running, "ok", (int)ok, "dir",
+                             json_string(verify->dir), "seconds", seconds_since(&verify->started),
+                             "buckets", buckets);
     ASSERT(root != NULL);
     if (verify->refused != NULL)
         json_object_set_new(root, "refused", json_string(verify->refused));

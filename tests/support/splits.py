@@ -52,21 +52,12 @@ def split_of(node: Node) -> dict[str, Any]:
 def wait_until_held(node: Node, children: int) -> None:
     """On a single node, all staged replicas but the gate's have begun their logs."""
     others = sorted(set(range(children)) - {1})
-    wait_for(
-        "staged logs",
-        lambda: (
-            sorted(meta_of(node).get("split", {}).get("next", {}).get("logs", []))
-            == others
-        ),
-    )
+    wait_for("staged logs", lambda: sorted(meta_of(node).get("split", {}).get("next", {}).get("logs", [])) == others)
 
 
 def wait_until_clean(node: Node) -> None:
     """The node has deleted the buckets that aren't in service, and has recorded that."""
-    wait_for(
-        "no leftovers",
-        lambda: not {"next", "previous", "swapping"} & set(meta_of(node)["split"]),
-    )
+    wait_for("no leftovers", lambda: not {"next", "previous", "swapping"} & set(meta_of(node)["split"]))
     assert not Path(node.dir, "next").exists()
     assert not Path(node.dir, "previous").exists()
 
@@ -76,11 +67,7 @@ def splitting(node: Node, count: int, *args: str) -> Iterator[subprocess.Popen[s
     """`cluster buckets` runs beside the block, which begins when the gate holds its plan."""
     words = [node.binary, "cluster", "buckets", str(count), "-d", node.dir, *args]
     with subprocess.Popen(
-        words,
-        env=node.environment(),
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
+        words, env=node.environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as command:
         try:
             wait_until_held(node, count)

@@ -99,6 +99,7 @@ def test_a_split_shows_its_progress(start: Callable[..., Any], open_page: Callab
     go(page, "cluster")
     with splitting(node, 8):
         page.get_by_text("4 buckets are being split into 8").wait_for()
+        page.get_by_label("Split progress").wait_for()
         page.locator("tr", has_text="staged-7").wait_for()
         assert findings(page, None) == []
         gate.open()

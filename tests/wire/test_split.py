@@ -14,14 +14,7 @@ from shared.metrics import metrics_of
 from shared.terminal import Terminal
 from support.node import StartError, wait_for
 from support.ordered import append, read_all, shop
-from support.splits import (
-    Gate,
-    meta_of,
-    split_of,
-    splitting,
-    wait_until_clean,
-    wait_until_held,
-)
+from support.splits import Gate, meta_of, split_of, splitting, wait_until_clean, wait_until_held
 from support.timing import DEADLINE_S
 
 ONE = SMALL_SEGMENTS | {"bucket.count": 1}
@@ -94,11 +87,7 @@ def test_a_directory_called_next_is_left_alone(start):
     node = start(ONE)
     own = Path(node.dir, "next", "notes")
     own.mkdir(parents=True)
-    check_cancelled(
-        node,
-        buckets(node, 2, check=False),
-        "`next` in its data directory is in the way",
-    )
+    check_cancelled(node, buckets(node, 2, check=False), "`next` in its data directory is in the way")
     assert own.exists()
 
 
@@ -106,13 +95,9 @@ def test_a_directory_called_next_is_left_alone(start):
 def test_one_bucket_becomes_four_and_then_sixteen_with_the_old_settings(start):
     node = start(ONE)
     pid, stored = node.pid, fill(node)
-    assert buckets(node, 4).stdout.endswith(
-        "The store has 4 buckets. Settings with a lower bucket.count stay valid.\n"
-    )
+    assert buckets(node, 4).stdout.endswith("The store has 4 buckets. Settings with a lower bucket.count stay valid.\n")
     stored += fill(node)
-    lines = [
-        json.loads(line) for line in buckets(node, 16, "--json").stdout.splitlines()
-    ]
+    lines = [json.loads(line) for line in buckets(node, 16, "--json").stdout.splitlines()]
     assert [line["serving"] for line in lines] == [False] * (len(lines) - 1) + [True]
     assert {key: lines[-1][key] for key in ("phase", "from", "to", "percent")} == {
         "phase": "switched",
@@ -136,32 +121,17 @@ def test_one_bucket_becomes_four_and_then_sixteen_with_the_old_settings(start):
 def test_an_open_plan_is_shown_and_leaves_the_node_healthy(gated, gate):
     stored = fill(gated)
     with splitting(gated, 4) as command:
-        assert re.match(
-            r"Splitting 1 bucket into 4\. The new ones need about [\d.]+ \w+",
-            command.stdout.readline(),
-        )
+        assert re.match(r"Splitting 1 bucket into 4\. The new ones need about [\d.]+ \w+", command.stdout.readline())
         plan = split_of(gated)
         assert (plan["phase"], plan["from"], plan["to"]) == ("open", 1, 4)
         assert [(each["node"], each["replicas"]) for each in plan["nodes"]] == [(0, 4)]
         status = gated.status()
-        assert (status["state"], status["ready"], status["problems"]) == (
-            "up",
-            True,
-            [],
-        )
-        staged = [
-            each["name"] for each in status["processes"] if each["kind"] == "staged"
-        ]
+        assert (status["state"], status["ready"], status["problems"]) == ("up", True, [])
+        staged = [each["name"] for each in status["processes"] if each["kind"] == "staged"]
         assert staged == [f"staged-{child}" for child in range(4)]
-        assert (
-            "nothing is wrong" in gated.cli("cluster", "status", "-d", gated.dir).stdout
-        )
+        assert "nothing is wrong" in gated.cli("cluster", "status", "-d", gated.dir).stdout
         metrics = metrics_of(gated)
-        assert (
-            metrics["buckets"],
-            metrics["split_open"],
-            metrics["split_leftovers"],
-        ) == (1, 1, 0)
+        assert (metrics["buckets"], metrics["split_open"], metrics["split_leftovers"]) == (1, 1, 0)
         assert not any('bucket="2"' in name for name in metrics)
         assert buckets(gated, 8, check=False).returncode == 1
         gated.wait_child_replaced("staged-2", gated.kill_child("staged-2"))
@@ -226,23 +196,15 @@ def test_a_linked_directory_of_buckets_cancels_the_plan(start, tmp_path):
     node.stop()
     Path(node.dir, "buckets").rename(tmp_path / "buckets")
     Path(node.dir, "buckets").symlink_to(tmp_path / "buckets")
-    check_cancelled(
-        node.start(), buckets(node, 2, check=False), "is a link or a mount point"
-    )
+    check_cancelled(node.start(), buckets(node, 2, check=False), "is a link or a mount point")
     check_serves(node, stored, 1)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("change", "reason"),
-    [
-        ({"bucket.ids": "0"}, "bucket.ids is set"),
-        ({"files": 60}, "limit of open files"),
-    ],
+    ("change", "reason"), [({"bucket.ids": "0"}, "bucket.ids is set"), ({"files": 60}, "limit of open files")]
 )
-def test_a_restart_with_settings_that_do_not_fit_cancels_the_plan(
-    gated, change, reason
-):
+def test_a_restart_with_settings_that_do_not_fit_cancels_the_plan(gated, change, reason):
     with splitting(gated, 8):
         gated.stop()
     if "files" in change:
@@ -267,26 +229,15 @@ def test_the_children_leave_the_parents_room_on_the_disk(start, gate):
         ballast.write_bytes(bytes(shutil.disk_usage(node.dir).free - size))
 
     os.mkdir(node.dir)
-    subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", "size=64m", "sierradb-test", node.dir],
-        check=True,
-    )
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64m", "sierradb-test", node.dir], check=True)
     try:
         stored = fill(node.start(), 6000)
         leave_free(8_000_000)
-        check_cancelled(
-            node,
-            buckets(node, 4, check=False),
-            r"has [78] MB free, but its new buckets need about \d+ MB",
-        )
+        check_cancelled(node, buckets(node, 4, check=False), r"has [78] MB free, but its new buckets need about \d+ MB")
         ballast.unlink()
         with splitting(node, 4) as command:
             leave_free(4_000_000)
-            check_cancelled(
-                node,
-                ended(command),
-                r"has \d MB free, but 7 MB must remain for appends",
-            )
+            check_cancelled(node, ended(command), r"has \d MB free, but 7 MB must remain for appends")
         wait_until_clean(node)
         check_serves(node, stored, 1)
     finally:
@@ -301,10 +252,7 @@ def test_a_node_that_cannot_write_its_switch_tries_again(start, gate, tmp_path):
     with splitting(node, 4) as command:
         Path(node.dir, "meta.json.new").mkdir()
         gate.open()
-        wait_for(
-            "a failed switch",
-            lambda: "can't switch to the new buckets" in node.log_text(),
-        )
+        wait_for("a failed switch", lambda: "can't switch to the new buckets" in node.log_text())
         assert meta_of(node)["bucket"]["count"] == 1
         Path(node.dir, "meta.json.new").rmdir()
         assert ended(command).returncode == 0
@@ -314,17 +262,7 @@ def test_a_node_that_cannot_write_its_switch_tries_again(start, gate, tmp_path):
 def kill_at_rename(node, path, log):
     """The supervisor is killed when it is about to rename this path. Returns the tracer."""
     calls = "?rename,renameat,renameat2"
-    words = [
-        "strace",
-        "-o",
-        log,
-        "-p",
-        str(node.pid),
-        "-P",
-        Path(node.dir, path),
-        "-e",
-        f"inject={calls}:signal=KILL",
-    ]
+    words = ["strace", "-o", log, "-p", str(node.pid), "-P", Path(node.dir, path), "-e", f"inject={calls}:signal=KILL"]
     tracer = subprocess.Popen(words, stderr=subprocess.PIPE, text=True)
     while "attached" not in tracer.stderr.readline():
         assert tracer.poll() is None
@@ -334,24 +272,16 @@ def kill_at_rename(node, path, log):
 @pytest.mark.slow
 @needs_strace
 @pytest.mark.parametrize("path", ["buckets", "next/buckets"])
-def test_readers_refuse_an_interrupted_swap_and_a_start_completes_it(
-    gated, gate, tmp_path, path
-):
+def test_readers_refuse_an_interrupted_swap_and_a_start_completes_it(gated, gate, tmp_path, path):
     stored = fill(gated)
-    with (
-        splitting(gated, 4) as command,
-        kill_at_rename(gated, path, tmp_path / "calls"),
-    ):
+    with splitting(gated, 4) as command, kill_at_rename(gated, path, tmp_path / "calls"):
         gate.open()
         assert gated.process.wait(DEADLINE_S) == -signal.SIGKILL
         gated.kill()
         for words in (("verify",), ("backup", "--offline", str(tmp_path / "backups"))):
             done = gated.cli(*words, "-d", gated.dir, check=False)
             assert done.returncode != 0
-            assert (
-                "is in the middle of its switch to 4 buckets: start the node"
-                in done.stderr
-            )
+            assert "is in the middle of its switch to 4 buckets: start the node" in done.stderr
         gated.start()
         assert ended(command).returncode == 0
     check_serves(gated, stored, 4)
@@ -360,21 +290,12 @@ def test_readers_refuse_an_interrupted_swap_and_a_start_completes_it(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "event",
-    [
-        "split.plan",
-        "split.copying",
-        "split.switched",
-        "node.starting_again",
-        "split.removed",
-    ],
+    "event", ["split.plan", "split.copying", "split.switched", "node.starting_again", "split.removed"]
 )
 def test_a_kill_at_any_stage_loses_nothing(start, event):
     node = start(ONE)
     stored = fill(node)
-    with subprocess.Popen(
-        [node.binary, "cluster", "buckets", "4", "-d", node.dir], env=node.environment()
-    ) as command:
+    with subprocess.Popen([node.binary, "cluster", "buckets", "4", "-d", node.dir], env=node.environment()) as command:
         wait_for(event, lambda: event in node.log_text(), every=0.001)
         node.kill()
         command.kill()
@@ -394,10 +315,7 @@ def test_the_parents_stay_while_a_child_is_missing(gated, gate, tmp_path):
     gated.kill()
     shutil.rmtree(Path(gated.dir, "next/buckets/00002"))
     gated.start()
-    wait_for(
-        "the loss",
-        lambda: any("bucketd-2" in text for text in gated.status()["problems"]),
-    )
+    wait_for("the loss", lambda: any("bucketd-2" in text for text in gated.status()["problems"]))
     wait_for("the removal of DIR/next", lambda: "next" not in meta_of(gated)["split"])
     for _ in range(3):  # each of these lets the supervisor look at the buckets
         gated.cli("cluster", "status", "-d", gated.dir, check=False)
@@ -406,9 +324,7 @@ def test_the_parents_stay_while_a_child_is_missing(gated, gate, tmp_path):
 
 
 @pytest.mark.slow
-def test_backups_from_before_and_after_the_switch_restore_without_the_plan(
-    start, gated, gate, tmp_path
-):
+def test_backups_from_before_and_after_the_switch_restore_without_the_plan(start, gated, gate, tmp_path):
     before = fill(gated)
     with splitting(gated, 4) as command:
         first = backup(gated, tmp_path / "backups")
@@ -419,9 +335,7 @@ def test_backups_from_before_and_after_the_switch_restore_without_the_plan(
     second = backup(gated, tmp_path / "backups")
     assert (second["buckets"], second["linked_files"]) == (4, 0)
     for made, stored, count in ((first, before, 1), (second, after, 4)):
-        assert "split" not in json.loads(
-            Path(made["path"], "meta.json").read_text(encoding="utf-8")
-        )
+        assert "split" not in json.loads(Path(made["path"], "meta.json").read_text(encoding="utf-8"))
         node = restore(start, made["path"], config=ONE)[0].start()
         assert split_of(node) == {}
         check_serves(node, stored, count)
@@ -435,44 +349,17 @@ def test_backups_from_before_and_after_the_switch_restore_without_the_plan(
 def test_a_reader_that_the_switch_overtakes_says_so(gated, gate, tmp_path, reader):
     fill(gated)
     log, target = tmp_path / "calls", tmp_path / "backups"
-    stop = [
-        "strace",
-        "-f",
-        "-o",
-        log,
-        "-P",
-        gated.segments()[0][0],
-        "-e",
-        "inject=%%stat:signal=STOP:when=1",
-    ]
-    words = [
-        *stop,
-        gated.binary,
-        reader,
-        *([target] if reader == "backup" else []),
-        "-d",
-        gated.dir,
-    ]
+    stop = ["strace", "-f", "-o", log, "-P", gated.segments()[0][0], "-e", "inject=%%stat:signal=STOP:when=1"]
+    words = [*stop, gated.binary, reader, *([target] if reader == "backup" else []), "-d", gated.dir]
     environment = gated.environment() | {"ASAN_OPTIONS": "detect_leaks=0"}
     with (
         splitting(gated, 4) as command,
-        subprocess.Popen(
-            words,
-            env=environment,
-            stderr=subprocess.PIPE,
-            text=True,
-            start_new_session=True,
-        ) as traced,
+        subprocess.Popen(words, env=environment, stderr=subprocess.PIPE, text=True, start_new_session=True) as traced,
     ):
-        wait_for(
-            "the reader stands", lambda: log.exists() and "stopped" in log.read_text()
-        )
+        wait_for("the reader stands", lambda: log.exists() and "stopped" in log.read_text())
         gate.open()
         assert ended(command).returncode == 0
-        wait_for(
-            "its end",
-            lambda: os.killpg(traced.pid, signal.SIGCONT) or traced.poll() is not None,
-        )
+        wait_for("its end", lambda: os.killpg(traced.pid, signal.SIGCONT) or traced.poll() is not None)
         assert traced.returncode != 0
         assert "switched to more buckets meanwhile" in traced.stderr.read()
     assert not list(target.glob("*/meta.json"))
