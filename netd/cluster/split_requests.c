@@ -13,6 +13,8 @@
 /* A child needs so many tenths of its share of the log: indexes, sorted runs, and room to merge. */
 #define SPACE_TENTHS           15U
 #define SPACE_WITH_RUNS_TENTHS 24U
+/* A log also reserves space ahead of its end, and for its next segment. */
+#define PREALLOCATED_BYTES_MAX (32U << 20)
 
 static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why);
 static void check_nodes(const struct cluster_view *view, struct buf *why);
@@ -116,13 +118,13 @@ static void check_nodes(const struct cluster_view *view, struct buf *why)
 /* The lineage compares the times of generations, so the next one must not seem older. */
 static void submit_plan(struct cluster *cluster, uint32_t children)
 {
+    const struct config *config = cluster->config.config;
     struct netd_env *env = cluster->config.env;
     const uint64_t generation = cluster_generation(cluster);
     const uint64_t time_s =
         max_u64(netd_env_wall_ns(env) / NS_PER_S, generation_time_s(generation) + 1);
-    const uint64_t tenths = config_run_content(cluster->config.config) >= RUN_CONTENT_EVENTS
-                                ? SPACE_WITH_RUNS_TENTHS
-                                : SPACE_TENTHS;
+    const uint64_t tenths =
+        config_run_content(config) >= RUN_CONTENT_EVENTS ? SPACE_WITH_RUNS_TENTHS : SPACE_TENTHS;
     uint32_t random;
     env->ops->random(env, &random, sizeof random);
     struct buf nodes = {0};

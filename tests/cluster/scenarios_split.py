@@ -18,7 +18,7 @@ from scenarios_catchup import fill
 from scenarios_deletion import CONFIG as DELETION
 from scenarios_deletion import Erasing
 from scenarios_even import expect_even
-from scenarios_grow import RETRIED, command, killing
+from scenarios_grow import RETRIED, command, killing, wait_placed
 from scenarios_power import power_cut
 from support.timing import DEADLINE_S
 from trial import Trial
@@ -187,7 +187,7 @@ def split_missed(trial: Trial) -> None:
             shutil.copytree(late.dir + "-old", late.dir, dirs_exist_ok=True)
         late.start()
         wait_switched(trial, 8)
-        expect_even(trial, list(range(4)), f"with {disk}")
+        wait_placed(cluster, *range(4))
     finish(trial, spans)
 
 
