@@ -505,6 +505,7 @@ void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users)
         return;
     cluster->tick_at_ms = now + TICK_MS;
     watch_locals(cluster);
+    split_retry_request(cluster);
     split_tick(cluster, now);
     if (cluster->peers == NULL)
         return;

@@ -128,8 +128,6 @@ void split_update(struct cluster *cluster)
 void split_tick(struct cluster *cluster, uint64_t now_ms)
 {
     struct split *split = &cluster->split;
-    if (split->request.req_id != 0)
-        split_retry_request(cluster);
     if (split_revision(&split->newest.plan) > split_revision(&split->stored.plan) &&
         now_ms >= split->offer_ms)
         offer(cluster, &split->newest.plan);

@@ -65,7 +65,7 @@ struct split {
     struct buf gossip, report;
 
     struct split_call round;
-    struct split_call operator;
+    struct split_call command;
     struct msg_change_req request; /* the operator's; its req_id is 0 if there is none */
 };
 
@@ -119,4 +119,5 @@ void rounds_submit(struct split_call *call, enum split_change change,
 /* --- split_requests.c --- */
 /* NODE_BUCKETS or NODE_CANCEL_BUCKETS. The supervisor gets its answer now or later. */
 void split_on_request(struct cluster *cluster, const struct msg_change_req *request);
+/* At each tick, since a request may have to wait for the data format. */
 void split_retry_request(struct cluster *cluster);

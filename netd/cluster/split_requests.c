@@ -32,8 +32,8 @@ void split_on_request(struct cluster *cluster, const struct msg_change_req *requ
         return;
     }
     split->request = *request;
-    split->operator.cluster = cluster;
-    split->operator.call.done = on_committed;
+    split->command.cluster = cluster;
+    split->command.call.done = on_committed;
     split_retry_request(cluster);
 }
 
@@ -44,11 +44,11 @@ void split_retry_request(struct cluster *cluster)
     struct msg_split_plan plan = split->newest.plan;
     const bool is_open = split->newest.packed.len > 0 && plan.phase == SPLIT_OPEN;
     struct buf why = {0};
-    if (split->operator.is_running)
+    if (request->req_id == 0 || split->command.is_running)
         return;
     if (request->change == NODE_CANCEL_BUCKETS && is_open) {
         plan.reason = span_str("the operator has cancelled it");
-        rounds_submit(&split->operator, SPLIT_CANCEL, &plan, COMMIT_MS);
+        rounds_submit(&split->command, SPLIT_CANCEL, &plan, COMMIT_MS);
     } else if (request->change == NODE_CANCEL_BUCKETS) {
         buf_printf(&why, "no split is under way: the store has %u bucket%s", cluster->bucket_count,
                    cluster->bucket_count == 1 ? "" : "s");
@@ -137,7 +137,7 @@ static void submit_plan(struct cluster *cluster, uint32_t children)
                                   .child_bytes = largest_log(cluster) * tenths / 10 /
                                                  (children / cluster->bucket_count)};
     plan.nodes = buf_span(&nodes);
-    rounds_submit(&cluster->split.operator, SPLIT_PLAN, &plan, COMMIT_MS);
+    rounds_submit(&cluster->split.command, SPLIT_PLAN, &plan, COMMIT_MS);
     buf_release(&nodes);
 }
 

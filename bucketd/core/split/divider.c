@@ -217,8 +217,10 @@ static enum err close_at_fence(struct split *split)
     if (!split_is_fenced(reply->step) || reply->step == divider->closing_step)
         return ERR_OK;
     uint64_t events = 0;
-    for (uint32_t p = config->bucket; p < config->partition_count; p += config->bucket_count)
-        events += wal_next_seq(wal, p);
+    const uint32_t slots =
+        slot_count(config->bucket, config->bucket_count, config->partition_count);
+    for (uint32_t slot = 0; slot < slots; slot++)
+        events += wal_next_seq(wal, partition_at(config->bucket, slot, config->bucket_count));
     if (events != reply->events || reply->high > POSITION_MAX)
         return ERR_INVALID;
     if (reply->high > max_u64(wal_high(wal), POSITION_OLD_END - 1)) {
