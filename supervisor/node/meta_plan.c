@@ -2,6 +2,7 @@
  * checks as one from another process. */
 #include "supervisor/node/meta_plan.h"
 
+#include <ctype.h>
 #include <string.h>
 
 #include "common/assert.h"
@@ -31,7 +32,7 @@ enum err meta_plan_read(struct meta *meta, const char *path, struct buf *error)
         (take_generation(json_object_get(next, "generation"), &state->next_generation) &&
          json_is_array(json_object_get(next, "logs")));
     const bool has_valid_parent =
-        parent == NULL ? !state->is_swapping : take_generation(parent, &state->parent_generation);
+        parent == NULL || take_generation(parent, &state->parent_generation);
     if (!has_valid_next || !has_valid_parent || !take_plan(meta, json_object_get(json, "plan"))) {
         buf_printf(error, "%s: split: expected the plan that `sierradb cluster buckets` stored\n",
                    path);
@@ -53,16 +54,17 @@ json_t *meta_plan_json(const struct msg_split_plan *plan)
             json_array_append_new(list, json_integer(nodes.nodes[i]));
         json_array_append_new(children, list);
     }
+    char reason[SPLIT_REASON_LEN_MAX + 1] = "";
+    for (size_t i = 0; i < plan->reason.len;
+         i++) /* another node may have cut it within a character */
+        reason[i] = isprint(plan->reason.ptr[i]) ? (char)plan->reason.ptr[i] : '?';
     json_t *json = json_pack(
         PLAN_JSON, "number", (json_int_t)plan->number, "phase", split_phase_name(plan->phase),
         "generation", generation_name(plan->generation).text, "next_generation",
         generation_name(plan->next_generation).text, "parents", (json_int_t)plan->parents,
         "children", (json_int_t)plan->children, "nodes", children, "child_bytes",
-        (json_int_t)plan->child_bytes, "reason", "");
+        (json_int_t)plan->child_bytes, "reason", reason);
     ASSERT(json != NULL);
-    /* The reason stays empty if it isn't UTF-8. */
-    json_object_set_new(json, "reason",
-                        json_stringn((const char *)plan->reason.ptr, plan->reason.len));
     return json;
 }
 

@@ -9,6 +9,9 @@ static json_t *changed_json(struct meta *meta);
 static json_t *staged_logs(const struct meta *meta);
 static json_t *logs_after(const struct meta *meta, const struct msg_split_plan *plan);
 
+/* An empty node obeys any switch that a hello tells of, as if it began in the node's own
+ * generation. If the node passed that on, a store that really has this generation would delete its
+ * buckets. */
 void meta_set_plan(struct meta *meta, const struct msg_split_plan *plan)
 {
     json_t *json = changed_json(meta);
@@ -16,9 +19,11 @@ void meta_set_plan(struct meta *meta, const struct msg_split_plan *plan)
     meta_set_generation(meta, split_generation_after(plan));
     meta_raise_format(meta, DATA_FORMAT_SPLIT);
     if (plan->phase == SPLIT_SWITCHED) {
-        json_object_set_new(json, "parent_generation",
-                            json_string(generation_name(plan->generation).text));
-        meta->split.parent_generation = plan->generation;
+        meta->split.parent_generation = plan->number > 0 ? plan->generation : GENERATION_NONE;
+        json_object_del(json, "parent_generation");
+        if (plan->number > 0)
+            json_object_set_new(json, "parent_generation",
+                                json_string(generation_name(plan->generation).text));
         meta_allow_lower_count(meta);
     }
     meta_plan_keep(meta, plan);
@@ -29,6 +34,8 @@ enum err meta_switch(struct meta *meta, const struct msg_split_plan *plan, struc
 {
     struct meta after = *meta;
     struct msg_split_plan switched = *plan;
+    if (plan->generation == GENERATION_NONE) /* the file has no name for that */
+        switched.generation = meta->generation;
     if (plan->number == 0 && plan->next_generation == meta->split.plan.next_generation) {
         switched = meta->split.plan; /* the stored plan has all that a hello leaves out */
         switched.phase = SPLIT_SWITCHED;

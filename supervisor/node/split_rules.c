@@ -41,7 +41,8 @@ enum split_verdict split_judge(const struct split_state *state, const struct spl
                                const struct msg_split_plan *plan)
 {
     const bool is_switched = plan->phase == SPLIT_SWITCHED;
-    if (!split_plan_is_valid(plan) || plan->children > store->partition_count)
+    if (!split_plan_is_valid(plan) || plan->children > store->partition_count ||
+        plan->next_generation == GENERATION_INITIAL)
         return VERDICT_IGNORE;
     if (is_switched && is_of(store, plan->generation) && plan->children > store->bucket_count)
         return VERDICT_SWITCH;

@@ -15,7 +15,7 @@
 struct split_state {
     struct msg_split_plan plan; /* the newest one; all zero: none */
     uint64_t next_generation;   /* of the files in DIR/next; GENERATION_NONE: there are none */
-    uint64_t parent_generation; /* before the last switch; GENERATION_NONE: there was none */
+    uint64_t parent_generation; /* before the last switch; GENERATION_NONE: none is known */
     bool has_previous;          /* DIR/previous holds parents, or is about to */
     bool is_swapping;           /* DIR/buckets may still hold the parents */
 };
@@ -90,7 +90,7 @@ bool split_check_disk(struct split_disk disk, uint64_t needed_bytes, struct buf 
 /* Which of the directories exist. */
 struct swap_dirs {
     bool has_buckets;  /* DIR/buckets */
-    bool has_retired;  /* DIR/previous/GENERATION, the parents' place after the switch */
+    bool has_retired;  /* DIR/previous/GENERATION, named after the store's new generation */
     bool has_children; /* DIR/next/buckets */
 };
 

@@ -80,8 +80,7 @@ static struct swap_paths paths_of(const struct meta *meta)
                                .previous = layout_path(meta->dir, SPLIT_DIR_PREVIOUS),
                                .next = layout_path(meta->dir, SPLIT_DIR_NEXT),
                                .children = layout_path(meta->dir, SPLIT_DIR_NEXT "/buckets")};
-    paths.retired =
-        layout_path(paths.previous.text, generation_name(meta->split.parent_generation).text);
+    paths.retired = layout_path(paths.previous.text, generation_name(meta->generation).text);
     return paths;
 }
 

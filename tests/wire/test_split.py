@@ -12,6 +12,8 @@ import pytest
 from shared.backups import SMALL_SEGMENTS, backup, restore
 from shared.metrics import metrics_of
 from shared.terminal import Terminal
+from support.cluster import waited
+from support.growth import GrowingCluster
 from support.node import StartError, wait_for
 from support.ordered import append, read_all, shop
 from support.splits import Gate, meta_of, split_of, splitting, wait_until_clean, wait_until_held
@@ -320,7 +322,7 @@ def test_the_parents_stay_while_a_child_is_missing(gated, gate, tmp_path):
     for _ in range(3):  # each of these lets the supervisor look at the buckets
         gated.cli("cluster", "status", "-d", gated.dir, check=False)
     assert metrics_of(gated)["split_leftovers"] == 1
-    assert Path(gated.dir, "previous/initial/00000").is_dir()
+    assert len(list(Path(gated.dir).glob("previous/*/00000/segments"))) == 1
 
 
 @pytest.mark.slow
@@ -363,3 +365,25 @@ def test_a_reader_that_the_switch_overtakes_says_so(gated, gate, tmp_path, reade
         assert traced.returncode != 0
         assert "switched to more buckets meanwhile" in traced.stderr.read()
     assert not list(target.glob("*/meta.json"))
+
+
+@pytest.mark.slow
+def test_nodes_join_a_split_store_with_the_old_count_and_take_part_in_the_next_split(start, next_port):
+    cluster = GrowingCluster(start, next_port)
+    first = cluster.first
+    buckets(first, 4)
+    first.cli("cluster", "add", "-d", first.dir)
+    assert "bucket.count" in cluster.refusal(1, bucket_count=8)
+    joined = [cluster.make(1, bucket_count=2).start(), cluster.make(2).start()]
+    wait_for("three voters", lambda: len(waited(first)["nodes"]) == 3)
+    fill(first)
+    with first.client() as client:
+        stored = read_all(client)
+    buckets(joined[1], 8)
+    for node in (first, *joined):
+        wait_for("its switch", lambda node=node: meta_of(node)["bucket"]["count"] == 8)
+        wait_until_clean(node)
+        assert meta_of(node)["even"]
+    joined[0].stop()
+    waited(joined[0].start())
+    check_serves(joined[0], stored, 8)

@@ -222,6 +222,39 @@ START_TEST(a_switch_from_a_hello_keeps_the_stored_plan)
 }
 END_TEST
 
+/* An empty node obeys any switch, so its own generation says nothing about the parents. */
+START_TEST(a_switch_from_a_hello_alone_is_not_passed_on)
+{
+    const struct msg_split_plan bare = {.phase = SPLIT_SWITCHED,
+                                        .generation =
+                                            _i == 0 ? GENERATION_INITIAL : GENERATION_NONE,
+                                        .next_generation = NEXT,
+                                        .parents = 2,
+                                        .children = 4};
+    struct msg_split_plan full = plan_of(SPLIT_SWITCHED, NEXT);
+    full.generation = OTHER;
+    ck_assert_int_eq(start(2, member), ERR_OK);
+    ck_assert_int_eq(meta_switch(meta, &bare, &error), ERR_OK);
+    ck_assert_int_eq(start(2, member), ERR_OK);
+    ck_assert_int_eq(swap_complete(meta, &error), ERR_OK);
+    ck_assert(meta->generation == NEXT && meta->split.parent_generation == GENERATION_NONE);
+    meta_set_plan(meta, &full);
+    ck_assert_uint_eq(meta->split.parent_generation, OTHER);
+}
+END_TEST
+
+START_TEST(any_reason_can_be_read_back)
+{
+    struct msg_split_plan plan = plan_of(SPLIT_CANCELLED, NEXT);
+    plan.reason = span_of("cut\0 off \xc3", 10);
+    ck_assert_int_eq(start(2, member), ERR_OK);
+    meta_set_plan(meta, &plan);
+    ck_assert_int_eq(meta_save(meta, &error), ERR_OK);
+    ck_assert_int_eq(start(2, member), ERR_OK);
+    ck_assert(span_equal(meta->split.plan.reason, span_str("cut? off ?")));
+}
+END_TEST
+
 START_TEST(a_single_node_expects_every_child)
 {
     ck_assert_int_eq(start(2, ""), ERR_OK);
@@ -276,7 +309,7 @@ static bool swap_with_two_crashes(bool has_parents, enum staged staged, unsigned
     check_reader(has_parents, staged);
     ck_assert(meta->generation == NEXT && meta->split.parent_generation == GENERATION_INITIAL);
     ck_assert(!meta->split.is_swapping && meta->split.has_previous);
-    ck_assert_int_eq(has("previous/initial/parent"), has_parents);
+    ck_assert_int_eq(has("previous/19700101-000001-000000/parent"), has_parents);
     ck_assert_int_eq(has("next/buckets/child"), staged == STAGED_OTHER);
     ck_assert_int_eq(meta_had_log(meta, 3), staged == STAGED_OWN);
     ck_assert(!meta_had_log(meta, 0));
@@ -324,6 +357,8 @@ int main(void)
     tcase_add_test(tcase, only_a_store_that_has_switched_accepts_a_lower_count);
     tcase_add_test(tcase, the_old_processes_cannot_undo_a_switch);
     tcase_add_loop_test(tcase, a_switch_from_a_hello_keeps_the_stored_plan, 0, 2);
+    tcase_add_loop_test(tcase, a_switch_from_a_hello_alone_is_not_passed_on, 0, 2);
+    tcase_add_test(tcase, any_reason_can_be_read_back);
     tcase_add_test(tcase, a_single_node_expects_every_child);
     tcase_add_loop_test(tcase, a_start_completes_the_swap_after_any_crash, 0, 2 * STAGED_KINDS);
     tcase_add_test(tcase, buckets_that_began_after_the_swap_are_not_retired);
