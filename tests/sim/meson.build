@@ -35,10 +35,11 @@ nodes_sim = executable('nodes-sim',
   'nodes/actor.c', 'nodes/crowds.c', 'nodes/deadlines.c', 'nodes/faults.c', 'nodes/lasting.c', 'nodes/machine.c',
   'nodes/commits.c', 'nodes/main.c', 'nodes/oracle.c', 'nodes/queues.c', 'nodes/replica.c',
   'nodes/roles.c', 'nodes/socket.c', 'nodes/wire.c', 'nodes/wire_absent.c', 'nodes/world.c',
+  'nodes/fences.c', 'nodes/secrets.c', 'nodes/splits.c', 'nodes/staging.c',
   objects: sim_world,
   include_directories: root,
   c_args: test_code_args,
-  link_with: [bucket_core_lib, bucket_relay_lib, netd_core_lib, proto_lib, common_lib],
+  link_with: [bucket_core_lib, bucket_relay_lib, netd_core_lib, supervisor_core_lib, proto_lib, common_lib],
   dependencies: [crypto, lz4, ssl, xxhash])
 test('nodes sim', nodes_sim, args: ['--seeds', '10', '--check-determinism'], suite: 'sim', timeout: test_timeout_s)
 

@@ -153,6 +153,15 @@ struct resp_item actor_item(const struct actor *actor)
                                 : (struct resp_item){0};
 }
 
+const struct resp_item *actor_value(const struct actor *actor, const char *name)
+{
+    const struct resp_item *items = BUF_ITEMS(struct resp_item, &actor->items);
+    size_t at = 1;
+    for (; !span_equal(items[at].text, span_str(name)); at++)
+        ASSERT(at + 2 < BUF_COUNT(struct resp_item, &actor->items));
+    return &items[at + 1];
+}
+
 bool actor_got(const struct actor *actor, const char *code)
 {
     const struct resp_item item = actor_item(actor);

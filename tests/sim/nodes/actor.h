@@ -43,5 +43,7 @@ bool actor_read(struct actor *actor);
 bool actor_got(const struct actor *actor, const char *code);
 /* The first item of the last reply. */
 struct resp_item actor_item(const struct actor *actor);
+/* The value of this name in the map that the last reply is. */
+const struct resp_item *actor_value(const struct actor *actor, const char *name);
 /* The events of the last reply, one by one. *at begins at 0. */
 bool actor_next_entry(const struct actor *actor, size_t *at, struct entry *ret_entry);

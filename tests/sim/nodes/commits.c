@@ -39,16 +39,6 @@ static struct word word_of(struct resp_item item)
     return word;
 }
 
-/* In the map that the last reply is. */
-static const struct resp_item *value_of(const struct actor *actor, const char *name)
-{
-    const struct resp_item *items = BUF_ITEMS(struct resp_item, &actor->items);
-    size_t at = 1;
-    for (; !span_equal(items[at].text, span_str(name)); at++)
-        ASSERT(at + 2 < BUF_COUNT(struct resp_item, &actor->items));
-    return &items[at + 1];
-}
-
 static void pause_and_move(struct actor *actor)
 {
     actor_sleep(actor, 50 * MS);
@@ -60,8 +50,8 @@ static struct stream_state read_state(struct actor *actor, const char *kind, uin
 {
     while (!actor_ask(actor, "ESCAN %s-%lu + - STATE CONSISTENCY %s COUNT 0", kind, number, level))
         pause_and_move(actor);
-    return (struct stream_state){word_of(*value_of(actor, "last")),
-                                 word_of(*value_of(actor, "token"))};
+    return (struct stream_state){word_of(*actor_value(actor, "last")),
+                                 word_of(*actor_value(actor, "token"))};
 }
 
 /* Frees the clauses. Now and then it hangs up, so that two copies are under way. */
@@ -82,8 +72,8 @@ static enum answer commit(struct actor *actor, struct buf *clauses, bool *ret_ha
     buf_release(clauses);
     if (actor_got(actor, "WRONGVER"))
         return ANSWER_CONFLICT;
-    return span_equal(value_of(actor, "outcome")->text, span_str("repeat")) ? ANSWER_REPEAT
-                                                                            : ANSWER_COMMITTED;
+    return span_equal(actor_value(actor, "outcome")->text, span_str("repeat")) ? ANSWER_REPEAT
+                                                                               : ANSWER_COMMITTED;
 }
 
 static void expect_conflict(struct actor *actor, struct buf *clauses, const char *why)
@@ -128,8 +118,8 @@ static void submit(struct actor *actor, uint64_t number)
     else if (answer == ANSWER_COMMITTED && transfer->has_winner)
         trace_fail(&world->trace, "two requests have committed transfer %lu", number);
     else if (answer == ANSWER_COMMITTED) {
-        expect_next(actor, &payee.last, value_of(actor, "versions")[1]);
-        expect_next(actor, &payer.last, value_of(actor, "versions")[2]);
+        expect_next(actor, &payee.last, actor_value(actor, "versions")[1]);
+        expect_next(actor, &payer.last, actor_value(actor, "versions")[2]);
     }
     transfer->has_winner |= answer == ANSWER_COMMITTED;
     transfer->is_done |= answer != ANSWER_CONFLICT;
@@ -143,7 +133,7 @@ static struct word append(struct actor *actor, const char *kind)
     bool has_copies;
     buf_printf(&clauses, "EVENT %s-%u Made -", kind, actor->number);
     ASSERT(commit(actor, &clauses, &has_copies) == ANSWER_COMMITTED);
-    return word_of(value_of(actor, "versions")[1]);
+    return word_of(actor_value(actor, "versions")[1]);
 }
 
 /* An erasure and an append between a read and its commit, and then a late copy of the erasure. */
@@ -200,7 +190,7 @@ static void handle_twice(struct actor *actor)
         answer = commit(actor, &own, &has_copies);
         stale = ticket;
     }
-    if (strcmp(word_of(value_of(actor, "versions")[1]).text, task.text) != 0)
+    if (strcmp(word_of(actor_value(actor, "versions")[1]).text, task.text) != 0)
         trace_fail(&actor->world->trace, "c%u has not one result for each task", actor->number);
 }
 
@@ -256,10 +246,10 @@ void commits_project(struct actor *actor)
                            checkpoint.text);
             continue;
         }
-        const struct resp_item *rows = value_of(actor, "events");
+        const struct resp_item *rows = actor_value(actor, "events");
         for (uint64_t i = 0; i < rows->parts; i++)
             transfer_of(world, resp_text_number(rows[2 + 2 * i].text))->projected++;
-        checkpoint = word_of(*value_of(actor, "checkpoint"));
+        checkpoint = word_of(*actor_value(actor, "checkpoint"));
         is_done = is_quiet && rows->parts == 0;
     }
     audit(world);

@@ -10,19 +10,22 @@
 /* Seeds in a million that have a lasting fault; and an overload, which takes long to simulate. */
 #define LASTING_CHANCE  30000U
 #define OVERLOAD_CHANCE 2000U
+#define SPLIT_CHANCE    150000U
 
 const char *const fault_names[FAULT_CLASSES] = {
-    "kill-bucket", "kill-netd",  "power-cut", "partition",   "hung-disk", "slow-disk",
-    "cut-link",    "hung-reads", "small-mtu", "slow-link",   "hot-key",   "many-appends",
-    "cold-loads",  "busy-group", "all-pages", "large-event", "corrupt"};
+    "kill-bucket", "kill-netd",  "power-cut",  "partition",   "hung-disk", "slow-disk",
+    "cut-link",    "hung-reads", "small-mtu",  "slow-link",   "hot-key",   "many-appends",
+    "cold-loads",  "busy-group", "all-pages",  "large-event", "corrupt",   "split",
+    "full-disk",   "lost-disk",  "flipped-bit"};
 
-static void strike(struct world *world, enum fault_class fault);
+static void draw_split(struct world *world);
+static void storm(struct world *world);
 static void heal(struct world *world);
 
 void faults_draw(struct world *world)
 {
     const struct options *options = &world->options;
-    for (unsigned i = 0; i < FAULT_CLASSES; i++) {
+    for (unsigned i = 0; i < FAULT_SPLIT; i++) {
         const bool is_drawn = prng_chance(&world->prng, 600000) && i < FAULT_SLOW_LINK;
         const bool lasts =
             prng_chance(&world->prng, i < FAULT_SLOW_LINK ? LASTING_CHANCE : OVERLOAD_CHANCE);
@@ -35,29 +38,39 @@ void faults_draw(struct world *world)
     /* Some reads must leave their node. */
     if (world->lasting[FAULT_SLOW_LINK] || world->lasting[FAULT_ALL_PAGES]) {
         world->node_count = ORACLE_NODES_MAX;
-        world->bucket_count = BUCKETS_MAX;
+        world->bucket_count = FIRST_BUCKETS_MAX;
     }
+    draw_split(world);
     heal(world);
+}
+
+/* The lasting faults are sized for the first buckets, so a seed with one draws no split. */
+static void draw_split(struct world *world)
+{
+    const struct options *options = &world->options;
+    bool splits = prng_chance(&world->prng, SPLIT_CHANCE) &&
+                  memchr(world->lasting, true, sizeof world->lasting) == NULL;
+    for (unsigned i = FAULT_SPLIT; i < FAULT_CLASSES; i++) {
+        splits |= options->with[i];
+        world->faults[i] =
+            (prng_chance(&world->prng, 600000) || options->with[i]) && !options->without[i];
+    }
+    world->faults[FAULT_SPLIT] = splits && !options->without[FAULT_SPLIT];
 }
 
 void faults_run(struct world *world)
 {
-    struct prng *prng = &world->prng;
     world->is_stormy = world->faults[FAULT_CUT_LINK];
-    world_pass(world, prng_below(prng, 4 * SECOND));
-    for (uint64_t strikes = prng_range(prng, 4, 24); strikes > 0; strikes--) {
-        const enum fault_class fault = (enum fault_class)prng_below(prng, FAULT_SLOW_LINK);
-        if (world->faults[fault])
-            strike(world, fault);
-        world_pass(world, prng_below(prng, PICK(prng, 10 * MS, 300 * MS, SECOND)));
-        if (prng_chance(prng, 400000))
-            heal(world);
-    }
-    world->is_stormy = false;
-    heal(world);
+    for (unsigned storms = 0; storms == 0 || splits_want_storm(world, storms); storms++)
+        storm(world);
+    world->is_stormy = world->splits.may_ambush = false;
+    if (world->splits.is_calm)
+        world_pass(world, CALM_NS);
+    if (world->faults[FAULT_SPLIT])
+        splits_await_end(world);
     world_pass(world, CALM_NS);
     world_expect_deliveries(world);
-    for (unsigned fault = FAULT_HUNG_DISK; fault < FAULT_CLASSES; fault++) {
+    for (unsigned fault = FAULT_HUNG_DISK; fault < FAULT_SPLIT; fault++) {
         if (!world->lasting[fault] || world->trace.failed)
             continue;
         lasting_run(world, (enum fault_class)fault);
@@ -66,10 +79,25 @@ void faults_run(struct world *world)
     }
 }
 
-static void strike(struct world *world, enum fault_class fault)
+static void storm(struct world *world)
 {
     struct prng *prng = &world->prng;
-    const uint32_t index = (uint32_t)prng_below(prng, world->node_count);
+    world_pass(world, prng_below(prng, 4 * SECOND));
+    for (uint64_t strikes = prng_range(prng, 4, 24); strikes > 0; strikes--) {
+        const enum fault_class fault = (enum fault_class)prng_below(prng, FAULT_SLOW_LINK);
+        if (world->faults[fault])
+            world_pass(world,
+                       faults_strike(world, fault, (uint32_t)prng_below(prng, world->node_count)));
+        world_pass(world, prng_below(prng, PICK(prng, 10 * MS, 300 * MS, SECOND)));
+        if (prng_chance(prng, 400000))
+            heal(world);
+    }
+    heal(world);
+}
+
+uint64_t faults_strike(struct world *world, enum fault_class fault, uint32_t index)
+{
+    struct prng *prng = &world->prng;
     struct machine *machine = &world->machines[index];
     trace_line(&world->trace, "fault: %s at n%u", fault_names[fault], index);
     world->totals.kills += fault < FAULT_PARTITION;
@@ -78,30 +106,33 @@ static void strike(struct world *world, enum fault_class fault)
     world->totals.stalls +=
         fault == FAULT_HUNG_DISK || fault == FAULT_SLOW_DISK || fault == FAULT_HUNG_READS;
     if (fault == FAULT_KILL_BUCKET) {
-        node_die(&machine->replicas[prng_below(prng, world->bucket_count)].process, NODE_KILLED);
+        const uint32_t slot = (uint32_t)prng_below(prng, machine_slots(machine));
+        node_die(&machine_replica(machine, slot)->process, NODE_KILLED);
     } else if (fault == FAULT_KILL_NETD) {
         machine_kill_netd(machine, prng_range(prng, 5 * MS, 200 * MS));
     } else if (fault == FAULT_POWER_CUT) {
         machine_cut_power(machine, prng_range(prng, 100 * MS, DOWN_NS_MAX));
     } else if (fault == FAULT_CUT_LINK) {
         faults_cut_link(world, index);
-        world_pass(world, prng_below(prng, HALF_ALIVE_NS_MAX));
+        return prng_below(prng, HALF_ALIVE_NS_MAX);
     } else if (fault == FAULT_SMALL_MTU) {
         faults_lower_mtu(world, index, (uint32_t)prng_below(prng, world->node_count));
-        world_pass(world, prng_below(prng, 2 * HALF_ALIVE_NS_MAX));
+        return prng_below(prng, 2 * HALF_ALIVE_NS_MAX);
     } else if (fault != FAULT_PARTITION) {
         faults_break_disk(world, fault, index, prng_below(prng, DOWN_NS_MAX));
-        world_pass(world, prng_below(prng, DOWN_NS_MAX));
+        return prng_below(prng, DOWN_NS_MAX);
     } else {
         for (uint32_t other = 0; other < world->node_count; other++)
             world->paths[index][other].is_cut = world->paths[other][index].is_cut = true;
     }
+    return 0;
 }
 
 void faults_break_disk(struct world *world, enum fault_class fault, uint32_t node, uint64_t hang_ns)
 {
-    for (uint32_t i = 0; i < world->bucket_count; i++) {
-        struct node_faults *disk = &world->machines[node].replicas[i].process.faults;
+    const struct machine *machine = &world->machines[node];
+    for (uint32_t i = 0; i < machine_slots(machine); i++) {
+        struct node_faults *disk = &machine_replica(machine, i)->process.faults;
         if (fault == FAULT_HUNG_DISK) {
             disk->hangs_until_ns = world->sched.now_ns + hang_ns;
         } else if (fault == FAULT_HUNG_READS) {
@@ -136,7 +167,9 @@ static void heal(struct world *world)
     for (uint32_t a = 0; a < world->node_count; a++) {
         for (uint32_t b = 0; b < world->node_count; b++)
             world->paths[a][b] = (struct path){.bytes_per_s = FAST_BYTES_PER_S};
-        for (uint32_t i = 0; i < world->bucket_count; i++)
-            world->machines[a].replicas[i].process.faults = HEALTHY_DISK;
+        struct machine *machine = &world->machines[a];
+        for (uint32_t i = 0; i < machine_slots(machine); i++)
+            machine_replica(machine, i)->process.faults = HEALTHY_DISK;
+        machine_set_disk_full(machine, false);
     }
 }

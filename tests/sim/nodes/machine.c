@@ -3,6 +3,7 @@
 
 #include "common/config_keys.h"
 #include "common/data_format.h"
+#include "common/generation.h"
 #include "proto/roster_records.h"
 #include "tests/sim/nodes/world.h"
 #include "tests/sim/planted/planted.h"
@@ -12,6 +13,7 @@
 /* How often a loop looks for events that doesn't wait for them. */
 #define POLL_NS (10 * US)
 
+static void empty_disk(struct machine *machine);
 static void log_line(void *ctx, enum log_level level, const char *line);
 static void power_on(void *ctx, uint64_t unused);
 static void start_netd(void *ctx, uint64_t unused);
@@ -29,15 +31,29 @@ void machine_init(struct world *world, uint32_t index)
                                 .index = index,
                                 .clock_ns = prng_range(&world->prng, SECOND, 1000 * SECOND),
                                 .skew_ns = prng_below(&world->prng, 50 * MS),
-                                .format = DATA_FORMAT_FIRST,
                                 .is_off = true};
     machine->log = (struct log){.level = world->trace.print ? LOG_DEBUG : LOG_ERROR + 1,
                                 .proc = "netd",
                                 .sink = log_line,
                                 .sink_ctx = machine};
-    for (uint32_t bucket = 0; bucket < world->bucket_count; bucket++)
-        replica_init(machine, bucket);
+    empty_disk(machine);
+    staging_init(machine);
     sched_after(&world->sched, prng_below(&world->prng, 300 * MS), power_on, machine, 0);
+}
+
+static void empty_disk(struct machine *machine)
+{
+    roster_release(&machine->roster);
+    machine->format = DATA_FORMAT_FIRST;
+    machine->generation = GENERATION_INITIAL;
+    machine->is_disk_full = false;
+    machine->staging = (struct staging){
+        .state = {.next_generation = GENERATION_NONE, .parent_generation = GENERATION_NONE}};
+    machine->staged_count = 0;
+    machine->bucket_count = machine->world->bucket_count;
+    machine->replicas = replicas_new(machine, machine->bucket_count);
+    for (uint32_t i = 0; i < machine->bucket_count; i++)
+        replica_enter_service(&machine->replicas[i]);
 }
 
 static void log_line(void *ctx, enum log_level level, const char *line)
@@ -58,7 +74,7 @@ void machine_configure(const struct machine *machine, struct config *ret_config)
     config->node.index = machine->index;
     config->listed = roster_size(&machine->roster);
     config->replication.factor = (uint32_t)min_u64(world->node_count, 3);
-    config->bucket.count = world->bucket_count;
+    config->bucket.count = machine->bucket_count;
     config->partition.count = PARTITIONS;
     const uint64_t event_bytes = world->lasting[FAULT_LARGE_EVENT] ? LARGE_EVENT_BYTES : 32 << 10;
     config->append.max_event_bytes = event_bytes;
@@ -72,6 +88,8 @@ void machine_configure(const struct machine *machine, struct config *ret_config)
     config->network.linearizable_reads = world->is_linearizable;
     if (world->options.has_workers)
         config->deletion.streams = strdup("*");
+    if (world->faults[FAULT_SPLIT])
+        config->deletion.within_ms = 1000;
     config->network.mdns = false;
     config->cluster.secret = strdup("the simulator's own secret");
     for (uint32_t i = 0; world->node_count > 1 && i < world->node_count; i++)
@@ -91,7 +109,8 @@ struct child_args machine_next_args(struct machine *machine, uint32_t index)
                                .had_log = machine->roster.count > 0,
                                .listed = machine->roster.count > 0,
                                .format = machine->format,
-                               .sharers = world->bucket_count};
+                               .generation = machine->generation,
+                               .sharers = machine->bucket_count};
 }
 
 /* --- netd's env --- */
@@ -147,7 +166,7 @@ static void power_on(void *ctx, uint64_t unused)
     machine->is_off = false;
     machine->age_ms = NODE_EPOCH_MS + machine->world->sched.now_ns / MS;
     start_netd(machine, 0);
-    for (uint32_t i = 0; i < machine->world->bucket_count; i++)
+    for (uint32_t i = 0; i < machine->bucket_count; i++)
         replica_start(&machine->replicas[i]);
 }
 
@@ -166,7 +185,7 @@ static void start_netd(void *ctx, uint64_t unused)
     sockets_fill_io(&process->io);
     machine_configure(machine, &process->config);
     struct child_args args = machine_next_args(machine, 0);
-    for (uint32_t i = 0; i < world->bucket_count; i++)
+    for (uint32_t i = 0; i < machine->bucket_count; i++)
         args.had_log |= machine->replicas[i].had_log;
     if (args.listed)
         roster_pack_message(&machine->roster, 0, &args.attached);
@@ -178,8 +197,10 @@ static void start_netd(void *ctx, uint64_t unused)
     trace_line(&world->trace, "n%u: netd starts", machine->index);
     ASSERT(netd_init(&process->netd, &around, &process->config, &args) == ERR_OK);
     PLANT(&process->netd.services, world->options.plant);
-    for (uint32_t i = 0; i < world->bucket_count; i++)
-        replica_on_netd(&machine->replicas[i]);
+    PLANT(&process->config, world->options.plant);
+    staging_on_netd(machine);
+    for (uint32_t i = 0; i < machine_slots(machine); i++)
+        replica_on_netd(machine_replica(machine, i));
     sched_after(&world->sched, NETD_TICK_MS * MS, on_tick, process, 0);
     process_wake(process);
 }
@@ -194,8 +215,8 @@ void machine_kill_netd(struct machine *machine, uint64_t down_ns)
     sockets_on_end(process);
     if (process->wire != NULL)
         wire_on_end(process->wire);
-    for (uint32_t i = 0; i < machine->world->bucket_count; i++)
-        replica_on_netd(&machine->replicas[i]);
+    for (uint32_t i = 0; i < machine_slots(machine); i++)
+        replica_on_netd(machine_replica(machine, i));
     sched_after(&machine->world->sched, down_ns, start_netd, machine, 0);
 }
 
@@ -205,9 +226,27 @@ void machine_cut_power(struct machine *machine, uint64_t down_ns)
         return;
     machine->is_off = true;
     machine_kill_netd(machine, 0);
-    for (uint32_t i = 0; i < machine->world->bucket_count; i++)
-        node_die(&machine->replicas[i].process, NODE_POWER_CUT);
+    for (uint32_t i = 0; i < machine_slots(machine); i++)
+        node_die(&machine_replica(machine, i)->process, NODE_POWER_CUT);
+    staging_on_power_cut(machine);
     sched_after(&machine->world->sched, down_ns, power_on, machine, 0);
+}
+
+void machine_replace(struct machine *machine, uint64_t down_ns)
+{
+    machine_cut_power(machine, down_ns);
+    for (uint32_t i = 0; i < machine->bucket_count; i++)
+        replica_retire(&machine->replicas[i]);
+    empty_disk(machine);
+}
+
+void machine_set_disk_full(struct machine *machine, bool is_full)
+{
+    machine->is_disk_full = is_full;
+    for (uint32_t i = 0; i < machine_slots(machine); i++) {
+        struct sim_disk *disk = machine_replica(machine, i)->process.disk;
+        sim_disk_set_capacity(disk, is_full ? sim_disk_used(disk) : UINT64_MAX);
+    }
 }
 
 /* --- turns --- */
@@ -256,6 +295,8 @@ static void on_turn(void *ctx, uint64_t time_ns)
                         process->machine, msg.u.format_needed.format);
         else if (msg.tag == TAG_nodes)
             store_list(process->machine, msg.u.nodes.nodes);
+        else if (msg.tag == TAG_split_plan)
+            staging_on_plan(process->machine, &msg.u.split_plan);
         else if (msg.tag == TAG_hold)
             sched_after(&world->sched, world_latency(world), hold, process->machine,
                         msg.u.hold.bucket);
@@ -269,8 +310,8 @@ static void raise_format(void *ctx, uint64_t format)
     if (machine->is_off)
         return;
     machine->format = max_u64(machine->format, format);
-    for (uint32_t i = 0; i < machine->world->bucket_count; i++)
-        replica_on_format(&machine->replicas[i]);
+    for (uint32_t i = 0; i < machine_slots(machine); i++)
+        replica_on_format(machine_replica(machine, i));
     if (machine->process == NULL)
         return;
     netd_on_format_raised(&machine->process->netd, machine->format);
@@ -292,6 +333,6 @@ static void store_list(struct machine *machine, struct span records)
 static void hold(void *ctx, uint64_t bucket)
 {
     struct machine *machine = ctx;
-    if (!machine->is_off && machine->roster.count > 0)
+    if (!machine->is_off && machine->roster.count > 0 && bucket < machine->bucket_count)
         replica_hold(&machine->replicas[bucket]);
 }

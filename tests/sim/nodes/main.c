@@ -15,7 +15,10 @@
 static const char *const plant_names[] = {
     "dollar-too-early",   "first-guard-dropped", "delivery-forgotten", "schedule-early",
     "delay-forgotten",    "schedule-not-loaded", "schedule-twice",     "pending-not-needed",
-    "any-request-is-own", "always-intact",       "any-ticket-holds",   "conflict-before-repeat"};
+    "any-request-is-own", "always-intact",       "any-ticket-holds",   "conflict-before-repeat",
+    "fence-times-out",    "any-resume",          "fenced-read",        "step-not-recovered",
+    "copied-beyond-mark", "report-before-sync",  "config-inherited",   "closed-unbound",
+    "history-missing",    "gone-early"};
 #define PLANTS (sizeof plant_names / sizeof *plant_names)
 
 struct command_line {
@@ -84,9 +87,14 @@ static struct command_line parse(int argc, char **argv)
         for (char *name; (key == '+' || key == '-') && (name = strsep(&optarg, ",")) != NULL;)
             classes[find_name(name, fault_names, FAULT_CLASSES)] = true;
         line.options.trace |= key == 't';
-        line.options.has_workers |= key == 'w' || line.options.plant >= PLANT_SCHEDULE_EARLY;
+        line.options.has_workers |= key == 'w';
         line.checks_determinism |= key == 'd';
     }
+    const int plant = line.options.plant;
+    const bool is_of_split = plant >= PLANT_FENCE_TIMES_OUT;
+    line.options.with[FAULT_SPLIT] |= is_of_split;
+    line.options.has_workers |=
+        is_of_split ? plant == PLANT_GONE_EARLY : plant >= PLANT_SCHEDULE_EARLY;
     return line;
 }
 
@@ -162,11 +170,18 @@ int main(int argc, char **argv)
         sum.kills += one->kills;
         sum.cuts += one->cuts;
         sum.stalls += one->stalls;
+        sum.switches += one->switches;
+        sum.cancels += one->cancels;
+        sum.rounds += one->rounds;
+        sum.disks += one->disks;
+        sum.erasures += one->erasures;
     }
     printf("virtual_s=%lu commands=%lu errors=%lu events=%lu transfers=%lu kills=%lu cuts=%lu "
            "stalls=%lu\n"
+           "switches=%lu cancels=%lu rounds=%lu broken_disks=%lu erasures=%lu\n"
            "%lu passed, %lu failed\n",
            sum.virtual_ns / SECOND, sum.commands, sum.errors, sum.events, sum.transfers, sum.kills,
-           sum.cuts, sum.stalls, line.seeds - failed, failed);
+           sum.cuts, sum.stalls, sum.switches, sum.cancels, sum.rounds, sum.disks, sum.erasures,
+           line.seeds - failed, failed);
     return failed > 0;
 }

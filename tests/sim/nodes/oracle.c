@@ -109,18 +109,18 @@ uint64_t oracle_check_bank(struct oracle *oracle)
     return events / 2;
 }
 
-void oracle_on_outage(struct oracle *oracle, uint32_t bucket, uint32_t node, uint64_t now_ns)
+void oracle_on_outage(struct oracle *oracle, uint32_t partition, uint32_t node, uint64_t now_ns)
 {
-    struct outage *outage = &oracle->outages[bucket][node];
+    struct outage *outage = &oracle->outages[partition][node];
     if (now_ns >= outage->ends_ns)
         outage->begun_ns = now_ns;
     outage->ends_ns = now_ns + RECOVERY_NS;
 }
 
-bool oracle_allows_stale(const struct oracle *oracle, uint32_t bucket, uint64_t now_ns)
+bool oracle_allows_stale(const struct oracle *oracle, uint32_t partition, uint64_t now_ns)
 {
     for (uint32_t node = 0; node < ORACLE_NODES_MAX; node++) {
-        const struct outage *outage = &oracle->outages[bucket][node];
+        const struct outage *outage = &oracle->outages[partition][node];
         if (now_ns < outage->ends_ns && now_ns + ELECTION_NS >= outage->begun_ns + STALE_AFTER_NS)
             return true;
     }

@@ -5,8 +5,8 @@
 #include "common/buf.h"
 #include "tests/sim/trace.h"
 
-#define ORACLE_NODES_MAX   5U
-#define ORACLE_BUCKETS_MAX 4U
+#define ORACLE_NODES_MAX  5U
+#define ORACLE_PARTITIONS 8U
 /* Orders come first, then accounts, then the streams of probes, then two hot ones. */
 #define ORACLE_ORDERS   6U
 #define ORACLE_ACCOUNTS 6U
@@ -39,7 +39,7 @@ struct oracle {
     struct trace *trace;
     struct buf sent; /* struct sent, by token - 1 */
     struct known_stream streams[ORACLE_STREAMS];
-    struct outage outages[ORACLE_BUCKETS_MAX][ORACLE_NODES_MAX]; /* the last of each replica */
+    struct outage outages[ORACLE_PARTITIONS][ORACLE_NODES_MAX]; /* the last on each node */
 };
 
 void oracle_init(struct oracle *oracle, struct trace *trace);
@@ -56,10 +56,10 @@ uint64_t oracle_length(const struct oracle *oracle, uint32_t stream);
 bool oracle_see(struct oracle *oracle, uint32_t stream, uint64_t version, uint64_t token);
 void oracle_acknowledge(struct oracle *oracle, uint64_t token, uint64_t version, uint32_t node);
 void oracle_refuse(struct oracle *oracle, uint64_t token);
-/* Faults keep this replica from a quorum now. */
-void oracle_on_outage(struct oracle *oracle, uint32_t bucket, uint32_t node, uint64_t now_ns);
-/* An outage has lasted so long that the manual allows stale reads of the bucket. */
-bool oracle_allows_stale(const struct oracle *oracle, uint32_t bucket, uint64_t now_ns);
+/* Faults keep the node's replica of this partition from a quorum now. */
+void oracle_on_outage(struct oracle *oracle, uint32_t partition, uint32_t node, uint64_t now_ns);
+/* An outage has lasted so long that the manual allows stale reads of the partition. */
+bool oracle_allows_stale(const struct oracle *oracle, uint32_t partition, uint64_t now_ns);
 /* All events were seen: transfers are whole, and each has built on the balance before it. Returns
  * their number. */
 uint64_t oracle_check_bank(struct oracle *oracle);

@@ -12,14 +12,13 @@
 #define OPEN_FILES      1024U
 #define SHELF_ALIGNMENT 4096U
 
-_Static_assert(BUCKETS_MAX <= ORACLE_BUCKETS_MAX, "the oracle knows each bucket");
-
 struct links {
     struct process *process;
     struct links_callbacks callbacks;
-    struct buf urgent[BUCKETS_MAX], other[BUCKETS_MAX];
+    struct buf urgent[2 * BUCKETS_MAX], other[2 * BUCKETS_MAX]; /* by slot */
 };
 
+static void replica_init(struct replica *replica);
 static void on_start(void *ctx, uint64_t unused);
 static void introduce(struct replica *replica);
 static void on_input(void *ctx, uint64_t unused);
@@ -28,6 +27,11 @@ static void deliver(void *ctx, uint64_t unused);
 static struct world *world_of(const struct replica *replica)
 {
     return replica->machine->world;
+}
+
+static uint32_t slot_of_replica(const struct replica *replica)
+{
+    return replica->bucket + (replica->is_staged ? replica->machine->bucket_count : 0);
 }
 
 static bool is_running(const struct replica *replica)
@@ -39,6 +43,7 @@ static bool is_healthy(const struct replica *replica)
 {
     const struct node_faults *disk = &replica->process.faults;
     return is_running(replica) && replica->machine->process != NULL &&
+           !replica->machine->is_disk_full &&
            disk->hangs_until_ns <= world_of(replica)->sched.now_ns &&
            disk->sync_ns_max <= HEALTHY_DISK.sync_ns_max;
 }
@@ -48,17 +53,17 @@ static bool may_reach_quorum(const struct replica *replica)
 {
     const struct world *world = world_of(replica);
     const uint32_t own = replica->machine->index;
-    uint32_t placed = 0, healthy = 0;
+    uint32_t healthy = 0;
     for (uint32_t node = 0; node < world->node_count; node++) {
-        const struct replica *other = &world->machines[node].replicas[replica->bucket];
-        placed += other->is_placed;
-        if (!other->is_placed || !is_healthy(other))
+        const struct machine *machine = &world->machines[node];
+        if (machine->bucket_count != replica->bucket_count ||
+            !is_healthy(&machine->replicas[replica->bucket]))
             continue;
         if (node != own && (world->paths[own][node].is_cut || world->paths[node][own].is_cut))
             return false;
         healthy++;
     }
-    return replica->machine->process != NULL && 2 * healthy > placed;
+    return replica->machine->process != NULL && 2 * healthy > min_u64(world->node_count, 3);
 }
 
 /* --- what the relay calls --- */
@@ -116,9 +121,12 @@ static void on_turn(void *ctx)
     bucket_get_replica_state(replica->process.bucket, &state);
     replica->had_log |= state.commit_idx >= LOG_BEGUN_IDX;
     struct world *world = world_of(replica);
-    if (!may_reach_quorum(replica))
-        oracle_on_outage(&world->oracle, replica->bucket, replica->machine->index,
-                         world->sched.now_ns);
+    if (world->faults[FAULT_SPLIT] && fences_on_turn(&world->fences, &replica->process))
+        splits_on_moment(replica->machine, true);
+    if (!replica->is_staged && !may_reach_quorum(replica)) {
+        for (uint32_t p = replica->bucket; p < PARTITIONS; p += replica->bucket_count)
+            oracle_on_outage(&world->oracle, p, replica->machine->index, world->sched.now_ns);
+    }
     if (replica->link != 0)
         report_replica(&replica->report, replica->process.bucket, node_now(&replica->process),
                        &news);
@@ -166,25 +174,32 @@ static void on_end(void *ctx, enum node_end end)
     deliver(replica, 0);
     struct links *links = process->links;
     replica->link = 0;
-    links->urgent[replica->bucket].len = links->other[replica->bucket].len = 0;
-    links->callbacks.on_process(links->callbacks.ctx, replica->bucket, false);
-    netd_on_bucket_ended(&process->netd, replica->bucket, replica->process.config.boot);
+    const uint32_t slot = slot_of_replica(replica);
+    links->urgent[slot].len = links->other[slot].len = 0;
+    links->callbacks.on_process(links->callbacks.ctx, slot, false);
+    if (!replica->is_staged)
+        netd_on_bucket_ended(&process->netd, replica->bucket, replica->process.config.boot);
     introduce(replica);
 }
 
 /* --- life --- */
 
-void replica_init(struct machine *machine, uint32_t bucket)
+struct replica *replicas_new(struct machine *machine, uint32_t bucket_count)
 {
+    struct replica *replicas = calloc(bucket_count, sizeof *replicas);
+    ASSERT(replicas != NULL);
+    for (uint32_t i = 0; i < bucket_count; i++) {
+        replicas[i] =
+            (struct replica){.machine = machine, .bucket = i, .bucket_count = bucket_count};
+        replica_init(&replicas[i]);
+    }
+    return replicas;
+}
+
+static void replica_init(struct replica *replica)
+{
+    const struct machine *machine = replica->machine;
     struct world *world = machine->world;
-    struct replica *replica = &machine->replicas[bucket];
-    struct config config;
-    machine_configure(machine, &config);
-    *replica =
-        (struct replica){.machine = machine,
-                         .bucket = bucket,
-                         .is_placed = placement_holds(bucket, config.node.count,
-                                                      config.replication.factor, machine->index)};
     const struct node_callbacks callbacks = {.ctx = replica,
                                              .on_turn = on_turn,
                                              .on_frame = on_frame,
@@ -192,17 +207,44 @@ void replica_init(struct machine *machine, uint32_t bucket)
                                              .on_end = on_end};
     node_init(&replica->process, &world->sched, &world->trace, &world->prng,
               &(struct bucket_config){0}, &callbacks);
-    snprintf(replica->process.name, sizeof replica->process.name, "n%c/b%c", '0' + machine->index,
-             '0' + bucket);
+    snprintf(replica->process.name, sizeof replica->process.name, "n%c/b%cof%c",
+             '0' + machine->index, '0' + replica->bucket, '0' + replica->bucket_count);
     sim_disk_set_name(replica->process.disk, replica->process.name);
     replica->process.faults = HEALTHY_DISK;
     node_set_clock(&replica->process, machine->clock_ns, 0);
-    const size_t len =
-        shelf_len(SHELF_BYTES, slot_count_bound(config.bucket.count, config.partition.count));
+    const size_t len = shelf_len(SHELF_BYTES, slot_count_bound(replica->bucket_count, PARTITIONS));
     void *memory = aligned_alloc(SHELF_ALIGNMENT, len);
     ASSERT(memory != NULL);
     memset(memory, 0, len);
-    ASSERT(shelf_open(&replica->shelf, memory, len, config.bucket.count, config.partition.count));
+    ASSERT(shelf_open(&replica->shelf, memory, len, replica->bucket_count, PARTITIONS));
+}
+
+/* A node with a list runs the buckets that have a directory, and waits to be asked for others. */
+void replica_enter_service(struct replica *replica)
+{
+    const struct machine *machine = replica->machine;
+    struct world *world = machine->world;
+    const uint32_t factor = (uint32_t)min_u64(world->node_count, 3);
+    replica->is_placed =
+        machine->roster.count > 0
+            ? replica->is_staged
+            : placement_holds(replica->bucket, world->node_count, factor, machine->index);
+    replica->is_staged = false;
+    if (!machine->is_off)
+        sched_after(&world->sched, prng_range(&world->prng, 5 * MS, 200 * MS), on_start, replica,
+                    0);
+}
+
+void replica_stage(struct replica *replica)
+{
+    replica->is_placed = replica->is_staged = true;
+    replica_start(replica);
+}
+
+void replica_retire(struct replica *replica)
+{
+    replica->is_placed = false;
+    node_die(&replica->process, NODE_KILLED);
 }
 
 static void on_start(void *ctx, uint64_t unused)
@@ -219,11 +261,14 @@ void replica_start(struct replica *replica)
         return;
     struct config config;
     struct child_args args = machine_next_args(machine, replica->bucket);
-    args.had_log |= replica->had_log;
+    args.had_log = replica->had_log || (args.had_log && !replica->is_staged);
     machine_configure(machine, &config);
     settings_of_bucket(&config, &args, OPEN_FILES, &process->config);
     shelf_clear(&replica->shelf);
-    process->config.shelf = &replica->shelf;
+    if (replica->is_staged)
+        settings_stage(&machine->staging.state.plan, &process->config);
+    else
+        process->config.shelf = &replica->shelf;
     process->config.timers_per_turn = 1;
     process->config.idle_settings_max = 1;
     PLANT(&process->config, machine->world->options.plant);
@@ -255,7 +300,7 @@ void replica_on_netd(struct replica *replica)
 {
     struct process *process = replica->machine->process;
     if (process != NULL) {
-        if (replica->is_placed)
+        if (replica->is_placed && !replica->is_staged)
             router_set_shelf(process->netd.services.router, replica->bucket, &replica->shelf);
         introduce(replica);
     } else if (replica->link != 0) {
@@ -274,15 +319,17 @@ static void introduce(struct replica *replica)
 {
     struct process *process = replica->machine->process;
     const enum bucket_state state = is_running(replica) ? BUCKET_UP : BUCKET_STARTING;
-    netd_on_bucket_state(&process->netd, replica->bucket, replica->is_placed ? state : BUCKET_DOWN,
-                         replica->is_placed);
+    if (replica->bucket_count == replica->machine->bucket_count)
+        netd_on_bucket_state(&process->netd, replica->bucket,
+                             replica->is_placed ? state : BUCKET_DOWN, replica->is_placed);
     process_wake(process);
     if (!is_running(replica))
         return;
     replica->link = relay_new_link(&replica->relay);
     replica->report = (struct report){0};
     replica->from_netd.len = replica->to_netd.len = 0;
-    process->links->callbacks.on_process(process->links->callbacks.ctx, replica->bucket, true);
+    process->links->callbacks.on_process(process->links->callbacks.ctx, slot_of_replica(replica),
+                                         true);
     node_begin(&replica->process);
     node_add_link(&replica->process, replica->link);
     bucket_on_link_up(replica->process.bucket, replica->link);
@@ -333,7 +380,7 @@ static void deliver(void *ctx, uint64_t unused)
         return;
     const struct links *links = replica->machine->process->links;
     for (struct span rest = buf_span(&replica->to_netd); msg_unpack(&rest, &msg) == ERR_OK;)
-        links->callbacks.on_message(links->callbacks.ctx, replica->bucket, &msg);
+        links->callbacks.on_message(links->callbacks.ctx, slot_of_replica(replica), &msg);
     replica->to_netd.len = 0;
     process_wake(links->process);
 }
@@ -352,7 +399,8 @@ struct links *links_new(struct netd_env *env, const struct config *config, const
 
 struct buf *links_outbox(struct links *links, uint32_t bucket, bool urgent)
 {
-    if (links->process->machine->replicas[bucket].link == 0)
+    const struct machine *machine = links->process->machine;
+    if (bucket >= machine_slots(machine) || machine_replica(machine, bucket)->link == 0)
         return NULL;
     return urgent ? &links->urgent[bucket] : &links->other[bucket];
 }
@@ -370,9 +418,9 @@ void links_hurry(struct links *links)
 
 void links_flush(struct links *links, uint32_t bucket)
 {
-    struct replica *replica = &links->process->machine->replicas[bucket];
     if (links->urgent[bucket].len + links->other[bucket].len == 0)
         return;
+    struct replica *replica = machine_replica(links->process->machine, bucket);
     buf_append_span(&replica->from_netd, buf_span(&links->urgent[bucket]));
     buf_append_span(&replica->from_netd, buf_span(&links->other[bucket]));
     links->urgent[bucket].len = links->other[bucket].len = 0;
@@ -384,6 +432,6 @@ void links_flush(struct links *links, uint32_t bucket)
 
 void links_flush_all(struct links *links)
 {
-    for (uint32_t i = 0; i < links->process->config.bucket.count; i++)
+    for (uint32_t i = 0; i < machine_slots(links->process->machine); i++)
         links_flush(links, i);
 }

@@ -40,10 +40,15 @@ void roles_wander(struct actor *actor)
     actor->node = (uint32_t)prng_below(&actor->prng, actor->world->node_count);
 }
 
-uint32_t roles_bucket_of(const struct world *world, uint32_t stream)
+static uint32_t partition_of_stream(const struct world *world, uint32_t stream)
 {
     const struct uuid key = uuid_partition_key(span_str(world->oracle.streams[stream].name));
-    return bucket_of(uuid_hash(&key) % PARTITIONS, world->bucket_count);
+    return uuid_hash(&key) % PARTITIONS;
+}
+
+uint32_t roles_bucket_of(const struct world *world, uint32_t stream)
+{
+    return bucket_of(partition_of_stream(world, stream), world->bucket_count);
 }
 
 /* The length that a read which is sent now must see (docs/guides/connecting.md). */
@@ -74,7 +79,7 @@ static void expect_fresh(struct actor *actor, uint32_t stream, uint64_t length, 
 {
     const struct world *world = actor->world;
     if (length < due && !world->is_linearizable && world->node_count > 1 &&
-        oracle_allows_stale(&world->oracle, roles_bucket_of(world, stream), now_of(actor)))
+        oracle_allows_stale(&world->oracle, partition_of_stream(world, stream), now_of(actor)))
         due = actor->seen[stream]; /* not even then does a connection read an older state */
     if (length < due)
         trace_fail(&actor->world->trace, "c%u sees %lu events of stream %u, and must see %lu",
@@ -401,6 +406,7 @@ static void begin_workers(struct world *world)
     begin(world, commits_submit, (uint32_t)prng_range(&world->prng, 2, 3));
     world->writers = world->actors;
     begin(world, commits_project, 1);
+    begin(world, secrets_keep, world->faults[FAULT_SPLIT]);
     begin(world, queues_consume, (uint32_t)prng_range(&world->prng, 2, 4));
 }
 

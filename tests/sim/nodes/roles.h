@@ -1,4 +1,4 @@
-/* What the roles of roles.c, crowds.c, commits.c, deadlines.c and queues.c share. */
+/* What the roles of roles.c, crowds.c and the workers' files share. */
 #pragma once
 
 #include <stdlib.h>
@@ -38,5 +38,5 @@ char *roles_padding(struct actor *actor, size_t len);
 /* id: "*", or the expected version. */
 bool roles_append(struct actor *actor, uint32_t stream, const char *id, size_t padding);
 
-actor_role commits_submit, commits_project;
+actor_role commits_submit, commits_project, secrets_keep;
 actor_role deadlines_keep, queues_produce, queues_consume, queues_audit;

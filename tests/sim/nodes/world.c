@@ -27,6 +27,8 @@ bool world_run(struct world *world, const struct options *options)
     for (uint32_t i = 0; i < world->node_count; i++)
         machine_init(world, i);
     roles_begin(world);
+    if (world->faults[FAULT_SPLIT])
+        splits_begin(world);
     faults_run(world);
 
     world->phase = PHASE_DRAIN;
@@ -36,6 +38,7 @@ bool world_run(struct world *world, const struct options *options)
     roles_audit(world);
     wait_for_none(world, &world->actors, "readers");
     wait_for_health(world);
+    world->totals.rounds = world->fences.rounds;
     world->totals.hash = world->trace.hash;
     world->totals.virtual_ns = world->sched.now_ns;
     return !world->trace.failed;

@@ -5,15 +5,18 @@
  *   world.c    a seed from its first to its last event: begin here
  *   faults.c   what breaks, and when
  *   lasting.c  what is half alive for long, and the oracle of progress
+ *   splits.c   an operator who adds buckets, and faults that aim at that split
  *   machine.c  a node: its supervisor, and the turns of its netd
+ *   staging.c  the supervisor's part in a split
  *   replica.c  a bucket's process, and netd's links to it
  *   wire.c     connections between nodes
  *   socket.c   connections of clients
  *   actor.c    a client: it sends commands and waits for replies, on a fiber
  *   roles.c    what clients do, and what they expect
  *   crowds.c   the clients of an overload
- *   commits.c, deadlines.c, queues.c  the clients of --workers, with their oracles
+ *   commits.c, deadlines.c, queues.c, secrets.c  the clients of --workers, with their oracles
  *   oracle.c   all events that were sent and seen
+ *   fences.c   the invariants of a split, in the logs
  *   main.c     the command line
  *
  * tests/sim/cluster looks into one bucket much more closely, and breaks its disks in many more
@@ -27,11 +30,15 @@
 #include "common/assert.h"
 #include "netd/netd.h"
 #include "proto/shelf.h"
+#include "supervisor/node/split_rules.h"
+#include "tests/sim/nodes/fences.h"
 #include "tests/sim/nodes/oracle.h"
 #include "tests/sim/node.h"
 
-#define BUCKETS_MAX       4U
-#define PARTITIONS        8U
+#define PARTITIONS ORACLE_PARTITIONS
+/* At the start, and after splits. */
+#define FIRST_BUCKETS_MAX 4U
+#define BUCKETS_MAX       PARTITIONS
 #define LARGE_EVENT_BYTES (8U << 20)
 #define HEALTHY_DISK                                                                               \
     ((struct node_faults){.latency_ns_min = 5 * US,                                                \
@@ -61,6 +68,11 @@ enum fault_class {
     FAULT_ALL_PAGES,
     FAULT_LARGE_EVENT,
     FAULT_CORRUPT, /* as rare as these: the sealed segments of one node */
+    /* The store gets more buckets. The classes after this one come only with that. */
+    FAULT_SPLIT,
+    FAULT_FULL_DISK,
+    FAULT_LOST_DISK, /* an empty node with the first settings replaces one */
+    FAULT_FLIPPED_BIT,
     FAULT_CLASSES
 };
 extern const char *const fault_names[FAULT_CLASSES];
@@ -75,6 +87,7 @@ struct options {
 
 struct totals {
     uint64_t hash, virtual_ns, commands, errors, events, transfers, kills, cuts, stalls;
+    uint64_t switches, cancels, rounds, disks, erasures; /* of splits */
 };
 
 /* One incarnation of a node's netd. */
@@ -94,8 +107,8 @@ struct process {
 
 struct replica {
     struct machine *machine;
-    uint32_t bucket;
-    bool is_placed, had_log;
+    uint32_t bucket, bucket_count;
+    bool is_placed, is_staged, had_log;
     struct node process;
     struct relay relay;
     struct report report;
@@ -105,16 +118,32 @@ struct replica {
     bool plans_turn, plans_delivery;
 };
 
+/* What a supervisor knows of splits. */
+struct staging {
+    struct split_state state; /* as in meta.json */
+    struct buf packed;        /* the bytes of its plan */
+    struct buf offered;       /* netd's last split_plan, until the next turn */
+    struct buf told;          /* the last split_stored */
+    struct buf failure;
+    struct replica *previous; /* the parents, until they are removed */
+    uint32_t previous_count;
+    uint64_t removed_ns; /* when the running removal ends; 0: none is running */
+    uint64_t stalled_until_ns;
+};
+
 struct machine {
     struct world *world;
     uint32_t index;
     struct log log;
     uint64_t clock_ns, skew_ns; /* of its monotonic clock, and of its time of day */
-    uint64_t boots, age_ms, format;
+    uint64_t boots, age_ms, format, generation;
     struct roster roster; /* as in meta.json */
-    bool is_off;
+    bool is_off, is_disk_full;
     struct process *process; /* NULL: no netd runs */
-    struct replica replicas[BUCKETS_MAX];
+    /* Each bucket and each child has an item, also where it isn't placed. */
+    struct replica *replicas, *staged;
+    uint32_t bucket_count, staged_count;
+    struct staging staging;
 };
 
 /* From one node to another. */
@@ -140,17 +169,31 @@ enum crowd_kind {
     CROWD_LARGE_EVENT, /* appends it, reads it at any node, and leaves */
 };
 
+/* The operator's side of a seed's splits. */
+struct splits {
+    uint32_t wanted;  /* buckets */
+    uint32_t cancels; /* that are still to come */
+    uint64_t requests, ambush_chance;
+    uint64_t revision; /* of the newest plan that any node has heard of */
+    bool is_open;      /* that plan */
+    bool is_calm;      /* the operator waits until the faults have ended */
+    bool may_ambush, has_broken_disk, has_lost_data;
+};
+
 struct world {
     struct options options;
     struct sched sched;
     struct trace trace;
     struct prng prng;
     struct fibers fibers;
-    uint32_t node_count, bucket_count;
+    uint32_t node_count;
+    uint32_t bucket_count; /* as in the settings, until a seed's splits have ended */
     bool is_linearizable, faults[FAULT_CLASSES], lasting[FAULT_CLASSES];
     struct machine machines[ORACLE_NODES_MAX];
     struct path paths[ORACLE_NODES_MAX][ORACLE_NODES_MAX];
     struct oracle oracle;
+    struct splits splits;
+    struct fences fences;
     struct buf jobs;      /* of queues.c */
     struct buf transfers; /* of commits.c */
     enum phase phase;
@@ -182,6 +225,8 @@ static inline uint64_t world_latency(struct world *world)
 void faults_draw(struct world *world);
 /* Lets time pass through all of them. Afterwards nothing is broken. */
 void faults_run(struct world *world);
+/* One of a storm. Returns how long it should last. */
+uint64_t faults_strike(struct world *world, enum fault_class fault, uint32_t node);
 /* FAULT_HUNG_DISK or FAULT_HUNG_READS, for that time; or FAULT_SLOW_DISK. */
 void faults_break_disk(struct world *world, enum fault_class fault, uint32_t node,
                        uint64_t hang_ns);
@@ -193,6 +238,25 @@ void faults_lower_mtu(struct world *world, uint32_t from, uint32_t to);
 /* --- lasting.c --- */
 void lasting_run(struct world *world, enum fault_class fault);
 
+/* --- splits.c --- */
+void splits_begin(struct world *world);
+/* After so many storms, the split isn't over yet and should meet another one. */
+bool splits_want_storm(const struct world *world, unsigned storms);
+/* After the faults. */
+void splits_await_end(struct world *world);
+/* A supervisor is told of this plan. */
+void splits_on_plan(struct machine *machine, const struct msg_split_plan *plan);
+/* The split has got on at this machine, so a fault may follow. is_step: bucket 0 has committed one.
+ */
+void splits_on_moment(struct machine *machine, bool is_step);
+
+/* --- staging.c --- */
+void staging_init(struct machine *machine);
+void staging_on_plan(struct machine *machine, const struct msg_split_plan *plan);
+/* A new netd runs. */
+void staging_on_netd(struct machine *machine);
+void staging_on_power_cut(struct machine *machine);
+
 /* --- machine.c --- */
 void machine_init(struct world *world, uint32_t index);
 void machine_configure(const struct machine *machine, struct config *ret_config);
@@ -200,6 +264,22 @@ struct child_args machine_next_args(struct machine *machine, uint32_t index);
 /* Its processes end, and are started again after that time. */
 void machine_kill_netd(struct machine *machine, uint64_t down_ns);
 void machine_cut_power(struct machine *machine, uint64_t down_ns);
+/* An empty node starts in its place after that time. */
+void machine_replace(struct machine *machine, uint64_t down_ns);
+void machine_set_disk_full(struct machine *machine, bool is_full);
+
+/* As netd numbers them: the buckets, and then the children. */
+static inline uint32_t machine_slots(const struct machine *machine)
+{
+    return machine->bucket_count + machine->staged_count;
+}
+
+static inline struct replica *machine_replica(const struct machine *machine, uint32_t slot)
+{
+    return slot < machine->bucket_count ? &machine->replicas[slot]
+                                        : &machine->staged[slot - machine->bucket_count];
+}
+
 static inline struct process *process_of(struct netd_env *env)
 {
     return (struct process *)((char *)env - offsetof(struct process, env));
@@ -209,7 +289,14 @@ static inline struct process *process_of(struct netd_env *env)
 void process_wake(struct process *process);
 
 /* --- replica.c --- */
-void replica_init(struct machine *machine, uint32_t bucket);
+/* The buckets of a store with this count, on empty disks. None is placed yet. */
+struct replica *replicas_new(struct machine *machine, uint32_t bucket_count);
+/* It is one of machine->replicas from now on, and starts soon if it belongs on this node. */
+void replica_enter_service(struct replica *replica);
+/* It is one of machine->staged, and starts now. */
+void replica_stage(struct replica *replica);
+/* Kills its process, which isn't started again. */
+void replica_retire(struct replica *replica);
 void replica_start(struct replica *replica);
 /* The bucket's leader asks this node to run it. */
 void replica_hold(struct replica *replica);

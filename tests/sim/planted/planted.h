@@ -200,6 +200,17 @@ enum planted {
     PLANT_ALWAYS_INTACT,          /* INTACT overlooks erasures */
     PLANT_ANY_TICKET_HOLDS,       /* a ticket outlives its delivery */
     PLANT_CONFLICT_BEFORE_REPEAT, /* another bucket's conflict hides that a command is done */
+    /* Of splits: and for these, in seeds that have one. */
+    PLANT_FENCE_TIMES_OUT,    /* a leader lifts its fence after a round's time */
+    PLANT_ANY_RESUME,         /* the end of an earlier round lifts a fence */
+    PLANT_FENCED_READ,        /* a fenced replica serves reads */
+    PLANT_STEP_NOT_RECOVERED, /* a checkpoint lacks the log's step */
+    PLANT_COPIED_BEYOND_MARK, /* a divider's mark doesn't cover the entries that it has copied */
+    PLANT_REPORT_BEFORE_SYNC, /* a divider reports a round before its closing entries commit */
+    PLANT_CONFIG_INHERITED,   /* a child takes its parent's voters */
+    PLANT_CLOSED_UNBOUND,     /* a divider closes its log without a bound */
+    PLANT_HISTORY_MISSING,    /* a plan adds no history for the children's generation */
+    PLANT_GONE_EARLY,         /* an erasure doesn't wait for children and replaced parents */
 };
 
 /* The edits add a field `planted` to the configurations and states that a simulator passes here. */

@@ -1,0 +1,31 @@
+/* The invariants of a split (proto/split.h), checked in the logs after each turn of a replica. Most
+ * violations would reach a client only after a further fault, and rarely even then.
+ *
+ *   - A log's committed step never falls, whatever restarts.
+ *   - No log has a step before bucket 0 has committed it.
+ *   - A fenced log commits no event.
+ *   - When the switch is committed, every parent is fenced. Each child has committed all its
+ * events, and a position or a bound as high as its parent's.
+ *   - The children's generation is among the store's histories. */
+#pragma once
+
+#include "tests/sim/node.h"
+#include "tests/sim/nodes/oracle.h"
+
+/* The most that any replica of a log has committed. */
+struct known_log {
+    uint64_t plan; /* of a staged log; else 0 */
+    uint64_t commit_idx, high;
+    uint64_t history; /* the last one of the lineage */
+    uint64_t events[ORACLE_PARTITIONS];
+    uint32_t step;
+};
+
+/* It begins as zero. */
+struct fences {
+    struct known_log logs[2 * ORACLE_PARTITIONS]; /* by bucket count + bucket */
+    uint64_t rounds;
+};
+
+/* After a turn of this replica. True: it is the first to commit a step of bucket 0. */
+bool fences_on_turn(struct fences *fences, const struct node *replica);
