@@ -38,6 +38,8 @@ static int run_task(struct archive *archive, const struct log *log)
         return generations_list(archive);
     case ARCHIVE_TASK_REMOVE:
         return generations_remove(archive);
+    case ARCHIVE_TASK_SURVEY:
+        return survey_run(archive);
     }
     return EXIT_FAILURE;
 }

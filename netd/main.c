@@ -8,6 +8,8 @@
 #include "netd/commands/status.h"
 #include "netd/loop.h"
 #include "netd/peers/join.h"
+#include "netd/peers/roll_call.h"
+#include "netd/peers/waiting.h"
 
 struct daemon {
     struct netd_loop running;
@@ -73,13 +75,18 @@ static void on_stats(void *ctx, struct buf *out, struct buf *state)
     buf_printf(out, "certificate_expiry_s %lu\n", running->sockets.tls.expires_s);
 }
 
-/* A node that joins starts this program once for that alone, so that the supervisor needn't talk to
+/* The supervisor starts this program for a join or a roll call alone, so that it needn't talk to
  * the network. The answer goes to descriptor 0, a file in memory. */
-_Noreturn static void join(const struct daemon *daemon, const struct msg_join_req *request)
+_Noreturn static void run_task(const struct daemon *daemon, const struct msg *request)
 {
     struct buf reply = {0};
     sandbox_enter_netd(&daemon->config, &daemon->log);
-    join_ask(&daemon->config, &daemon->log, *request, &reply);
+    if (request->tag == TAG_join_req) {
+        waiting_begin(&daemon->config);
+        join_ask(&daemon->config, &daemon->log, request->u.join_req, &reply);
+    } else {
+        roll_call_ask(&daemon->config, request->u.reload_req.members, &reply);
+    }
     _exit(write(STDIN_FILENO, reply.ptr, reply.len) == (ssize_t)reply.len ? 0 : 1);
 }
 
@@ -90,8 +97,9 @@ int main(int argc, char **argv)
     child_init(argc, argv, "netd", &daemon->args, &daemon->config, &daemon->log);
     struct span attached = buf_span(&daemon->args.attached);
     struct msg msg;
-    if (attached.len > 0 && msg_unpack(&attached, &msg) == ERR_OK && msg.tag == TAG_join_req)
-        join(daemon, &msg.u.join_req);
+    if (attached.len > 0 && msg_unpack(&attached, &msg) == ERR_OK &&
+        (msg.tag == TAG_join_req || msg.tag == TAG_reload_req))
+        run_task(daemon, &msg);
     priority_prompt();
     sandbox_deny_io_uring();
     int error = uv_loop_init(&daemon->loop);

@@ -66,6 +66,7 @@ users_file_lib = static_library('users_file', 'clients/users_file.c',
 peers_lib = static_library('peers', 'env/posix.c',
   'discovery/mdns.c', 'discovery/socket.c',
   'peers/addresses.c', 'peers/dial.c', 'peers/join.c', 'peers/sockets.c', 'peers/wire.c',
+  'peers/roll_call.c', 'peers/waiting.c',
   include_directories: root, dependencies: [uv, xxhash, ssl],
   link_with: [netd_core_lib, proto_lib, common_lib])
 netd_lib = static_library('netd', 'loop.c', 'shelves.c',

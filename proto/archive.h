@@ -42,10 +42,20 @@ enum archive_task_kind {
     ARCHIVE_TASK_VERIFY,
     ARCHIVE_TASK_LIST,
     ARCHIVE_TASK_REMOVE,
+    ARCHIVE_TASK_SURVEY, /* of the newest generation, unless one is named; see survey_run */
 };
 
-/* A refusal of reload_req that passes by itself. */
+/* Who answers at the address of a member. */
+enum presence {
+    PRESENCE_SILENT,
+    PRESENCE_EMPTY,    /* a node with the cluster's secret that has no events */
+    PRESENCE_RUNS,     /* any other node with that secret */
+    PRESENCE_STRANGER, /* somebody who refuses the secret */
+};
+
+/* Refusals of reload_req that pass by themselves. */
 #define ARCHIVE_STILL_STARTING "this node is still starting"
+#define ARCHIVE_STILL_ASKING   "this node is still asking the other members"
 
 const char *archive_wait_text(uint64_t waits);
 /* This wait doesn't end by itself. */

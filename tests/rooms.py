@@ -95,7 +95,7 @@ ROOMS = {
 
     "archived/core": "",
     "archived/object": "archived/core/name.h bucketd/core/log",
-    "archived/storage": "archived/core/listing.h archived/core/versions.h archived/object/key.h",
+    "archived/storage": "archived/core/listing.h archived/core/versions.h archived/object",
     "archived/ship": "archived/core archived/object archived/storage bucketd/core/log bucketd/readonly"
                      " proto/client/control.h",
     "archived/tools": "archived/object archived/storage bucketd/core/log bucketd/core/repair/rewrite.h"

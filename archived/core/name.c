@@ -31,6 +31,12 @@ static const struct field marker_fields[] = {
     {offsetof(struct marker_name, listed_ms), 12},
     {0, 0},
 };
+static const struct field members_fields[] = {
+    {offsetof(struct members_name, number), 10},
+    {offsetof(struct members_name, key_id), 8},
+    {offsetof(struct members_name, random), 16},
+    {0, 0},
+};
 static const char digits[] = "0123456789abcdef";
 
 static void print_fields(const struct field *fields, const void *name, char *text);
@@ -59,6 +65,16 @@ bool marker_name_parse(const char *text, struct marker_name *ret_name)
 {
     return strncmp(text, MARKER_PREFIX, strlen(MARKER_PREFIX)) == 0 &&
            parse_fields(marker_fields, text + strlen(MARKER_PREFIX), ret_name);
+}
+
+void members_name_print(const struct members_name *name, char text[static OBJECT_NAME_SIZE])
+{
+    print_fields(members_fields, name, text);
+}
+
+bool members_name_parse(const char *text, struct members_name *ret_name)
+{
+    return parse_fields(members_fields, text, ret_name);
 }
 
 static void print_fields(const struct field *fields, const void *name, char *text)

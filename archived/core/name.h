@@ -1,5 +1,5 @@
-/* The names in a bucket's folder of the archive (docs/internals/archive-format.md). They are all
- * that the planner knows of the archive. Pure. */
+/* The names in the folders of the archive (docs/internals/archive-format.md). They are all that
+ * the planner knows of the archive. Pure. */
 #pragma once
 
 #include "common/bytes.h"
@@ -25,10 +25,19 @@ struct marker_name {
     uint64_t listed_ms; /* that listing began so long before the marker was written */
 };
 
+/* An object in the folder of a generation's members. */
+struct members_name {
+    uint64_t number; /* above all that its writer has listed; it comes first in the rank */
+    uint64_t key_id;
+    uint64_t random; /* keeps the objects of two writers apart */
+};
+
 void object_name_print(const struct object_name *name, char text[static OBJECT_NAME_SIZE]);
 bool object_name_parse(const char *text, struct object_name *ret_name);
 void marker_name_print(const struct marker_name *name, char text[static OBJECT_NAME_SIZE]);
 bool marker_name_parse(const char *text, struct marker_name *ret_name);
+void members_name_print(const struct members_name *name, char text[static OBJECT_NAME_SIZE]);
+bool members_name_parse(const char *text, struct members_name *ret_name);
 
 static inline bool object_is_empty(const struct object_name *name)
 {

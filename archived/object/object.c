@@ -85,24 +85,30 @@ void object_seal(struct buf *object, const struct archive_key *key, const struct
     ASSERT(run_cipher(object, key, name, true));
 }
 
-/* In place. The secret is used once, so the nonce can be zero. */
 static bool run_cipher(struct buf *object, const struct archive_key *key,
                        const struct object_name *name, bool seals)
+{
+    char text[OBJECT_NAME_SIZE];
+    object_name_print(name, text);
+    return object_run_cipher(object, key, text, seals);
+}
+
+/* The secret is used once, so the nonce can be zero. */
+bool object_run_cipher(struct buf *object, const struct archive_key *key, const char *name,
+                       bool seals)
 {
     static const uint8_t nonce[12];
     const int front = sizeof(struct object_envelope);
     uint8_t *body = object->ptr + front;
     uint8_t *tag = object->ptr + object->len - OBJECT_TAG_BYTES;
     uint8_t secret[ARCHIVE_KEY_BYTES];
-    char text[OBJECT_NAME_SIZE];
     int len;
     archive_key_derive(key, span_of(body - OBJECT_SALT_BYTES, OBJECT_SALT_BYTES), secret);
-    object_name_print(name, text);
     EVP_CIPHER_CTX *gcm = EVP_CIPHER_CTX_new();
     ASSERT(gcm != NULL);
     const bool is_good =
         EVP_CipherInit_ex(gcm, EVP_aes_256_gcm(), NULL, secret, nonce, seals) == 1 &&
-        EVP_CipherUpdate(gcm, NULL, &len, (const uint8_t *)text, (int)strlen(text)) == 1 &&
+        EVP_CipherUpdate(gcm, NULL, &len, (const uint8_t *)name, (int)strlen(name)) == 1 &&
         EVP_CipherUpdate(gcm, NULL, &len, object->ptr, front) == 1 &&
         EVP_CipherUpdate(gcm, key->id != 0 ? body : NULL, &len, body, (int)(tag - body)) == 1 &&
         (seals || EVP_CIPHER_CTX_ctrl(gcm, EVP_CTRL_GCM_SET_TAG, OBJECT_TAG_BYTES, tag) == 1) &&

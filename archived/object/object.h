@@ -63,6 +63,10 @@ void object_writer_end(struct object_writer *writer, struct object_name *name);
 /* Completes what a writer has made, once its name is known. The envelope needs bucket and salt. */
 void object_seal(struct buf *object, const struct archive_key *key, const struct object_name *name,
                  struct object_envelope envelope, const struct object_head *head);
+/* Encrypts all between the envelope and the tag in place, and writes the tag. Unless it `seals`, it
+ * does the reverse, and returns false if the tag is wrong. */
+bool object_run_cipher(struct buf *object, const struct archive_key *key, const char *name,
+                       bool seals);
 
 /* Zeroed is valid to release, and to open again. */
 struct object_reader {

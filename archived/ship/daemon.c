@@ -13,7 +13,9 @@
 #include "archived/core/rounds.h"
 #include "archived/ship/key_files.h"
 #include "archived/ship/peer_reader.h"
+#include "archived/ship/recorder.h"
 #include "archived/ship/workers.h"
+#include "archived/storage/members.h"
 #include "common/archive_url.h"
 #include "common/clock.h"
 #include "proto/child.h"
@@ -29,6 +31,8 @@ struct daemon {
     struct control_client *control;
     struct workers *workers;
     struct peer_reader *peer_reader;
+    struct recorder *recorder;
+    struct buf members; /* the archive_members that an empty node has found */
     int wake_fd, signal_fd;
     struct rounds rounds;
     bool can_ship;                  /* the key has been read */
@@ -46,10 +50,12 @@ struct daemon {
 struct probe {
     struct storage *storage;
     enum archive_prefix prefix;
+    struct members_folder folder; /* of the newest generation */
 };
 
 static void carry_out(struct daemon *daemon, enum round_action action);
 static void begin_round(struct daemon *daemon);
+static void tell_recorder(struct daemon *daemon, struct span members);
 static void probe_prefix(struct daemon *daemon);
 static void wait_until(struct daemon *daemon, int64_t until_ms);
 static bool ask(struct daemon *daemon, enum msg_tag tag, struct msg *ret_answer);
@@ -91,6 +97,7 @@ int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t st
     }
     daemon.workers = workers_new(access, cluster_id, daemon.wake_fd);
     daemon.peer_reader = peer_reader_new(access);
+    daemon.recorder = recorder_new(access);
     const struct rounds_config rounds_config = {.bucket_count = config->bucket.count,
                                                 .interval_ms = config->archive.interval_ms,
                                                 .election_timeout_ms =
@@ -138,6 +145,7 @@ static void carry_out(struct daemon *daemon, enum round_action action)
     case ROUND_ASK_SECOND_POINTS:
         answer = report(daemon, true);
         peer_reader_on_reply(daemon->peer_reader, &answer.u.archive_reply);
+        tell_recorder(daemon, answer.u.archive_reply.members);
         rounds_on_points(lock_rounds(daemon), &answer.u.archive_reply, now_ms());
         break;
     case ROUND_ASK_POSITION:
@@ -174,6 +182,16 @@ static void begin_round(struct daemon *daemon)
     workers_unlock(daemon->workers);
 }
 
+/* A node that the archive has proven to be of another store must not record its members there. */
+static void tell_recorder(struct daemon *daemon, struct span members)
+{
+    const struct dispatch_bucket *first = &workers_lock(daemon->workers)->buckets[0];
+    const uint64_t state = first->report.bucket.state;
+    const bool ships = first->leads && (state == ARCHIVE_SHIPS || state == ARCHIVE_FORKED);
+    workers_unlock(daemon->workers);
+    recorder_tell(daemon->recorder, ships ? members : (struct span){0});
+}
+
 static void *run_probe(void *ctx)
 {
     struct probe *probe = ctx;
@@ -182,6 +200,11 @@ static void *run_probe(void *ctx)
     probe->prefix = err != ERR_OK          ? ARCHIVE_PREFIX_UNKNOWN
                     : generations.len == 0 ? ARCHIVE_PREFIX_EMPTY
                                            : ARCHIVE_PREFIX_USED;
+    const size_t count = BUF_COUNT(uint64_t, &generations);
+    if (probe->prefix == ARCHIVE_PREFIX_USED &&
+        members_read(probe->storage, BUF_ITEMS(uint64_t, &generations)[count - 1],
+                     &probe->folder) != ERR_OK)
+        members_folder_release(&probe->folder);
     buf_release(&generations);
     return NULL;
 }
@@ -211,6 +234,9 @@ static void probe_prefix(struct daemon *daemon)
     }
     memcpy(daemon->error, probe.storage->error, sizeof daemon->error);
     storage_close(probe.storage);
+    daemon->members.len = 0;
+    members_pack(&probe.folder.merged, &daemon->members);
+    members_folder_release(&probe.folder);
     rounds_on_prefix(lock_rounds(daemon), probe.prefix, now_ms());
     workers_unlock(daemon->workers);
     (void)report(daemon, false);
@@ -311,6 +337,10 @@ static struct msg report(struct daemon *daemon, bool wants_points)
     const char *error = daemon->error[0] != '\0' ? daemon->error : sum.error;
     if (error[0] == '\0')
         error = daemon->key_problem;
+    char recorder_error[STORAGE_ERROR_SIZE];
+    recorder_get_error(daemon->recorder, recorder_error);
+    if (error[0] == '\0')
+        error = recorder_error;
     const struct peer_check peer = peer_reader_state(daemon->peer_reader);
     pack_checks(daemon, &peer, &checks);
     log_trouble(daemon, error[0] != '\0' ? error : peer.error, buf_span(&buckets));
@@ -329,7 +359,8 @@ static struct msg report(struct daemon *daemon, bool wants_points)
                           .are_positions_off = daemon->rounds.are_positions_off,
                           .stats = buf_span(&stats),
                           .checks = buf_span(&checks),
-                          .stop = buf_span(&stop)}};
+                          .stop = buf_span(&stop),
+                          .members = buf_span(&daemon->members)}};
     if (!control_client_try(daemon->control, &request, &answer, &refusal)) {
         log_error(daemon->log, "supervisor.lost", "error=\"%.*s\"", (int)refusal.len,
                   (const char *)refusal.ptr);

@@ -11,8 +11,6 @@
 
 #define BUCKET_DIGITS 5U
 
-static enum err list(struct storage *storage, const char *folder, storage_each_fn *each,
-                     struct buf *found);
 static enum err has_objects(struct storage *storage, uint64_t generation, bool *ret_has);
 
 struct storage *storage_open(struct access *access)
@@ -74,9 +72,9 @@ enum err storage_remove(struct storage *storage, const char *key)
     return err;
 }
 
-/* `each` adds to `found`. Other threads may be writing to this folder. */
-static enum err list(struct storage *storage, const char *folder, storage_each_fn *each,
-                     struct buf *found)
+/* Other threads may be writing to this folder. */
+enum err storage_list(struct storage *storage, const char *folder, storage_each_fn *each,
+                      struct buf *found)
 {
     enum err err;
     struct retry retry = {0};
@@ -145,7 +143,7 @@ enum err storage_read_buckets(struct storage *storage, uint64_t generation, stru
 {
     char folder[sizeof(struct generation_name) + 1];
     (void)snprintf(folder, sizeof folder, "%s/", generation_name(generation).text);
-    const enum err err = list(storage, folder, on_bucket, buckets);
+    const enum err err = storage_list(storage, folder, on_bucket, buckets);
     if (buckets->len > 0)
         qsort(buckets->ptr, BUF_COUNT(uint32_t, buckets), sizeof(uint32_t), compare_u32);
     return err;
@@ -166,7 +164,7 @@ static int compare_u64(const void *one, const void *other)
 
 enum err storage_read_generations(struct storage *storage, struct buf *generations)
 {
-    enum err err = list(storage, "", on_generation, generations);
+    enum err err = storage_list(storage, "", on_generation, generations);
     uint64_t *all = BUF_ITEMS(uint64_t, generations);
     size_t kept = 0;
     for (size_t i = 0; i < BUF_COUNT(uint64_t, generations) && err == ERR_OK; i++) {
@@ -196,8 +194,9 @@ static enum err has_objects(struct storage *storage, uint64_t generation, bool *
     struct buf found = {0};
     enum err err = storage_read_buckets(storage, generation, &buckets);
     for (size_t i = 0; i < BUF_COUNT(uint32_t, &buckets) && err == ERR_OK && found.len == 0; i++)
-        err = list(storage, storage_key(generation, BUF_ITEMS(uint32_t, &buckets)[i], "").text,
-                   on_first_object, &found);
+        err = storage_list(storage,
+                           storage_key(generation, BUF_ITEMS(uint32_t, &buckets)[i], "").text,
+                           on_first_object, &found);
     *ret_has = found.len > 0;
     buf_release(&buckets);
     buf_release(&found);

@@ -71,6 +71,9 @@ enum err storage_put(struct storage *storage, const char *key, struct span bytes
 enum err storage_get(struct storage *storage, const char *key, uint64_t bytes_max,
                      struct buf *to) MUST_CHECK;
 enum err storage_remove(struct storage *storage, const char *key) MUST_CHECK;
+/* Empties *found, to which `each` then adds: it gets that buffer as its ctx. */
+enum err storage_list(struct storage *storage, const char *folder, storage_each_fn *each,
+                      struct buf *found) MUST_CHECK;
 /* Replaces *listing. Its times are those of clock_monotonic_ms. */
 enum err storage_read_listing(struct storage *storage, uint64_t generation, uint32_t bucket,
                               struct listing *listing) MUST_CHECK;

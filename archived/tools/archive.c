@@ -156,6 +156,7 @@ void archive_forget(struct archive *archive)
     archive->listings = NULL;
     archive->bucket_count = 0;
     buf_release(&archive->tips);
+    buf_release(&archive->members);
 }
 
 struct storage *archive_open_storage(const struct archive *archive)

@@ -13,6 +13,7 @@ struct archive {
     struct listing *listings; /* by bucket */
     struct object_head head;  /* of one object, after archive_identify */
     struct buf tips;          /* the histories that --end has selected (forks.h) */
+    struct buf members;       /* struct listed_members; only `list` and `remove` fill it */
 };
 
 struct archive_text {

@@ -2,6 +2,7 @@
 #include <jansson.h>
 #include <unistd.h>
 
+#include "archived/storage/members.h"
 #include "archived/tools/fetcher.h"
 #include "archived/tools/forks.h"
 #include "archived/tools/tools.h"
@@ -23,6 +24,7 @@ struct checking {
 
 static enum err check_objects(struct checking *checking, uint32_t bucket);
 static void check_cuts(struct checking *checking);
+static enum err check_members(struct checking *checking);
 static void print_text(const struct checking *checking);
 static void print_json(const struct checking *checking);
 
@@ -31,7 +33,7 @@ int check_run(struct archive *archive)
     if (!archive_choose(archive) || !archive_list(archive) || !archive_identify(archive))
         return EXIT_NOT_RUN;
     struct checking checking = {.archive = archive, .problems = json_array()};
-    enum err err = ERR_OK;
+    enum err err = check_members(&checking);
     fetch_queue_init(&checking.queue, fetcher_new(archive));
     check_cuts(&checking);
     progress_begin(&checking.progress, "verify", archive_bytes(archive));
@@ -70,6 +72,19 @@ static void check_cuts(struct checking *checking)
                                                "one: objects are missing, or aren't shipped",
                                                i));
     }
+}
+
+static enum err check_members(struct checking *checking)
+{
+    const struct archive *archive = checking->archive;
+    struct members_folder folder = {0};
+    const enum err err = members_read(archive->storage, archive->generation, &folder);
+    if (err != ERR_OK)
+        (void)archive_fail(archive);
+    else if (folder.problem[0] != '\0')
+        json_array_append_new(checking->problems, json_string(folder.problem));
+    members_folder_release(&folder);
+    return err;
 }
 
 /* ERR_EXISTS: the object is of another history than some other one. */

@@ -3,6 +3,7 @@
 #include <jansson.h>
 #include <unistd.h>
 
+#include "archived/storage/members.h"
 #include "archived/tools/tools.h"
 #include "common/cli/progress.h"
 #include "common/cli/table.h"
@@ -31,6 +32,8 @@ static bool summarise(struct archive *archive, uint64_t generation, struct summa
     archive->generation = generation;
     if (!archive_list(archive))
         return false;
+    if (members_list(archive->storage, generation, &archive->members) != ERR_OK)
+        return archive_fail(archive);
     struct summary summary = {.bytes = archive_bytes(archive),
                               .cut = archive_cut(archive),
                               .is_whole = archive->bucket_count > 0,
@@ -47,25 +50,34 @@ static bool summarise(struct archive *archive, uint64_t generation, struct summa
             summary.lacks_key |= keys->id != 0 && archive_key_find(keys, key_id) == NULL;
         }
     }
+    for (size_t i = 0; i < BUF_COUNT(struct listed_members, &archive->members); i++) {
+        summary.objects++;
+        summary.bytes += BUF_ITEMS(struct listed_members, &archive->members)[i].bytes;
+    }
     *ret_summary = summary;
     return true;
 }
 
 /* --- list --- */
 
+static void count_key(json_t *counts, uint64_t key_id)
+{
+    char id[20];
+    (void)snprintf(id, sizeof id, "%08" PRIx64, key_id);
+    json_object_set_new(counts, id,
+                        json_integer(json_integer_value(json_object_get(counts, id)) + 1));
+}
+
 /* Returns the number of objects by the id of their key. */
 static json_t *count_by_key(const struct archive *archive)
 {
     json_t *counts = json_object();
     for (uint32_t bucket = 0; bucket < archive->bucket_count; bucket++) {
-        for (size_t i = 0; i < listing_count(&archive->listings[bucket]); i++) {
-            char id[20];
-            (void)snprintf(id, sizeof id, "%08" PRIx64,
-                           listing_at(&archive->listings[bucket], i)->name.key_id);
-            json_object_set_new(counts, id,
-                                json_integer(json_integer_value(json_object_get(counts, id)) + 1));
-        }
+        for (size_t i = 0; i < listing_count(&archive->listings[bucket]); i++)
+            count_key(counts, listing_at(&archive->listings[bucket], i)->name.key_id);
     }
+    for (size_t i = 0; i < BUF_COUNT(struct listed_members, &archive->members); i++)
+        count_key(counts, BUF_ITEMS(struct listed_members, &archive->members)[i].name.key_id);
     return counts;
 }
 
@@ -223,6 +235,19 @@ static bool remove_bucket(struct archive *archive, uint32_t bucket, struct progr
     return err == ERR_OK || archive_fail(archive);
 }
 
+/* The lists go first: a generation without other objects isn't found again. */
+static bool remove_members(struct archive *archive, struct progress *progress)
+{
+    const struct listed_members *objects = BUF_ITEMS(struct listed_members, &archive->members);
+    for (size_t i = 0; i < BUF_COUNT(struct listed_members, &archive->members); i++) {
+        const struct storage_key key = members_key(archive->generation, &objects[i].name);
+        if (storage_remove(archive->storage, key.text) != ERR_OK)
+            return archive_fail(archive);
+        progress_add(progress, objects[i].bytes);
+    }
+    return true;
+}
+
 int generations_remove(struct archive *archive)
 {
     struct summary summary;
@@ -232,6 +257,7 @@ int generations_remove(struct archive *archive)
     archive->storage->writes = true; /* the next listing removes unfinished files */
     bool is_removed = summarise(archive, archive->task->generation, &summary);
     progress_begin(&progress, "remove", summary.bytes);
+    is_removed = is_removed && remove_members(archive, &progress);
     for (uint32_t i = 0; i < archive->bucket_count && is_removed; i++)
         is_removed = remove_bucket(archive, i, &progress);
     if (!is_removed)

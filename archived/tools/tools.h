@@ -13,3 +13,5 @@ int unpack_run(struct archive *archive, const struct log *log);
 int check_run(struct archive *archive);
 int generations_list(struct archive *archive);
 int generations_remove(struct archive *archive);
+/* Writes an archive_survey record for each generation to descriptor 0, a file in memory. */
+int survey_run(struct archive *archive);

@@ -8,13 +8,11 @@
 #include <unistd.h>
 
 #include "common/roster.h"
-#include "netd/peers/tls.h"
 
-#define WAIT_S       3 /* for a connection, and for each answer on it */
-#define PAUSE_US     250000U
-#define LOG_ROUNDS   40U /* the same reason is logged again after so many rounds */
-#define LENGTH_BYTES 4U
-#define READ_BYTES   16384U
+#define WAIT_S     3 /* for a connection, and for each answer on it */
+#define PAUSE_US   250000U
+#define LOG_ROUNDS 40U /* the same reason is logged again after so many rounds */
+#define READ_BYTES 16384U
 
 #define ADVICE                                                                                     \
     " explanation=\"no node of network.peers answers. If they were removed or have moved, "        \
@@ -32,7 +30,8 @@ struct asking {
     struct msg_join_req request;
     struct buf in; /* the answer behind its length */
     struct buf why;
-    bool is_answered; /* by a node of the cluster, in this round */
+    bool is_answered;    /* by a node of the cluster, in this round */
+    uint64_t empty_node; /* as in the last answer */
 };
 
 static enum outcome ask_all(struct asking *asking);
@@ -45,10 +44,7 @@ static enum outcome judge(struct asking *asking);
 void join_ask(const struct config *config, const struct log *log, struct msg_join_req request,
               struct buf *reply)
 {
-    struct asking asking = {.config = config, .request = request};
-    asking.keys =
-        peer_tls_keys_new(span_str(config->cluster.secret), span_str(config->cluster.old_secret),
-                          span_str(config->cluster.name), config->node.index, PEER_KEY_BYTES_MAX);
+    struct asking asking = {.config = config, .keys = join_keys(config), .request = request};
     enum outcome outcome;
     for (unsigned round = 0; (outcome = ask_all(&asking)) == WAITS; round++) {
         if (round % LOG_ROUNDS == 0)
@@ -57,12 +53,42 @@ void join_ask(const struct config *config, const struct log *log, struct msg_joi
         usleep(PAUSE_US);
     }
     if (outcome == DECIDED)
-        buf_append(reply, asking.in.ptr + LENGTH_BYTES, asking.in.len - LENGTH_BYTES);
+        buf_append(reply, asking.in.ptr + JOIN_LENGTH_BYTES, asking.in.len - JOIN_LENGTH_BYTES);
     else
         msg_pack_join_reply(reply, &(struct msg_join_reply){.refusal = buf_span(&asking.why)});
     peer_tls_keys_free(asking.keys);
     buf_release(&asking.in);
     buf_release(&asking.why);
+}
+
+/* An older program refuses the request, which also proves that it runs. */
+enum presence join_probe(const struct config *config, const struct config_peer *peer,
+                         uint64_t *ret_node)
+{
+    struct asking asking = {
+        .config = config, .keys = join_keys(config), .request.node = config->node.index};
+    enum outcome outcome = DENIED;
+    for (unsigned k = 0; outcome == DENIED && k < peer_tls_secrets(asking.keys); k++)
+        outcome = ask(&asking, peer, k);
+    peer_tls_keys_free(asking.keys);
+    buf_release(&asking.in);
+    buf_release(&asking.why);
+    if (!asking.is_answered)
+        return outcome == DENIED ? PRESENCE_STRANGER : PRESENCE_SILENT;
+    if (asking.empty_node == 0)
+        return PRESENCE_RUNS;
+    *ret_node = asking.empty_node - 1;
+    return PRESENCE_EMPTY;
+}
+
+/* A single node may have no secret. Its probes use one that is too short for any cluster, and so
+ * still show whether somebody is there. */
+struct peer_tls_keys *join_keys(const struct config *config)
+{
+    const char *secret = config->cluster.secret[0] != '\0' ? config->cluster.secret : "none";
+    return peer_tls_keys_new(span_str(secret), span_str(config->cluster.old_secret),
+                             span_str(config->cluster.name), config->node.index,
+                             PEER_KEY_BYTES_MAX);
 }
 
 /* DENIED: by all of them. */
@@ -137,10 +163,10 @@ static int connect_to(const struct config_peer *peer, struct buf *why)
     return fd;
 }
 
-static bool is_whole(const struct buf *in)
+bool join_is_whole(const struct buf *in)
 {
-    return in->len >= LENGTH_BYTES &&
-           in->len - LENGTH_BYTES >= min_u64(load_u32(in->ptr), PEER_BODY_BYTES_MAX);
+    return in->len >= JOIN_LENGTH_BYTES &&
+           in->len - JOIN_LENGTH_BYTES >= min_u64(load_u32(in->ptr), PEER_BODY_BYTES_MAX);
 }
 
 static enum outcome talk(struct asking *asking, int fd, struct peer_tls *tls)
@@ -154,7 +180,7 @@ static enum outcome talk(struct asking *asking, int fd, struct peer_tls *tls)
     do {
         out.len = 0;
         denied = peer_tls_take(tls, span_of(bytes, (size_t)len), &asking->in, &out) != PEER_OK;
-        if (denied || is_whole(&asking->in))
+        if (denied || join_is_whole(&asking->in))
             break;
         if (!asked && peer_tls_open(tls))
             seal_request(asking, tls, &out);
@@ -162,7 +188,7 @@ static enum outcome talk(struct asking *asking, int fd, struct peer_tls *tls)
     } while (send(fd, out.ptr, out.len, MSG_NOSIGNAL) == (ssize_t)out.len &&
              (len = recv(fd, bytes, sizeof bytes, 0)) > 0);
     buf_release(&out);
-    if (is_whole(&asking->in))
+    if (join_is_whole(&asking->in))
         return judge(asking);
     if (denied && !asked)
         return DENIED;
@@ -179,23 +205,25 @@ static void seal_request(const struct asking *asking, struct peer_tls *tls, stru
     struct buf body = {0};
     struct buf frame = {0};
     msg_pack_join_req(&body, &asking->request);
-    uint8_t *room = buf_reserve(&frame, LENGTH_BYTES + peer_frame_bytes_max(body.len));
-    size_t len = peer_frame_seal(&head, NULL, buf_span(&body), room + LENGTH_BYTES);
+    uint8_t *room = buf_reserve(&frame, JOIN_LENGTH_BYTES + peer_frame_bytes_max(body.len));
+    size_t len = peer_frame_seal(&head, NULL, buf_span(&body), room + JOIN_LENGTH_BYTES);
     store_u32(room, (uint32_t)len);
-    peer_tls_give(tls, span_of(room, LENGTH_BYTES + len), out);
+    peer_tls_give(tls, span_of(room, JOIN_LENGTH_BYTES + len), out);
     buf_release(&body);
     buf_release(&frame);
 }
 
 static enum outcome judge(struct asking *asking)
 {
-    struct span bytes = span_of(asking->in.ptr + LENGTH_BYTES, asking->in.len - LENGTH_BYTES);
+    struct span bytes =
+        span_of(asking->in.ptr + JOIN_LENGTH_BYTES, asking->in.len - JOIN_LENGTH_BYTES);
     struct msg msg;
     if (msg_unpack(&bytes, &msg) != ERR_OK || msg.tag != TAG_join_reply) {
         buf_printf(&asking->why, "its reply can't be read");
         return WAITS;
     }
     asking->is_answered = true;
+    asking->empty_node = msg.u.join_reply.empty_node;
     if (!msg.u.join_reply.again)
         return DECIDED;
     buf_append_span(&asking->why, msg.u.join_reply.refusal);

@@ -4,9 +4,21 @@
 #pragma once
 
 #include "common/config.h"
-#include "proto/messages.h"
+#include "netd/peers/tls.h"
+#include "proto/archive.h"
+
+#define JOIN_LENGTH_BYTES 4U
 
 /* Appends the packed join_reply that decides: this node is in the list, or is refused for a reason
  * that won't end by itself. Until there is one it tries again, and logs why. */
 void join_ask(const struct config *config, const struct log *log, struct msg_join_req request,
               struct buf *reply);
+/* Asks once who is at this address, with a request that no version takes for a join. It writes
+ * *ret_node only for PRESENCE_EMPTY. */
+enum presence join_probe(const struct config *config, const struct config_peer *peer,
+                         uint64_t *ret_node);
+
+/* For both sides of such a connection. The caller frees the keys. */
+struct peer_tls_keys *join_keys(const struct config *config);
+/* These bytes have a length, and as much as it announces. */
+bool join_is_whole(const struct buf *in);

@@ -39,6 +39,7 @@ bool adopt_read_end(const char *dir, const struct wal_config *config, uint64_t s
         end = log_end_of(&pass.state);
         if (wal_pass_run(&pass) == ERR_OK)
             end = log_end_of(&pass.state);
+        end.voters = wal_undo_in_force(&pass.undo)->voters;
         wal_pass_close(&pass);
     }
     if (!disk_read_finish(disk))

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/config_keys.h"
 #include "common/generation.h"
 #include "common/layout.h"
 #include "supervisor/backup/restore.h"
@@ -22,8 +23,8 @@
 #define POLL_MS       100U
 
 static bool ask_node(const struct config *config, bool only_asks, struct member *member);
-static bool check_peers(struct control_client *control);
-static bool hand_over(const struct config *config, const char *incoming);
+static bool check_peers(struct control_client *control, const struct member *member);
+static bool hand_over(const struct config *config, struct member *member);
 static void clean_up(const struct config *config, const struct member *member);
 
 /* GENERATION_NONE: there is no node's directory. */
@@ -124,12 +125,33 @@ static bool choose_source(const struct options *options, struct member *member, 
     return true;
 }
 
+static bool parse_lost(const char *list, struct member *member)
+{
+    member->has_lost = list != NULL;
+    for (const char *at = list; at != NULL;) {
+        const char *comma = strchrnul(at, ',');
+        char word[24];
+        uint64_t node;
+        const int len = snprintf(word, sizeof word, "%.*s", (int)(comma - at), at);
+        if (len >= (int)sizeof word || !config_parse_u64(word, &node) || node >= NODE_COUNT_MAX) {
+            fprintf(stderr, "sierradb: expected indexes of nodes after --lost, as 1,2; got '%s'\n",
+                    list);
+            return false;
+        }
+        member->lost[node] = true;
+        at = *comma == ',' ? comma + 1 : NULL;
+    }
+    return true;
+}
+
 int archive_restore_run(const struct options *options)
 {
     struct config config = {0};
     struct member member = {0};
     char *url = NULL;
     int status = EXIT_FAILURE;
+    if (!parse_lost(options_get(options, "lost"), &member))
+        return EXIT_USAGE;
     if (options_load_config(options, &config) == ERR_OK && ask_node(&config, true, &member) &&
         choose_source(options, &member, &url)) {
         const struct layout_path incoming = layout_path(config.dir, DATADIR_INCOMING_DIR);
@@ -162,11 +184,15 @@ static bool ask_node(const struct config *config, bool only_asks, struct member 
          span_equal(refusal, span_str(ARCHIVE_STILL_STARTING));
          waited_ms += POLL_MS)
         usleep(POLL_MS * 1000);
-    const bool is_ready = control_client_ask(control, &question, &answer) && check_peers(control) &&
+    const bool is_ready = control_client_ask(control, &question, &answer) &&
+                          check_peers(control, member) &&
                           control_client_ask(control, &request, &answer);
     if (is_ready) {
         const struct msg_reload_reply *reply = &answer.u.reload_reply;
         member->node = (uint32_t)reply->node;
+        member->node_count = (uint32_t)reply->node_count;
+        member->interval_ms = reply->interval_ms;
+        member->is_waiting = reply->is_waiting != 0;
         member->bucket_count = (uint32_t)reply->bucket_count;
         member->partition_count = (uint32_t)reply->partition_count;
         (void)snprintf(member->url, sizeof member->url, "%.*s", (int)reply->url.len,
@@ -179,15 +205,20 @@ static bool ask_node(const struct config *config, bool only_asks, struct member 
 }
 
 /* Returns what is wrong with a node, or NULL. */
-static const char *find_obstacle(const struct msg_cluster_reply *cluster, uint64_t *ret_node)
+static const char *find_obstacle(const struct msg_cluster_reply *cluster,
+                                 const struct member *member, uint64_t *ret_node)
 {
     struct rec_report_node node;
     for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
         *ret_node = node.node;
+        if (!node.alive && node.refusal.len == 0 && node.node < NODE_COUNT_MAX &&
+            member->lost[node.node])
+            continue;
         if (!node.self && node.refusal.len > 0)
             return "has other settings, or was restored: see `sierradb cluster status`";
         if (!node.self && !node.alive)
-            return "doesn't answer, and may still have data. Start all nodes of network.peers";
+            return "doesn't answer, and may still have data. Start all nodes of network.peers, "
+                   "or name those that are lost for good in --lost";
         if (!node.self && !archive_note_of(node.note).is_empty)
             return "has data, which may be newer than the backup. Rescue it "
                    "(docs/operate/backup.md#disasters), or start it with an empty data "
@@ -196,7 +227,7 @@ static const char *find_obstacle(const struct msg_cluster_reply *cluster, uint64
     return NULL;
 }
 
-static bool check_peers(struct control_client *control)
+static bool check_peers(struct control_client *control, const struct member *member)
 {
     for (unsigned waited_ms = 0;; waited_ms += POLL_MS) {
         struct msg answer;
@@ -209,7 +240,7 @@ static bool check_peers(struct control_client *control)
         }
         const bool is_answered =
             control_client_try(control, &(struct msg){.tag = TAG_cluster_req}, &answer, &refusal);
-        const char *obstacle = is_answered ? find_obstacle(&answer.u.cluster_reply, &node)
+        const char *obstacle = is_answered ? find_obstacle(&answer.u.cluster_reply, member, &node)
                                            : "isn't up: see `sierradb status`";
         if (obstacle == NULL)
             return true;
@@ -225,20 +256,20 @@ static bool check_peers(struct control_client *control)
 }
 
 /* The node's own meta.json has the new generation once it has taken the data. */
-static bool hand_over(const struct config *config, const char *incoming)
+static bool hand_over(const struct config *config, struct member *member)
 {
     const struct layout_path restored = layout_path(config->dir, DATADIR_RESTORED_DIR);
-    struct member member;
+    const char *incoming = member->dir;
     uint32_t bucket_count;
     const uint64_t generation = read_generation(incoming, &bucket_count);
-    if (!tree_give(incoming, config->dir) || !ask_node(config, true, &member) ||
+    if (!tree_give(incoming, config->dir) || !ask_node(config, true, member) ||
         !tree_remove(restored.text))
         return false;
     if (rename(incoming, restored.text) != 0) {
         perror(restored.text);
         return false;
     }
-    if (!ask_node(config, false, &member)) {
+    if (!ask_node(config, false, member)) {
         if (rename(restored.text, incoming) != 0)
             (void)tree_remove(restored.text);
         return false;

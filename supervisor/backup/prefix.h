@@ -23,13 +23,16 @@ struct prefix {
 struct log_end {
     struct wal_point last;
     uint64_t events;
-    uint64_t reached, high; /* see struct wal_stamps; 0 also where only a footer was read */
+    uint64_t reached, high;   /* see struct wal_stamps; 0 also where only a footer was read */
+    struct wal_voters voters; /* only from adopt_read_end */
 };
 
 static inline struct log_end log_end_of(const struct wal_state *state)
 {
-    return (struct log_end){wal_state_point(state), state->events, state->stamps.reached,
-                            state->stamps.high};
+    return (struct log_end){.last = wal_state_point(state),
+                            .events = state->events,
+                            .reached = state->stamps.reached,
+                            .high = state->stamps.high};
 }
 
 /* ERR_NOTFOUND: there is no such segment. ERR_CORRUPT: it doesn't have that entry, or nothing tells

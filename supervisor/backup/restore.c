@@ -31,6 +31,7 @@ struct place {
 static bool parse(struct restore *restore, char *const *words, unsigned count);
 static bool run(struct restore *restore, const char *dir);
 static bool unpack(struct restore *restore);
+static bool may_replace(struct restore *restore);
 static bool fill_dir(struct restore *restore);
 static bool restore_buckets(struct restore *restore);
 static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket);
@@ -117,12 +118,13 @@ static bool run(struct restore *restore, const char *dir)
     snprintf(restore->part, sizeof restore->part, "%s/" DATADIR_RESTORE_DIR, dir);
     snprintf(restore->unpacked, sizeof restore->unpacked, "%s/" TARGET_DOWNLOAD_DIR, restore->part);
     bool good = (!restore->sources[0].is_unpacked || unpack(restore)) && choosing_run(restore) &&
-                fill_dir(restore);
+                (restore->sources[0].is_unpacked || may_replace(restore)) && fill_dir(restore);
     if (!good && restore->is_taken)
         unpacking_abandon(restore);
+    struct member *member = restore->member;
     good = good && target_publish(dir, restore->part) &&
-           (restore->member == NULL || restore->member->hand_over(restore->config, dir));
-    if (good && restore->member == NULL) /* A member removes it when it takes the data. */
+           (member == NULL || member->hand_over(restore->config, member));
+    if (good && member == NULL) /* A member removes it when it takes the data. */
         (void)tree_remove(restore->part);
     if (good)
         result_print(restore);
@@ -140,6 +142,7 @@ static bool unpack(struct restore *restore)
 {
     struct source *source = &restore->sources[0];
     const char *url = source->store.dir;
+    restore->members.url = url;
     source->store.dir = restore->unpacked;
     if (!take_dir(restore))
         return false;
@@ -157,7 +160,15 @@ static bool unpack(struct restore *restore)
     if (error.len > 0)
         fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
     buf_release(&error);
-    return fits && unpacking_run(restore, url, false);
+    return fits && may_replace(restore) && unpacking_run(restore, url, false);
+}
+
+/* `sierradb restore` always makes a copy, for a node that doesn't run. */
+static bool may_replace(struct restore *restore)
+{
+    return restore->member == NULL ||
+           members_check(&restore->members, restore->member, restore->config, restore->sources,
+                         restore->count);
 }
 
 static void release(struct restore *restore)
@@ -165,6 +176,7 @@ static void release(struct restore *restore)
     for (size_t i = 0; i < restore->count; i++)
         source_close(&restore->sources[i]);
     until_release(&restore->until);
+    roster_release(&restore->members.awaited);
     free(restore->sources);
     free(restore->buckets);
     buf_release(&restore->sequences);
@@ -180,7 +192,7 @@ static bool fill_dir(struct restore *restore)
              restore_is_divided(restore) ? "/undivided" : "");
     return take_dir(restore) &&
            (restore->sources[0].is_unpacked || tree_remove(restore->unpacked)) &&
-           restore_buckets(restore) && write_meta(restore) &&
+           restore_buckets(restore) && may_replace(restore) && write_meta(restore) &&
            tree_give(restore->part, restore->dir) && tree_sync(restore->part);
 }
 
@@ -287,6 +299,10 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
     if (!adopt_read_end(place.dir.text, &place.wal, choice->segments, &end) ||
         !choice_check_events(choice, bucket, end.events))
         return false;
+    for (uint32_t i = 0; i < end.voters.count; i++) {
+        if (end.voters.list[i].node < NODE_COUNT_MAX)
+            restore->members.voters[end.voters.list[i].node] = true;
+    }
     if (choice->source->meta->format >= DATA_FORMAT_ORDER)
         restore->high = max_u64(restore->high, end.high);
     if (choice->corrupt && restore->truncates[bucket] && !truncate_bucket(restore, &place))
@@ -450,8 +466,7 @@ static bool write_meta(struct restore *restore)
     json_object_set_new(meta->json, "bucket",
                         json_pack("{s:i}", "count", (int)restore->bucket_count));
     json_object_del(meta->json, "cluster");
-    roster_release(&meta->roster);
-    meta_on_roster(meta);
+    members_put_list(&restore->members, meta);
     json_object_set_new(meta->json, "node", json_pack("{s:i, s:i}", "count", 1, "index", 0));
     json_object_set_new(meta->json, "replication", json_pack("{s:i}", "factor", 1));
     json_object_set_new(meta->json, "logs", logs);

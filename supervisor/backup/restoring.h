@@ -3,6 +3,7 @@
 #pragma once
 
 #include "bucketd/core/groups/changes.h"
+#include "supervisor/backup/members.h"
 #include "supervisor/backup/restore.h"
 #include "supervisor/backup/schedules.h"
 #include "supervisor/backup/source.h"
@@ -16,6 +17,7 @@ struct restore {
     bool is_taken;         /* it is locked, and has `part` */
     struct source *sources;
     size_t count;
+    struct source_members members;
     struct choice *buckets;
     uint64_t bucket_count;               /* of the restored node */
     uint64_t segments[BUCKET_COUNT_MAX]; /* of its logs; 0: there is none */

@@ -75,6 +75,7 @@ static void print_text(const struct restore *restore, uint64_t events)
     if (restore->member != NULL)
         printf("The node starts on this data, and any other nodes follow it. `sierradb cluster "
                "status` says \"nothing is wrong\" once all replicas are filled.\n");
+    members_print(&restore->members);
     if (restore->sources[0].is_unpacked)
         printf("With archive.url, the store uploads everything again, as the generation %s.\n",
                generation_name(restore->generation).text);

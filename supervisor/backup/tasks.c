@@ -3,6 +3,7 @@
 
 #include <dirent.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "common/archive_url.h"
@@ -68,11 +69,13 @@ static void on_task_exit(void *ctx, const char *how, bool again)
         fprintf(stderr, "sierradb: sierradb-archived ended by %s\n", how);
 }
 
-int tasks_run(const struct config *config, const struct msg_archive_task *task)
+static int run(const struct config *config, const struct msg_archive_task *task, int input_fd)
 {
     const struct log log = {.level = LOG_WARN, .proc = "sierradb"};
-    struct process_spec spec = {
-        .link_path = "", .gets_credentials = true, .opens = opener_paths_of_archive(config)};
+    struct process_spec spec = {.link_path = "",
+                                .gets_credentials = true,
+                                .opens = opener_paths_of_archive(config),
+                                .input_fd = input_fd};
     struct buf attached = {0};
     uv_loop_t loop;
     int status = EXIT_NOT_RUN;
@@ -92,5 +95,24 @@ int tasks_run(const struct config *config, const struct msg_archive_task *task)
     close(spec.program.fd);
     free(spec.program.path);
     buf_release(&attached);
+    return status;
+}
+
+int tasks_run(const struct config *config, const struct msg_archive_task *task)
+{
+    return run(config, task, 0);
+}
+
+int tasks_ask(const struct config *config, const struct msg_archive_task *task, struct buf *result)
+{
+    const int fd = memfd_create("sierradb-task", MFD_CLOEXEC);
+    if (fd <= 0) {
+        perror("sierradb: memfd_create");
+        return EXIT_NOT_RUN;
+    }
+    const int status = run(config, task, fd);
+    result->len = 0;
+    process_read_result(fd, result);
+    close(fd);
     return status;
 }

@@ -11,3 +11,5 @@ bool tasks_is_archive(const char *text);
 bool tasks_set_url(struct config *config, const char *text, uint64_t *ret_generation);
 /* Waits for the process, and returns its exit status. */
 int tasks_run(const struct config *config, const struct msg_archive_task *task);
+/* The same for a task that has a result, which replaces *result. */
+int tasks_ask(const struct config *config, const struct msg_archive_task *task, struct buf *result);

@@ -2,13 +2,15 @@
  * counters, so the lag also grows while archived is down. So does the age of the recovery point,
  * which it works out from netd's reports. */
 #include "common/clock.h"
+#include "proto/roster_records.h"
 #include "supervisor/node/internal.h"
 
 #define NS_PER_MS 1000000U
 /* A node that has joined learns its generation by then, unless its cluster was never restored. */
-#define GENERATION_MS_MAX 10000U
-#define CLUSTER_MS_MAX    1000U  /* between netd's reports */
-#define POSITION_MS_MAX   10000U /* between positions */
+#define GENERATION_MS_MAX    10000U
+#define CLUSTER_MS_MAX       1000U  /* between netd's reports */
+#define POSITION_MS_MAX      10000U /* between positions */
+#define ADVICE_NODES_LEN_MAX 100U
 /* An erasure may wait this long beyond archive.undo_ms and archive.storage_keeps_ms. */
 #define ERASURE_GRACE_MS (3 * UINT64_C(86400000))
 
@@ -16,6 +18,8 @@ struct backlog {
     uint64_t lag_ms, bytes;
 };
 
+static void advise_empty_node(struct node *node, struct span members);
+static void pack_members(const struct node *node, struct buf *out);
 static struct backlog find_backlog(const struct node *node, struct buf *buckets);
 
 static bool is_on(const struct node *node)
@@ -57,11 +61,49 @@ void archive_on_report(struct node *node, const struct msg_archive_req *report)
     kept->prefix = report->prefix <= ARCHIVE_PREFIX_USED ? (enum archive_prefix)report->prefix
                                                          : ARCHIVE_PREFIX_UNKNOWN;
     kept->are_positions_off = report->are_positions_off;
+    advise_empty_node(node, report->members);
     helper_on_report(node->helpers[HELPER_ARCHIVE]);
     archive_stop_on_report(node, report);
     for (unsigned i = 1; i < node->supervisor.count; i++)
         archive_on_stats(node, &node->children[i]);
     archive_tell_note(node);
+}
+
+/* Members beyond network.peers may be running the store, so a restore must not be recommended. The
+ * advice is also shown to anybody who asks for readiness, so only the log has the addresses. */
+static void advise_empty_node(struct node *node, struct span members)
+{
+    struct rec_archive_members record;
+    struct rec_node_entry entry;
+    struct buf nodes = {0};
+    struct buf addresses = {0};
+    struct buf advice = {0};
+    if (rec_next_archive_members(&members, &record) != ERR_OK)
+        return;
+    while (rec_next_node_entry(&record.nodes, &entry) == ERR_OK) {
+        if (entry.node < node->config->node.count || entry.removed)
+            continue;
+        buf_printf(&addresses, "%s%.*s", nodes.len > 0 ? "," : "", (int)entry.address.len,
+                   (const char *)entry.address.ptr);
+        buf_printf(&nodes, "%s%lu", nodes.len > 0 ? "," : "", entry.node);
+    }
+    if (nodes.len > 0) {
+        buf_printf(&advice,
+                   "this node is empty, but its archive names further members (%.*s). %s Only if "
+                   "all have lost their data, see docs/operate/archive.md#restore-a-lost-cluster",
+                   (int)min_u64(nodes.len, ADVICE_NODES_LEN_MAX), (char *)nodes.ptr,
+                   node->config->node.count > 1
+                       ? "It waits for a node with data."
+                       : "Run `sierradb cluster add` on one, and start this node as that says.");
+        buf_append_zeros(&advice, 1);
+    }
+    if (nodes.len > 0 && !span_equal(buf_span(&advice), buf_span(&node->archive.advice)))
+        log_warn(&node->log, "node.has_members", "nodes=%.*s addresses=%.*s", (int)nodes.len,
+                 (char *)nodes.ptr, (int)addresses.len, (char *)addresses.ptr);
+    replace(&node->archive.advice, buf_span(&advice));
+    buf_release(&nodes);
+    buf_release(&addresses);
+    buf_release(&advice);
 }
 
 static bool is_outdated(const struct node *node, uint64_t asked_ms, uint64_t age_ms_max)
@@ -123,6 +165,7 @@ void archive_on_stats(struct node *node, struct node_child *child)
 void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer)
 {
     struct buf points = {0};
+    struct buf members = {0};
     const bool may_ship =
         meta_has_generation(node->meta) || node_now_ms() - node->started_ms >= GENERATION_MS_MAX;
     for (unsigned i = 1; i < node->supervisor.count && may_ship; i++) {
@@ -141,6 +184,8 @@ void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer
                                                             state->rewrites};
         if (state->leads)
             rec_pack_archive_point(&points, &point);
+        if (state->leads && point.bucket == 0)
+            pack_members(node, &members);
     }
     const struct msg_archive_reply reply = {.is_waiting = node->meta->is_unborn,
                                             .generation = node->meta->generation,
@@ -151,9 +196,33 @@ void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer
                                             .last_position = archive_last_position(node, req_id),
                                             .peer = node->archive_health.peer,
                                             .peer_checks =
-                                                buf_span(&node->archive_health.peer_checks)};
+                                                buf_span(&node->archive_health.peer_checks),
+                                            .members = buf_span(&members)};
     msg_pack_archive_reply(answer, &reply);
     buf_release(&points);
+    buf_release(&members);
+}
+
+/* A single node packs nothing. A cluster without a list has the members of its bootstrap. */
+static void pack_members(const struct node *node, struct buf *out)
+{
+    const struct meta *meta = node->meta;
+    struct roster bootstrap = {0};
+    struct buf nodes = {0};
+    if (meta->roster.count == 0 && meta->node_count > 1)
+        roster_add_birth(&bootstrap, node->config, meta->format);
+    roster_pack(meta->roster.count > 0 ? &meta->roster : &bootstrap, &nodes);
+    if (nodes.len > 0)
+        rec_pack_archive_members(
+            out, &(struct rec_archive_members){.generation = meta->generation,
+                                               .cluster_id = meta->cluster_id,
+                                               .node_count = meta->node_count,
+                                               .replication_factor = meta->replication_factor,
+                                               .bucket_count = meta->bucket_count,
+                                               .partition_count = meta->partition_count,
+                                               .nodes = buf_span(&nodes)});
+    roster_release(&bootstrap);
+    buf_release(&nodes);
 }
 
 /* The bytes are estimated from the mean size of an entry. */

@@ -8,6 +8,8 @@
 #include "common/generation.h"
 #include "common/layout.h"
 #include "supervisor/node/internal.h"
+#include "supervisor/node/password.h"
+#include "supervisor/node/roll_call.h"
 
 /* So long clients wait in the port's backlog for the storage's first answer. */
 #define FIRST_ANSWER_MS_MAX 3000U
@@ -15,6 +17,9 @@
 static bool has_download(const struct node *node);
 static bool save_meta(struct node *node);
 static void follow(struct node *node, uint64_t generation, const struct uuid *log_id);
+static void answer_as_empty(struct node *node, const struct msg_reload_req *request,
+                            struct buf *answer);
+static void find_hindrances(const struct config *config, struct buf *out);
 
 bool empty_node_turn(struct node *node, uint64_t now_ms)
 {
@@ -61,6 +66,8 @@ static bool save_meta(struct node *node)
 
 const char *empty_node_waits_for(const struct node *node)
 {
+    if (node->archive.advice.len > 0)
+        return (const char *)node->archive.advice.ptr;
     return node->archive.prefix == ARCHIVE_PREFIX_USED
                ? "this node is empty, but its archive isn't. It waits for a node with data, or for "
                  "`sierradb archive restore`. A new store needs a new archive.url"
@@ -121,12 +128,46 @@ void empty_node_answer_reload(struct node *node, const struct msg_reload_req *re
                        "cluster status`. Only if that is lost, start all nodes of "
                        "network.peers with empty data directories");
     } else {
-        msg_pack_reload_reply(answer,
-                              &(struct msg_reload_reply){.node = config->node.index,
-                                                         .bucket_count = config->bucket.count,
-                                                         .partition_count = config->partition.count,
-                                                         .url = span_str(config->archive.url)});
+        answer_as_empty(node, request, answer);
+    }
+}
+
+static void answer_as_empty(struct node *node, const struct msg_reload_req *request,
+                            struct buf *answer)
+{
+    const struct config *config = node->config;
+    struct buf hindrance = {0};
+    struct msg_reload_reply reply = {.node = config->node.index,
+                                     .bucket_count = config->bucket.count,
+                                     .partition_count = config->partition.count,
+                                     .url = span_str(config->archive.url),
+                                     .node_count = config->node.count,
+                                     .interval_ms = config->archive.interval_ms,
+                                     .is_waiting = node->meta->is_unborn};
+    const bool is_single = config->node.count == 1;
+    /* The operator may have copied the secret into the directory since the start. */
+    if (request->roll_call != 0 && is_single)
+        (void)!password_prepare_secret(node->config, false, &hindrance);
+    if (request->roll_call != 0 && !roll_call_poll(node, request, &reply.presences)) {
+        control_refuse(answer, ARCHIVE_STILL_ASKING);
+    } else {
+        if (request->roll_call != 0 && is_single)
+            find_hindrances(config, &hindrance);
+        reply.hindrance = buf_span(&hindrance);
+        msg_pack_reload_reply(answer, &reply);
         if (!request->only_asks)
             life_reload(node, "a restore is ready");
     }
+    buf_release(&hindrance);
+}
+
+/* Adds a line for each setting with which a node that has a list can't start. */
+static void find_hindrances(const struct config *config, struct buf *out)
+{
+    if (!config->network.cluster_enabled)
+        buf_printf(out, "network.cluster_enabled is false: start this node without that\n");
+    if (config->bucket.ids_count > 0)
+        buf_printf(out, "bucket.ids is set: start this node without that\n");
+    if (out->len == 0 && ports_try_cluster(config, out) != ERR_OK)
+        buf_printf(out, "Start this node with another network.cluster_address.\n");
 }

@@ -89,9 +89,7 @@ static void run_netd(struct node *node, const struct msg_join_req *request, stru
     life_hold_signals(false);
     process_start(&node->loop, &spec, on_netd_exit, NULL, &node->log);
     uv_run(&node->loop, UV_RUN_DEFAULT);
-    ssize_t len =
-        pread(spec.input_fd, buf_reserve(answer, PEER_BODY_BYTES_MAX), PEER_BODY_BYTES_MAX, 0);
-    answer->len = len > 0 ? (size_t)len : 0;
+    process_read_result(spec.input_fd, answer);
     close(spec.config_fd);
     close(spec.input_fd);
     buf_release(&attached);

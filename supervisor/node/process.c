@@ -313,3 +313,10 @@ int process_archived_config_fd(const struct config *config, struct span attached
 {
     return seal_config(config, false, config->archive.proxy, attached);
 }
+
+void process_read_result(int fd, struct buf *out)
+{
+    const off_t size = lseek(fd, 0, SEEK_END);
+    if (size > 0 && pread(fd, buf_reserve(out, (size_t)size), (size_t)size, 0) == size)
+        out->len += (size_t)size;
+}

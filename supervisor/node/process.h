@@ -56,6 +56,8 @@ void process_reap_orphans(uv_loop_t *loop);
 /* Finds "sierradb-netd" and its like: beside this program, in the build tree, or in libexec. */
 enum err process_find_program(const char *name, const char *build_folder,
                               struct program *ret_program) MUST_CHECK;
+/* Appends what a process that has ended has written to its input_fd, a file in memory. */
+void process_read_result(int fd, struct buf *out);
 /* The configuration in a sealed, anonymous file. Returns its descriptor. Without secrets, other
  * words stand for those that are set: a process may have to know that there is a password.
  * attached: a packed message, or nothing (proto/child.h). */

@@ -262,8 +262,10 @@ def archive_old_node(trial: Trial) -> None:
     wait_archived(first)
     old.kill()
     start_empty(cluster.nodes[:3])
-    first.cli("archive", "restore", "-d", first.dir)
-    wait_placed(cluster, *range(3))
+    said = first.cli("archive", "restore", "-d", first.dir, check=False).stderr
+    trial.expect("add --lost 3." in said, f"the silent node isn't named: {said}")
+    first.cli("archive", "restore", "--lost", "3", "-d", first.dir)
+    wait_for("a restored node misses it", lambda: len((first.report() or {}).get("nodes", [])) == 4, every=0.1)
     old.start()
     wait_for("the refusal", lambda: "one of them was restored" in old.log_text(), every=0.1)
     trial.expect(all(replica["node"] != old.index for replica in replicas_of(first.report())), "it has a replica")

@@ -20,6 +20,8 @@ unit_tests = [
   ['archive_shipper', 'archived/shipper_test.c', [archive_core_lib]],
   ['archive_cuts', 'archived/cuts_test.c', [archive_core_lib]],
   ['archive_directory', 'archived/directory_test.c', [archive_formats_lib]],
+  ['archive_members', ['archived/members_test.c', '../../archived/storage/members.c',
+    '../../archived/storage/storage.c'], [archive_formats_lib, proto_lib]],
   ['archive_rounds', 'archived/rounds_test.c', [archive_core_lib, proto_lib, common_lib]],
   ['archive_formats', 'archived/formats_test.c', [archive_formats_lib]],
   ['archive_health', 'archived/health_test.c', [archive_core_lib, proto_lib, common_lib]],

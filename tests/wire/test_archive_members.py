@@ -1,0 +1,317 @@
+"""`archive restore` starts no second store beside members that still run, and brings back a cluster that has grown."""
+
+import json
+import os
+import shutil
+import threading
+from pathlib import Path
+
+import pytest
+from support.archive import ARCHIVE_KEY, wait_archived
+from support.node import wait_for
+
+SECRET = "5c1e0b7a93d24f68"
+
+
+def report(node):
+    return json.loads(node.cli("cluster", "status", "--json", "-d", node.dir, check=False).stdout or "{}")
+
+
+def restore(node, *args):
+    return node.cli("archive", "restore", *map(str, args), "-d", node.dir, check=False)
+
+
+def refusal(node, *args):
+    done = restore(node, *args)
+    assert done.returncode == 1 and "restored" not in done.stdout, done
+    return done.stderr
+
+
+def wait_voters(nodes):
+    """Each bucket has three voters, as every node sees it."""
+
+    def is_whole(node):
+        done = node.cli("cluster", "status", "--wait", "--timeout", "0", "-d", node.dir, check=False)
+        return done.returncode == 0 and sum(each["alive"] for each in report(node)["nodes"]) == len(nodes)
+
+    for node in nodes:
+        wait_for(f"a whole cluster:\n{node.log_tail(5)}", lambda node=node: is_whole(node), every=0.1)
+
+
+def lists_in(url):
+    return sorted(path for path in Path(url).glob("*/members/*") if path.suffix != ".part")
+
+
+def wait_recorded(url, node):
+    """In an archive that isn't encrypted."""
+    address = node.config["network.cluster_address"].encode()
+
+    def is_recorded():
+        try:
+            return [address in path.read_bytes() for path in lists_in(url)] == [True]
+        except FileNotFoundError:
+            return False
+
+    wait_for(f"the archive has {address}", is_recorded, every=0.05)
+
+
+def start_empty(*nodes):
+    for node in nodes:
+        node.kill()
+        shutil.rmtree(node.dir)
+        Path(node.log_path).write_text("")
+    for node in nodes:
+        node.start(wait=False)
+    for node in nodes:
+        wait_for("it waits", lambda node=node: "node.waiting" in (log := node.log_text()) or "join_waits" in log)
+
+
+def length(node):
+    with node.client() as client:
+        return client.ok("XLEN", "order-17")
+
+
+@pytest.fixture
+def url(tmp_path):
+    return tmp_path / "archive"
+
+
+@pytest.fixture
+def make(start, next_port, url):
+    """Configures a node, without starting it."""
+
+    def make_node(more=None):
+        config = {"archive.url": url, "archive.interval_ms": 100, "bucket.count": 2, "cluster.secret": SECRET}
+        return start(config | {"network.cluster_address": f"127.0.0.1:{next_port()}"} | (more or {}), wait=None)
+
+    return make_node
+
+
+def grow(make, nodes, count, more=None):
+    """The new nodes know only the last of the present ones. The store gets one event."""
+    seed = nodes[-1]
+    with seed.wait_ready().client() as client:
+        client.ok("XADD", "order-17", "*", "event_name", "Placed")
+    wait_for("cluster add", lambda: seed.cli("cluster", "add", "-d", seed.dir, check=False).returncode == 0, every=0.1)
+    for index in range(len(nodes), count):
+        joins = {"node.index": index, "network.peers": seed.config["network.cluster_address"]}
+        nodes.append(make(joins | (more or {})).start(wait=False))
+    wait_voters(nodes)
+    wait_archived(seed)
+    return nodes
+
+
+@pytest.fixture
+def three(make, url):
+    """They have grown from one, and are idle."""
+    nodes = grow(make, [make().start()], 3)
+    wait_recorded(url, nodes[2])
+    return nodes
+
+
+def bootstrap(make):
+    nodes = [make({"node.index": index}) for index in range(3)]
+    for node in nodes:
+        node.config["network.peers"] = ",".join(each.config["network.cluster_address"] for each in nodes)
+    for node in nodes:
+        node.start(wait=False)
+    wait_voters(nodes)
+    return nodes
+
+
+def test_lost_takes_indexes(node):
+    done = restore(node, "--lost", "1,db2")
+    assert done.returncode == 2 and "expected indexes of nodes after --lost" in done.stderr
+
+
+@pytest.mark.slow
+def test_members_that_run_refuse_a_restore(three, url, tmp_path):
+    first, second, _ = three
+    first.cli("backup", str(tmp_path / "backups"), "-d", first.dir)
+    (backup,) = (tmp_path / "backups").glob("2*")
+    start_empty(first)
+    wait_for("the log", lambda: "node.has_members" in first.log_text())
+    assert second.config["network.cluster_address"] in first.log_text()
+    advice = first.cli("status", "-d", first.dir, check=False).stdout
+    assert "further members (1,2)" in advice and "sierradb archive restore" not in advice
+    copy = shutil.copytree(url, tmp_path / "copy")
+    for args in [], ["--lost", "1,2"], ["initial"], [url / "initial"], [copy], [backup]:
+        said = refusal(first, *args)
+        assert all(f"{node.config['network.cluster_address']}, the address of node" in said for node in three[1:])
+        assert "still runs with its data" in said
+
+    for secret in "", SECRET[::-1]:
+        first.config["cluster.secret"] = secret
+        start_empty(first)
+        assert "doesn't have this node's cluster.secret" in refusal(first, "--lost", "1,2")
+
+    # Without an archive, the node is an empty store of its own.
+    first.kill()
+    first.config |= {"cluster.secret": SECRET, "archive.url": ""}
+    assert "still runs with its data" in refusal(first.start(), backup)
+
+    # A copy under another secret is no member, and says what it is.
+    first.kill()
+    first.config["cluster.secret"] = SECRET[::-1]
+    assert "a separate store from the cluster of the nodes 0,1,2" in restore(first.start(), backup).stdout
+    assert len(report(first.wait_ready())["nodes"]) == 1
+    assert "a separate store" in first.cli("restore", str(backup), "-d", str(tmp_path / "drill")).stdout
+
+
+@pytest.mark.slow
+def test_a_grown_cluster_comes_back_by_one_command(three, url):
+    start_empty(*three)
+    assert "restored 1 events" in restore(three[0]).stdout
+    wait_voters(three)
+    assert [length(node) for node in three] == [1, 1, 1]
+
+    # The restored generation has a list of its own, which also counts for a restore of the earlier one.
+    wait_archived(three[0])
+    wait_for("the second list", lambda: len({path.parent for path in lists_in(url)}) == 2)
+    shutil.rmtree(url / "initial" / "members")
+    start_empty(three[0])
+    assert "still runs with its data" in refusal(three[0], "initial", "--lost", "1,2")
+
+
+@pytest.mark.slow
+def test_silent_members_must_be_named_and_are_then_missed(three):
+    first, second, third = three
+    third.kill()
+    first.config["cluster.secret"] = ""
+    second.kill()
+    start_empty(first)
+    assert "the secret of the cluster's other nodes" in refusal(first, "--lost", "1,2")
+    Path(first.dir, "secret").touch(0o600)
+    Path(first.dir, "secret").write_text(SECRET)
+    assert "add --lost 2." in refusal(first, "--lost", "1")
+    assert "These members rejoin" in restore(first, "--lost", "1,2").stdout
+    wait_for("the event", lambda: report(first).get("nodes") and length(first) == 1, every=0.1)
+    status = first.cli("cluster", "status", "-d", first.dir, check=False).stdout
+    assert "nothing is wrong" not in status and len(report(first)["nodes"]) == 3
+
+    # The old data stays out, and empty nodes come in.
+    third.start(wait=False)
+    wait_for("the refusal", lambda: "one of them was restored" in third.log_text(), every=0.1)
+    for node in second, third:
+        node.kill()
+        shutil.rmtree(node.dir)
+        node.start(wait=False)
+    wait_voters(three)
+    assert length(third) == 1
+
+
+@pytest.mark.slow
+def test_an_older_archive_has_its_members_in_the_logs(three, url):
+    first = three[0]
+    for node in three:
+        node.kill()
+    shutil.rmtree(url / "initial" / "members")
+    start_empty(first)
+    for args in [], ["--buckets", "2"]:
+        said = refusal(first, *args)
+        assert "the source has no addresses" in said and "add --lost 1,2." in said
+    start_empty(*three[1:])
+    assert restore(first, "--lost", "1,2").returncode == 0
+    wait_voters(three)
+
+
+@pytest.mark.slow
+def test_a_store_that_still_writes_refuses_a_restore(make):
+    live, is_over = make().start(), threading.Event()
+
+    def write():
+        with live.client() as client:
+            while not is_over.wait(0.02):
+                client.ok("XADD", "order-17", "*", "event_name", "Placed")
+
+    writer = threading.Thread(target=write)
+    writer.start()
+    try:
+        wait_archived(live)
+        second = make({"archive.interval_ms": 10_000}).start(wait=False)
+        wait_for("it waits", lambda: "node.waiting" in second.log_text())
+        assert "a store still writes to" in refusal(second)
+    finally:
+        is_over.set()
+        writer.join()
+
+
+@pytest.mark.slow
+def test_five_nodes_that_were_three(make, url, next_port):
+    nodes = grow(make, bootstrap(make), 5)
+    wait_recorded(url, nodes[4])
+
+    # The list follows a node that moves.
+    nodes[3].stop()
+    nodes[3].config["network.cluster_address"] = f"127.0.0.1:{next_port()}"
+    nodes[3].start(wait=False)
+    wait_recorded(url, nodes[3])
+    wait_voters(nodes)
+    wait_archived(nodes[0])
+
+    for node in nodes:
+        node.kill()
+    start_empty(*nodes[:4])
+    assert "add --lost 4." in refusal(nodes[0])
+    start_empty(nodes[4])
+    assert restore(nodes[1]).returncode == 0
+    wait_voters(nodes)
+    assert [length(node) for node in nodes] == [1] * 5
+
+
+@pytest.mark.slow
+def test_a_removed_member_is_not_awaited(make, url):
+    nodes = grow(make, bootstrap(make), 4)
+    wait_recorded(url, nodes[3])
+    before = lists_in(url)
+    nodes[0].cli("cluster", "remove", "3", "-d", nodes[0].dir)
+    nodes.pop().stop()
+    wait_for("a new list", lambda: not set(lists_in(url)) & set(before))
+    with nodes[0].client() as client:
+        client.ok("XADD", "order-17", "*", "event_name", "Shipped")
+    wait_archived(nodes[0])
+    nodes[2].kill()
+    start_empty(*nodes[:2])
+    assert restore(nodes[0], "--lost", "2").returncode == 0
+    nodes[2].kill()
+    shutil.rmtree(nodes[2].dir)
+    nodes[2].start(wait=False)
+    wait_voters(nodes)
+    assert length(nodes[2]) == 2
+
+
+@pytest.mark.slow
+def test_the_list_is_encrypted_rotated_verified_and_removed(make, url, tmp_path):
+    key, old_keys = tmp_path / "key", tmp_path / "old_keys"
+    key.write_text(ARCHIVE_KEY)
+    old_keys.write_text("")
+    keys = {"archive.key_file": key, "archive.old_keys_file": old_keys}
+    first, second = nodes = grow(make, [make(keys).start()], 2, keys)
+    wait_for("a list", lambda: lists_in(url))
+    for node in nodes:
+        node.stop()
+    old_id = lists_in(url)[0].name.split("-")[1]
+    assert old_id != "00000000" and not any(b"127.0.0.1" in path.read_bytes() for path in lists_in(url))
+
+    key.write_text(ARCHIVE_KEY[::-1])
+    old_keys.write_text(ARCHIVE_KEY)
+    first.start()
+    wait_for("the old key is unused", lambda: old_id not in first.cli("archive", "list").stdout, every=0.1)
+    first.stop()
+    old_keys.write_text("")
+    (path,) = lists_in(url)
+    assert "All is well" in first.cli("verify", str(url)).stdout
+
+    path.write_bytes(path.read_bytes()[:-1] + bytes([path.read_bytes()[-1] ^ 1]))
+    done = first.cli("verify", str(url), check=False)
+    assert done.returncode == 1 and f"{path.name}: it is corrupt" in done.stdout
+    first.start()
+    wait_for("the repair", lambda: first.cli("verify", str(url), check=False).returncode == 0, every=0.1)
+
+    start_empty(first, second)
+    assert restore(first).returncode == 0
+    wait_archived(first.wait_ready())
+    for old in (url / "initial").rglob("*"):
+        os.utime(old, (0, 0))
+    first.cli("archive", "remove", "initial", "-d", first.dir)
+    assert not (url / "initial").exists()
