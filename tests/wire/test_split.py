@@ -234,6 +234,8 @@ def test_the_children_leave_the_parents_room_on_the_disk(start, gate):
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64m", "sierradb-test", node.dir], check=True)
     try:
         stored = fill(node.start(), 6000)
+        node.stop()  # A bucket reports its size at its start, and otherwise with a delay.
+        node.start()
         leave_free(8_000_000)
         check_cancelled(node, buckets(node, 4, check=False), r"has [78] MB free, but its new buckets need about \d+ MB")
         ballast.unlink()
