@@ -211,7 +211,9 @@ static void print_plan(const struct watch *watch, const json_t *plan)
                    json_array_size(nodes));
     buf_printf(&text, ".");
     print_text(watch, &text);
-    puts("Ctrl-C stops only the waiting. To cancel: sierradb cluster buckets --cancel");
+    buf_printf(&text,
+               "Ctrl-C stops only the waiting. To cancel: sierradb cluster buckets --cancel");
+    print_text(watch, &text);
 }
 
 /* A terminal has one line that is rewritten. The cursor waits below it, as in
