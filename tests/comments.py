@@ -21,6 +21,7 @@ CHECKED = (
     "bucketd/core/holds", "bucketd/core/pager", "bucketd/core/repair", "bucketd/core/scan", "bucketd/core/search",
     "bucketd/core/tables", "bucketd/core/transactions", "bucketd/core/write",
     "netd/clients", "netd/order", "netd/routing", "netd/subscriptions", "netd/transactions",
+    "supervisor/backup",
 )
 PRODUCT = ("archived", "bucketd", "common", "netd", "proto", "supervisor", "webd")
 

@@ -1,4 +1,21 @@
-/* Changes the segments of a backup for the node that it is restored to. */
+/* Adopts a restored log: makes the segments of a backup those of a new node that is alone
+ * (adopt.h).
+ *
+ * 1. The log gets a new random disk id. Replicas know each other by disk id, so the restored log
+ *    can't pass for a replica of the old cluster.
+ * 2. Each segment's front, which is its header and its checkpoint, is rewritten in place with that
+ *    id and the new node's number, and synced. No entry changes, so the hash chain stays valid.
+ * 3. A new segment begins after the last one. Its checkpoint has the next term, no vote, and this
+ *    disk as the only voter. Its entries are a bound, which keeps new positions above all old ones,
+ *    and the change of the lineage, if there are any.
+ * 4. The file that names the newest segment is written, so that a start can tell if segments are
+ *    missing.
+ *
+ * Corrupt or missing segments are passed over only if the caller has announced them. If the last
+ * segment is corrupt, its end is unknown and step 3 is left out: the log is then read-only.
+ *
+ * The steps aren't atomic. The restore runs them on its own copy, which becomes the data directory
+ * only when it is complete. */
 #include "supervisor/backup/adopt.h"
 
 #include <inttypes.h>
@@ -97,8 +114,8 @@ bool adopt_log(const struct adoption *adoption, const struct log *log, struct bu
     return err == ERR_OK;
 }
 
-/* Its front says whose it is. ERR_CORRUPT: it isn't sealed, or its checkpoint is lost; what there
- * is of its front was changed all the same. */
+/* Step 2 for one segment. Returns ERR_CORRUPT if the segment isn't sealed or its checkpoint is
+ * lost. The readable part of its front is rewritten even then. */
 static enum err adopt_segment(struct disk *disk, const struct wal_config *config, uint64_t segment,
                               uint64_t disk_id)
 {
@@ -114,9 +131,10 @@ static enum err adopt_segment(struct disk *disk, const struct wal_config *config
     if (err != ERR_OK)
         return err;
     err = wal_front_read(&reader, &salt, NULL, &front, &next_seq, &what);
-    if (err == ERR_CORRUPT && !wal_front_unknown(&front)) { /* its header is made anew */
+    /* A new header replaces the damaged one. */
+    if (err == ERR_CORRUPT && !wal_front_unknown(&front)) {
         struct segment_header header = wal_header_make(config, segment, disk_id);
-        header.begun_ms = (uint64_t)time(NULL) * 1000; /* too late is harmless */
+        header.begun_ms = (uint64_t)time(NULL) * 1000; /* A time that is too late is harmless. */
         err = wal_front_read(&reader, &salt, &header, &front, &next_seq, &what);
     }
     wal_reader_close(&reader);
@@ -124,7 +142,7 @@ static enum err adopt_segment(struct disk *disk, const struct wal_config *config
     if (begins || (err == ERR_CORRUPT && wal_front_unknown(&front)))
         err = disk->ops->open(disk, path, OPEN_WRITE, &file);
     front.header.node = config->node;
-    front.header.trimmed = 0; /* the restore may have undone trims */
+    front.header.trimmed = 0; /* The restore may have undone trims. */
     front.header.disk_id = front.checkpoint.disk_id = disk_id;
     if (err == ERR_OK && begins) {
         wal_checkpoint_pack(config, &front.checkpoint, next_seq, &checkpoint);
@@ -142,7 +160,8 @@ static enum err adopt_segment(struct disk *disk, const struct wal_config *config
     return err == ERR_OK && !(begins && front.sealed) ? ERR_CORRUPT : err;
 }
 
-/* Behind the last one. What the old cluster had voted and who belonged to it ends here. */
+/* Steps 3 and 4. The old cluster's votes and members end here. Also prints each partition's last
+ * sequence into `sequences`. */
 static enum err begin_segment(struct disk *disk, const struct adoption *adoption, uint64_t disk_id,
                               struct buf *sequences)
 {

@@ -1,4 +1,15 @@
-/* Arguments and checks; sierradb-archived and `restore` do the work. */
+/* The commands `sierradb archive …`. Listing, removing and verifying only check their arguments,
+ * and run sierradb-archived (tasks.h).
+ *
+ * `archive restore` restores into a node that runs and is empty:
+ * 1. It checks that this node is empty, and that every other node is empty too, or is named in
+ *    --lost.
+ * 2. `restore` fills a directory inside the node's, DATADIR_INCOMING_DIR.
+ * 3. It repeats the check, because a node may have stored an event in the meantime.
+ * 4. It renames the directory to DATADIR_RESTORED_DIR, and asks the node to start again on it. If
+ *    the node refuses, the rename is undone.
+ *
+ * The command succeeds only if the node's meta.json then has the restored generation. */
 #include "supervisor/backup/archive.h"
 
 #include <stdlib.h>
@@ -27,7 +38,7 @@ static bool check_peers(struct control_client *control, const struct member *mem
 static bool hand_over(const struct config *config, struct member *member);
 static void clean_up(const struct config *config, const struct member *member);
 
-/* GENERATION_NONE: there is no node's directory. */
+/* Returns GENERATION_NONE if `dir` isn't a node's directory. */
 static uint64_t read_generation(const char *dir, uint32_t *ret_bucket_count)
 {
     struct meta *meta;
@@ -50,7 +61,7 @@ static bool has_url(const struct config *config)
     return config->archive.url[0] != '\0';
 }
 
-/* url: NULL for that of the configuration. */
+/* A NULL `url` means the configuration's archive. */
 static int run_task(const struct options *options, const char *url, struct msg_archive_task task)
 {
     struct config config = {0};
@@ -169,7 +180,8 @@ int archive_restore_run(const struct options *options)
     return status;
 }
 
-/* Asked twice, because a node may have stored an event during the restore. */
+/* Checks that the node and its peers are empty, and fills `member`. Unless only_asks is set, also
+ * tells the node to take the restored data. */
 static bool ask_node(const struct config *config, bool only_asks, struct member *member)
 {
     struct control_client *control;
@@ -204,7 +216,7 @@ static bool ask_node(const struct config *config, bool only_asks, struct member 
     return is_ready;
 }
 
-/* Returns what is wrong with a node, or NULL. */
+/* Returns why some node forbids the restore, or NULL. */
 static const char *find_obstacle(const struct msg_cluster_reply *cluster,
                                  const struct member *member, uint64_t *ret_node)
 {
@@ -298,7 +310,8 @@ static bool may_still_be_restored(const struct config *config)
     return may;
 }
 
-/* After a failure. A download must not stay beside a store, because erasures wouldn't reach it. */
+/* Cleans up after a failure. A download must not stay beside a store, because erasures wouldn't
+ * reach it. */
 static void clean_up(const struct config *config, const struct member *member)
 {
     if (member->keeps_download && access(member->dir, F_OK) == 0 && may_still_be_restored(config)) {

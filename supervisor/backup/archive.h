@@ -6,5 +6,5 @@
 int archive_list_run(const struct options *options);
 int archive_remove_run(const struct options *options);
 int archive_restore_run(const struct options *options);
-/* Or of a directory. */
+/* Verifies an archive, or passes any other argument on to verify_run. */
 int archive_verify_run(const struct options *options);

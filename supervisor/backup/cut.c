@@ -1,4 +1,10 @@
-/* Cuts a restored log at its corruption. */
+/* Cuts a restored log at its first corruption (cut.h).
+ *
+ * 1. The corrupt segment is rewritten with its entries before the corruption (prefix.h). If not
+ *    even its beginning can be read, it is dropped whole.
+ * 2. If the next segment's checkpoint begins exactly at the new end, by index and hash chain, no
+ *    entry was lost, and the later segments stay.
+ * 3. Otherwise the later segments are removed, the newest first. */
 #include "supervisor/backup/cut.h"
 
 #include <inttypes.h>
@@ -77,7 +83,7 @@ static enum err read_begin(struct disk *disk, const struct wal_config *wal, uint
     return ERR_OK;
 }
 
-/* Sets *is_followed if the next segment's own checkpoint says that it begins there. */
+/* Sets *is_followed if the next segment's own checkpoint says that it begins at `end`. */
 static enum err check_followed(struct disk *disk, const struct wal_config *wal, uint64_t segment,
                                const struct log_end *end, bool *is_followed)
 {

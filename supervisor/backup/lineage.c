@@ -1,5 +1,13 @@
-/* The history that a restore begins (proto/lineage.h), and how much it shares with the one before.
- * A backup of an older format has had no checkpoints, and stays readable for older programs. */
+/* Describes the history that a restore begins (proto/lineage.h), so that clients' checkpoints can
+ * be judged afterwards.
+ *
+ * `shared` is the position up to which the restored store has every event of the lost one. It
+ * begins as the limit of --until, and each bucket can only lower it: to its backup's cut, or to its
+ * last event if it has no consistent cut or has lost entries. `bound` is above the clock and all
+ * restored positions, so the new history reuses no position of the lost one.
+ *
+ * A backup of an older format has had no checkpoints. It gets no history, and stays readable for
+ * older programs. */
 #include <sys/random.h>
 
 #include "common/assert.h"
@@ -52,7 +60,8 @@ bool restore_limit_history(struct restore *restore, uint32_t bucket, const char 
     return true;
 }
 
-/* The lost history has ended by now. With new positions above this moment, its own can be told. */
+/* The lost history has ended by now, so its positions are below the clock. All new ones will be
+ * above it. */
 void restore_end_history(struct restore *restore)
 {
     struct rec_history *history = &restore->history;

@@ -1,4 +1,10 @@
-/* A stopped node, as its files describe it. */
+/* Describes a stopped node from its files (offline.h).
+ *
+ * 1. A shared lock on the node's lock file proves that no node runs, and keeps one from starting.
+ * 2. meta.json gives the settings. If it is missing or corrupt, the first intact segment header
+ *    gives the cluster's id and the counts instead.
+ * 3. Each bucket that has or had a log gets a point of the kind POINT_UNSURE, because no leader can
+ *    say how much of that log is committed. */
 #include "supervisor/backup/offline.h"
 
 #include <errno.h>
@@ -55,7 +61,8 @@ bool offline_open(const char *dir, struct meta **ret_meta, bool *ret_guessed,
     return true;
 }
 
-/* A shared lock on the file that a node locks: the directory may be mounted read-only. */
+/* Takes a shared lock on the file that a node locks, because the directory may be mounted
+ * read-only. */
 static bool lock_out(const char *dir)
 {
     char path[4096];
@@ -86,7 +93,7 @@ static bool find_header(const char *dir, struct segment_header *ret_header)
     return found;
 }
 
-/* What the header claims is the salt that its CRC is checked with. */
+/* The header's CRC is checked with the salt that the header itself claims. */
 static bool read_header(const char *path, struct segment_header *ret_header)
 {
     struct segment_header claim;
@@ -107,7 +114,8 @@ static bool read_header(const char *path, struct segment_header *ret_header)
     return whole;
 }
 
-/* Nothing tells which format the logs have, or which buckets had one: it may be any. */
+/* Makes up a meta.json. Nothing tells which format the logs have, or which buckets had one, so it
+ * assumes the newest format, and all buckets. */
 static struct meta *meta_of(const char *dir, const struct segment_header *header)
 {
     char id[UUID_TEXT_LEN];

@@ -1,4 +1,4 @@
-/* What `backup --offline` needs to know of a node that doesn't run. */
+/* The facts that `backup --offline` needs about a node that doesn't run. */
 #pragma once
 
 #include "supervisor/backup/points.h"

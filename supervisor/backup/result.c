@@ -1,4 +1,6 @@
-/* What a restore tells at its end. */
+/* Prints the result of a restore, as text or as JSON: what was restored, and what the operator must
+ * know about checkpoints, schedules and retention. Warnings follow on stderr, so that they come
+ * last. */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -14,7 +16,7 @@ static void print_text(const struct restore *restore, uint64_t events);
 static void print_aging(const struct schedule_count *count);
 static void print_json(const struct restore *restore, uint64_t events);
 
-/* It is told at the end, where nobody overlooks it. */
+/* Warnings are collected, and printed at the end, where nobody overlooks them. */
 void result_warn(struct restore *restore, const char *format, ...)
 {
     char text[400];

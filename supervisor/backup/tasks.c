@@ -1,4 +1,6 @@
-/* The process ends with this one, and writes to the same terminal. */
+/* Runs sierradb-archived as a child for one task (tasks.h), and waits for it. The task travels with
+ * the child's configuration. The child writes to the same terminal, and ends if this process does.
+ * A result comes back in a memory file. */
 #include "supervisor/backup/tasks.h"
 
 #include <dirent.h>
@@ -14,7 +16,7 @@
 
 #define EXIT_NOT_RUN 2
 
-/* Cuts a generation off the end of a URL. */
+/* Cuts a generation off the end of a URL, and returns it, or GENERATION_NONE. */
 static uint64_t take_generation(char *url)
 {
     uint64_t generation;

@@ -4,12 +4,12 @@
 #include "common/config.h"
 #include "proto/archive.h"
 
-/* An s3:// URL, or a directory that has generations or is one. */
+/* Whether the text is an s3:// URL, or a directory that has generations or is one. */
 bool tasks_is_archive(const char *text);
-/* Makes URL or URL/GENERATION the configuration's archive. *ret_generation: GENERATION_NONE if it
- * names none. False: a message went to stderr. */
+/* Makes URL or URL/GENERATION the configuration's archive. *ret_generation is GENERATION_NONE if
+ * the text names none. Returns false after a message to stderr. */
 bool tasks_set_url(struct config *config, const char *text, uint64_t *ret_generation);
 /* Waits for the process, and returns its exit status. */
 int tasks_run(const struct config *config, const struct msg_archive_task *task);
-/* The same for a task that has a result, which replaces *result. */
+/* Like tasks_run, for a task that has a result, which replaces *result. */
 int tasks_ask(const struct config *config, const struct msg_archive_task *task, struct buf *result);
