@@ -61,8 +61,9 @@ static void draw_split(struct world *world)
 void faults_run(struct world *world)
 {
     world->is_stormy = world->faults[FAULT_CUT_LINK];
-    for (unsigned storms = 0; storms == 0 || splits_want_storm(world, storms); storms++)
-        storm(world);
+    storm(world);
+    for (; splits_want_faults(world); heal(world))
+        world_pass(world, prng_below(&world->prng, 2 * DOWN_NS_MAX));
     world->is_stormy = world->splits.may_ambush = false;
     if (world->splits.is_calm)
         world_pass(world, CALM_NS);

@@ -122,7 +122,7 @@ static void on_turn(void *ctx)
     replica->had_log |= state.commit_idx >= LOG_BEGUN_IDX;
     struct world *world = world_of(replica);
     if (world->faults[FAULT_SPLIT] && fences_on_turn(&world->fences, &replica->process))
-        splits_on_moment(replica->machine, true);
+        splits_on_step(replica->machine);
     if (!replica->is_staged && !may_reach_quorum(replica)) {
         for (uint32_t p = replica->bucket; p < PARTITIONS; p += replica->bucket_count)
             oracle_on_outage(&world->oracle, p, replica->machine->index, world->sched.now_ns);

@@ -2,7 +2,7 @@
  *
  * The operator asks at any node until the store has the wanted count, and may cancel a plan or two
  * on the way. A fence lasts milliseconds, so a storm would rarely meet one. Each step of the
- * protocol therefore draws a fault of its own, while the storm lasts.
+ * protocol therefore draws a fault of its own, also for a while after the storm.
  *
  * Once the faults have ended, the split must end. Only the operator or a broken disk may cancel a
  * plan. Without faults, the probes must get on through the switch. */
@@ -12,13 +12,14 @@
 
 /* The pause after failed rounds grows to about a minute. */
 #define END_NS            (150 * SECOND)
-#define STORMS_MAX        3U
-#define STALL_NS_MAX      (4 * SECOND)
+#define AMBUSH_UNTIL_NS   (50 * SECOND)
+#define STALL_NS_MAX      (3 * SECOND)
 #define FLIP_MARGIN_BYTES (8U << 10)
 
 static void operate(void *ctx, uint64_t unused);
 static void ask(struct world *world, enum node_change change, uint64_t count);
 static bool has_ended(const struct world *world);
+static void lay_ambush(struct machine *machine, uint64_t within_ns);
 static void ambush(void *ctx, uint64_t node);
 static void break_disk(struct machine *machine);
 static void flip_bit(struct machine *machine);
@@ -36,9 +37,9 @@ void splits_begin(struct world *world)
         sched_after(&world->sched, prng_below(prng, 10 * SECOND), operate, world, 0);
 }
 
-bool splits_want_storm(const struct world *world, unsigned storms)
+bool splits_want_faults(const struct world *world)
 {
-    return world->splits.may_ambush && storms < STORMS_MAX && !has_ended(world);
+    return world->splits.may_ambush && world->sched.now_ns < AMBUSH_UNTIL_NS && !has_ended(world);
 }
 
 void splits_await_end(struct world *world)
@@ -72,20 +73,32 @@ void splits_on_plan(struct machine *machine, const struct msg_split_plan *plan)
         memmem(plan->reason.ptr, plan->reason.len, "operator", strlen("operator")) == NULL)
         trace_fail(&world->trace, "plan %lu is cancelled on intact disks: %.*s", plan->number,
                    (int)plan->reason.len, (const char *)plan->reason.ptr);
-    splits_on_moment(machine, false);
+    splits_on_moment(machine);
 }
 
-void splits_on_moment(struct machine *machine, bool is_step)
+void splits_on_moment(struct machine *machine)
+{
+    struct prng *prng = &machine->world->prng;
+    if (prng_chance(prng, machine->world->splits.ambush_chance))
+        lay_ambush(machine, PICK(prng, 100 * US, 5 * MS, SECOND));
+}
+
+/* A slow child makes a round last, or fail, so that other faults come while the logs are fenced. */
+void splits_on_step(struct machine *machine)
 {
     struct world *world = machine->world;
     struct prng *prng = &world->prng;
-    if (!world->splits.may_ambush ||
-        !prng_chance(prng, is_step ? 600000 : world->splits.ambush_chance))
-        return;
-    sched_after(&world->sched,
-                prng_below(prng, PICK(prng, 100 * US, 2 * MS, is_step ? 20 * MS : SECOND)), ambush,
-                world,
-                prng_chance(prng, 500000) ? machine->index : prng_below(prng, world->node_count));
+    const struct machine *slow = &world->machines[prng_below(prng, world->node_count)];
+    uint64_t hang_ns = 0;
+    if (world->splits.may_ambush && !world->options.without[FAULT_HUNG_DISK] &&
+        prng_chance(prng, 600000))
+        hang_ns = prng_below(prng, STALL_NS_MAX);
+    trace_line(&world->trace, "the staged replicas of n%u hang for %lu ms", slow->index,
+               hang_ns / MS);
+    for (uint32_t i = 0; i < slow->staged_count; i++)
+        slow->staged[i].process.faults.hangs_until_ns = world->sched.now_ns + hang_ns;
+    for (uint64_t count = prng_below(prng, 3); count > 0; count--)
+        lay_ambush(machine, PICK(prng, 100 * US, 10 * MS, 10 * MS + hang_ns));
 }
 
 /* A first plan may stop short of the wanted count, so that the children are split in turn. */
@@ -136,25 +149,29 @@ static bool has_ended(const struct world *world)
     return true;
 }
 
-/* The storm's next healing ends what these faults begin. */
+static void lay_ambush(struct machine *machine, uint64_t within_ns)
+{
+    struct world *world = machine->world;
+    struct prng *prng = &world->prng;
+    const uint64_t node =
+        prng_chance(prng, 500000) ? machine->index : prng_below(prng, world->node_count);
+    sched_after(&world->sched, prng_below(prng, within_ns), ambush, world, node);
+}
+
+/* The next healing ends what these faults begin. */
 static void ambush(void *ctx, uint64_t node)
 {
     struct world *world = ctx;
     struct prng *prng = &world->prng;
     struct machine *machine = &world->machines[node];
     const enum fault_class fault = (enum fault_class)prng_below(prng, FAULT_HUNG_READS);
-    const uint64_t choice = prng_below(prng, 12);
-    const uint64_t until_ns = world->sched.now_ns + prng_below(prng, STALL_NS_MAX);
+    const uint64_t choice = prng_below(prng, 10);
     if (!world->splits.may_ambush)
         return;
     if (choice < 2) {
         trace_line(&world->trace, "fault: the supervisor of n%lu stalls", node);
-        machine->staging.stalled_until_ns = until_ns;
-    } else if (choice < 4 && !world->options.without[FAULT_HUNG_DISK]) {
-        trace_line(&world->trace, "fault: the staged replicas of n%lu hang", node);
-        for (uint32_t i = 0; i < machine->staged_count; i++)
-            machine->staged[i].process.faults.hangs_until_ns = until_ns;
-    } else if (choice < 7) {
+        machine->staging.stalled_until_ns = world->sched.now_ns + prng_below(prng, STALL_NS_MAX);
+    } else if (choice < 4) {
         break_disk(machine);
     } else if (world->faults[fault]) {
         (void)faults_strike(world, fault, (uint32_t)node);

@@ -131,7 +131,7 @@ static void swap(struct machine *machine, const struct msg_split_plan *plan)
     }
     for (uint32_t i = 0; i < machine->bucket_count; i++)
         replica_enter_service(&machine->replicas[i]);
-    splits_on_moment(machine, false);
+    splits_on_moment(machine);
 }
 
 static void stop_staged(struct machine *machine)
@@ -180,7 +180,7 @@ static void do_chore(struct machine *machine)
     } else if (chore == CHORE_START) {
         for (unsigned i = 0; i < count; i++)
             replica_stage(&machine->staged[own[i]]);
-        splits_on_moment(machine, false);
+        splits_on_moment(machine);
     }
 }
 

@@ -240,15 +240,16 @@ void lasting_run(struct world *world, enum fault_class fault);
 
 /* --- splits.c --- */
 void splits_begin(struct world *world);
-/* After so many storms, the split isn't over yet and should meet another one. */
-bool splits_want_storm(const struct world *world, unsigned storms);
+/* The split isn't over yet, and its steps should still meet faults. */
+bool splits_want_faults(const struct world *world);
 /* After the faults. */
 void splits_await_end(struct world *world);
 /* A supervisor is told of this plan. */
 void splits_on_plan(struct machine *machine, const struct msg_split_plan *plan);
-/* The split has got on at this machine, so a fault may follow. is_step: bucket 0 has committed one.
- */
-void splits_on_moment(struct machine *machine, bool is_step);
+/* The split has got on at this machine, so a fault may follow. */
+void splits_on_moment(struct machine *machine);
+/* The same when its replica of bucket 0 is the first to commit a step. */
+void splits_on_step(struct machine *machine);
 
 /* --- staging.c --- */
 void staging_init(struct machine *machine);
