@@ -128,6 +128,7 @@ def simulation() -> list[Step]:
         on(RELEASE, "sim", SEEDS, "tests/sim/run --verbose --seeds 500 --corpus", load=BACKGROUND),
         on(RELEASE, "sim-nodes", SEEDS, "tests/sim/run --nodes --verbose --seeds 500", load=BACKGROUND),
         on(RELEASE, "sim-workers", SEEDS, "tests/sim/run --workers --verbose --seeds 500", load=BACKGROUND),
+        on(RELEASE, "sim-split", SEEDS, "tests/sim/run --nodes --verbose --with split --seeds 200", load=BACKGROUND),
         on(RELEASE, "sim-archive", SEEDS, "tests/sim/run --archive --verbose --seeds 1000", load=BACKGROUND),
         on(RELEASE, "sim-determinism", SEEDS, "tests/sim/run --verbose --seeds 50 --check-determinism",
            load=BACKGROUND),

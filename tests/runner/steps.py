@@ -35,6 +35,8 @@ def short() -> list[Step]:
         on(ASAN, "sim-nodes-determinism", SEEDS, "tests/sim/run --nodes --verbose --seeds 1 --check-determinism",
            load=BACKGROUND),
         on(ASAN, "sim-workers", SEEDS, "tests/sim/run --workers --verbose --seeds 4", load=BACKGROUND),
+        on(ASAN, "sim-split", SEEDS, "tests/sim/run --nodes --verbose --with split --seed 2001 --seeds 1",
+           load=BACKGROUND),
         on(ASAN, "sim-archive", SEEDS, "tests/sim/run --archive --verbose --seeds 8", load=BACKGROUND),
         on(ASAN, "sim-determinism", SEEDS, "tests/sim/run --verbose --seed 16 --seeds 5 --check-determinism",
            load=BACKGROUND),
