@@ -13,13 +13,14 @@
 /* A child needs so many tenths of its share of the log: indexes, sorted runs, and room to merge. */
 #define SPACE_TENTHS           15U
 #define SPACE_WITH_RUNS_TENTHS 24U
-/* A log also reserves space ahead of its end, and for its next segment. */
-#define PREALLOCATED_BYTES_MAX (32U << 20)
+/* A log also allocates space ahead of its end, and for its next segment. */
+#define PREALLOCATED_BYTES_MAX (16U << 20)
 
 static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why);
 static void check_nodes(const struct cluster_view *view, struct buf *why);
 static void submit_plan(struct cluster *cluster, uint32_t children);
 static uint32_t place(const struct cluster *cluster, uint32_t children, struct buf *nodes);
+static uint64_t estimate_child(struct cluster *cluster, uint32_t children);
 static uint64_t largest_log(struct cluster *cluster);
 static void on_committed(struct call *call, const struct msg *reply);
 static void answer(struct cluster *cluster, uint64_t req_id, struct span refusal);
@@ -118,13 +119,10 @@ static void check_nodes(const struct cluster_view *view, struct buf *why)
 /* The lineage compares the times of generations, so the next one must not seem older. */
 static void submit_plan(struct cluster *cluster, uint32_t children)
 {
-    const struct config *config = cluster->config.config;
     struct netd_env *env = cluster->config.env;
     const uint64_t generation = cluster_generation(cluster);
     const uint64_t time_s =
         max_u64(netd_env_wall_ns(env) / NS_PER_S, generation_time_s(generation) + 1);
-    const uint64_t tenths =
-        config_run_content(config) >= RUN_CONTENT_EVENTS ? SPACE_WITH_RUNS_TENTHS : SPACE_TENTHS;
     uint32_t random;
     env->ops->random(env, &random, sizeof random);
     struct buf nodes = {0};
@@ -134,8 +132,7 @@ static void submit_plan(struct cluster *cluster, uint32_t children)
                                   .parents = cluster->bucket_count,
                                   .children = children,
                                   .replicas = place(cluster, children, &nodes),
-                                  .child_bytes = largest_log(cluster) * tenths / 10 /
-                                                 (children / cluster->bucket_count)};
+                                  .child_bytes = estimate_child(cluster, children)};
     plan.nodes = buf_span(&nodes);
     rounds_submit(&cluster->split.command, SPLIT_PLAN, &plan, COMMIT_MS);
     buf_release(&nodes);
@@ -161,6 +158,15 @@ static uint32_t place(const struct cluster *cluster, uint32_t children, struct b
     }
     free(wanted);
     return replicas;
+}
+
+static uint64_t estimate_child(struct cluster *cluster, uint32_t children)
+{
+    const struct config *config = cluster->config.config;
+    const uint64_t tenths =
+        config_run_content(config) >= RUN_CONTENT_EVENTS ? SPACE_WITH_RUNS_TENTHS : SPACE_TENTHS;
+    const uint64_t share = largest_log(cluster) * cluster->bucket_count / max_u64(children, 1);
+    return (share * tenths / 10) + min_u64(2 * config->segment.size_bytes, PREALLOCATED_BYTES_MAX);
 }
 
 static uint64_t largest_log(struct cluster *cluster)

@@ -250,6 +250,19 @@ def test_the_children_leave_the_parents_room_on_the_disk(start, gate):
 
 
 @pytest.mark.slow
+@pytest.mark.skipif(os.getuid() != 0, reason="needs root, to mount a small disk")
+def test_an_empty_store_needs_room_for_what_its_new_logs_allocate(start):
+    node = start({"bucket.count": 1}, wait=None)
+    os.mkdir(node.dir)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=100m", "sierradb-test", node.dir], check=True)
+    try:
+        check_cancelled(node.start(), buckets(node, 8, check=False), r"its new buckets need about 13\d MB")
+    finally:
+        node.kill()
+        subprocess.run(["umount", "--lazy", node.dir], check=True)
+
+
+@pytest.mark.slow
 def test_a_node_that_cannot_write_its_switch_tries_again(start, gate, tmp_path):
     node = start(ONE, build=gate.build)
     stored = fill(node)
