@@ -14,7 +14,8 @@ from answers import Answer, ask, everything, plain
 from entries import Command, entries, filling, is_repeatable, noise
 from network import Loopback
 from nodes import Cluster, ClusterNode
-from scenarios_grow import join, wait_placed
+from scenarios_grow import command, join, wait_placed
+from scenarios_split import leftovers
 from scenarios_zones import wait_zones, zone_of
 from support import ids, resp
 from support.archive import QUICK, wait_archived
@@ -52,13 +53,13 @@ class Maker:
         """Appends them; those with tokens twice, and the second answer is kept."""
         with self.cluster.alive()[0].client() as client:
             for unit in units:
-                replies = [client.ok(*command) for command in unit]
+                replies = [client.ok(*words) for words in unit]
                 parts = [part for reply in replies if isinstance(reply, list) for part in reply]
                 assert not any(isinstance(part, resp.Error) for part in parts), parts
                 if is_repeatable(unit):
-                    again = [client.ok(*command) for command in unit]
+                    again = [client.ok(*words) for words in unit]
                     assert plain(again) == plain(replies), (unit, replies, again)
-                    self.again.append([[in_json(command) for command in unit], plain(again)])
+                    self.again.append([[in_json(words) for words in unit], plain(again)])
 
     def answers(self) -> list[Answer]:
         with self.cluster.alive()[0].client() as client:
@@ -80,9 +81,9 @@ class Maker:
         print(f"{name}: format {about['format']}, {len(answers)} answers, {os.path.getsize(path)} bytes", flush=True)
 
 
-def in_json(command: Command) -> list[str]:
+def in_json(words: Command) -> list[str]:
     """The words' bytes one by one."""
-    return [(word if isinstance(word, bytes) else word.encode()).decode("latin-1") for word in command]
+    return [(word if isinstance(word, bytes) else word.encode()).decode("latin-1") for word in words]
 
 
 def archived(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
@@ -431,6 +432,24 @@ def even(build: str, port: int, folder: str) -> None:
         maker.pack("even", answers, [f"n{index}" for index in range(5)], placed=placed)
 
 
+def split(build: str, port: int, folder: str) -> None:
+    """Format 18: three nodes that were split from 2 to 4 buckets, with entries from before and after the switch. Their
+    settings still name the old count."""
+    with Maker(build, port, folder, 3, {"segment.size_bytes": 1 << 20, "bucket.count": 2}) as maker:
+        nodes, units = maker.cluster.nodes, list(entries())
+        maker.store(units[:25])
+        done = command(nodes[0], "buckets", 4)
+        assert done.returncode == 0, done.stdout + done.stderr
+        wait_for("the old buckets are deleted", lambda: not any(map(leftovers, nodes)))
+        maker.cluster.wait_settled(lag_max=0)
+        maker.store(units[25:])
+        maker.cluster.wait_settled(lag_max=0)
+        answers = maker.answers()
+        for node in nodes:
+            node.kill()
+        maker.pack("split", answers, ["n0", "n1", "n2"])
+
+
 def vaults(build: str, port: int, folder: str) -> None:
     """A plain and an encrypted archive, each with the node that wrote it: entries of all kinds, a transaction over two
     keys, tags, a group and a schedule, in objects of sealed segments and of the newest one."""
@@ -481,5 +500,5 @@ def placement(node: ClusterNode) -> list[list[list[object]]]:
 
 def make(build: str, port: int, folder: str) -> None:
     for kind in (single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned, transactions, tagged,
-                 merged, timed, commanded, divided, even, vaults):
+                 merged, timed, commanded, divided, even, split, vaults):
         kind(build, port, folder)

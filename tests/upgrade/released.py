@@ -64,4 +64,5 @@ UNRELEASED = [
     Release("format-15", "ef62c819a1fd421ac18eb3e491716fe0f64bf2f6"),
     Release("format-16", "7817b275fe7473ba1b30b29fcc5b6ee55425c17d"),
     Release("format-17", "5039ebc4d3412e8e8a4594a4edd0a0f1b67f44f8"),
+    Release("format-18", "c5ecc2506ee3fd64d7a52cc3057977982d7493e1"),
 ]

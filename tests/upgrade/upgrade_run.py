@@ -23,6 +23,7 @@ import positions
 import programs
 import rolling
 import runs
+import splits
 import tags
 import transactions
 import workers
@@ -33,7 +34,7 @@ from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PARTS = ["interface", "directories", "programs", "access", "rolling", "formats", "positions", "growth", "zones",
-         "transactions", "tags", "runs", "workers", "commits", "ages", "even", "archive", "mixed"]
+         "transactions", "tags", "runs", "workers", "commits", "ages", "even", "splits", "archive", "mixed"]
 QUICK_PARTS = PARTS[:3]
 # This part needs Node.js and Java, so it runs only when it is named.
 ALL_PARTS = [*PARTS, "libraries"]
@@ -42,7 +43,7 @@ QUICK_DIRECTORIES = ["0.4.0/merged", "0.4.0/timed", "0.4.0/archive-plain", "0.4.
 BEFORE_ORDER = BEFORE_ZONES = BEFORE_TRANSACTIONS = BEFORE_TAGS = BY_VERSION["0.2.0"]
 BEFORE_RUNS = BEFORE_WORKERS = BY_VERSION["0.3.0"]
 BEFORE_COMMITS = BY_VERSION["0.4.0"]
-BEFORE_EVEN = BY_VERSION["0.5.0"]
+BEFORE_EVEN = BEFORE_SPLITS = BY_VERSION["0.5.0"]
 # Its name, the release that it must build, and what it does.
 Case = tuple[str, Release | None, Callable[[], None]]
 
@@ -117,6 +118,8 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
                 yield case(f"{release.version}/ages", release, ages.run, release)
         case "even":
             yield case(f"{BEFORE_EVEN.version}/even", BEFORE_EVEN, even.run, BEFORE_EVEN, options.seed)
+        case "splits":
+            yield case(f"{BEFORE_SPLITS.version}/splits", BEFORE_SPLITS, splits.run, BEFORE_SPLITS, options.seed)
         case "archive":
             yield from (case(f"{each.version}/archive", each, archiving.run, each, options.seed) for each in RELEASES)
         case "mixed":

@@ -1,0 +1,36 @@
+"""`cluster buckets` waits for the last old node. Until it is used, a node can go back to the old version. Then a
+cluster that the old version made is split under load."""
+
+from growth import upgrade
+from loaded import SMALL, trial_of
+from released import Release
+from scenarios_grow import command
+from scenarios_split import finish, split
+from support.report import Result
+from trial import Trial
+
+SPLIT_FORMAT = 18
+
+
+def steps(trial: Trial, release: Release, build: str) -> None:
+    nodes = trial.begin().cluster.nodes
+    old_format = nodes[0].data_format()
+    for node in nodes:
+        if node is nodes[-1]:
+            done, why = command(nodes[0], "buckets", 8), f"node {node.index} runs {release.version}: upgrade it first"
+            trial.expect(done.returncode == 1 and why in done.stderr, f"it is refused: {done.stdout}{done.stderr}")
+        upgrade(trial, node.index, build)
+    trial.expect({node.data_format() for node in nodes} == {old_format}, "the upgrade leaves the format as it was")
+    upgrade(trial, 1, release.build())
+    upgrade(trial, 1, build)
+
+    finish(trial, [split(trial, 8)])
+    trial.expect({node.data_format() for node in nodes} == {SPLIT_FORMAT}, "all nodes have the new format")
+    nodes[0].build = release.build()
+    done = nodes[0].cli("verify", nodes[0].dir, check=False)
+    trial.expect(f"format {SPLIT_FORMAT}" in done.stderr, f"the old version refuses the data: {done.stderr}")
+
+
+def run(release: Release, seed: int, build: str, port: int, result: Result) -> None:
+    with trial_of(port, seed, result, config=SMALL, build=release.build(), writers=4, probers=4) as trial:
+        steps(trial, release, build)
