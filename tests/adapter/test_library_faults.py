@@ -11,7 +11,7 @@ import sys
 import threading
 import time
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 import shop
@@ -142,6 +142,61 @@ def test_a_projection_and_a_worker_are_killed_again_and_again(connect, nodes, tm
     db.erase("person-3")
     assert sorted(map(list, shop.project(db, path, follow=False).execute("SELECT stream, version FROM mail"))) == wanted
     assert b"street 3" not in path.read_bytes() and b"street 4" in path.read_bytes()
+
+
+def test_buckets_are_split_under_an_application(connect, nodes):
+    """44."""
+    db, reader = (connect(*nodes.urls(), timeout=DEADLINE_S) for _ in range(2))
+    accounts, stop = [f"account-{number}" for number in range(8)], threading.Event()
+    db.append(*(NewEvent(account, "Opened", 100) for account in accounts))
+    moves, seen, handled = [0] * len(accounts), [], set()
+
+    def serve(number):
+        source, target = accounts[number], accounts[number - 1]
+        while not stop.wait(0.1):
+            with contextlib.suppress(shop.Refusal):
+                db.decide(shop.transfer(source, target, 10), command_id=str(moves[number]), scope=source)
+            if sum(moves) < len(handled) + 20:  # so a slow worker can catch up
+                assert db.append(NewEvent(f"person-{number}", "Moved", "street")) == [moves[number]]
+                moves[number] += 1
+
+    def welcome(view, event):
+        handled.add((event.stream, event.version))
+        return NewEvent("s-letters", "Sent", [event.stream, event.version])
+
+    def project():
+        for batch in reader.project("$ce-person", "0"):
+            seen.extend([event.stream, event.version] for event in batch.items)
+
+    def wait_handled(count):
+        def are_handled():
+            for job in (job for job in jobs if job.done()):
+                job.result()
+            return min(len(seen), len(list(db.read("s-letters")))) >= count
+
+        wait_for(f"{count} events are projected and handled", are_handled, every=0.2)
+
+    with ThreadPoolExecutor(len(accounts) + 2) as threads:
+        loops = [threads.submit(project), threads.submit(reader.work, shop.WELCOME, welcome)]
+        writers = [threads.submit(serve, number) for number in range(len(accounts))]
+        jobs = loops + writers
+        try:
+            for count in 4, 16:
+                wait_handled(sum(moves) + 20)
+                done = sierradb(nodes.nodes[0], "cluster", "buckets", count)
+                assert done.returncode == 0, done.stdout + done.stderr
+            wait_handled(sum(moves) + 20)
+            stop.set()
+            wait(writers)
+            wait_handled(sum(moves))
+        finally:
+            stop.set()
+            while reader.loops:
+                reader.abort_last_loop()
+    wanted = [[f"person-{number}", version] for number, count in enumerate(moves) for version in range(count)]
+    assert sorted(seen) == sorted(event.data for event in db.read("s-letters")) == wanted
+    assert sum(shop.balance(db.read(account)) for account in accounts) == 100 * len(accounts)
+    assert len(nodes.admin("ELEADER")["leaders"]) == 16
 
 
 @pytest.mark.parametrize("announced", ["right", "nowhere", "another store"])
