@@ -37,9 +37,10 @@ class Shape:
     buckets: int
     zone: bool = False
     direct: bool = False  # writers connect to the leader of their streams
+    grown: bool = False  # from one node with 4 buckets
 
     def __str__(self) -> str:
-        return f"{self.nodes}x{self.buckets}" + "+zone" * self.zone + "+direct" * self.direct
+        return f"{self.nodes}x{self.buckets}" + "+zone" * self.zone + "+direct" * self.direct + "+grown" * self.grown
 
 
 @dataclass(frozen=True)
@@ -68,6 +69,7 @@ class Cluster:
     def __init__(self, setup: Setup, shape: Shape, build: str, folder: Path, port: int) -> None:
         self.setup, self.shape, self.folder, self.port = setup, shape, folder, port
         self.partitions = max(32, 4 * shape.buckets)
+        self.secret = secrets.token_hex(32)
         self.slow = 1
         self.nodes: list[subprocess.Popen[bytes]] = []
         self.loads: dict[str, subprocess.Popen[bytes]] = {}
@@ -93,26 +95,38 @@ class Cluster:
     def client(self, node: int = 0) -> resp.Client:
         return resp.Client(self.port + 2 * node)
 
+    def peer(self, node: int) -> str:
+        return f"127.0.0.1:{self.port + 2 * node + 1}"
+
     def launch(self) -> None:
-        peers = [f"127.0.0.1:{self.port + 2 * node + 1}" for node in range(self.shape.nodes)]
-        config = {"HTTP_ADDRESS": "", "NETWORK_MDNS": "false", "BUCKET_COUNT": self.shape.buckets,
-                  "PARTITION_COUNT": self.partitions, "SEGMENT_SIZE_BYTES": "16MiB", "NETWORK_PEERS": ",".join(peers),
-                  "CLUSTER_SECRET": secrets.token_hex(32)} | ({"NODE_ZONE": "here"} if self.shape.zone else {})
-        environment = self.preload | {f"SIERRADB_{key}": str(value) for key, value in config.items()}
-        for node, peer in enumerate(peers):
-            self.node_groups.append(Group(self.setup.cgroups, f"{self.port}-{node}"))
-            with open(self.folder / f"{node}.log", "wb") as log:
-                self.nodes.append(subprocess.Popen(
-                    [f"{self.build}/supervisor/sierradb", "-d", self.folder / str(node), "-i", str(node),
-                     "--client-address", f"127.0.0.1:{self.port + 2 * node}", "--cluster-address", peer],
-                    env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                    preexec_fn=self.node_groups[-1].enter))
+        config = {"BUCKET_COUNT": self.shape.buckets, "PARTITION_COUNT": self.partitions,
+                  "NETWORK_PEERS": ",".join(map(self.peer, range(self.shape.nodes)))}
+        for _ in range(self.shape.nodes):
+            self.launch_next(config)
+
+    def launch_next(self, config: dict[str, object]) -> None:
+        node, zone = len(self.nodes), {"NODE_ZONE": "here"} if self.shape.zone else {}
+        config = config | zone | {"HTTP_ADDRESS": "", "NETWORK_MDNS": "false", "SEGMENT_SIZE_BYTES": "16MiB",
+                                  "CLUSTER_SECRET": self.secret}
+        group = Group(self.setup.cgroups, f"{self.port}-{node}")
+        self.node_groups.append(group)
+        if self.slow > 1:
+            group.limit(self.slow)
+        with open(self.folder / f"{node}.log", "wb") as log:
+            self.nodes.append(subprocess.Popen(
+                [f"{self.build}/supervisor/sierradb", "-d", self.folder / str(node), "-i", str(node),
+                 "--client-address", f"127.0.0.1:{self.port + 2 * node}", "--cluster-address", self.peer(node)],
+                env=self.preload | {f"SIERRADB_{key}": str(value) for key, value in config.items()},
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=group.enter))
 
     def make_ready(self) -> None:
         self.settle(CALM_S)
         wait_for("all data formats are in use", self.raise_format, every=0.3)
         self.fill()
         self.settle(0)
+        self.find_processes()
+
+    def find_processes(self) -> None:
         for node in self.nodes:
             self.is_netd |= {pid: "netd" in process_argv(pid)[0] for pid in [node.pid, *process_children(node.pid)]}
 
@@ -128,7 +142,7 @@ class Cluster:
             return bool(leaders) and time.monotonic() >= since + calm_s
 
         try:
-            wait_for("it has settled", is_calm, SETTLE_S, 0.3)
+            wait_for("it has settled", is_calm, SETTLE_S * self.slow, 0.3)
         except TimeoutError:
             raise NotMeasuredError(f"the cluster {self.shape} doesn't settle: {self.trouble}") from None
 
@@ -142,7 +156,8 @@ class Cluster:
             self.trouble = str(error)
             return []
         self.trouble = str(summary["problems"] or "its leaders keep changing")
-        is_whole = all(bucket["leader"] is not None and len(bucket["replicas"]) == 3 for bucket in buckets)
+        copies = min(3, len(self.nodes))
+        is_whole = all(bucket["leader"] is not None and len(bucket["replicas"]) == copies for bucket in buckets)
         return [bucket["leader"] for bucket in buckets] if is_whole and summary["state"] == b"ok" else []
 
     def raise_format(self) -> bool:
@@ -158,7 +173,7 @@ class Cluster:
         event = ["*", "event_name", "ItemAdded", "payload", secrets.token_urlsafe(192)]
         each = self.setup.clients * STREAMS_EACH
         for node in range(self.shape.nodes):
-            with self.client(node) as client:
+            with self.client(node % len(self.nodes)) as client:
                 replies = client.pipeline(
                     command for stream in range(node * each, (node + 1) * each)
                     for command in [["MULTI"], *[["XADD", f"order-{stream}", *event]] * EVENTS_EACH, ["EXEC"]])

@@ -11,11 +11,16 @@ time, because the machine's speed varies. Each figure is the median of several t
 A SHAPE is NODESxBUCKETS. With +zone all nodes name the same zone, which makes their shares even. With +direct, writers
 connect to the leader of their streams. A ROW is append, cycle (load 10 events, then append), transfer (two keys), or
 one: a single writer with 100 appends a second, by real clocks. +all adds a subscriber of $all, and +group four
-consumers of $ce-order on each node."""
+consumers of $ce-order on each node.
+
+A shape with +grown begins as one node with 4 buckets, and grows under the quotas while clients of the Python library
+use it. Its efficiency is then compared with that of a cluster that was born in that shape, which is measured after it.
+24x32+grown takes long, so it runs only if it is named."""
 
 import argparse
 import concurrent.futures
 import contextlib
+import dataclasses
 import datetime
 import resource
 import signal
@@ -26,7 +31,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
-sys.path[:1] = [str(ROOT)]
+sys.path[:1] = [str(ROOT), str(ROOT / "clients" / "python")]
 
 from tests.bench import report  # noqa: E402
 from tests.bench.scale import cgroups  # noqa: E402
@@ -39,11 +44,13 @@ from tests.bench.scale.cluster import (  # noqa: E402
     Setup,
     Shape,
 )
+from tests.bench.scale.grown import GrownCluster  # noqa: E402
 from tests.support.node import build_dir, first_port  # noqa: E402
 
 Figures = dict[str, float]
 
 REFERENCE = Shape(3, 4)
+TRAITS = "zone", "direct", "grown"
 LOADS = ["append", "cycle", "transfer"]
 LIGHT = ["one", "one+all", "one+group"]
 PLAN = {"6x8+zone": ["append"], "12x16+zone": ["append"], "24x32+zone": ["append"],
@@ -55,6 +62,7 @@ BARS = {**{("24x64", load, "efficiency"): 0.45 for load in LOADS},
         **{("24x64", f"{load}+all+group", "efficiency"): 0.4 for load in LOADS},
         **{("24x64", f"{load}+all+group", kept): 0.8 for load in LOADS for kept in ("pushed", "consumed")},
         ("24x32+zone", "append", "efficiency"): 0.55, ("24x64+direct", "append", "efficiency"): 0.8,
+        ("24x32+grown", "append", "share of born"): 0.9,
         ("12x64", "one+group", "frames"): -100, ("24x64", "append+all+group", "bytes"): -4000}
 TOLERANCE = 0.05
 # Nodes go on following for so long when their readers have left.
@@ -141,18 +149,22 @@ def measure_shape(setup: Setup, shape: Shape, rows: list[str], options: argparse
     results = {}
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="scale-", dir=options.folder)))
-        both = [stack.enter_context(contextlib.closing(Cluster(setup, each, build, folder / name, port)))
-                for each, build, name, port in (
-                    (shape if options.before else REFERENCE, options.before or options.build, "a", options.port),
-                    (shape, options.build, "b", options.port + 200))]
+        reference = dataclasses.replace(shape, grown=False) if options.before else REFERENCE
+        both = [stack.enter_context(contextlib.closing(kind(setup, each, build, folder / name, port)))
+                for kind, each, build, name, port in (
+                    (Cluster, reference, options.before or options.build, "a", options.port),
+                    (GrownCluster if shape.grown else Cluster, shape, options.build, "b", options.port + 200))]
         for cluster in both:
             cluster.launch()
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            list(pool.map(Cluster.make_ready, both))
+            list(pool.map(lambda cluster: cluster.make_ready(), both))
         for row in sorted(rows, key=lambda row: not row.startswith("one")):  # clocks never speed up again
             base, results[row] = measure(both[0], both[1], row, options)
             print_row(both[0].shape, row, base)
             print_row(shape, row, results[row])
+    if shape.grown and not options.before:
+        for row, born in measure_shape(setup, dataclasses.replace(shape, grown=False), rows, options).items():
+            results[row]["share of born"] = results[row]["efficiency"] / born["efficiency"]
     return results
 
 
@@ -171,9 +183,9 @@ def count_missed(results: dict[str, dict[str, Figures]]) -> int:
 def parse_shape(text: str) -> Shape:
     size, *words = text.split("+")
     nodes, _, buckets = size.partition("x")
-    if not (nodes.isdigit() and buckets.isdigit() and 3 <= int(nodes) <= 50 and set(words) <= {"zone", "direct"}):
+    if not (nodes.isdigit() and buckets.isdigit() and 3 <= int(nodes) <= 50 and set(words) <= set(TRAITS)):
         raise argparse.ArgumentTypeError(f"{text}: expected 3 to 50 nodes and their buckets, as in 12x16+zone+direct")
-    return Shape(int(nodes), int(buckets), "zone" in words, "direct" in words)
+    return Shape(int(nodes), int(buckets), *(trait in words for trait in TRAITS))
 
 
 def parse_rows(text: str) -> list[str]:
