@@ -21,7 +21,7 @@ enum err restored_take(const struct config *config, struct buf *error)
     struct datadir *datadir;
     const enum err found = tree_find(from.text);
     const bool has_store = access(layout_path(config->dir, "meta.json").text, F_OK) == 0;
-    if (has_store || found == ERR_OK || config->archive.url[0] == '\0')
+    if (has_store || found == ERR_OK || config->archive.url[0] == '\0' || config_joins(config))
         (void)remove_from_incoming(config->dir, "");
     if (has_store) /* A restore that was killed in its last step has left links to the logs. */
         (void)tree_remove(layout_path(config->dir, DATADIR_RESTORE_DIR).text);

@@ -11,5 +11,6 @@ enum err restored_take(const struct config *config, struct buf *error) MUST_CHEC
 /* Prepares DIR/.incoming for `archive restore`, which resumes what it finds there. A store that was
  * finished but not handed over is unfinished again. False: another restore is at work.
  *
- * Erasures don't reach that directory. So a start removes it, unless the node has no store yet. */
+ * Erasures don't reach that directory. So a start removes it, unless the node waits for a
+ * restore. */
 bool restored_reopen_incoming(const char *dir);

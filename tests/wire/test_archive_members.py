@@ -216,6 +216,26 @@ def test_an_older_archive_has_its_members_in_the_logs(three, url):
 
 
 @pytest.mark.slow
+def test_a_refused_node_rejoins_as_advised_and_drops_its_download(three, url):
+    first, second, _ = three
+    first.kill()
+    older = shutil.copytree(url, url.with_name("older"), ignore=shutil.ignore_patterns("members", "*.part"))
+    first.config["archive.url"] = older
+    start_empty(first)
+    said = refusal(first)
+    assert "run `sierradb cluster add`" in said and "The download is kept" in said
+    first.kill()
+    assert "-i 3" in second.cli("cluster", "add", "-d", second.dir).stdout
+    first.config |= {"archive.url": url, "node.index": 3, "network.peers": second.config["network.cluster_address"]}
+    first.start(wait=False)
+    wait_for("it has joined", lambda: "cluster.joined" in first.log_text())
+    assert not Path(first.dir, ".incoming").exists()
+    second.cli("cluster", "remove", "0", "-d", second.dir)
+    wait_voters(three)
+    assert length(first) == 1
+
+
+@pytest.mark.slow
 def test_a_store_that_still_writes_refuses_a_restore(make):
     live, is_over = make().start(), threading.Event()
 
