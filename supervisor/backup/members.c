@@ -48,8 +48,8 @@ struct check {
     struct config *config;
     struct buf addresses;           /* node_entry records: whom to dial */
     struct roster list;             /* the one that the restored node may take */
-    uint64_t node_count;            /* with which the cluster of that list was bootstrapped */
-    bool is_needed[NODE_COUNT_MAX]; /* by node: rule 1 applies to it */
+    uint64_t node_count;            /* the node.count of that list's bootstrap */
+    bool is_needed[NODE_COUNT_MAX]; /* the nodes to which rule 1 applies */
     /* The results of the last roll call. */
     bool is_empty[NODE_COUNT_MAX];
     struct buf presences, hindrance;

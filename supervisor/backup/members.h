@@ -6,12 +6,12 @@
 #include "supervisor/backup/restore.h"
 #include "supervisor/backup/source.h"
 
-/* What a restore knows of the nodes of its source. Zeroed is valid. */
+/* The nodes of a restore's source, as far as they are known. Zeroed is valid. */
 struct source_members {
-    const char *url;             /* of the source; NULL: it consists of backups */
-    bool voters[NODE_COUNT_MAX]; /* by node: it has a vote at the end of some log */
+    const char *url;             /* the source's archive; NULL: the source consists of backups */
+    bool voters[NODE_COUNT_MAX]; /* the nodes with a vote at the end of some log */
     bool has_fingerprint;
-    uint64_t fingerprint; /* of the objects in the node's own archive, at the first check */
+    uint64_t fingerprint; /* the objects in the node's own archive, at the first check */
     /* The results of the last check. */
     bool replaces;         /* the restored store takes the source's place; otherwise it is a copy */
     struct roster awaited; /* the members beyond network.peers that the restored node lists */

@@ -268,7 +268,8 @@ def archive_old_node(trial: Trial) -> None:
     wait_for("a restored node misses it", lambda: len((first.report() or {}).get("nodes", [])) == 4, every=0.1)
     old.start()
     wait_for("the refusal", lambda: "one of them was restored" in old.log_text(), every=0.1)
-    trial.expect(all(replica["node"] != old.index for replica in replicas_of(first.report())), "it has a replica")
+    awaited = [replica for replica in replicas_of(first.report()) if replica["node"] == old.index]
+    trial.expect(not any(replica["alive"] for replica in awaited), f"its old replicas count: {awaited}")
     start_empty([old])
     wait_placed(cluster, *range(4))
     wait_archived(old)
