@@ -311,9 +311,14 @@ def grow_kills(trial: Trial) -> None:
 
 def add_fourth(trial: Trial) -> None:
     cluster, first = trial.cluster, trial.cluster.nodes[0]
+
+    def members() -> object:
+        with open(os.path.join(first.dir, "meta.json"), encoding="utf-8") as file:
+            return json.load(file).get("nodes")
+
+    before = members()
     trial.expect("-i 3\n" in command(first, "add").stdout, "cluster add names the next index")
-    with open(os.path.join(first.dir, "meta.json"), encoding="utf-8") as file:
-        trial.expect("nodes" not in json.load(file), "cluster add alone changes no cluster")
+    trial.expect(members() == before, "cluster add alone changes no cluster")
     join(cluster, 3, by=2)
     wait_placed(cluster, 0, 1, 2, 3)
 

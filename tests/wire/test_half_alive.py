@@ -8,7 +8,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from support.cluster import SECRET, BaseCluster
+from support.cluster import SECRET, BaseCluster, make_older
 from support.node import build_dir, wait_for
 from support.resp import Error
 from support.wrapper import wrapped_build
@@ -19,7 +19,7 @@ FOR_EVER_MS = 2**31
 FIRST = "EAPPEND", "{a}old", "E", "IDEMPOTENCY_KEY", "first", "EXPECTED_VERSION", "empty", "PAYLOAD", "intact"
 SETTINGS = {"bucket.count": 1, "segment.size_bytes": 131072, "segment.scrub_bytes_per_s": 0, "runs.content": "none",
             "cache.capacity_bytes": 0, "deletion.streams": "*", "cluster.secret": SECRET,
-            "replication.election_timeout_ms": 3000}  # leadership stays where it is for 30 of these
+            "replication.election_timeout_ms": 3000}  # a leader that has stepped down waits 30 of these
 
 
 def add(stream, version="*"):
@@ -72,7 +72,7 @@ class Hop:
 
 
 class Trio(BaseCluster):
-    def __init__(self, start, next_port, folder, library):
+    def __init__(self, start, next_port, folder, library, has_list):
         ports = [next_port() for _ in range(3)]
         self.paths = {(a, b): Hop(ports[b]) for a in range(3) for b in range(3) if a != b}
         self.delays, self.nodes = [folder / f"delay{i}" for i in range(3)], []
@@ -83,8 +83,11 @@ class Trio(BaseCluster):
             peers = [self.paths[i, k].address if k != i else f"127.0.0.1:{ports[i]}" for k in range(3)]
             own = {"node.index": i, "network.peers": ",".join(peers), "network.cluster_address": peers[i]}
             build = wrapped_build(os.path.abspath(build_dir()), str(folder / f"build{i}"), script)
-            self.nodes.append(start(SETTINGS | own, build=build, wait=False))
-        self.wait_ok()
+            self.nodes.append(start(SETTINGS | own, build=build, wait=None))
+        if not has_list:
+            make_older(self.nodes, 15)
+        self.start()
+        wait_for("the preferred node leads", lambda: self.report(0).get("settling") is False, every=0.1)
         self.leader = self.leader_for(0)
         self.other, self.third = (self.leader + 1) % 3, (self.leader + 2) % 3
 
@@ -141,8 +144,9 @@ def library(tmp_path_factory):
 
 
 @pytest.fixture
-def trio(start, next_port, tmp_path, library):
-    made = Trio(start, next_port, tmp_path, library)
+def trio(start, next_port, tmp_path, library, request):
+    """Nodes with a membership list would learn each other's own ports, and dial around a broken path."""
+    made = Trio(start, next_port, tmp_path, library, has_list=getattr(request, "param", True))
     yield made
     for path in made.paths.values():
         path.close()
@@ -231,6 +235,10 @@ def test_a_leader_with_a_long_queue_of_cold_reads_stays(trio):
 
 # --- links that lose large packets ---
 
+WITHOUT_LIST = pytest.mark.parametrize("trio", [False], ids=["without_list"], indirect=True)
+
+
+@WITHOUT_LIST
 @pytest.mark.parametrize("directions,breaks_after_s", [(["to"], 1), (["from"], None), (["to", "from"], 1)])
 def test_a_detour_stays_until_large_packets_pass_again(trio, directions, breaks_after_s):
     ends = {"to": (trio.other, trio.leader), "from": (trio.leader, trio.other)}
@@ -249,6 +257,7 @@ def test_a_detour_stays_until_large_packets_pass_again(trio, directions, breaks_
     trio.wait_ok()
 
 
+@WITHOUT_LIST
 def test_a_link_that_keeps_breaking_is_named_if_no_detour_exists(trio):
     trio.nodes[trio.third].stop()
     trio.paths[trio.leader, trio.other].mtu = 1400

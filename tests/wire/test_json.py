@@ -79,7 +79,8 @@ def test_restart_backup_stop_and_restore(start: Callable[..., Node], tmp_path: P
     again = start({"bucket.count": 1}, wait=None)
     last = {str(partitions[0]): 1, str(partitions[2]): 0}
     assert run(again, "restore", made["path"]) == [
-        {"dir": again.dir, "events": 3, "bucket_count": 1, "partition_count": 32, "last_sequences": last}
+        {"dir": again.dir, "events": 3, "bucket_count": 1, "partition_count": 32, "last_sequences": last,
+         "shared_position": made["position"]}
     ]
 
 

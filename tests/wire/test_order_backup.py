@@ -171,11 +171,14 @@ def test_each_restored_log_begins_above_all_that_was_read(start: Start, saved: A
     high = max(int(line["position"]) for line in lines if "position" in line)
     assert high > stored[-1].position  # a bound
     for args in (), ("--until", stored[10].position):
-        restored = restore(start, path, *args)[0]
-        for paths in restored.segments().values():
+        restored, bounds = restore(start, path, *args)[0], set()
+        for bucket, paths in restored.segments().items():
             entries = [line for line in dump_file(node, paths[-1]) if line["type"] == "entry"]
-            assert [(entry["kind"], entry["position"]) for entry in entries] == [("bound", str(high))]
-            assert f", position {high}\n" in node.cli("dump", paths[-1]).stdout
+            history = ["groups"] if bucket == 0 else []
+            assert [entry["kind"] for entry in entries] == ["bound", *history]
+            bounds.add(int(entries[0]["position"]))
+            assert f", position {entries[0]['position']}\n" in node.cli("dump", paths[-1]).stdout
+        assert len(bounds) == 1 and bounds.pop() >= high  # the new history begins at the time of the restore
 
 
 @pytest.mark.slow
