@@ -40,6 +40,7 @@ class Fault(enum.Enum):
     NOT_RESCUED = "after a loss, something that is intact doesn't work"
     NEVER_MERGED = "sealed segments don't get into sorted runs"
     NEVER_MOVED = "replicas don't reach their nodes"
+    NOT_SPLIT = "a split doesn't end, or not as the operator was told"
     REFUSED = "a valid request is refused, or gets no reply"
     CRASHED = "a process has crashed, or its files are corrupt"
 

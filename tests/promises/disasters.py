@@ -32,6 +32,7 @@ class Saved:
     position: int
     sources: list[Path]
     generation: str | None = None  # in the archive
+    buckets: int = 0  # of the sources
 
 
 def save(world: World, kind: str) -> Saved:
@@ -51,6 +52,7 @@ def save(world: World, kind: str) -> Saved:
         wait_archived(store.node)
         generation, = (each["generation"] for each in store.lines("archive", "list") if each["own"])
         saved = Saved(model, position, [copy_archive(store.archive, store.folder / "saved")], generation)
+    saved.buckets = store.buckets
     observe_all(world)
     allow_compaction(model, world.model)
     return saved
@@ -72,7 +74,7 @@ def allow_compaction(cut: Model, copied: Model) -> None:
 
 
 def mark_buckets(world: World) -> None:
-    for bucket in range(int(world.store.config["bucket.count"])):
+    for bucket in range(world.store.most_buckets):
         writers.mark(world, bucket)
 
 
@@ -105,6 +107,7 @@ def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool,
     """All disks are lost. while_running: by `archive restore`, on empty nodes. kills: as for Store.start."""
     store, lost = world.store, world.model
     store.ambush = None
+    store.finish_split()
     store.wait_whole()
     sources, options = saved.sources or back_up(world), ["--until", saved.position] * (not saved.sources)
     observe_all(world)
@@ -114,16 +117,17 @@ def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool,
     store.drop_all()
     if store.archive:
         shutil.rmtree(store.archive, ignore_errors=True)
-    if more_buckets and int(store.config["bucket.count"]) < PARTITIONS // 2:
-        store.config["bucket.count"] = int(store.config["bucket.count"]) * 2
-        options += ["--buckets", store.config["bucket.count"]]
-        for node in store.nodes:
-            node.config["bucket.count"] = store.config["bucket.count"]
+    store.buckets = saved.buckets or store.buckets
+    if more_buckets and store.buckets < PARTITIONS // 2:
+        store.buckets *= 2
+        options += ["--buckets", store.buckets]
+    for config in store.config, *(node.config for node in store.nodes):
+        config["bucket.count"] = store.buckets
     if saved.generation:
         sources = [sources[0].rename(store.archive) / saved.generation]
     if while_running or store.is_cluster:
         store.start(kills)
-        store.operate("archive", "restore", *([saved.generation] if saved.generation else sources), *options)
+        members.restore_without_joiners(store, *([saved.generation] if saved.generation else sources), *options)
         if not saved.generation:
             store.wait_whole()  # until then, the other nodes serve an empty store
     else:

@@ -24,6 +24,7 @@ from . import (
     projections,
     readers,
     rescues,
+    splits,
     users,
     workers,
     writers,
@@ -407,7 +408,7 @@ class Product(RuleBasedStateMachine):
         if what == "derived":
             kinds = [kind for kind in losses.DERIVED if kind not in spared]
             losses.harm_derived(self.world, node, kinds, harm, every=1 + number % 2)
-        elif store.is_cluster:
+        elif store.is_cluster or members.entries_of(node):
             losses.lose_replica(self.world, node, what, number)
         else:
             rescues.rehearse(self.world, what, number)
@@ -422,6 +423,15 @@ class Product(RuleBasedStateMachine):
                 getattr(members, what)(self.world, pick(self.world.store.nodes, node))
             else:
                 getattr(members, what)(self.world)
+
+    @rule(what=one_of("split", "split", "split", "cancel"), factor=one_of(2, 2, 4), sequel=one_of(*splits.SEQUELS),
+          node=numbers)
+    @step
+    def split_buckets(self, what, factor, sequel, node):
+        if what == "cancel":
+            splits.cancel(self.world)
+        else:
+            splits.split(self.world, factor, sequel, pick(self.world.store.nodes, node))
 
     @rule(partitions=one_of(PARTITIONS, 4, 32), buckets=one_of(1, 2), run=one_of(*copies.RUNS),
           erasures=one_of(*copies.ERASURES))

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -87,6 +88,7 @@ def rebalance(world: World) -> None:
 def replace(world: World, node: Node) -> None:
     """The node is stopped, and its disk is lost."""
     store = world.store
+    store.may_cancel_splits = True
     if node in store.leaving or [node] == store.founders:  # The settings of a single node would start a new store.
         store.drop_node(node)
         join(world)
@@ -97,6 +99,23 @@ def replace(world: World, node: Node) -> None:
         other = next(other for other in store.nodes if other is not node)
         node.config["network.peers"] = json.loads(store.operate("cluster", "add", "--json", node=other))["peers"]
     node.start(wait=False)
+
+
+def restore_without_joiners(store: Store, *words: object) -> None:
+    """The nodes that had joined the lost store are gone for good. The operator says so if the command asks."""
+    lost: list[str] = []
+
+    def refusal() -> str | None:
+        done = store.attempt("archive", "restore", *words, *lost)
+        if advice := re.search(r"add (--lost) ([\d,]+)", done.stderr):
+            lost[:] = advice.groups()
+        return done.stderr or "no output" if done.returncode != 0 else None
+
+    store.eventually(Fault.REFUSED, refusal)
+    store.site.happened["restores with lost members"] += bool(lost)
+    for entry in entries_of(store.node):
+        if entry["index"] >= len(store.founders):
+            store.operate("cluster", "remove", entry["index"])
 
 
 def can_spare(world: World, node: Node) -> bool:
@@ -111,6 +130,7 @@ def can_spare(world: World, node: Node) -> bool:
 
 def settle(store: Store) -> None:
     """Until all nodes know each other, and each replica is where it belongs."""
+    store.finish_split()
     store.wait_whole()
     leaving = set(map(index_of, store.leaving))
 
@@ -132,8 +152,12 @@ def index_of(node: Node) -> int:
     return int(node.config.get("node.index", 0))
 
 
-def is_removed(witness: Node, index: int) -> bool:
-    entries: list[dict[str, Any]] = []
+def entries_of(node: Node) -> list[dict[str, Any]]:
+    """The node's membership list."""
     with contextlib.suppress(FileNotFoundError):
-        entries = json.loads(Path(witness.dir, "meta.json").read_text(encoding="utf-8")).get("nodes", [])
-    return any(entry["index"] == index and entry["removed"] for entry in entries)
+        return json.loads(Path(node.dir, "meta.json").read_text(encoding="utf-8")).get("nodes", [])
+    return []
+
+
+def is_removed(witness: Node, index: int) -> bool:
+    return any(entry["index"] == index and entry["removed"] for entry in entries_of(witness))

@@ -76,7 +76,7 @@ def commands_of(world: World, part: Part, earlier: Sequence[Part]) -> list[Comma
 
 
 def check_order(world: World, parts: Sequence[Part]) -> None:
-    buckets = int(world.store.config["bucket.count"])
+    buckets = world.store.most_buckets
     for first, second in itertools.combinations(parts, 2):
         may_pass = first.kind == second.kind == "ECOMMIT" and {one.stream.key for one in first.events}.isdisjoint(
             other.stream.key for other in second.events)

@@ -146,6 +146,7 @@ def judged(world: World, shown: list[Shown], how: str, of: Selection | None = No
 
 
 def pages(world: World, command: str, *options: object) -> Iterator[Any]:
+    world.store.finish_split()  # Cursors don't outlast the switch.
     cursor = None
     while cursor != b"0":
         page = world.store.ask(command, cursor or 0, *options)

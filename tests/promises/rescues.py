@@ -19,6 +19,7 @@ INDEXES = ("index.eidx", "stream.sidx", "partition.pidx", "name.nidx")
 
 def rehearse(world: World, what: str, number: int) -> None:
     store, folder = world.store, world.store.folder / "rehearsal"
+    store.finish_split()
     for partition in range(PARTITIONS):
         catch_up(world, partition)
     store.stop(store.nodes, kills=True)
@@ -52,6 +53,7 @@ def rescue(world: World, folder: Path, options: list[object], lost: set[Event]) 
 
 def node_on(world: World, directory: Path) -> Node:
     config = {key: value for key, value in world.store.config.items() if key != "archive.url"}
+    config["bucket.count"] = world.store.buckets
     return Node(directory, world.store.site.port + 3, config, world.store.node.build, wait=None,
                 log_path=str(world.store.folder / f"{directory.name}.log"))
 

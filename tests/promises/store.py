@@ -63,6 +63,15 @@ class Moment(NamedTuple):
     clock_ms: int
 
 
+@dataclass
+class Split:
+    """One whose end the model hasn't seen yet. is_cancelled: the command has said so."""
+
+    number: int
+    count: int
+    is_cancelled: bool = False
+
+
 def is_temporary(reply: Any, may_repeat: bool) -> bool:
     """may_repeat: an unknown outcome counts, too."""
     if not isinstance(reply, Error):
@@ -106,11 +115,18 @@ class Store:
         self.passed_s = 0.0
         self.clock_changes: list[Moment] = []  # when each was made, and what the clock had reached
         self.clock_was_wrong = False
+        self.buckets = int(self.config["bucket.count"])  # The nodes' settings keep the old count after a split.
+        self.split: Split | None = None
+        self.may_cancel_splits = False  # by the operator, or by a full or lost disk
         self.error_s = 0.0  # of the majority's clocks
 
     @property
     def is_cluster(self) -> bool:
         return len(self.nodes) > 1
+
+    @property
+    def most_buckets(self) -> int:
+        return self.split.count if self.split else self.buckets
 
     def note(self, *words: object) -> None:
         print(f"{self.now_s() % 1e6:.3f}", *(f"{word!r:.300}" for word in words), file=self.journal)
@@ -161,6 +177,31 @@ class Store:
         self.use(in_use)
         if not self.is_cluster and len(self.machines) > 1:
             self.set_clocks(self.error_s)  # No majority corrects the first machine's clock any more.
+
+    def finish_split(self) -> None:
+        """Waits for the switch or the cancellation, and until the nodes have deleted the buckets that are left over."""
+        if (split := self.split) is None:
+            return
+        counts: set[int] = set()
+
+        def lacking() -> object:
+            reports = [json.loads(self.attempt("cluster", "status", "--json", node=node).stdout or "{}")
+                       for node in self.nodes]
+            plans = [report.get("split", {}) for report in reports]
+            ends = [plan for plan in plans if plan.get("number") == split.number and plan["phase"] == "cancelled"]
+            expect(self.may_cancel_splits or not ends, Fault.NOT_SPLIT, ends)
+            counts.clear()
+            counts.update(len(report.get("buckets", [])) for report in reports)
+            if counts != {self.buckets if ends else split.count}:
+                return counts, plans
+            return [path for node in self.nodes for name in ("next", "previous")
+                    if (path := Path(node.dir, name)).exists()]
+
+        self.eventually(Fault.NOT_SPLIT, lacking)
+        has_switched = counts == {split.count}
+        expect(not (has_switched and split.is_cancelled), Fault.NOT_SPLIT, "it has switched after --cancel")
+        self.site.happened["splits" if has_switched else "cancelled splits"] += 1
+        self.split, self.buckets = None, counts.pop()
 
     # Time.
 
@@ -235,6 +276,7 @@ class Store:
         self.site.sent.update(str(command[0]) for command in commands)
         while True:
             if not may_repeat:
+                self.finish_split()  # The switch closes each connection.
                 self.pipeline([["PING"]], user=user)
             if user not in self.clients:
                 self.clients[user] = self.connect(user)
@@ -315,6 +357,7 @@ class Store:
         """The next steps go on meanwhile."""
         self.note("full disk", seconds, *(node.listen for node in nodes))
         self.site.happened["full disks"] += 1
+        self.may_cancel_splits = True
         for node in nodes:
             self.disk_of(node).fill(seconds)
 

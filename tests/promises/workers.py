@@ -104,7 +104,7 @@ def take(world: World, name: Name, way: str, consumer: str, count: int) -> list[
     """Gets up to `count` events in one of the WAYS, checks each, and returns their ids.
 
     JUSTID returns no content and counts as no delivery, so its ids aren't checked."""
-    if way == "NOACK" and world.store.is_cluster:  # a new leader may lose the reply, which is the price of NOACK
+    if way == "NOACK" and (world.store.is_cluster or world.store.split):  # NOACK loses events with a lost reply
         way = "new"
     if way == "XAUTOCLAIM":
         reply = ask(world, name, "XAUTOCLAIM", *name, consumer, 0, "0", "COUNT", count)

@@ -1,0 +1,62 @@
+"""More buckets while the store runs (docs/operate/cluster.md). The next steps go on beside the copy and the switch."""
+
+import json
+import subprocess
+
+from support.node import Node
+
+from . import members
+from .broken import Fault
+from .history import World
+from .model import PARTITIONS
+from .store import Split
+
+SEQUELS = ("nothing", "nothing", "nothing", "cancel", "lost disk", "wait")
+
+
+def split(world: World, factor: int, sequel: str, node: Node) -> None:
+    """The operator interrupts the command as soon as it shows the plan. node: the one that may lose its disk."""
+    store = world.store
+    store.finish_split()
+    count = min(store.buckets * factor, PARTITIONS)
+    if count == store.buckets or len(store.nodes) == 2 or store.archive:
+        return
+    loses_disk = sequel == "lost disk" and store.is_cluster
+    if loses_disk:
+        members.settle(store)
+    else:
+        store.wait_whole()
+    store.eventually(Fault.REFUSED, lambda: begin(world, count))
+    if sequel == "cancel":
+        cancel(world)
+    elif sequel == "wait":
+        store.finish_split()
+    elif loses_disk:
+        store.stop([node], kills=True)
+        store.site.happened["lost disks beside a split"] += 1
+        members.replace(world, node)
+        members.settle(store)
+
+
+def begin(world: World, count: int) -> str | None:
+    """Returns the refusal."""
+    store = world.store
+    words = [store.node.binary, "-d", store.node.dir, "cluster", "buckets", str(count), "--json"]
+    with subprocess.Popen(words, env=store.node.environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                          text=True) as command:
+        line = command.stdout.readline()
+        command.terminate()
+        refusal = command.stderr.read()
+    store.note("sierradb", *words[3:], line, refusal)
+    if not line:
+        return refusal or "no output"
+    store.split = Split(json.loads(line).get("number", 0), count)
+    return None
+
+
+def cancel(world: World) -> None:
+    """The command may come too late, and then the switch happens."""
+    store = world.store
+    if store.split is not None:
+        store.may_cancel_splits = True
+        store.split.is_cancelled |= store.attempt("cluster", "buckets", "--cancel").returncode == 0
