@@ -1,8 +1,21 @@
-/* Placement with zones, in three steps: buckets take nodes by score within a limit per zone,
- * replicas move until the nodes are level, and leaders are chosen. An even list adds a fourth step,
- * which levels the leaders, too. Where its zones don't count, all its nodes are in one zone.
+/* Places the buckets' replicas and leaders evenly on the nodes, and spreads them over zones.
  *
- * Nodes of all versions that can read the list must come to the same result. */
+ * Only the *wanted* nodes take part: the members that are neither removed nor silent for too long.
+ * The *score* is a hash of a bucket and a node, as in rendezvous hashing. A node is *preferred* if
+ * its zone should have the leaders. A bucket's first node is its leader.
+ *
+ * 1. Each bucket takes the nodes with the highest scores that fit.
+ * 2. Replicas move to nodes that hold at least two fewer, as long as such a move fits.
+ * 3. Each bucket gets the leader that leads the fewest buckets, until no choice changes.
+ * 4. If the membership list asks for even placement (`is_even`), leadership also moves along chains
+ *    of buckets. Where such a list's zones don't count, all nodes are in one zone.
+ *
+ * Each bucket ends with `copies` different nodes, at most `limit` of them in one zone, and with a
+ * preferred leader if any node is preferred. Steps 2 to 4 end, because each change lowers the sum
+ * of the squares of the nodes' counts.
+ *
+ * Nodes of all versions that can read the list must compute the same result, so even the order in
+ * which ties are broken must never change. */
 #include "common/placement_zones.h"
 
 #include <stdlib.h>
@@ -13,7 +26,7 @@
 
 /* The best move of one replica. */
 struct move {
-    uint32_t to; /* NOBODY: there is none */
+    uint32_t to; /* NOBODY if the replica has no move */
     int64_t loss;
 };
 
@@ -22,11 +35,11 @@ struct zoning {
     uint32_t copies, bucket_count;
     struct placement *buckets;
     uint32_t wanted[NODE_COUNT_MAX], wanted_count;
-    uint32_t limit;                 /* of one bucket's replicas in one zone */
+    uint32_t limit;                 /* the most replicas of one bucket in one zone */
     bool prefers;                   /* some wanted node is preferred */
-    uint32_t zones[NODE_COUNT_MAX]; /* of each node: the first wanted node of its zone */
+    uint32_t zones[NODE_COUNT_MAX]; /* names each node's zone by its first wanted node */
     uint32_t holds[NODE_COUNT_MAX], leads[NODE_COUNT_MAX];
-    struct move (*moves)[REPLICAS_MAX]; /* by bucket, as its nodes */
+    struct move (*moves)[REPLICAS_MAX]; /* indexed by bucket, and by place in its nodes */
 };
 
 static void find_zones(struct zoning *z, const enum placement_rank *ranks);
@@ -71,7 +84,8 @@ static bool scores_higher(uint32_t bucket, uint32_t a, uint32_t b)
     return placement_score(bucket, a) > placement_score(bucket, b);
 }
 
-/* The limit is the smallest that makes room for all replicas. */
+/* Collects the wanted nodes and their zones, and finds the smallest limit per zone that leaves room
+ * for all replicas of a bucket. */
 static void find_zones(struct zoning *z, const enum placement_rank *ranks)
 {
     const bool is_zoned = roster_is_zoned(z->roster);
@@ -112,7 +126,8 @@ static void fill(struct zoning *z, uint32_t bucket)
     }
 }
 
-/* With that node in that place, the bucket keeps within the limit and has a preferred node. */
+/* Whether the bucket may have `node` at index `place` of its nodes: it doesn't have the node yet,
+ * keeps within the zone's limit, and has a node that may lead. */
 static bool fits(const struct zoning *z, uint32_t bucket, uint32_t place, uint32_t node)
 {
     const struct placement *has = &z->buckets[bucket];
@@ -131,8 +146,8 @@ static bool fits(const struct zoning *z, uint32_t bucket, uint32_t place, uint32
 
 /* --- Levelling --- */
 
-/* Of all moves to a node that holds 2 fewer, the one that loses the least score; again and again.
- */
+/* Step 2. Repeatedly makes the move that loses the least score, among all moves to a node that
+ * holds at least two replicas fewer. */
 static void level(struct zoning *z)
 {
     z->moves = calloc(z->bucket_count, sizeof *z->moves);
@@ -174,7 +189,7 @@ static void consider(struct zoning *z, uint32_t bucket, uint32_t place, uint32_t
     uint32_t from = z->buckets[bucket].nodes[place];
     if (!holds_two_fewer(z, to, from) || !fits(z, bucket, place, to))
         return;
-    /* Halved, so that the difference fits. */
+    /* The scores are halved, so that their difference fits into 64 signed bits. */
     int64_t loss =
         (int64_t)(placement_score(bucket, from) / 2) - (int64_t)(placement_score(bucket, to) / 2);
     if (move->to == NOBODY || loss < move->loss)
@@ -204,8 +219,9 @@ static void make_move(struct zoning *z, uint32_t bucket, uint32_t place)
 
 /* --- Leaders --- */
 
-/* Of the replicas that may lead, the one that leads the fewest comes first, and the others follow
- * by score. leader: so far, and it stays among equals. True: it is another one now. */
+/* Step 3. Puts first the node that leads the fewest buckets, among those that may lead this one,
+ * and orders the others by score. `leader` is the leader so far, which wins a tie. Returns whether
+ * the leader has changed. */
 static bool choose_leader(struct zoning *z, uint32_t bucket, uint32_t leader)
 {
     uint32_t *nodes = z->buckets[bucket].nodes;
@@ -232,9 +248,10 @@ static bool choose_leader(struct zoning *z, uint32_t bucket, uint32_t leader)
     return chosen != leader;
 }
 
-/* A node may share no bucket with those that lead two fewer, so leadership must move along a chain
- * of buckets: an augmenting path. When none is left, no choice of leaders is more even. If the
- * nodes' replicas differ by one at most, and each may lead, their leaders then do so, too. */
+/* Step 4. A node may share no bucket with those that lead two fewer, so leadership must move along
+ * a chain of buckets: an augmenting path. When none is left, no choice of leaders is more even. If
+ * all nodes may lead and their counts of replicas differ by one at most, so do their counts of
+ * leaders. */
 static void level_leaders(struct zoning *z)
 {
     for (bool again = true; again;) {

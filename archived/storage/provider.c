@@ -1,17 +1,18 @@
-/* The three protocols by which AWS hands out a role's credentials:
+/* Fetches a role's temporary credentials, by one of the three protocols of AWS:
  *
- *   web identity  an unsigned POST to STS trades an OIDC token for them
- *   container     a GET asks the agent of ECS or of EKS Pod Identity
- *   instance      a PUT opens a session of IMDSv2, and two GETs ask for the role and for them
+ *   web identity  An unsigned POST to STS trades an OIDC token for the credentials.
+ *   container     A GET asks the agent of ECS or of EKS Pod Identity.
+ *   instance      A PUT opens a session of IMDSv2. Two GETs fetch the role and its credentials.
  *
- * Only STS is reached through the proxy: the others know their caller by its address. */
+ * Only STS is reached through a configured HTTP proxy, because the others know their caller by its
+ * address. Error texts never contain a token or the secret part of a URL. */
 #include "archived/storage/provider.h"
 
 #include "archived/storage/http.h"
 #include "archived/storage/reply.h"
 #include "archived/storage/sign.h"
 
-#define PATH_SECRET_LEN 16U /* a shorter end of a path is a word, as in /v1/credentials */
+#define PATH_SECRET_LEN 16U /* A shorter end of a path is no secret, as in /v1/credentials. */
 #define REPLY_BYTES_MAX (1U << 20)
 #define SESSION_NAME    "sierradb"
 #define INSTANCE_ROLES  "/latest/meta-data/iam/security-credentials/"
@@ -19,10 +20,12 @@
 struct fetching {
     struct http http;
     struct role role;
-    struct buf path, headers, form; /* of the next request; the path follows the role's URL */
-    uint64_t timeout_ms;            /* of the next request, as are the two kinds of advice */
+    /* These describe the next request. The path follows the role's URL, and each header ends with a
+     * NUL. */
+    struct buf path, headers, form;
+    uint64_t timeout_ms; /* applies to the next request, as does the advice for errors */
     const char *if_late, *if_missing;
-    struct buf body; /* of the last reply */
+    struct buf body; /* the body of the last reply */
     uint64_t date_ms;
 };
 
@@ -150,7 +153,7 @@ static bool ask(struct fetching *fetching, const char *method)
            (http_is_success(reply.status) || refuse(fetching, reply.status, "refuses"));
 }
 
-/* With ECS, the end of the path is a secret, which an error may repeat. */
+/* Returns the last part of the URL's path if it is a secret, as with ECS. A reply may quote it. */
 static struct span secret_of_path(const struct role *role)
 {
     const struct span path =
@@ -160,7 +163,7 @@ static struct span secret_of_path(const struct role *role)
     return len >= PATH_SECRET_LEN ? span_of(slash + 1, len) : span_str("");
 }
 
-/* Returns false. */
+/* Records the provider's failure in the storage's error, with the secrets hidden. Returns false. */
 static bool refuse(struct fetching *fetching, long status, const char *what)
 {
     const struct role *role = &fetching->role;

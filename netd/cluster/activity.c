@@ -1,4 +1,9 @@
-/* Measures in short periods, and adds up what the nodes have told (activity.h). */
+/* Measures the cluster's traffic and its named readers, for monitoring.
+ *
+ * Every PERIOD_MS, a node turns the growth of its counters into rates per 1,000 seconds, and
+ * gossips them with its table of readers. A report adds the rates of all live nodes, takes the
+ * worst p99, and keeps each reader's latest read. The table is bounded, and drops the reader that
+ * was seen longest ago. */
 #include "netd/cluster/activity.h"
 
 #include "proto/groups.h"
@@ -102,14 +107,15 @@ static struct rec_named_reader reader_at(const struct activity *activity, uint32
     return reader;
 }
 
-/* One that was seen in the far future would hide its reads after the clock is corrected. */
+/* A reader with a time far in the future expires too, or it would hide its own later reads after
+ * the clock is corrected. */
 static bool is_expired(const struct rec_named_reader *reader, uint64_t time_ms)
 {
     return reader->seen_ms + READER_KEPT_MS < time_ms ||
            reader->seen_ms > time_ms + (5ULL * PERIOD_MS);
 }
 
-/* The bound of the range in which it lies. */
+/* Returns the upper bound of the histogram's range that holds the p99 of the new samples. */
 static uint64_t p99_us(const struct histogram *before, const struct histogram *after)
 {
     uint64_t total = 0, below = 0;

@@ -10,13 +10,13 @@
 /* A reader that has stopped is shown for so long. */
 #define READER_KEPT_MS (24ULL * 3600 * 1000)
 
-/* Since netd's start. */
+/* These counters run since netd's start. */
 struct traffic_counts {
     uint64_t appended, read, pushed;
     struct histogram append_times;
 };
 
-/* Zeroed is empty. */
+/* A zeroed struct is empty. */
 struct activity {
     struct known_reader {
         struct rec_named_reader record; /* its name has only a length */
@@ -29,13 +29,14 @@ struct activity {
     struct rec_traffic traffic;
 };
 
-/* Unless a later read of it is known. If there is no room, the one that was seen least lately goes.
- */
+/* Records a read, unless a later one of this reader is known. A full table drops the reader that
+ * was seen longest ago. */
 void activity_note_reader(struct activity *activity, const struct rec_named_reader *reader);
 bool activity_is_due(const struct activity *activity, uint64_t now_ms);
-/* When it is due. peers: NULL on a single node. time_ms: Unix time. */
+/* Ends a period; call it when activity_is_due. `peers` is NULL on a single node, and `time_ms` is
+ * Unix time. */
 void activity_tick(struct activity *activity, struct peers *peers,
                    const struct traffic_counts *counts, uint64_t now_ms, uint64_t time_ms);
-/* Lines for stats_reply, of all nodes together. */
+/* Appends the lines of stats_reply for all nodes together. */
 void activity_print(const struct activity *activity, const struct peers *peers, uint64_t time_ms,
                     struct buf *out);

@@ -1,5 +1,11 @@
-/* Changes of the list of nodes: by nodes that join, by the operator, by this node's zone, by the
- * bootstrap of a new store, and by other nodes' lists. */
+/* Makes all changes of the membership list (the roster): for a node that joins or moves, an
+ * operator's command, this node's zone, the bootstrap of a new store, and another node's list.
+ *
+ * No consensus is needed. A change gives one node's entry a new version, and `publish` passes the
+ * list to the supervisor, which stores it, and to the other nodes, which merge it entry by entry. A
+ * cluster has no list until its first change, which may_change allows only when no node runs a
+ * program that is too old for one. A node changes its own entry only after another node has
+ * confirmed its list, so that it can't undo what happened while it was unreachable. */
 #include "common/address.h"
 #include "common/data_format.h"
 #include "netd/cluster/internal.h"
@@ -60,8 +66,10 @@ static bool has_begun(const struct cluster_view *view, const struct view_bucket 
     return false;
 }
 
-/* A first list shuts older programs out, and no bucket of a node with a list begins a new log.
- * but_node: its program doesn't matter, because it is replaced or removed. */
+/* Whether the list may be changed or begun; otherwise `why` says why not. A first list shuts older
+ * programs out, and no bucket of a node with a list begins a new log, so all nodes must be upgraded
+ * and all logs begun. An unreachable `but_node` is exempt, because it is being replaced or
+ * removed. */
 static bool may_change(struct cluster *cluster, uint64_t but_node, struct buf *why)
 {
     if (cluster_is_listed(cluster))
@@ -124,7 +132,8 @@ void changes_tell_zone(struct cluster *cluster, uint64_t now_ms)
     }
 }
 
-/* The format is asked for last: it shuts older programs out. */
+/* Writes this node's zone into its entry. The format is raised last, because that shuts older
+ * programs out. */
 static bool record_zone(struct cluster *cluster, uint64_t now_ms, struct buf *why)
 {
     const struct config *config = cluster->config.config;
@@ -144,8 +153,9 @@ static bool record_zone(struct cluster *cluster, uint64_t now_ms, struct buf *wh
     return fits;
 }
 
-/* While this node was away, the operator may have kept or replaced it. A new version of its old
- * entry could undo that. */
+/* Whether another node has the same list, or all others are removed. While this node was
+ * unreachable, the operator may have kept or replaced it, and a new version of its old entry could
+ * undo that. */
 static bool has_newest_list(const struct cluster *cluster, struct buf *why)
 {
     const uint64_t hash = roster_hash(&cluster->roster);
@@ -241,8 +251,8 @@ void changes_on_request(struct cluster *cluster, const struct msg_change_req *re
     buf_release(&why);
 }
 
-/* Also where the entry says so already: the new version holds against a contrary command that is
- * still on its way. */
+/* Marks a node as removed or as kept. The entry gets a new version even if it says so already, so
+ * that it wins against a contrary command that is still on its way. */
 static void set_removed(struct cluster *cluster, uint64_t node, bool removed, struct buf *why)
 {
     if (cluster_is_listed(cluster) ? roster_find(&cluster->roster, node) == NULL
@@ -330,8 +340,8 @@ static bool read_entry(const struct msg_join_req *request, const char *ip,
     return true;
 }
 
-/* False: the node must be started in another way. Checked here, because who is in the list is
- * waited for. */
+/* Whether the new node's settings, version, zone and index suit the cluster. A refusal here is
+ * final, whereas the node asks again after one of may_change. */
 static bool fits(const struct cluster *cluster, const struct msg_join_req *request, struct buf *why)
 {
     const struct config *config = cluster->config.config;
@@ -368,8 +378,8 @@ static bool fits(const struct cluster *cluster, const struct msg_join_req *reque
     return why->len == 0;
 }
 
-/* The new node must find all others. A single node hasn't known its own name, and nodes that found
- * each other by multicast DNS have none. */
+/* Fills in the addresses that the list lacks, because the new node must find all others. A single
+ * node doesn't know its own name, and nodes that found each other by multicast DNS have none. */
 static void complete_addresses(struct cluster *cluster, struct span reached)
 {
     for (uint32_t node = 0; node < cluster->roster.count; node++) {

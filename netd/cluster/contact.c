@@ -1,4 +1,9 @@
-/* The decision "cut off", the two timers that follow from it, and the news of other nodes. */
+/* Decides whether this node is cut off from its cluster, and what its clients are told.
+ *
+ * A node is cut off if it hears no majority and knows no bucket's leader. After `patience_ms` of
+ * that, it *dismisses* its waiting clients, once. A node that has lost a peer, but isn't cut off
+ * CONTACT_SETTLE_MS later, *invites* that peer's clients. News of single peers waits as long, and
+ * is given once for each change. */
 #include "netd/cluster/contact.h"
 
 bool census_is_cut_off(const struct census *census)

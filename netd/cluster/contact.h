@@ -1,5 +1,5 @@
-/* Whether this node is cut off from its cluster, and when its clients must learn of a change.
- * Pure. */
+/* Decides whether this node is cut off from its cluster, and when its clients must learn of a
+ * change. The module is pure. */
 #pragma once
 
 #include <stdbool.h>
@@ -15,16 +15,16 @@
 struct census {
     uint32_t nodes, nodes_alive;
     uint32_t buckets_led; /* matters only if the nodes that are alive are no majority */
-    bool is_stalled;      /* this node is, and no other one works in its place */
+    bool is_stalled;      /* this node is stalled, and no other one works in its place */
     uint64_t losses;      /* changes whenever the node loses contact with another */
 };
 
-/* Zeroed at first. */
+/* The struct starts zeroed. */
 struct contact {
     bool is_cut_off, is_stalled;
     uint64_t losses;
     uint64_t invite_at_ms, dismiss_at_ms; /* 0: not due */
-    /* By node: the last enum contact_news that clients have got. */
+    /* The last enum contact_news that clients have got about each node. */
     uint8_t news[NODE_COUNT_MAX];
     bool was_misnamed; /* a client has asked for another cluster, and the log has said so */
 };
@@ -35,10 +35,10 @@ enum contact_action {
     CONTACT_DISMISS, /* no event will arrive here: clients that wait for one should leave */
 };
 
-/* Of another node. */
+/* The news about another node that clients can be told. */
 enum contact_news {
     CONTACT_NEWS_NONE,
-    CONTACT_NEWS_JOINED, /* it is heard for the first time */
+    CONTACT_NEWS_JOINED, /* the node is heard for the first time */
     CONTACT_NEWS_LOST,
     CONTACT_NEWS_BACK,
 };
@@ -46,15 +46,16 @@ enum contact_news {
 /* The node hears no majority and knows no leader. Without a majority, the first of two nodes still
  * leads, and so may any node if buckets have fewer replicas than there are nodes. */
 bool census_is_cut_off(const struct census *census);
-/* It names itself as the master. */
+/* Whether this node names itself as the master to Sentinel clients. */
 static inline bool contact_serves(const struct contact *contact)
 {
     return !contact->is_cut_off && !contact->is_stalled;
 }
-/* Every 100 ms or more often. Dismisses once, after the node was cut off for patience_ms. */
+/* Call it at least every 100 ms. It dismisses once, after the node was cut off for patience_ms. */
 enum contact_action contact_update(struct contact *contact, const struct census *census,
                                    uint64_t now_ms, uint64_t patience_ms);
-/* What clients haven't been told yet. After a loss, news waits as the invitation does: a node that
- * is about to be cut off would leave its clients with the few nodes that it still hears. */
+/* Returns the news about a node that clients haven't been told yet. After a loss, news waits as the
+ * invitation does: a node that is about to be cut off would leave its clients with the few nodes
+ * that it still hears. */
 enum contact_news contact_take_news(struct contact *contact, uint32_t node, bool is_heard,
                                     uint64_t now_ms);

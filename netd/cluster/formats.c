@@ -1,4 +1,13 @@
-/* Asks the supervisor and looks at what other nodes have said. */
+/* Raises the data format across the cluster before anything is stored that needs it.
+ *
+ * 1. A command asks for a format. It is refused if some node's program doesn't know that format, or
+ *    if some node hasn't been heard since this one started.
+ * 2. The supervisor is asked to write the format into meta.json. Other nodes hear of it, and ask
+ *    their own supervisors.
+ * 3. The format is *ready* when this node and all live nodes have written it. The command waits
+ *    until then, and is refused after wait_ms_max.
+ *
+ * The formats `own` and `ready` only rise, and `ready` never exceeds `own`. */
 #include "netd/cluster/formats.h"
 
 #include "common/data_format.h"
@@ -35,7 +44,8 @@ enum format_answer formats_ask(struct formats *formats, uint64_t format, uint64_
             peers_send_format(formats->peers, format);
         return FORMAT_READY;
     }
-    /* After such a pause, who waited before has left. */
+    /* The wait starts anew after a long pause, because the commands that waited before have
+     * left. */
     if (formats->since_ms == 0 || now_ms - formats->waited_ms > formats->wait_ms_max)
         formats->since_ms = now_ms;
     formats->waited_ms = now_ms;
@@ -47,8 +57,8 @@ enum format_answer formats_ask(struct formats *formats, uint64_t format, uint64_
     return FORMAT_WAIT;
 }
 
-/* Where this node has raised its format, nodes that know less have no session with it any more. So
- * only those that are alive count then. */
+/* Checks the other nodes' formats. Once this node has raised its own, nodes that know less have no
+ * session with it any more, so only the live ones count then. */
 static enum format_answer ask_nodes(const struct formats *formats, uint64_t format,
                                     struct buf *error)
 {

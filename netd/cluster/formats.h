@@ -9,15 +9,15 @@
 #include "netd/peers/peers.h"
 
 struct formats {
-    struct peers *peers;  /* NULL: a single node */
-    uint64_t own;         /* of the data directory, as the supervisor has said */
-    uint64_t ready;       /* may be stored without asking anybody */
-    uint64_t needed;      /* by commands */
-    uint64_t asked;       /* of the supervisor */
-    uint64_t since_ms;    /* so long commands have been waiting; 0: none has */
-    uint64_t waited_ms;   /* the last one did then */
-    uint64_t wait_ms_max; /* then they are refused */
-    bool waits;           /* a command does, since the last formats_take_news */
+    struct peers *peers;  /* NULL on a single node */
+    uint64_t own;         /* the data directory's format, as the supervisor has said */
+    uint64_t ready;       /* the highest format that may be stored without asking */
+    uint64_t needed;      /* the highest format that a command has needed */
+    uint64_t asked;       /* the highest format that the supervisor was asked for */
+    uint64_t since_ms;    /* when commands began to wait, or 0 */
+    uint64_t waited_ms;   /* when a command last had to wait */
+    uint64_t wait_ms_max; /* commands are refused after waiting this long */
+    bool waits;           /* a command has waited since the last formats_take_news */
     bool news;
 };
 
@@ -36,14 +36,14 @@ enum format_known {
 void formats_init(struct formats *formats, struct peers *peers, uint64_t own, uint64_t wait_ms_max);
 enum format_answer formats_ask(struct formats *formats, uint64_t format, uint64_t now_ms,
                                struct buf *error);
-/* For messages between nodes, of which nothing is stored: no node that was heard since this one was
- * started knows less. False: *error says which does, and what to do. */
+/* Whether all nodes that were heard since this one started know the format, which is enough for
+ * messages that aren't stored. Otherwise *error names a node, and says what to do. */
 bool formats_are_known(const struct formats *formats, uint64_t format, struct buf *error);
 enum format_known formats_who_knows(const struct formats *formats, uint64_t format);
-/* What the supervisor is to be asked for now; 0: nothing. */
+/* Returns the format that the supervisor must be asked for now, or 0. */
 uint64_t formats_take_question(struct formats *formats);
 void formats_on_raised(struct formats *formats, uint64_t format);
-/* Every 50 ms or so. */
+/* Call it about every 50 ms. */
 void formats_tick(struct formats *formats);
-/* Commands that wait should try again. */
+/* Returns true if waiting commands should try again. */
 bool formats_take_news(struct formats *formats);

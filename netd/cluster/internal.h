@@ -1,26 +1,27 @@
-/* What the files behind relay.h share. relay.c (messages and turns) uses changes.c (the list of
- * nodes), report.c (what is told and shown) and moves.c (where copies belong). */
+/* The state that the files behind relay.h share. relay.c handles messages and the loop's turns. It
+ * uses changes.c for the membership list, report.c for gossip and status, and moves.c for the
+ * placement of replicas. */
 #pragma once
 
 #include "netd/cluster/ranks.h"
 #include "netd/cluster/relay.h"
 #include "netd/cluster/split.h"
 
-/* A bucket, as far as this node has to do with it. */
+/* What this node knows of its own replica of a bucket. */
 struct local_bucket {
     bool placed;             /* this node holds a replica */
-    bool held;               /* the supervisor says so; with a list, that decides */
-    bool linked;             /* its process is there */
-    bool known;              /* it has said what it is */
-    bool voteless;           /* as it said last; also while it is new and hasn't said anything */
-    enum bucket_state state; /* as the supervisor says */
+    bool held;               /* the supervisor says that it does; with a list, that decides */
+    bool linked;             /* the bucket's process is connected */
+    bool known;              /* the process has reported its state, which is in `last` */
+    bool voteless;           /* the replica has no vote, or is new and hasn't reported yet */
+    enum bucket_state state; /* the process's state, as the supervisor reports it */
     struct msg_replica_state last;
-    enum stall stall;      /* as of the last tick */
-    uint32_t silent_ticks; /* while a message was due from it */
+    enum stall stall;      /* the stall that the last tick has found */
+    uint32_t silent_ticks; /* ticks during which a due message hasn't come */
 };
 
-/* An answer to this node was dropped, so later answers must be dropped, too: the node has to ask
- * again. */
+/* A reply from this bucket to that node was dropped, so later replies must be dropped too: the node
+ * has to ask again. */
 struct broken_link {
     uint32_t bucket, node;
     uint64_t boot;
@@ -42,17 +43,17 @@ struct holders {
 /* While there is no list, only `ranks` is kept. */
 struct moves {
     struct ranks ranks;
-    struct placement *wanted; /* by bucket */
-    struct holders *holders;  /* by bucket */
+    struct placement *wanted; /* each bucket's target placement */
+    struct holders *holders;  /* each bucket's present replicas */
     bool stale;               /* holders are older than the gossip */
-    uint32_t fed; /* the bucket whose new copies get their entries first; VIEW_NONE: none */
+    uint32_t fed;             /* the bucket whose learners are fed first, or VIEW_NONE */
     uint64_t ticked_ms, hold_at_ms;
 };
 
 /* How fast new copies grow. */
 struct speed {
     uint64_t measured_ms;
-    uint64_t bytes_left; /* at that time */
+    uint64_t bytes_left; /* what was left to copy at measured_ms */
     uint64_t bytes_per_s;
 };
 
@@ -69,13 +70,14 @@ struct cluster {
     struct broken_link *broken;
     uint32_t broken_count, broken_cap;
     bool stopping;
-    struct buf shown, unshown; /* of another node's requests: answers, and those that are left */
+    /* Scratch space for another node's requests: the replies, and those left over. */
+    struct buf shown, unshown;
 
     uint64_t patience_ms;
     uint64_t due_ms; /* cluster_due_ms */
 
-    bool gossip_changed, gossip_now; /* what is told has changed; it is told at once */
-    uint64_t faults;                 /* as last told; the health that is told follows from them */
+    bool gossip_changed, gossip_now; /* the gossip has changed; it must be sent at once */
+    uint64_t faults; /* the faults last gossiped, from which the gossiped health follows */
     struct buf gossip, note;
     uint64_t wanted_cut; /* see cluster_take_wanted_cut */
     uint32_t stalled;    /* local buckets that are silent, or whose disk is stalled */
@@ -122,20 +124,20 @@ static inline struct clock_reading cluster_read_clocks(const struct cluster *clu
 /* --- moves.c: only with a list --- */
 /* The list is there for the first time, or has changed. */
 void moves_on_roster(struct cluster *cluster);
-/* Whether this node has the bucket, or its process, has changed. */
+/* Call it when this node gains or loses the bucket, or the bucket's process changes. */
 void moves_on_local(struct cluster *cluster, uint32_t bucket);
 /* A local leader has a learner to feed. */
 void moves_on_learner(struct cluster *cluster);
-/* Another node's gossip_silence records. */
+/* Takes another node's gossip_silence records. */
 void moves_on_silences(struct cluster *cluster, struct span records);
 void moves_tick(struct cluster *cluster, uint64_t now_ms);
 
 /* --- report.c --- */
 /* Gives peers what this node tells the others. */
 void report_gossip(struct cluster *cluster);
-/* Of deletion.rules, whatever blanks stand between them; never 0. */
+/* Returns a hash of deletion.rules that ignores the blanks between them, and is never 0. */
 uint64_t report_hash_rules(const struct config *config);
-/* Once a second. */
+/* Updates the speed at which new replicas grow. Call it once a second. */
 void report_measure_speed(struct cluster *cluster, uint64_t now_ms);
 
 /* --- changes.c --- */
@@ -149,7 +151,7 @@ void changes_place_new_store(struct cluster *cluster, uint64_t now_ms);
 bool changes_begin_list(struct cluster *cluster, struct buf *why);
 /* Answers the supervisor. */
 void changes_on_request(struct cluster *cluster, const struct msg_change_req *request);
-/* As peers_callbacks has them. */
+/* These two are callbacks of peers_callbacks. */
 void changes_on_join(void *ctx, const struct msg_join_req *request, const char *ip,
                      struct buf *answer);
 void changes_on_moved(void *ctx, uint32_t node, const char *address);

@@ -1,6 +1,14 @@
-/* Where copies belong, and where they are. Tells the local buckets the first, the router the
- * second, and asks wanted nodes to run the buckets that are led here. The leader of each bucket
- * does the rest (docs/internals/replication.md). */
+/* Drives replicas towards their target placement, once the cluster has a membership list.
+ *
+ * Each node computes the *wanted* nodes of every bucket from the list and the nodes' ranks, and
+ * learns the present *holders* from gossip. It then does three things:
+ * 1. It tells each local bucket its wanted nodes. The bucket's leader adds and removes the replicas
+ *    (docs/internals/replication.md).
+ * 2. It tells the router where each bucket can be reached.
+ * 3. Every HOLD_MS, it asks each wanted node that lacks a bucket led here to start a replica.
+ *
+ * One local leader at a time *feeds* its learners, so the limit on the copying speed holds for the
+ * whole node. Nothing here is stored: all of it follows again from the list and the gossip. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -65,7 +73,8 @@ void moves_on_learner(struct cluster *cluster)
         choose_fed(cluster);
 }
 
-/* At once: a bucket hears of other wanted nodes before it hears that node's replica. */
+/* Ranks the nodes at once, so that a bucket hears of new wanted nodes before it hears from the
+ * sender's replica. */
 void moves_on_silences(struct cluster *cluster, struct span records)
 {
     ranks_take_silences(&cluster->moves.ranks, records);
@@ -150,7 +159,8 @@ static bool votes(const struct cluster *cluster, uint32_t bucket, uint32_t node)
     return holder != NULL && holder->alive && holder->votes;
 }
 
-/* A node that is away can't say that its copy is gone. It is when all wanted nodes vote. */
+/* Forgets the replicas of unreachable nodes once all wanted nodes vote. Those replicas have been
+ * replaced then, but their nodes can't say so. */
 static void forget_replaced(struct cluster *cluster, uint32_t bucket)
 {
     const struct placement *wanted = &cluster->moves.wanted[bucket];
@@ -173,7 +183,8 @@ static void add_node(struct router_nodes *nodes, uint32_t node, bool alive)
         nodes->list[nodes->count++] = (struct router_node){.node = node, .alive = alive};
 }
 
-/* Wanted nodes that are away count, too: the router asks them as soon as they are back. */
+/* Tells the router the bucket's nodes. Unreachable wanted nodes count too, so that the router asks
+ * them as soon as they are back. */
 static void route(struct cluster *cluster, uint32_t bucket)
 {
     const struct local_bucket *local = &cluster->locals[bucket];
@@ -208,7 +219,8 @@ static bool feeds(const struct cluster *cluster, uint32_t bucket)
     return cluster->locals[bucket].known && cluster->locals[bucket].last.feeds;
 }
 
-/* One bucket at a time: its new copy votes sooner, and the limit of speed holds for the node. */
+/* Chooses the one bucket that feeds its learners. Its new replica then votes sooner, and the limit
+ * on speed holds for the node. */
 static void choose_fed(struct cluster *cluster)
 {
     struct moves *moves = &cluster->moves;

@@ -1,8 +1,9 @@
-/* The kinds of overload, and when each begins and ends. */
+/* Decides which kinds of overload this node reports. A kind begins when the oldest work in its
+ * queue has waited for WAIT_MS_MAX, and ends LINGER_MS after that was last so. */
 #include "netd/cluster/overloads.h"
 
 #define WAIT_MS_MAX 1000U
-/* It is told for so long afterwards, so that it doesn't flicker. */
+/* An overload is reported this much longer than it lasts, so that it doesn't flicker. */
 #define LINGER_MS 2000U
 
 static const struct {

@@ -3,16 +3,16 @@
 
 #include "proto/messages.h"
 
-/* Zeroed at first. */
+/* The struct starts zeroed. */
 struct overloads {
-    uint64_t bits; /* of enum overload */
+    uint64_t bits; /* one bit for each enum overload */
     uint64_t until_ms[OVERLOAD_KINDS];
 };
 
-/* Each tick. waits_ms: of the oldest work in each queue. */
+/* Call it at each tick, with how long the oldest work in each queue has waited. */
 void overloads_update(struct overloads *overloads, const uint64_t waits_ms[static OVERLOAD_KINDS],
                       uint64_t now_ms);
-/* Lines for stats_reply: "overloaded_NAME 0" or 1. */
+/* Appends a line "overloaded_NAME 0" or "overloaded_NAME 1" of stats_reply for each kind. */
 void overloads_print(const struct overloads *overloads, struct buf *out);
-/* What waits, for people. */
+/* Returns a description of the overload for the operator. */
 const char *overload_text(enum overload overload);

@@ -1,11 +1,22 @@
-/* Decides whether a store is new, and starts the router's proposals. */
+/* Decides when this netd begins to give events positions in the global order.
+ *
+ * Positions need DATA_FORMAT_ORDER, which prevents a downgrade. So this file raises the format only
+ * for a new store, which it recognises by a *round of heads*: all buckets are asked, and are empty.
+ * The state only advances:
+ *
+ *   UNDECIDED  becomes RAISING if the store is new, and OFF if it has events or an older node.
+ *   OFF        becomes RAISING when something else has raised this node's format.
+ *   RAISING    becomes ON when all live nodes have the format. The router then proposes positions.
+ *
+ * Appends are held back in UNDECIDED and RAISING, so that a new store's first event has a position,
+ * but a wait ends after HOLD_MS_MAX. */
 #include "netd/cluster/positions.h"
 
 #include "common/data_format.h"
 
 /* The links between new nodes take about a second, and their elections one more. */
 #define HOLD_MS_MAX 3000U
-/* Between two rounds of heads that fail. */
+/* The pause after a round of heads that has failed. */
 #define ASK_AGAIN_MS 250U
 
 static bool has_format(const struct positions *positions);
@@ -94,7 +105,7 @@ bool positions_are_off(const struct positions *positions)
             (positions->state == POSITIONS_UNDECIDED && positions->config.had_log));
 }
 
-/* This node's directory has; others may not yet. */
+/* Whether this node's directory has the format. Other nodes may not have it yet. */
 static bool has_format(const struct positions *positions)
 {
     return positions->config.formats->own >= DATA_FORMAT_ORDER;

@@ -26,7 +26,7 @@ struct positions_config {
     struct formats *formats;
     struct router *router;
     bool had_log;        /* the disk wasn't empty when this netd started */
-    uint64_t new_format; /* that a new store gets, if it is higher and all nodes know it */
+    uint64_t new_format; /* the format of a new store, if it is higher and all nodes know it */
     void *ctx;
     /* Asks all buckets whether they are empty. positions_on_heads follows, but not from within. */
     void (*ask_heads)(void *ctx);
@@ -35,27 +35,28 @@ struct positions_config {
 struct positions {
     struct positions_config config;
     enum positions_state state;
-    uint64_t format;        /* that is raised */
+    uint64_t format;        /* the format to raise */
     bool asking;            /* a round of heads is under way */
-    uint64_t ask_at_ms;     /* no round begins before */
-    uint64_t hold_until_ms; /* appends wait for the end of this state so long; 0: none has waited */
+    uint64_t ask_at_ms;     /* no round begins before this time */
+    uint64_t hold_until_ms; /* when appends stop waiting in this state; 0 if none has waited */
     bool holds;             /* an append has waited since the last news */
     bool news;
 };
 
 void positions_init(struct positions *positions, const struct positions_config *config,
                     uint64_t now_ms);
-/* Before each append. False: it must wait, and try again after positions_take_news. */
+/* Call it before each append. If it returns false, the append must wait, and try again after
+ * positions_take_news. */
 bool positions_admit_append(struct positions *positions, uint64_t now_ms);
 /* The cluster is still forming, and an append to this bucket must be refused. In the router's queue
  * it could become the first event, without a position. */
 bool positions_refuse_append(const struct positions *positions, uint32_t bucket);
 void positions_on_heads(struct positions *positions, enum heads_found found, uint64_t now_ms);
-/* Every 50 ms or so. */
+/* Call it about every 50 ms. */
 void positions_tick(struct positions *positions, uint64_t now_ms);
-/* Appends that wait should try again. */
+/* Returns true if waiting appends should try again. */
 bool positions_take_news(struct positions *positions);
 /* New events get positions, and asking for one changes no format. */
 bool positions_are_on(const struct positions *positions);
-/* They aren't on, and won't be unless a client asks for one. */
+/* Whether positions are off, and will stay off unless a client asks for one. */
 bool positions_are_off(const struct positions *positions);

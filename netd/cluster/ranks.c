@@ -1,9 +1,14 @@
-/* Counts the silence of nodes, and ranks them. */
+/* Ranks the nodes for placement, so that one that stays silent loses its replicas to others.
+ *
+ * A node's silence is counted only while this node runs and hears a majority, so neither a pause
+ * nor a partition of its own makes it replace others. Nodes gossip their counts and take the
+ * highest, but never more than has passed since they heard that node themselves. A node is
+ * RANK_SILENT from silent_ms_max on, until a session with it begins. */
 #include "netd/cluster/ranks.h"
 
 #include "proto/messages.h"
 
-/* Ticks that are further apart: this process stood still, and can't tell who was silent. */
+/* If ticks are further apart, this process stood still, and can't tell who was silent. */
 #define TICK_MS_MAX 1000U
 
 static bool hears_most(const struct ranks *ranks);
@@ -41,7 +46,8 @@ void ranks_pack_silences(const struct ranks *ranks, struct buf *out)
     }
 }
 
-/* Also of nodes that aren't in the list yet: a newer list follows the gossip. */
+/* Counts for nodes that aren't in the list yet are kept too, because a newer list follows the
+ * gossip. */
 void ranks_take_silences(struct ranks *ranks, struct span records)
 {
     struct rec_gossip_silence record;
@@ -72,7 +78,7 @@ bool ranks_update(struct ranks *ranks)
     return changed;
 }
 
-/* Who hears few others is more likely the one that is cut off. */
+/* Whether this node hears a majority. One that doesn't is more likely cut off itself. */
 static bool hears_most(const struct ranks *ranks)
 {
     uint32_t count = 0;

@@ -16,8 +16,8 @@ struct ranks {
     enum placement_rank list[NODE_COUNT_MAX];
     struct silence {
         bool alive, was_alive;
-        uint64_t unheard_ms; /* since it was last alive */
-        uint64_t counted_ms; /* unheard by a node that heard most others */
+        uint64_t unheard_ms; /* the time since the node was last alive */
+        uint64_t counted_ms; /* the part of its silence during which some node heard a majority */
     } silences[NODE_COUNT_MAX];
 };
 
@@ -28,8 +28,9 @@ void ranks_init(struct ranks *ranks, const struct roster *roster, const struct l
 void ranks_on_node(struct ranks *ranks, uint32_t node, bool alive);
 /* So much time has passed since the last tick. */
 void ranks_tick(struct ranks *ranks, uint64_t passed_ms);
-/* gossip_silence records for other nodes, and those of another node. */
+/* These pack gossip_silence records for other nodes, and take those of another node. */
 void ranks_pack_silences(const struct ranks *ranks, struct buf *out);
 void ranks_take_silences(struct ranks *ranks, struct span records);
-/* Renews `list` after any of these, or after a change of the roster. True: a rank has changed. */
+/* Renews `list` after any call above, or a change of the roster. Returns whether a rank has
+ * changed. */
 bool ranks_update(struct ranks *ranks);

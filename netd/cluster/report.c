@@ -1,4 +1,9 @@
-/* What this node tells the others of itself, and what it shows of the cluster. */
+/* Builds this node's gossip, and its picture of the whole cluster.
+ *
+ * The gossip has the node's health and the state of each local replica. The *view* (view.h)
+ * combines the same facts with the last gossip of every other node. It is built anew for each use,
+ * and asks nobody, so it is available during a partition but may be stale. The report for `sierradb
+ * cluster status`, the metrics and the census for failover all derive from it. */
 #include "common/crc32c.h"
 #include "common/retention.h"
 #include "netd/cluster/internal.h"
@@ -52,7 +57,7 @@ uint64_t cluster_take_wanted_cut(struct cluster *cluster)
     return position;
 }
 
-/* Of a process that isn't there nothing is said but that. */
+/* Describes a local replica for the gossip. Without a connected process, it has no role or log. */
 static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t bucket)
 {
     const struct local_bucket *local = &cluster->locals[bucket];
@@ -346,7 +351,7 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
     view_release(&view);
 }
 
-/* "refused node 0 refuses this node: ...": the first node that does. */
+/* Prints "refused node 0 refuses this node: ..." for the first node that refuses this one. */
 static void print_refusal(const struct cluster *cluster, struct buf *out)
 {
     struct peer_info info;

@@ -23,14 +23,16 @@ struct kept_plan {
 
 /* A child of the stored plan, as far as this node has to do with it. */
 struct staged {
-    struct call call; /* a divider's request for entries; it is first, so that it finds the rest */
+    /* A divider's request for entries. It is first, so that its callback can cast it to the
+     * struct. */
+    struct call call;
     struct cluster *cluster;
     uint32_t child;
     bool is_here, divides;
     bool has_told;   /* its process is linked, and has said that it belongs to this plan */
     uint64_t req_id; /* the divider's own, while the call is under way; else 0 */
     uint64_t stage, permille, closed_step;
-    struct msg_split_step told; /* to its process */
+    struct msg_split_step told; /* the step last sent to its process */
 };
 
 /* What a node has last said of its split. */
@@ -41,23 +43,24 @@ struct split_word {
 
 /* A change for the leader of SPLIT_BUCKET. */
 struct split_call {
-    struct call call; /* first, so that it finds the rest */
+    struct call call; /* first, so that its callback can cast it to the struct */
     struct cluster *cluster;
     struct buf plan;
     bool is_running;
 };
 
 struct split {
-    struct kept_plan newest; /* that was heard of */
-    struct kept_plan stored; /* by the supervisor */
+    struct kept_plan newest; /* the newest plan that this node has heard of */
+    struct kept_plan stored; /* the plan that the supervisor has stored */
     bool has_switched, has_leftovers, awaits_archive;
     uint64_t parent_generation;
-    struct buf failure; /* of the supervisor or a staged replica; it lasts as long as the plan */
+    /* Why the supervisor or a staged replica has failed; it lasts as long as the plan. */
+    struct buf failure;
     uint64_t step;
-    uint64_t step_ms; /* when that was first heard */
+    uint64_t step_ms; /* when that step was first heard */
     uint64_t failed_rounds;
-    uint32_t late_node;     /* in the last of them */
-    uint64_t sent_revision; /* of the plan that the gossip carries; 0: it carries none */
+    uint32_t late_node;     /* the node that was late in the last failed round */
+    uint64_t sent_revision; /* the revision of the plan in the gossip, or 0 */
     uint64_t offer_ms;      /* when the supervisor is given the newest plan again */
 
     struct staged *staged;    /* by child; NULL: no open plan is stored */
@@ -69,12 +72,12 @@ struct split {
     struct msg_change_req request; /* the operator's; its req_id is 0 if there is none */
 };
 
-/* How far the nodes of the open plan are together. */
+/* The combined progress of the open plan's nodes. */
 struct split_tally {
     enum split_stage stage;
     uint64_t permille;
-    uint32_t open_node; /* its divider hasn't reported the current step; VIEW_NONE: all have */
-    uint32_t last_node; /* one of those that are least far */
+    uint32_t open_node; /* a node whose divider hasn't reported the current step, or VIEW_NONE */
+    uint32_t last_node; /* one of the nodes that are furthest behind */
 };
 
 /* --- split.c --- */
@@ -85,7 +88,7 @@ void split_on_committed(struct cluster *cluster, const struct msg *msg);
 /* A local bucket's process is new, and knows no step. */
 void split_on_local(struct cluster *cluster, uint32_t bucket);
 void split_on_gossip(struct cluster *cluster, uint32_t node, struct span records);
-/* As peers_callbacks has it. */
+/* This is a callback of peers_callbacks. */
 void split_on_refused(void *ctx, const struct msg_peer_hello *hello);
 /* Something has changed: tells the others of it, and lets the coordinator act. */
 void split_update(struct cluster *cluster);
@@ -94,7 +97,7 @@ void split_tick(struct cluster *cluster, uint64_t now_ms);
 bool split_may_have_copies(const struct cluster *cluster, uint32_t node);
 
 /* --- split_staged.c --- */
-/* After an open plan was stored, and before any other takes its place. */
+/* Call these after an open plan was stored, and before any other takes its place. */
 void staged_begin(struct cluster *cluster);
 void staged_end(struct cluster *cluster);
 /* The link to a staged replica is new, or lost. `slot` is above all buckets (split_slot). */
@@ -119,5 +122,5 @@ void rounds_submit(struct split_call *call, enum split_change change,
 /* --- split_requests.c --- */
 /* NODE_BUCKETS or NODE_CANCEL_BUCKETS. The supervisor gets its answer now or later. */
 void split_on_request(struct cluster *cluster, const struct msg_change_req *request);
-/* At each tick, since a request may have to wait for the data format. */
+/* Call it at each tick, since a request may have to wait for the data format. */
 void split_retry_request(struct cluster *cluster);

@@ -1,10 +1,12 @@
-/* Writes the notes on slow disks, on overload, and on merges and trims that are behind. */
+/* Writes the notes of `sierradb cluster status` on strain: slow disks, overload, and merges and
+ * trims by age that are behind. All facts come from the cluster's view. Only live nodes get notes,
+ * and a note never changes the cluster's state. */
 #include "netd/cluster/strain_notes.h"
 
 #include "netd/cluster/overloads.h"
 #include "proto/age_delay.h"
 
-/* Of so many nodes; a cluster is usually overloaded as a whole. */
+/* At most this many nodes get notes, because a cluster is usually overloaded as a whole. */
 #define NOTED_NODES_MAX 10U
 
 static void note_node(const struct cluster_view *view, const struct rec_report_node *node,

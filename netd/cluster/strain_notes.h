@@ -1,4 +1,5 @@
-/* What is slow or overloaded, and still serves. None of it is a problem. Pure. */
+/* Notes on what is slow or overloaded but still serves, and so is no problem. The module is
+ * pure. */
 #pragma once
 
 #include "netd/cluster/view.h"

@@ -1,4 +1,9 @@
-/* Writes the notes on zones. */
+/* Writes the notes of `sierradb cluster status` on zones. There is at most one note of each kind:
+ *
+ * 1. This node's zone isn't in the membership list yet, or cluster.leader_zone has no effect.
+ * 2. Some nodes have no zone, so placement ignores all zones.
+ * 3. A zone is *vital*: it has at least half of some bucket's voters, so its loss ends the
+ *    quorum. */
 #include "netd/cluster/zone_notes.h"
 
 /* More nodes or zones than this are only counted. */
@@ -91,7 +96,7 @@ static void note_quorums(const struct cluster_view *view, struct buf *text)
         buf_printf(text, ": replicas are still moving");
 }
 
-/* A zone goes by its first node. */
+/* Returns the first node of this node's zone, which stands for the zone. */
 static uint32_t first_of_zone(const struct roster *roster, uint32_t node)
 {
     uint32_t first = 0;
@@ -100,7 +105,7 @@ static uint32_t first_of_zone(const struct roster *roster, uint32_t node)
     return first;
 }
 
-/* Of the nodes that stay; 3 stands for more, too. */
+/* Counts the zones of the nodes that stay, but only up to 3. */
 static uint32_t count_zones(const struct roster *roster)
 {
     uint32_t found[3];
@@ -115,7 +120,7 @@ static uint32_t count_zones(const struct roster *roster)
     return count;
 }
 
-/* Marks the zones that have half of the bucket's voters or more. True: there is one. */
+/* Marks the zones that have at least half of the bucket's voters. Returns whether there is one. */
 static bool find_vital(const struct cluster_view *view, const struct view_bucket *bucket,
                        bool *vital)
 {

@@ -4,7 +4,7 @@
 
 #include "netd/cluster/view.h"
 
-/* Appends report_problem records. view: after view_finish. wait: why this node's zone isn't in the
- * list yet; empty: it is. */
+/* Appends report_problem records; call it after view_finish. `wait` says why this node's zone isn't
+ * in the list yet, and is empty if it is. */
 void zone_notes_pack(const struct cluster_view *view, const struct config *config, struct span wait,
                      struct buf *out);

@@ -1,4 +1,9 @@
-/* What the beginning and the end of a session mean for all that is known of a node. */
+/* Updates what is known of another node when a session with it begins or ends.
+ *
+ * A node is *alive* exactly while its session is open. The beginning takes the node's version,
+ * format and identity from its hello; a node without a generation adopts the peer's. The end drops
+ * all queued and half-received items, so that nothing of one session reaches the next. Each change
+ * is logged, and reported once through the on_node callback. */
 #include "common/assert.h"
 #include "netd/peers/internal.h"
 

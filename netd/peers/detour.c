@@ -1,19 +1,30 @@
-/* Chooses the way to a node, and carries frames through a third one. */
+/* Keeps two nodes in contact when the link between them fails, by a detour through a third node.
+ *
+ * The *way* to a node is the direct connection, or a *neighbour* that gossips that it reaches the
+ * node. The neighbour forwards each frame as an item of its own session. The receiver confirms
+ * bytes, and the sender pauses while WINDOW_BYTES are unconfirmed.
+ *
+ * 1. Without a session, hellos try the direct way and the neighbours in turn, TRY_MS each.
+ * 2. A link may pass hellos and lose large packets, so it is tested by a *probe*, a large frame.
+ *    After BREAKS_TO_AVOID broken direct sessions in a row, a detour is tried first.
+ * 3. A detour ends when both nodes have made a new connection and its probe has arrived. If the
+ *    link soon fails again, the next detour lasts longer. */
 #include "netd/peers/detour.h"
 
 #include "netd/peers/internal.h"
 
-/* A way gets so long to open a session. A connection that can be made is usually there by then. */
+/* A way has this long to open a session. A connection that can be made is usually there by then. */
 #define TRY_MS 1000U
-/* On their way through the third node at most. Raft's heartbeats wait behind them. */
+/* At most about this many bytes are in flight through the third node, since Raft's heartbeats wait
+ * behind them. */
 #define WINDOW_BYTES  (512U << 10)
 #define CONFIRM_BYTES (WINDOW_BYTES / 8)
 /* A link that fails again so soon is left alone for twice as long as before. */
 #define RELAPSE_MS  30000U
 #define STAY_MS_MIN 2000U
 #define STAY_MS_MAX 32000U
-/* After so many breaks, the direct way is avoided for a while; and it is reported if it is in use
- * nevertheless. */
+/* The direct way is avoided for a while after the first number of breaks. After the second, it is
+ * reported if it is in use nevertheless. */
 #define BREAKS_TO_AVOID  2U
 #define BREAKS_TO_REPORT 3U
 #define AVOID_MS         (2 * TRY_MS)
@@ -31,7 +42,8 @@ static void probe(struct peer_node *node, uint64_t now_ms);
 static struct peer_node *find_third(const struct peer_node *node);
 static void post(struct peer_node *neighbour, const struct msg_detour *detour);
 
-/* Detours have no detours. An older program would take their parts for those of other items. */
+/* Whether the node can forward frames. Detours have no detours, and an older program would take
+ * their parts for those of other items. */
 bool detour_is_neighbour(const struct peer_node *node)
 {
     return node->has_told && node->knows_detours && node->detour.through == NULL &&
@@ -157,7 +169,7 @@ void detour_follow(struct peer_node *node, struct peer_node *through)
     else
         try_direct(node);
     if (node->alive && was_direct && through != NULL)
-        detour_on_session(node); /* for this one, which would otherwise never go back */
+        detour_on_session(node); /* a session that moves to a detour must be able to return */
 }
 
 static void take_way(struct peer_node *node, struct peer_node *through)
@@ -170,8 +182,8 @@ static void take_way(struct peer_node *node, struct peer_node *through)
     detour->renewals = 0;
 }
 
-/* A sign of life gives it more time, but not for ever: connections and hellos may be all that
- * passes. */
+/* Switches to the direct way, or gives it more time after a sign of life. That time is limited,
+ * because connections and hellos may be all that passes. */
 static void try_direct(struct peer_node *node)
 {
     struct detour *detour = &node->detour;
@@ -291,7 +303,8 @@ static void send_probe(struct peer_node *node, uint64_t now_ms)
     }
 }
 
-/* Without a third node, small messages that pass are better than none. */
+/* Sends or judges the probe of the direct link. A direct session is probed only if a third node
+ * could take over: otherwise small messages that pass are better than none. */
 static void probe(struct peer_node *node, uint64_t now_ms)
 {
     struct detour *detour = &node->detour;
@@ -324,7 +337,7 @@ void detour_on_probe(struct peer_node *node, struct peer_source *source,
     node->gossip_due = true;
 }
 
-/* Each in turn. NULL: none says that it reaches the node. */
+/* Returns the next neighbour in turn that says that it reaches the node, or NULL. */
 static struct peer_node *find_third(const struct peer_node *node)
 {
     const struct peers *peers = node->peers;

@@ -22,28 +22,28 @@ struct peer_node;
 /* In gossip: no probe has come yet. */
 #define PROBE_NONE 1U
 
-/* Zeroed: direct. */
+/* A zeroed struct means the direct way. */
 struct detour {
     struct peer_node *through;  /* NULL: direct */
     uint64_t through_session;   /* how many sessions that node had begun when it was chosen */
-    uint32_t tried;             /* the last third node */
-    bool is_dialled;            /* by this node, since the detour began */
-    bool is_proven, has_proven; /* that connection; the other node's */
-    uint32_t renewals;          /* of the direct way's time to open a session */
-    uint64_t avoid_ms;          /* until then, the direct way is ignored */
-    uint64_t try_ms;            /* without a session: when the next way is tried */
+    uint32_t tried;             /* the third node that was tried last */
+    bool is_dialled;            /* this node has connected anew since the detour began */
+    bool is_proven, has_proven; /* a probe has passed on that connection; on the other node's */
+    uint32_t renewals;          /* how often the direct way has got more time */
+    uint64_t avoid_ms;          /* the direct way is ignored until this time */
+    uint64_t try_ms;            /* when the next way is tried, if there is no session */
     uint64_t stay_ms;           /* the least time on a detour; it grows while the link flaps */
-    uint64_t returned_ms;       /* to the direct way; 0: never */
+    uint64_t returned_ms;       /* when the direct way was last resumed, or 0 */
     /* Direct sessions in a row that have ended, all but the first one early. */
     uint32_t breaks;
-    uint64_t boot;      /* of the other node, in the last session */
+    uint64_t boot;      /* the other node's boot in the last session */
     uint64_t direct_ms; /* when the session began, if it is direct; else 0 */
     struct probes {
-        uint32_t frames;  /* sent, in this session and on this connection */
-        uint64_t sent_ms; /* the last one */
-        uint64_t number;  /* the last one's */
-        uint64_t told;    /* as in the other node's gossip */
-        uint64_t heard;   /* the last one that has come */
+        uint32_t frames;  /* frames sent in this session and on this connection */
+        uint64_t sent_ms; /* when the last frame was sent */
+        uint64_t number;  /* the number of the last frame sent */
+        uint64_t told;    /* the number that the other node gossips as received */
+        uint64_t heard;   /* the number of the last frame received */
     } probes;
     /* Bytes of frames since the sender's start. */
     uint64_t sent, confirmed, told_received;
@@ -65,28 +65,28 @@ static inline void node_set_put(struct node_set *set, uint32_t node, bool is_in)
     set->bits[node / 8] = (uint8_t)(is_in ? others | bit : others);
 }
 
-/* As their counterparts in wire.h, on whichever way is in use. */
+/* These work like their counterparts in wire.h, on whichever way is in use. */
 bool way_is_ready(const struct peer_node *node);
 bool way_is_tls(const struct peer_node *node);
 uint8_t *way_room(struct peer_node *node, size_t len);
 void way_send(struct peer_node *node, size_t len, bool later);
 
-/* Frames of others may be passed on to it. */
+/* Whether other nodes' frames may be forwarded to this node. */
 bool detour_is_neighbour(const struct peer_node *node);
-/* The node's hello has come through that one, or directly (NULL), and is answered on that way. */
+/* Adopts the way by which the node's hello has come: through a third node, or directly (NULL). */
 void detour_follow(struct peer_node *node, struct peer_node *through);
-/* Its direct hellos aren't to be answered for now. */
+/* Whether the node's direct hellos must be ignored for now. */
 bool detour_avoids(const struct peer_node *node, uint64_t boot);
-/* Its session is direct, and those before it kept breaking. */
+/* Whether the node's session is direct, and those before it kept breaking. */
 bool detour_is_unstable(const struct peer_node *node);
-/* A frame with PEER_PROBE, by TLS from that node. */
+/* Takes a frame with PEER_PROBE that has come by TLS from that node. */
 void detour_on_probe(struct peer_node *node, struct peer_source *source,
                      const struct peer_head *head);
 /* A session has begun or ended. */
 void detour_on_session(struct peer_node *node);
 void detour_on_connection(struct peer_node *node);
-/* Each tick. Returns why the session must end; NULL: it needn't. */
+/* Call it at each tick. Returns why the session must end, or NULL. */
 const char *detour_tick(struct peer_node *node, uint64_t now_ms);
-/* From `neighbour`, which is passed on if it is for another node. True: its frame is for this one.
- */
+/* Takes a message from `neighbour`, and forwards it if it is for another node. Returns true if it
+ * has a frame for this node. */
 bool detour_take(struct peer_node *neighbour, const struct msg_detour *detour);

@@ -1,4 +1,9 @@
-/* A node's endpoints, and which of its IPs a client can use. */
+/* Derives a node's endpoints from its configuration, and chooses the address that a client is given
+ * for another node.
+ *
+ * A specific listen address is given as it is. A wildcard is replaced by the IP at which this node
+ * reaches the other one, or by the IP that the client has dialled if both nodes share a machine. A
+ * loopback listener is given only to a client on the same machine. Port 0 means no endpoint. */
 #include "netd/peers/endpoints.h"
 
 #include <arpa/inet.h>
@@ -60,7 +65,7 @@ struct endpoint endpoint_for_client(const struct endpoint *listener, const char 
                                     const char *dialled_ip)
 {
     const struct endpoint none = {0};
-    const bool is_neighbour = is_loopback(node_ip); /* it runs on this machine */
+    const bool is_neighbour = is_loopback(node_ip); /* the other node runs on this machine */
     if (is_loopback(listener->host))
         return is_neighbour && is_loopback(dialled_ip) ? *listener : none;
     if (!is_any(listener->host))

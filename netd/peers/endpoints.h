@@ -11,21 +11,22 @@ struct endpoint {
     uint16_t port;                /* 0: there is none */
 };
 
-/* Zeroed, a node has none. */
+/* A zeroed struct has no endpoints. */
 struct endpoints {
     struct endpoint client, sentinel;
     bool is_announced; /* false: these are listen addresses, which may be 0.0.0.0 or loopback */
 };
 
-/* Of a HOST:PORT that the configuration has accepted. Empty: none. */
+/* Parses a HOST:PORT that the configuration has accepted. An empty string gives no endpoint. */
 struct endpoint endpoint_parse(const char *address);
-/* Of what another node has sent. None, unless it could be an address. */
+/* Checks what another node has sent, and gives no endpoint unless it could be an address. */
 struct endpoint endpoint_of(struct span host, uint64_t port);
 bool endpoint_equal(const struct endpoint *a, const struct endpoint *b);
 
 struct endpoints endpoints_of_config(const struct config *config);
 
-/* What a client must dial to reach another node's listener. node_ip: where this node reaches that
- * one. dialled_ip: where the client has reached this node. None, if the client can't get there. */
+/* Returns what a client must dial to reach another node's listener, or no endpoint if it can't get
+ * there. This node reaches the other at `node_ip`, and the client has reached this one at
+ * `dialled_ip`. */
 struct endpoint endpoint_for_client(const struct endpoint *listener, const char *node_ip,
                                     const char *dialled_ip);

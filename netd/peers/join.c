@@ -1,4 +1,11 @@
-/* Asks other nodes to take this one in. */
+/* Asks the nodes of network.peers to admit this node to their cluster, with blocking sockets.
+ *
+ * A round tries each address in turn, with the present secret and then the old one. Each try is one
+ * TLS connection that carries one join_req and its join_reply. Rounds repeat until a node gives a
+ * final reply, which admits or refuses, or until every address denies the handshake. An unreachable
+ * node and a reply that says "again" only prolong the wait.
+ *
+ * join_probe makes the same exchange with a request that admits nobody, to learn who is there. */
 #include "netd/peers/join.h"
 
 #include <errno.h>
@@ -9,7 +16,7 @@
 
 #include "common/roster.h"
 
-#define WAIT_S     3 /* for a connection, and for each answer on it */
+#define WAIT_S     3 /* the timeout of a connection, and of each reply on it */
 #define PAUSE_US   250000U
 #define LOG_ROUNDS 40U /* the same reason is logged again after so many rounds */
 #define READ_BYTES 16384U
@@ -20,18 +27,18 @@
 
 enum outcome {
     DECIDED,
-    WAITS,  /* `why` says for what */
-    DENIED, /* somebody answers there who doesn't take the secret */
+    WAITS,  /* `why` says what the node waits for */
+    DENIED, /* the listener doesn't accept the secret */
 };
 
 struct asking {
     const struct config *config;
     struct peer_tls_keys *keys;
     struct msg_join_req request;
-    struct buf in; /* the answer behind its length */
+    struct buf in; /* the reply, after its length */
     struct buf why;
-    bool is_answered;    /* by a node of the cluster, in this round */
-    uint64_t empty_node; /* as in the last answer */
+    bool is_answered;    /* a node of the cluster has replied in this round */
+    uint64_t empty_node; /* the field of that name in the last reply */
 };
 
 static enum outcome ask_all(struct asking *asking);
@@ -91,7 +98,7 @@ struct peer_tls_keys *join_keys(const struct config *config)
                              PEER_KEY_BYTES_MAX);
 }
 
-/* DENIED: by all of them. */
+/* Makes one round. Returns DENIED only if all addresses have denied the handshake. */
 static enum outcome ask_all(struct asking *asking)
 {
     const struct config_peers *peers = &asking->config->network.peers;
@@ -128,7 +135,7 @@ static enum outcome ask(struct asking *asking, const struct config_peer *peer, u
     return outcome;
 }
 
-/* -1: `why` says why not. */
+/* Returns a connected socket, or -1 with the reason in `why`. */
 static int connect_to(const struct config_peer *peer, struct buf *why)
 {
     char port[8];

@@ -18,7 +18,7 @@ void join_ask(const struct config *config, const struct log *log, struct msg_joi
 enum presence join_probe(const struct config *config, const struct config_peer *peer,
                          uint64_t *ret_node);
 
-/* For both sides of such a connection. The caller frees the keys. */
+/* Returns the keys for either side of such a connection. The caller frees them. */
 struct peer_tls_keys *join_keys(const struct config *config);
-/* These bytes have a length, and as much as it announces. */
+/* Whether the buffer has a length, and as many bytes as that announces. */
 bool join_is_whole(const struct buf *in);

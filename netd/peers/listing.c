@@ -9,7 +9,8 @@
 #include "netd/peers/internal.h"
 #include "proto/roster_records.h"
 
-/* More wait only where the connection takes nothing. */
+/* This limit on queued requests to hold a bucket is reached only if the connection takes
+ * nothing. */
 #define HOLDS_BYTES_MAX 16384U
 
 static struct peer_node *place_of(struct peers *peers, uint32_t index);
@@ -69,7 +70,8 @@ static struct peer_node *place_of(struct peers *peers, uint32_t index)
     return node;
 }
 
-/* Nodes of the birth know each other by network.peers: the operator may change that. */
+/* Sets the name by which the node is dialled. Bootstrapped nodes know each other by network.peers,
+ * so that the operator can change the addresses. */
 static void name_node(struct peer_node *node, const struct roster_entry *entry)
 {
     struct peers *peers = node->peers;
@@ -90,7 +92,8 @@ static void name_node(struct peer_node *node, const struct roster_entry *entry)
     node->name = name;
     *buf_reserve(&node->name, 1) = '\0';
     struct buf why = {0};
-    ASSERT(config_parse_peers((char *)node->name.ptr, &node->named, &why)); /* both have checked */
+    /* The configuration and the list have both checked the address. */
+    ASSERT(config_parse_peers((char *)node->name.ptr, &node->named, &why));
     peer_wire_dial(peers->wire, node->node, node->named.list);
     if (!node->alive)
         peer_wire_redial(peers->wire, node->node);
@@ -178,7 +181,7 @@ bool peers_is_displaced(const struct peers *peers, uint32_t node, uint64_t liste
                         uint64_t directory)
 {
     const struct roster_entry *entry = roster_find(peers->roster, node);
-    /* With a later version it has joined by another node, and this list is behind. */
+    /* A node with a later version has joined through another node, and this list is behind. */
     return entry != NULL && entry->directory != directory && listed <= entry->version + 1;
 }
 
@@ -194,7 +197,8 @@ enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
     const struct msg_peer_hello *hello = &msg.u.peer_hello;
     if (!known && hello->listed == 0)
         return PEER_REFUSED_FROM_NODE;
-    /* It has joined while this node was away. Its session will bring the list. */
+    /* An unknown node has joined while this one was unreachable. Its session will bring the
+     * list. */
     struct peer_node *node = place_of(peers, head->from_node);
     if (peers_is_displaced(peers, node->node, hello->listed, hello->directory)) {
         if (source != NULL)
@@ -226,7 +230,7 @@ static void take_addresses(struct peer_node *node, const struct peer_source *sou
     }
 }
 
-/* Of a frame that came by TLS. */
+/* Unpacks the first message of a frame that has come by TLS. */
 static bool read_message(struct buf *scratch, const struct peer_head *head, struct span frame,
                          struct msg *ret_msg)
 {

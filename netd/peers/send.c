@@ -1,12 +1,16 @@
-/* Makes the frames for one node, as its way takes them. */
+/* Sends the frames for one other node, for as long as its connection or detour takes more.
+ *
+ * A due hello goes first, because it opens the session, and nothing else is sent without one. Then
+ * come the gossip, the membership list and requests to hold buckets, and last the queued items, so
+ * that a backlog never delays a heartbeat. A detour's frames become items for the third node, which
+ * is therefore served right afterwards. */
 #include "common/assert.h"
 #include "netd/peers/internal.h"
 
 /* Frames for one node in one turn of the loop (about 1 MiB), so that other nodes get their turn. */
 #define BURST_MAX 12u
 
-/* As much as the socket takes: a hello that is due before all else (it opens the session), then
- * gossip and the list, then items. */
+/* Sends frames in the order of their priority, until the way is full or nothing is left. */
 static void send_frames(struct peer_node *node)
 {
     struct peers *peers = node->peers;

@@ -1,4 +1,11 @@
-/* OpenSSL between two buffers, with external keys (PSK). */
+/* Encrypts and authenticates a connection between nodes: TLS 1.3 with a pre-shared key, and no
+ * certificates. OpenSSL works on the caller's buffers, so this file does no I/O.
+ *
+ * The dialler sends the identity "sierradb 1 MARK FROM TO", where the mark tells which cluster
+ * secret it uses. Both sides derive the key from that secret and the whole identity, so a finished
+ * handshake proves the secret and both node numbers. The listener finds a key only for an identity
+ * that it would print the same way. A connection counts as open only if the handshake has used that
+ * key, and its traffic key is renewed after key_bytes_max bytes. */
 #include "netd/peers/tls.h"
 
 #include <openssl/core_names.h>
@@ -12,7 +19,7 @@
 
 #define KEY_BYTES    32u
 #define IDENTITY_LEN 80u
-/* "sierradb 1 01234567": the nodes' numbers follow. */
+/* The length of "sierradb 1 01234567", which the nodes' numbers follow. */
 #define IDENTITY_HEAD_LEN 19u
 #define RECORD_BYTES      (16u << 10)
 #define MARK_HEX_BYTES    4u
@@ -37,9 +44,9 @@ struct peer_tls {
     SSL *ssl;
     struct span in;              /* during a call: what OpenSSL hasn't read yet */
     struct buf *out;             /* during a call: where it writes */
-    uint32_t node;               /* the other one */
-    unsigned secret;             /* to dial with */
-    char identity[IDENTITY_LEN]; /* to dial with */
+    uint32_t node;               /* the other node */
+    unsigned secret;             /* the index of the secret to dial with */
+    char identity[IDENTITY_LEN]; /* the identity to dial with */
     bool open, joins, asks;
     enum peer_refusal refusal; /* the reason if it fails now */
     uint64_t taken;            /* bytes of the handshake */
@@ -173,7 +180,8 @@ static int use_key(SSL *ssl, const EVP_MD *digest, const unsigned char **ret_ide
     return 1;
 }
 
-/* Strangers call this: an identity that isn't exactly as it would be written here has no key. */
+/* Finds the key for a dialler's identity, which is untrusted input. An identity that isn't exactly
+ * as this node would write it has no key. */
 static int find_key(SSL *ssl, const unsigned char *identity, size_t len, SSL_SESSION **ret_session)
 {
     struct peer_tls *tls = SSL_get_app_data(ssl);
@@ -189,7 +197,8 @@ static int find_key(SSL *ssl, const unsigned char *identity, size_t len, SSL_SES
     uint32_t to = (uint32_t)strtoul(rest, NULL, 10);
     tls->joins = to == PEER_ANY;
     tls->asks = to == PEER_WHO;
-    /* Another secret is the first reason: its node tries other nodes' numbers here, too. */
+    /* A wrong secret is reported before a wrong number, because its node tries other nodes' numbers
+     * here too. */
     tls->refusal = PEER_REFUSED_MAC;
     for (unsigned i = 0; i < keys->count; i++) {
         print_identity(&keys->list[i], from, to, expected);
@@ -253,7 +262,7 @@ static struct peer_tls *new_connection(const struct peer_tls_keys *keys)
     BIO *bio = BIO_new(keys->buffers);
     ASSERT(tls->ssl != NULL && bio != NULL);
     BIO_set_data(bio, tls);
-    BIO_set_retry_read(bio); /* the only reason why it ever fails */
+    BIO_set_retry_read(bio); /* A read fails only for lack of input. */
     SSL_set_bio(tls->ssl, bio, bio);
     SSL_set_app_data(tls->ssl, tls);
     return tls;
@@ -266,8 +275,8 @@ struct peer_tls *peer_tls_dial(const struct peer_tls_keys *keys, uint32_t node, 
     tls->node = node;
     tls->secret = secret;
     SSL_set_connect_state(tls->ssl);
-    /* There is no CA: who has a certificate in place of the secret isn't believed. Who listens must
-     * not set this: OpenSSL would refuse the key. */
+    /* There is no CA, so this rejects a listener that shows a certificate in place of the secret. A
+     * listener must not set it, or OpenSSL would refuse the key. */
     SSL_set_verify(tls->ssl, SSL_VERIFY_PEER, NULL);
     return tls;
 }
@@ -314,7 +323,8 @@ static void tell_number(struct peer_tls *tls, struct buf *out)
     peer_tls_give(tls, span_of(number, sizeof number), out);
 }
 
-/* SSL_get_error looks at what others left, too. To look is cheaper than to clear. */
+/* Clears the errors that other code has left, which SSL_get_error would see. Looking first is
+ * cheaper than clearing. */
 static void forget_errors(void)
 {
     if (ERR_peek_error() != 0)
@@ -331,11 +341,11 @@ enum peer_refusal peer_tls_take(struct peer_tls *tls, struct span bytes, struct 
     if (!tls->open) {
         tls->taken += bytes.len;
         done = SSL_do_handshake(tls->ssl);
-        /* Without the secret it can be finished with a certificate at most. */
+        /* A handshake that hasn't used the key can only have used a certificate. */
         tls->open = done == 1 && SSL_session_reused(tls->ssl) == 1;
         if (done == 1 && !tls->open)
             return PEER_REFUSED_TLS;
-        if (tls->open) /* only strangers are too many to keep their buffers */
+        if (tls->open) /* Only unauthenticated connections are too many to keep their buffers. */
             SSL_clear_mode(tls->ssl, SSL_MODE_RELEASE_BUFFERS);
         if (tls->open && tls->asks)
             tell_number(tls, out);

@@ -14,46 +14,47 @@
 
 #include "netd/peers/frame.h"
 
-/* A handshake is shorter; strangers get no more. */
+/* A real handshake is shorter, and an unauthenticated connection may send no more. */
 #define PEER_HANDSHAKE_BYTES_MAX (16u << 10)
 /* AES-GCM is safe for some 360 GiB with one key. */
 #define PEER_KEY_BYTES_MAX (64ull << 30)
 
-/* In place of the other node's number, from a node that joins: it knows only an address. */
+/* A node that joins knows only an address, and dials this in place of the other node's number. */
 #define PEER_ANY (UINT32_MAX - 1)
-/* In the same place, from a node that asks who is at an address. The listener sends its own number
- * (u32) as soon as the handshake is finished. Older programs refuse the handshake. */
+/* A node dials this number to ask who is at an address. The listener sends its own number (u32) as
+ * soon as the handshake is finished. Older programs refuse the handshake. */
 #define PEER_WHO (UINT32_MAX - 2)
 
-/* What all connections of a node share. */
+/* The keys and settings that all connections of a node share. */
 struct peer_tls_keys;
-/* `old_secret`: may be empty. `key_bytes_max`: so much is sent with one key. */
+/* `old_secret` may be empty. A traffic key is renewed after `key_bytes_max` bytes. */
 struct peer_tls_keys *peer_tls_keys_new(struct span secret, struct span old_secret,
                                         struct span cluster_name, uint32_t node,
                                         uint64_t key_bytes_max);
-/* After the last connection. */
+/* Call it after the last connection is freed. */
 void peer_tls_keys_free(struct peer_tls_keys *keys);
-/* How many there are. */
+/* Returns the number of secrets, which is 1 or 2. */
 unsigned peer_tls_secrets(const struct peer_tls_keys *keys);
 
 /* One connection. */
 struct peer_tls;
-/* To `node`, with one of the secrets: the first peer_tls_take, of nothing, begins it. */
+/* Makes a connection to `node` with one of the secrets. A first peer_tls_take without bytes begins
+ * the handshake. */
 struct peer_tls *peer_tls_dial(const struct peer_tls_keys *keys, uint32_t node, unsigned secret);
-/* From whomever it proves to be. */
+/* Makes the listener's side of a connection, whose handshake will prove who has dialled. */
 struct peer_tls *peer_tls_listen(const struct peer_tls_keys *keys);
 void peer_tls_free(struct peer_tls *tls);
 
-/* Takes what came from the socket. Appends what it says to `plain`, and what the other side must
- * get now to `out`. PEER_OK: go on. Otherwise it is over; `out` may still tell the other side. */
+/* Takes bytes from the socket. Appends their plaintext to `plain`, and what the other side must get
+ * now to `out`. Any result but PEER_OK ends the connection; `out` may then hold an alert. */
 enum peer_refusal peer_tls_take(struct peer_tls *tls, struct span bytes, struct buf *plain,
                                 struct buf *out);
 /* The handshake is finished, and peer_tls_node is proven. */
 bool peer_tls_open(const struct peer_tls *tls);
 uint32_t peer_tls_node(const struct peer_tls *tls);
-/* Who dialled has asked for PEER_ANY. Its own number may be this node's. */
+/* Whether the dialler has asked for PEER_ANY. Its own number may then be this node's. */
 bool peer_tls_joins(const struct peer_tls *tls);
-/* Who dialled has asked for PEER_WHO, and this node has sent its number. */
+/* Whether the dialler has asked for PEER_WHO, and this node has sent its number. */
 bool peer_tls_has_told(const struct peer_tls *tls);
 /* Appends `plain` to `out` as the socket is to send it. Only when open. */
 void peer_tls_give(struct peer_tls *tls, struct span plain, struct buf *out);

@@ -1,4 +1,9 @@
-/* A bucket's lock, and the editions of its segments. */
+/* Lets a tool read a bucket's files although the bucket's process (bucketd) may be running.
+ *
+ * The tool first tries to lock the bucket's directory, which succeeds only while no bucketd runs.
+ * Otherwise compaction may replace a sealed segment during the read, and its index would then seem
+ * corrupt. Each replacement changes the *edition* in the segment's header. The tool therefore notes
+ * the edition before it opens the index, and checks it again before it reports a mismatch. */
 #include "supervisor/files/running.h"
 
 #include <errno.h>
@@ -9,7 +14,8 @@
 
 #include "bucketd/core/index/index.h"
 
-/* A bucketd holds an exclusive lock on its directory. */
+/* A bucketd holds an exclusive lock on its directory, so this shared one excludes only a
+ * bucketd. */
 int running_lock(const char *bucket_dir)
 {
     const int fd = open(bucket_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -28,7 +34,8 @@ uint64_t running_edition(struct disk *disk, const struct format_salt *salt)
     return wal_header_peek(disk, salt, &header) == ERR_OK ? header.edition : 0;
 }
 
-/* The index files go first, then the data is exchanged. */
+/* Compaction removes the index files before it exchanges the data file. A missing index therefore
+ * shows a replacement whose new edition isn't visible yet. */
 bool running_has_replaced(struct disk *disk, const struct format_salt *salt, uint64_t edition)
 {
     char dir[32], path[64];

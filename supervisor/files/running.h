@@ -1,12 +1,12 @@
-/* What a node that runs does to the files that somebody reads. */
+/* Helps a tool that reads a bucket's files to notice what a running node does to them. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
 
-/* Keeps a bucket's process from starting until the result is closed. -1, and errno EWOULDBLOCK: it
- * runs. */
+/* Returns a descriptor that keeps the bucket's process from starting until it is closed. Returns -1
+ * on failure, with errno EWOULDBLOCK if the process runs. */
 int running_lock(const char *bucket_dir);
-/* Of the salt's segment. */
+/* Returns the edition in the header of the salt's segment, or 0 if the header can't be read. */
 uint64_t running_edition(struct disk *disk, const struct format_salt *salt);
-/* The segment is written anew since it had this edition: its index files aren't those of then. */
+/* Whether compaction has replaced the segment since it had this edition, or is replacing it. */
 bool running_has_replaced(struct disk *disk, const struct format_salt *salt, uint64_t edition);

@@ -1,10 +1,17 @@
-/* Each process divides the limit of open files by itself; here is only the least that it needs. */
+/* Fits a node to the machine's limits on open files and memory. The module is pure.
+ *
+ * - A node refuses to start if the limit of open files is below what its neediest process must
+ *   have. Each process later divides that limit among its uses by itself.
+ * - Caches whose size the operator hasn't set shrink in proportion on a small machine, and grow on
+ *   a large one. The block cache's size before that growth is *assured*.
+ * - While the node runs, the block cache may exceed its assured size only as far as the machine
+ *   keeps a reserve of available memory. */
 #include "supervisor/node/allowance.h"
 
 #include "common/config_keys.h"
 #include "common/limits.h"
 
-/* The default sizes of the caches are meant for a node with so much memory. */
+/* The default sizes of the caches are meant for a node with this much memory. */
 #define USUAL_MEMORY_MIB 2048U
 /* Of the memory above this, a quarter is added to the caches. The index cache gets a quarter of
  * that, and no more, because it doesn't give memory back when others need it. */
@@ -12,10 +19,11 @@
 #define ADDED_PART       4U
 #define INDEX_PART       4U
 #define CACHE_MIB_MAX    (1U << 20)
-/* That addition leaves others so much, and this part of all memory. */
+/* The reserve that a grown cache leaves available is this many bytes plus an eighth of all
+ * memory. */
 #define RESERVE_BYTES (512ULL << 20)
 #define RESERVE_PART  8U
-/* In netd: the connections to and from another node, and tries to renew them. */
+/* netd needs this many files for each other node: a connection each way, and their replacements. */
 #define FILES_PER_NODE 4U
 
 enum err allowance_check_files(const struct config *config, uint64_t open_files, struct buf *error)
@@ -69,7 +77,8 @@ uint64_t allowance_fit_caches(struct config *config, uint64_t memory_bytes, cons
     return assured;
 }
 
-/* Of a shortage it bears half at a time: other nodes on the machine react, too. */
+/* The cache may grow by all memory beyond the reserve. It gives back only half of a shortage at a
+ * time, because other nodes on the machine react too. */
 uint64_t allowance_of_cache(const struct cache_range *range, uint64_t used_bytes,
                             struct memory memory)
 {

@@ -9,7 +9,7 @@
  * of the command line, and a process that is being started. */
 #define SUPERVISOR_OWN_FILES 48U
 
-/* ERR_CONFIG: some process couldn't work with this limit of open files. */
+/* Returns ERR_CONFIG if some process couldn't work with this limit of open files. */
 enum err allowance_check_files(const struct config *config, uint64_t open_files,
                                struct buf *error) MUST_CHECK;
 /* Sizes the caches that nobody has set, and warns of those that are set too high. Returns the part
@@ -20,6 +20,6 @@ struct cache_range {
     uint64_t assured_bytes, most_bytes;
 };
 
-/* What a cache may take now, of which it has used_bytes. */
+/* Returns how large a cache may be now, given that it holds used_bytes. */
 uint64_t allowance_of_cache(const struct cache_range *range, uint64_t used_bytes,
                             struct memory memory);

@@ -1,4 +1,7 @@
-/* See generator.h. */
+/* The helpers that the load generators share: parsing of arguments, blocking connections to this
+ * machine, and the line of JSON with a run's throughput and latency percentiles. Any error, and a
+ * server that is silent for WAIT_MS_MAX, ends the process with a message, so that a broken run
+ * prints no result. */
 #include "tests/bench/generator.h"
 
 #include <arpa/inet.h>

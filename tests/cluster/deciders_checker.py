@@ -1,5 +1,13 @@
-"""What deciders have seen, and the check of their conditions (docs/guides/tags.md) against the events that are
-stored."""
+"""Checks that conditional appends (EUNLESS, docs/guides/tags.md) were decided correctly.
+
+A decider is a client that reads events by a query, and then appends unless a matching event has been stored since. The
+checker compares each such decision with the events that the store has in the end:
+
+1. A decision is stored atomically and once, or not at all, as its reply says.
+2. A refused decision has a stored match that was sent before the refusal came.
+3. The stored decisions have a serial order in which none follows an event that breaks its conditions.
+
+`blind_spots` tests the checker itself, by spoiling a correct history."""
 
 import copy
 import graphlib
@@ -12,7 +20,7 @@ from typing import Literal, NamedTuple
 
 
 class Append(NamedTuple):
-    """A decision has at most one for each key."""
+    """An event that a decision appends. A decision has at most one for each key."""
 
     key: str
     kind: str
@@ -20,7 +28,7 @@ class Append(NamedTuple):
 
 
 class Event(NamedTuple):
-    """As it is stored. `name` is that of its decision."""
+    """A stored event. `name` is the name of its decision."""
 
     position: int
     name: str
@@ -28,21 +36,21 @@ class Event(NamedTuple):
 
 
 class Item(NamedTuple):
-    """Of a query. Without a kind, any matches."""
+    """One alternative of a query: an event type and tags that must all be there. An empty `kind` matches any type."""
 
     kind: str
     tags: frozenset[str]
 
 
 class Condition(NamedTuple):
-    """One EUNLESS."""
+    """One EUNLESS: the key must have no event after the position `after` that matches one of the items."""
 
     key: str
     after: int
     items: tuple[Item, ...]
 
     def is_broken_by(self, event: Event) -> bool:
-        """It matches, and has come after the read."""
+        """Returns whether the event matches the query, and was stored after the decider's read."""
         key, kind, tags = event.append
         matches = any(item.kind in ("", kind) and item.tags <= tags for item in self.items)
         return key == self.key and event.position > self.after and matches
@@ -70,7 +78,7 @@ class History:
 
 
 class Checker:
-    """Of a history whose transactions are all settled."""
+    """Checks a history whose transactions are all settled."""
 
     def __init__(self, history: History) -> None:
         self.decisions = history.decisions
@@ -81,7 +89,7 @@ class Checker:
             self.parts[event.name].append(event.append)
 
     def violations(self) -> Iterator[str]:
-        """None, if all conditions were decided correctly."""
+        """Yields a description of each violation, and nothing if all decisions were correct."""
         if strangers := self.parts.keys() - self.decisions.keys():
             yield f"outcome: nobody has sent {sorted(strangers)[:5]}"
             return
@@ -90,27 +98,27 @@ class Checker:
         yield from self.check_stored()
 
     def first_matches(self, decision: Decision) -> Iterator[Decision]:
-        """For each of its conditions, the other decision that has broken it first."""
+        """Yields, for each condition of the decision, the first other decision that has broken it."""
         for condition in decision.conditions:
             matches = (one for one in self.keys[condition.key] if condition.is_broken_by(one))
             if match := next((one for one in matches if one.name != decision.name), None):
                 yield self.decisions[match.name]
 
     def check_outcomes(self) -> Iterator[str]:
-        """Each one is stored as a whole and once, or not at all, as its answer says."""
+        """Checks rule 1: a decision is stored atomically and once, or not at all, as its reply says."""
         for one in self.decisions.values():
             stored, whole = sorted(self.parts.get(one.name, [])), sorted(one.appends)
             if stored not in {"stored": [whole], "refused": [[]], "unknown": [whole, []]}[one.outcome]:
                 yield f"outcome: {stored} is stored of {one}"
 
     def check_refusals(self) -> Iterator[str]:
-        """Each one has a match that is stored, and was sent before the answer came."""
+        """Checks rule 2: a refused decision has a stored match that was sent before the refusal came."""
         for one in self.decisions.values():
             if one.outcome == "refused" and not any(match.begun < one.done for match in self.first_matches(one)):
                 yield f"refused without a match: {one}"
 
     def check_stored(self) -> Iterator[str]:
-        """One order agrees with each key's events, and has each decision before all that break its conditions."""
+        """Checks rule 3: one order agrees with each key's events, and has each decision before all that break it."""
         order: graphlib.TopologicalSorter[str] = graphlib.TopologicalSorter()
         for events in self.keys.values():
             for earlier, later in itertools.pairwise(events):
@@ -128,13 +136,13 @@ class Checker:
 
 
 def store(history: History, decision: Decision) -> None:
-    """Behind all other events."""
+    """Adds the decision's events to the end of the history."""
     last = history.events[-1].position
     history.events += [Event(last + 1 + i, decision.name, append) for i, append in enumerate(decision.appends)]
 
 
 def store_a_refused_one(history: History) -> None:
-    """As a leader would that overlooks the match."""
+    """Stores a refused decision, as a leader would that overlooks the match."""
     refused = (one for one in history.decisions.values() if one.outcome == "refused")
     decision = next(one for one in refused if {it.key for it in one.conditions} <= {it.key for it in one.appends})
     decision.outcome = "stored"
@@ -142,7 +150,7 @@ def store_a_refused_one(history: History) -> None:
 
 
 def refuse_the_last_one(history: History) -> None:
-    """No match can have come behind it."""
+    """Turns the last stored decision into a refusal, which no match can justify."""
     last = history.decisions[history.events[-1].name]
     last.outcome, last.done = "refused", last.begun
     last.conditions = [one._replace(after=history.events[-1].position) for one in last.conditions]
@@ -150,7 +158,7 @@ def refuse_the_last_one(history: History) -> None:
 
 
 def store_again(outcome: str) -> Callable[[History], None]:
-    """Its answer stays."""
+    """Returns a spoiler that stores the events of a decision with this outcome, and leaves its reply as it is."""
     return lambda history: store(history, next(one for one in history.decisions.values() if one.outcome == outcome))
 
 

@@ -1,7 +1,14 @@
-"""What a store must hold, by the manual: events in streams, and what each group still needs. No I/O.
+"""The model of what a store must hold according to the manual: streams, their events, and consumer groups.
 
-The model doesn't predict when the server trims or fires. history.py tells it what has happened, and it says whether
-that was allowed."""
+The model does no I/O, and doesn't predict when the server trims a stream or fires a schedule. history.py records here
+what it has observed, and judges that with the model's predicates:
+
+- `Event.is_promised`: readers must get the event, because nothing has trimmed or erased it.
+- `Trim.covers`: a trim is allowed to remove the event.
+- `Group.needs`: the group must still be delivered the event.
+
+A *schedule* is an event that was appended with a delay. When it fires, the server appends its *copy* as the stream's
+next event. A later event in the stream supersedes a schedule that hasn't fired."""
 
 import fnmatch
 import hashlib
@@ -21,7 +28,7 @@ HOUR_S, DAY_S = 3600, 86400
 
 @dataclass(frozen=True)
 class Trim:
-    """What a command, a stream's retention or a policy may remove."""
+    """The limits of a trim, which comes from a command, a stream's retention setting or a retention policy."""
 
     max_len: int | None = None
     min_id: int | None = None
@@ -45,7 +52,7 @@ RULES = {"newest-*=3": Trim(max_len=3), "aged-*=1d": Trim(max_age_s=DAY_S)}  # d
 
 @dataclass(frozen=True)
 class Draft:
-    """An event before it is stored. Its mark is unique, and makes its content and its idempotency key."""
+    """An event before it is stored. Its content and its idempotency key derive from `mark`, which is unique."""
 
     stream: str
     mark: int
@@ -60,13 +67,17 @@ class Draft:
 
     @cached_property
     def secret(self) -> bytes:
-        """Random bytes that nothing precedes are literals in an LZ4 block, so compressed files show them too."""
+        """Returns the bytes by which the payload is searched for in files and replies after an erasure.
+
+        Random bytes are literals in an LZ4 block, so compressed files show them too."""
         return self.payload[6:18]
 
 
 @dataclass(eq=False)
 class Stream:
-    """ref: how commands name it, which is `{key}name` if it has an explicit partition key."""
+    """A stream with all events that it ever had. Those below the version `first` are trimmed.
+
+    `ref` is how commands name the stream, which is `{key}name` if it has an explicit partition key."""
 
     ref: str
     events: list["Event"] = field(default_factory=list)
@@ -85,13 +96,15 @@ class Stream:
         return policies[:1] + [self.retention] * (self.retention is not None)
 
     def schedule(self) -> "Event | None":
-        """The one that counts."""
+        """Returns the schedule that may still fire, which can only be the stream's last event."""
         return next((last for last in self.events[-1:] if last.is_schedule and last.is_there), None)
 
 
 @dataclass(eq=False)
 class Event:
-    """A record of the deletion log has no draft. sent_s: it wasn't stored before that."""
+    """A stored event. A record of the deletion log has no draft. The event wasn't stored before `sent_s`.
+
+    `is_erased` means that the content must be gone. `may_be_erased` means that either outcome is allowed."""
 
     stream: Stream
     version: int
@@ -112,7 +125,7 @@ class Event:
 
     @property
     def twin(self) -> "Event | None":
-        """The copy of a schedule, or the schedule of a copy."""
+        """Returns the copy of a schedule, the schedule of a copy, or None."""
         if self.is_copy:
             return self.stream.events[self.version - 1]
         return next((after for after in self.stream.events[self.version + 1:][:1] if after.is_copy), None)
@@ -127,7 +140,7 @@ class Event:
 
     @property
     def is_promised(self) -> bool:
-        """Readers must get it."""
+        """Returns whether readers must get the event."""
         return self.draft is not None and self.is_there and not self.may_be_erased
 
     def __repr__(self) -> str:
@@ -136,7 +149,7 @@ class Event:
 
 @dataclass(frozen=True)
 class Selection:
-    """A key, and a filter."""
+    """The events that a read or a group selects: a stream or a key such as `$all`, and an optional filter."""
 
     key: str
     match: str | None = None
@@ -163,7 +176,7 @@ class Selection:
                 and self.type in (None, type) and self.tag in (None, *tags))
 
     def number_of(self, event: Event) -> int:
-        """What a checkpoint of this key counts."""
+        """Returns the number that a checkpoint of this key uses for the event: version, position or sequence."""
         return event.version if self.is_stream else event.position if self.is_ordered else event.sequence
 
     def id_of(self, number: int) -> str:
@@ -179,8 +192,12 @@ class Selection:
 
 @dataclass(eq=False)
 class Group:
-    """finished: it may never get these. acked: it must not get them again. deliveries: those that count.
-    rewound: a stream group may have these pending, and yet comes to them once more."""
+    """A consumer group, with what it has done with each event.
+
+    - `finished` has the events that the group is allowed never to deliver.
+    - `acked` has the events that it must not deliver again.
+    - `deliveries` counts the deliveries that count towards the limit.
+    - `rewound` has the events that may be pending from before an XGROUP SETID, and so come a second time."""
 
     of: Selection
     name: str
@@ -191,7 +208,9 @@ class Group:
     rewound: set[Event] = field(default_factory=set)
 
     def limit(self, is_claim: bool) -> int | None:
-        """is_claim: or a read of the consumer's history. Only the group's own setting limits these."""
+        """Returns how often an event may be delivered, or None if there is no limit.
+
+        `is_claim` is also true for a read of the consumer's history. Only the group's own setting limits those."""
         return self.max_deliveries or (None if self.of.is_stream or is_claim else MAX_DELIVERIES)
 
     def covers(self, event: Event) -> bool:
@@ -215,7 +234,7 @@ class Model:
         self.logs: list[list[Event]] = [[] for _ in range(PARTITIONS)]
         self.deletion_logs = [Stream(f"$deletions-{partition}") for partition in range(PARTITIONS)]
         self.groups: dict[tuple[str, str], Group] = {}  # by key and name
-        self.requests: dict[int, Sequence[Draft]] = {}  # of ECOMMIT, those that were stored
+        self.requests: dict[int, Sequence[Draft]] = {}  # the stored ECOMMIT requests
         self.commands: set[tuple[str, int]] = set()
         self.bounded_erasures: list[tuple[Sequence[object], list[Event]]] = []  # each EERASE, and what it names
         for partition, stream in enumerate(self.deletion_logs):
@@ -233,7 +252,7 @@ class Model:
         return next((stream for stream in streams if (stream.partition, stream.name) == (partition, name)), None)
 
     def events(self) -> Iterator[Event]:
-        """Those of clients, and the copies of their schedules."""
+        """Yields the events that clients have appended, and the copies of their schedules."""
         return (event for stream in self.streams.values() for event in stream.events)
 
     def selected(self, selection: Selection) -> list[Event]:

@@ -1,4 +1,8 @@
-"""The order of all events as a client meets it: positions and their ids, appends that tell them, and old stores."""
+"""Helpers for tests of the global order of events.
+
+Each event has a position, which Redis's commands show as the id `MS-REST`. `append` returns what a writer was told as
+`Stored` tuples, and the other functions turn the replies of each kind of read into the same tuples. A test then
+compares what was read with the sorted list of what was written."""
 
 import json
 import random
@@ -27,12 +31,12 @@ class Stored(NamedTuple):
 
     @property
     def id(self) -> str:
-        """As Redis's commands have it."""
+        """Returns the event's id as Redis's commands show it."""
         return id_of(self.position)
 
 
 def stored_of(position: int, stream: bytes, name: bytes) -> Stored:
-    """Names may be any bytes. Redis's commands write a partition key that was chosen before the stream."""
+    """Builds a `Stored` from names of any bytes, without the `{key}` that Redis's commands put before a stream."""
     stream = re.sub(rb"^\{[0-9a-f-]{36}\}", b"", stream)
     return Stored(position, stream.decode(errors="surrogateescape"), name.decode(errors="surrogateescape"))
 
@@ -62,7 +66,7 @@ def append(client: Client, events: Iterable[tuple[str, str]], payload: str | byt
 
 
 def of_entries(entries: list[Any]) -> list[Stored]:
-    """What XRANGE or XREAD has given."""
+    """Converts the entries of an XRANGE or XREAD reply."""
     found = []
     for entry_id, flat in entries:
         fields = dict(zip(flat[0::2], flat[1::2], strict=True))
@@ -72,17 +76,17 @@ def of_entries(entries: list[Any]) -> list[Stored]:
 
 
 def of_event(event: dict[str, Any]) -> Stored:
-    """What ESCAN or ESUB has given."""
+    """Converts an event of ESCAN or ESUB."""
     return stored_of(int(event["position"]), event["stream_id"], event["event_name"])
 
 
 def read_all(client: Client, key: str = "$all") -> list[Stored]:
-    """By one XRANGE."""
+    """Reads all events of the key with one XRANGE."""
     return of_entries(client.ok("XRANGE", key, "-", "+"))
 
 
 def scan_all(client: Client, key: str, *options: object, reverse: bool = False) -> list[Stored]:
-    """By pages of ESCAN, each from the `next` of the one before."""
+    """Reads all events of the key in pages of ESCAN, each from the `next` of the page before."""
     start, end = ("+", "-") if reverse else ("-", "+")
     found = []
     while True:
@@ -94,7 +98,7 @@ def scan_all(client: Client, key: str, *options: object, reverse: bool = False) 
 
 
 def of_xread(reply: object, key: str = "$all") -> list[Stored]:
-    """In either protocol. Null gives none."""
+    """Converts an XREAD reply for one key, in RESP2 or RESP3. A null reply gives no events."""
     if not isinstance(reply, list):
         assert reply in (None, NULL_ARRAY), reply
         return []
@@ -109,18 +113,18 @@ def pushed(client: Client, count: int, ack: int | None = None) -> list[Stored]:
 
 
 def shop(count: int) -> list[tuple[str, str]]:
-    """Events of three categories and four types, in all buckets."""
+    """Returns (stream, event type) pairs of three categories and four types, spread over all buckets."""
     categories, names = ("order", "cart", "orders"), ("Placed", "Paid", "Sent", "PaidBack")
     return [(f"{categories[number % 3]}-{number % 101}", names[number % 4]) for number in range(count)]
 
 
 def of_key(stored: list[Stored], key: str) -> list[Stored]:
-    """Those that `$all`, `$ce-NAME` or `$et-NAME` has."""
+    """Returns the events that the key `$all`, `$ce-NAME` or `$et-NAME` selects."""
     return [one for one in stored if key in {"$all", "$ce-" + one.stream.partition("-")[0], "$et-" + one.name}]
 
 
 def start_old(start: Callable[..., Node], **config: object) -> Node:
-    """A node on a store that 0.2.0 has written, where positions are off."""
+    """Starts a node on a store that 0.2.0 has written, whose events have no positions."""
     with tarfile.open(Path(ROOT) / "tests/upgrade/0.2.0/single.tar.xz") as archive:
         about = archive.extractfile("about.ndjson")
         assert about is not None
@@ -136,7 +140,7 @@ def order_events(count: int) -> Iterator[tuple[str, str]]:
 
 @contextmanager
 def under_load(node: Node, pause_s: float, payload_bytes: int) -> Iterator[list[Stored]]:
-    """Two writers. The list has all their events afterwards."""
+    """Runs two writers during the block. Afterwards the yielded list has all their events, in order."""
     stored: list[Stored] = []
     done = threading.Event()
 

@@ -1,11 +1,21 @@
-/* Keeps the retention settings in step with the log (retentions.h has the algorithm and its
- * invariant).
+/* Keeps the table of the streams' retention settings (maximum length and age) in step with the log.
  *
- * Whenever an entry replaces or removes a setting, `change` first logs the old value for a cut. The
- * idle flag and the leader's waits have no undo: the leader checks them before it acts.
+ * An empty stream keeps its setting, but must not take memory for good. So the table is a cache,
+ * and the log is its store. A setting is *idle* while its stream is empty. The leader *evicts* an
+ * idle setting by logging it under an event id that follows from the stream, its next version and a
+ * *generation*, which counts repeated evictions. When the stream gets an event again (a *refill*),
+ * each replica adds an *unloaded* setting, which a lookup of that id fills or drops. An entry
+ * without values is a *tombstone*: it hides an evicted setting that was removed later.
  *
- * A setting's one timer is in `loads` while the setting is unloaded, and otherwise in the set's
- * heap, or in none. retentions_check_invariants asserts that, and the counts. */
+ * The invariant is that a stream's setting is the one in the table; or else, if the stream is
+ * empty, that of its last eviction; or else none.
+ *
+ * Raft may truncate uncommitted entries, so `change` logs the old value before it replaces or
+ * removes a setting. The idle flag and the leader's waits have no undo: the leader checks them
+ * before it acts.
+ *
+ * Each setting has one timer. That is in `loads` while the setting is unloaded, and otherwise in
+ * `retentions.by_time` or in no heap. retentions_check_invariants asserts that, and the counts. */
 #include "bucketd/core/timers/internal.h"
 
 #include <stdlib.h>
@@ -119,7 +129,8 @@ void retentions_on_event(struct timer_table *table, uint64_t idx, const struct e
         on_change(table, idx, event, &changed);
 }
 
-/* The leader has just made the same lookup for its append, and mostly finds it cached. */
+/* Adds the setting that a refilled stream may have had evicted. The leader has just made the same
+ * lookup for its append, and mostly finds the result cached. */
 static void add_unloaded(struct timer_table *table, uint64_t idx, const struct event_view *event)
 {
     const struct stored_retention *cached =
@@ -150,7 +161,9 @@ static void on_trim(struct timer_table *table, uint32_t partition, struct span s
         arm(table, retention);
 }
 
-/* Only a stream that was empty before the event can have been evicted at its next version. */
+/* Applies an event that sets, removes or evicts a setting, and invalidates the cached lookup. Only
+ * a stream that was empty before the event can have been evicted at its next version, so only then
+ * must a removal leave a tombstone. */
 static void on_change(struct timer_table *table, uint64_t idx, const struct event_view *event,
                       const struct retention_change *changed)
 {

@@ -1,4 +1,8 @@
-"""The life cycle of a client's workers, projections and subscriptions."""
+"""Tracks a client's running workers, projections and subscriptions, so that closing the client stops them.
+
+Each of these registers a `Loop`, polls its `goes_on`, and calls `end` when it is over. `close` only tells the loops to
+stop. `shut_down` also gives them a cutoff, and waits for them until shortly after that. Loops that a forked process has
+inherited are ignored, because their threads don't run in it."""
 
 import contextlib
 import math
@@ -18,7 +22,7 @@ class Stop(Protocol):
     """Ends one loop or wait, as a `threading.Event` or an `asyncio.Event` does."""
 
     def is_set(self) -> bool:
-        """True: it is to end."""
+        """Returns whether the loop or wait must end."""
 
 
 class Loop:
@@ -28,7 +32,7 @@ class Loop:
         self._running, self._stop = running, stop
         self.is_stopped = False
         self.cutoff = math.inf  # when a shutdown stops waiting for its handlers
-        self.threads: set[int] = set()  # the threads that it blocks
+        self.threads: set[int] = set()  # the threads that the loop blocks
         self.pid = os.getpid()
         self.may_end: Future[None] = Future()  # is done at a shutdown, and when a worker's handlers have ended
         self.ended: Future[bool] = Future()  # False: a handler was cut off
@@ -40,12 +44,12 @@ class Loop:
         return not (self.is_stopped or (self._stop and self._stop.is_set()))
 
     def wake(self) -> None:
-        """Only the first call counts."""
+        """Completes `may_end`, which wakes the loop's owner. Further calls do nothing."""
         with contextlib.suppress(InvalidStateError):
             self.may_end.set_result(None)
 
     def end(self, *, is_clean: bool = True) -> None:
-        """Only the first call counts."""
+        """Unregisters the loop, and reports its result to a waiting shutdown. Further calls do nothing."""
         try:
             self._running.remove(self)
         except KeyError:
@@ -62,7 +66,7 @@ class Loops:
         self._cutoffs: list[float] = []
 
     def begin(self, stop: Stop | None, *, follows: bool) -> Loop:
-        """After `close`, nothing would end a loop that follows."""
+        """Registers a new loop. One that waits for new events is refused after `close`, since nothing would end it."""
         loop = Loop(self._running, stop)
         if self._is_closed and follows:
             loop.end()
@@ -78,11 +82,11 @@ class Loops:
         return loops
 
     def cutoffs_passed(self) -> int:
-        """Counts the shutdowns whose time is over. Each ends the retries of the requests that began before."""
+        """Counts the shutdowns whose cutoff has passed. A request stops retrying when this count rises."""
         return sum(cutoff <= time.monotonic() for cutoff in self._cutoffs) if self._cutoffs else 0
 
     def shut_down(self, timeout_s: float) -> Operation[bool]:
-        """See Client.shutdown."""
+        """Stops the loops and waits for them. Returns whether all have ended without a handler being cut off."""
         if not timeout_s >= 0:
             raise ValueError(f"the timeout must be a number of seconds, such as 10, not {timeout_s!r}")
         cutoff, loops = time.monotonic() + timeout_s, self.close()

@@ -1,4 +1,13 @@
-/* XGROUP, XACK, XNACK. Each bucket does its own part, and doing it twice changes nothing. */
+/* Handles XGROUP, XACK and XNACK.
+ *
+ * Each bucket keeps its own part of a consumer group. A start_ function parses the arguments,
+ * checks that the data format allows the command, and sends one request to each bucket concerned.
+ * It then returns HANDLED_LATER; HANDLED_DONE means that it has written a refusal instead. When all
+ * buckets have replied, an on_ function writes the client's reply, mostly from the sum of their
+ * counts.
+ *
+ * A command isn't atomic across buckets, but repeating a bucket's part changes nothing. So if one
+ * bucket fails, the error tells the client to send the command again. */
 #include "common/data_format.h"
 #include "netd/commands/append.h"
 #include "netd/commands/args/group_config.h"
@@ -60,8 +69,10 @@ static enum handled start_group(struct group_work *work, struct args *args)
     return handled;
 }
 
-/* CREATE and SETID. As in Redis, a group that exists is BUSYGROUP with any well-formed id:
- * connectors create theirs at each start, with the last id that they have got from it. */
+/* Starts CREATE or SETID. As in Redis, a group that exists is BUSYGROUP with any well-formed id,
+ * because connectors create theirs at each start, with the last id that they got from it. So if the
+ * id is no valid start, the buckets are asked whether the group exists before the error is
+ * chosen. */
 static enum handled start_at(struct group_work *work, struct args *args)
 {
     struct msg_group_req *req = &work->req;
@@ -93,7 +104,8 @@ static enum handled start_at(struct group_work *work, struct args *args)
     return HANDLED_LATER;
 }
 
-/* work->entries says why no group can begin at the id. */
+/* Replies BUSYGROUP if the group exists, and otherwise with the id's error, kept in
+ * work->entries. */
 static void on_looked_up(struct group_work *work)
 {
     uint64_t outcome = GROUP_DONE;
@@ -106,8 +118,9 @@ static void on_looked_up(struct group_work *work)
     group_end(work);
 }
 
-/* A position that another node has shown may lie a little ahead of what this one knows. A time ends
- * in zeros. */
+/* Whether the group's start isn't in the future; otherwise writes the error. A position that
+ * another node has shown may lie a little ahead of what this one knows, and is tolerated. A whole
+ * millisecond is taken for a time that the user has chosen, and isn't. */
 static bool has_come(const struct group_work *work, struct buf *error)
 {
     const struct services *services = work->request->services;
@@ -123,7 +136,8 @@ static bool has_come(const struct group_work *work, struct buf *error)
     return false;
 }
 
-/* As append_check_format: for what is stored, and for what other nodes must only understand. */
+/* Checks that the data format allows what the request stores, and that all nodes understand the
+ * request. Returns HANDLED_LATER if it may be sent, as append_check_format does. */
 static enum handled check_format(const struct group_work *work)
 {
     const struct msg_group_req *req = &work->req;
@@ -207,7 +221,7 @@ static void on_changed(struct group_work *work)
     group_end(work);
 }
 
-/* False, and an error is written: one of several buckets has failed. */
+/* Returns false, and writes the error, if one of several buckets has failed. */
 static bool is_complete(struct group_work *work)
 {
     struct request *request = work->request;

@@ -1,5 +1,11 @@
-/* The old versions of a storage with versioning. They expire late and in no order, and lie between
- * those of other buckets, of a removed generation and of another program. */
+/* Simulates the versioning of an object storage, to test that the archive reports an erasure as
+ * complete only after all old versions with the content have expired.
+ *
+ * A run's storage keeps no versions (VERSIONING_OFF), lists them (LISTED), or keeps them and
+ * refuses to list them (HIDDEN). A deleted object leaves an old version and a delete marker, which
+ * expire late and in no order. A listing is cut into pages at random keys, and its times are a
+ * little late. The keys lie between those of other buckets, of a removed generation and of another
+ * program, which the scan must skip or wait for. */
 #include <stdio.h>
 
 #include "tests/sim/archive/world.h"
@@ -41,7 +47,8 @@ void versions_init(struct world *world)
                 world->generation_expires_ms);
 }
 
-/* A storage that hides its versions keeps them no longer than the operator has said. */
+/* Keeps a deleted object as an old version. A storage that hides its versions keeps them no longer
+ * than the operator has declared (keeps_ms). */
 void versions_on_removed(struct world *world, const struct stored *stored)
 {
     const int64_t lasts_ms = world->versioning == VERSIONING_HIDDEN
@@ -60,7 +67,8 @@ static void add(struct world *world, struct version_page *page, const char *afte
         version_page_add(page, key, version);
 }
 
-/* Keys up to `last`, or all of them. Deletions outlast their versions. */
+/* Adds the versions of the keys after `after` and up to `last` to the page; NULL means no upper
+ * bound. A delete marker stays listed for EXPIRY_MS after its old version has expired. */
 static void list_up_to(struct world *world, const char *after, const char *last,
                        struct version_page *page)
 {

@@ -1,4 +1,15 @@
-/* What a leader sends to whom and when, what it commits, and how it proves that it leads. */
+/* Tests a Raft leader: what it sends to whom and when, what it commits, and how it proves that it
+ * leads.
+ *
+ * Node 0 is the real replica, and the test plays its peers in virtual time. After
+ * script_begin_leading(n), node 0 leads n voters in term 2, and all have the entries up to 3. A
+ * peer counts the messages that it was sent (`appends`, `ticks`), and keeps the last of each kind
+ * (`append`, `tick`). script_await passes time until such a counter changes, and returns how long
+ * that took, or UINT64_MAX if it never does.
+ *
+ * A *tick* is a heartbeat, which peers echo. A *probe* is a numbered append by which the leader
+ * finds where a peer's log ends. A *round* is one batch of entries, from sending to commit. A
+ * *proof* shows that a quorum still followed the leader after it was asked for. */
 #include "tests/unit/bucketd/scripted_raft.h"
 
 static struct script_peer *const one = &script.peers[1], *const two = &script.peers[2];
@@ -11,7 +22,7 @@ static uint64_t sent_idx(const struct script_peer *peer)
     return peer->append.prev_idx + peer->append.count;
 }
 
-/* With the acknowledgement of node 1. */
+/* Appends an entry, and commits it by the leader's sync and the acknowledgement of node 1. */
 static void commit_entry(size_t bytes)
 {
     script_append(bytes);

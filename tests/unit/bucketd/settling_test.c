@@ -1,4 +1,15 @@
-/* The commit of a transaction over several keys, its outcome, and the end of its holds. */
+/* Tests a bucket's side of the second phase of a transaction over several keys (two-phase commit).
+ *
+ * A prepare logs the transaction's writes for each key (its *parts*) and locks the keys (a *hold*).
+ * The transaction is committed when its commit event is stored before its deadline. An *outcome*
+ * request asks whether that has happened, and makes a "no" final. A *settlement* then stores the
+ * parts exactly once, or drops them, and releases the keys. These guarantees must survive restarts,
+ * full disks, corruption and changes of the leader.
+ *
+ * The test plays netd, with small numbers for transactions, keys and event ids. WRITE(key, event,
+ * stream) appends an event, and WATCH(key, stream, length) expects a stream's length. Each ask_
+ * function returns a request id. `told` returns the reply so far, with tag 0 if there is none,
+ * whereas `answer` and the CHECK macros first let the bucket finish its work. */
 #include "proto/groups.h"
 #include "tests/unit/bucketd/group_world.h"
 #include "tests/unit/bucketd/prepare_run.h"
@@ -11,7 +22,8 @@ static struct share sized(uint32_t key, uint32_t event, const char *stream, size
     return (struct share){.key = key, .event = event, .stream = stream, .payload_len = payload_len};
 }
 
-/* The first event of the next part of a settlement. */
+/* Takes the next part of a settlement's reply, checks its key and sequence, and returns its first
+ * event. */
 static struct rec_appended_event next_part(struct span *parts, uint32_t key, uint64_t sequence)
 {
     struct rec_settled_part part;
@@ -264,7 +276,7 @@ START_TEST(a_corrupt_prepare_stops_appends_until_it_is_aborted)
 }
 END_TEST
 
-/* Any key may be one that it holds. */
+/* The corrupt prepare may have locked any key, including that of the schedule. */
 START_TEST(a_corrupt_prepare_stops_schedules_until_it_is_aborted)
 {
     struct bucket_run *run = run_begin(SEGMENT_BYTES);
@@ -419,7 +431,7 @@ static struct bucket_run *run_with_pending(void)
     return run;
 }
 
-/* sequences: one digit each. */
+/* Packs the places of events in partition 0. Each digit of `sequences` is one event. */
 static void pack_places(struct buf *places, const char *sequences)
 {
     for (; *sequences != 0; sequences++)
@@ -440,7 +452,7 @@ static uint64_t prepare_acks(struct bucket_run *run, uint32_t transaction, const
     return req_id;
 }
 
-/* How many of them were pending. */
+/* Acknowledges the events, and returns how many of them were pending. */
 static uint64_t acknowledge(struct bucket_run *run, const char *sequences)
 {
     struct buf places = {0};

@@ -1,4 +1,7 @@
-/* Reminders ring once a second within their budget, and take turns beyond it. */
+/* Tests the timers of subscriptions, in virtual time. A reminder's callback returns its cost: how
+ * many sources (streams, partitions or keys) it has looked at. Within the budget of sources per
+ * second, each reminder rings once a second. Beyond it, all ring equally less often. A punctual
+ * reminder ignores the budget. */
 #include "netd/subscriptions/reminders.h"
 
 #include "tests/unit/run.h"

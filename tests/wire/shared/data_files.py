@@ -1,4 +1,6 @@
-"""The files in a data directory: finding, dumping and corrupting them, and waiting for indexes."""
+"""Finds, dumps and corrupts the files of a node's bucket 0, and waits for its background indexing.
+
+A run is derived from sealed segments, and is sorted by stream. A names file indexes a segment by event type."""
 
 import glob
 import json
