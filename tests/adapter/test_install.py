@@ -8,8 +8,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from store import PACKAGE
 from support.node import ROOT
+from support.tenants import PACKAGE
 from support.timing import DEADLINE_S, RUN_DEADLINE_S
 
 pytestmark = pytest.mark.slow
@@ -96,7 +96,7 @@ def test_the_client_library_installs_beside_it(store, tmp_path, source):
 
 @pytest.mark.parametrize("document", ["README.md", "clients/python/README.md"])
 def test_the_printed_installation_works_with_the_system_s_python(store, tmp_path, name, document):
-    """Debian's own pip refuses to install anything (PEP 668). tests/wire/test_documents_pip.py checks other pages."""
+    """Debian's own pip refuses to install anything (PEP 668). tests/wire/documents checks other pages."""
     text = Path(ROOT, document).read_text(encoding="utf-8")
     block = re.search(r"^```sh.*\n([^`]*pip install [^`]*)^```", text, re.M)[1]
     commands = re.sub(r"^[^#\n]*apt-get.*\n", "", block, flags=re.M)  # tests/platforms/readme runs that line
@@ -111,5 +111,5 @@ def test_the_client_library_passes_with_older_redis_py(tmp_path, version):
     run(tmp_path, sys.executable, "-m", "pip", "install", "--quiet", "--target", ".", f"redis=={version}")
     (tmp_path / "hiredis.py").write_text("raise ImportError")
     variables = os.environ | {"PYTHONPATH": f"{tmp_path}:{os.environ['PYTHONPATH']}"}
-    files = [f"{ROOT}/tests/adapter/test_library{part}.py" for part in ("", "_limits", "_workers")]
+    files = [f"{ROOT}/tests/libraries/conformance/test_library{part}.py" for part in ("", "_limits", "_workers")]
     subprocess.run([sys.executable, "-m", "pytest", "-q", *files], env=variables, check=True, timeout=RUN_DEADLINE_S)

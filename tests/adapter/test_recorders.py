@@ -27,7 +27,7 @@ from eventsourcing.persistence import (
 from eventsourcing.popo import POPOAggregateRecorder, POPOTrackingRecorder
 from eventsourcing.projection import ApplicationSubscription
 from eventsourcing_sierradb import ERASED_TOPIC, Erased
-from store import FRAMEWORKS, README
+from support.tenants import FRAMEWORKS, README
 from support.timing import DEADLINE_S
 
 pytestmark = pytest.mark.usefixtures("env")

@@ -16,8 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 import balances
 from driver import CLIENTS, JAVA
 from sierradb import Client, NewEvent
-from store import Store
 from support.node import first_port, wait_for
+from support.tenants import Store
 from support.timing import DEADLINE_S
 
 ACCOUNTS, OPENING = [f"account-{number}" for number in range(40)], 500

@@ -134,7 +134,7 @@ def quick_tests() -> list[Test]:
     for step in sorted(steps.short(), key=lambda step: not step.is_named("sim")):
         command = " ".join([step.command.format(port=18000), *(step.selection or [])])
         if step.name == "wire":
-            files = sorted(glob.glob("tests/wire/test_*.py", root_dir=ROOT))
+            files = sorted(glob.glob("tests/wire/**/test_*.py", root_dir=ROOT, recursive=True))
             command = re.sub(r"-n \d+", "-n 0 -x", command)
             # pytest's 5: the file has only slow tests
             tests += [Test(f"wire/{Path(file).stem}", f"{command} {file} || test $? = 5") for file in files]

@@ -19,6 +19,7 @@ TOUCHES = [
     ("examples/school/*", "libraries"),
     ("clients/typescript/*", "libraries"),
     ("clients/java/*", "libraries"),
+    ("tests/libraries/conformance/*", "adapter libraries"),
     ("tests/libraries/*", "libraries"),
     ("docs/reference/libraries.md", "adapter libraries manual wire:doc_tables"),
     ("docs/guides/go.md", "clients manual wire:doc_tables"),
@@ -64,7 +65,7 @@ TOUCHES = [
     ("tests/web/*", "web"),
     ("tests/wire/*", "wire"),
     ("tests/clients/*", "clients"),
-    ("tests/adapter/*", "adapter libraries"),
+    ("tests/adapter/*", "adapter"),
     ("tests/redis/*", "redis-suite"),
     ("tests/platforms/*", "platforms"),
     ("tests/bench/*", "instructions"),
@@ -93,7 +94,7 @@ def changed_since(revision: str) -> list[str]:
 
 def touched_by(path: str) -> list[str] | None:
     """Names of steps, and paths of files of wire tests; None: all steps."""
-    if re.fullmatch(r"tests/wire/test_\w+\.py", path):
+    if re.fullmatch(r"tests/wire/(\w+/)?test_\w+\.py", path):
         return [path] if os.path.exists(os.path.join(ROOT, path)) else []
     names = next((names for pattern, names in TOUCHES if fnmatch.fnmatch(path, pattern)), None)
     if names is None:
@@ -104,7 +105,7 @@ def touched_by(path: str) -> list[str] | None:
 
 def wire_files(text: str) -> list[str]:
     found = []
-    for path in sorted(glob.glob("tests/wire/test_*.py", root_dir=ROOT)):
+    for path in sorted(glob.glob("tests/wire/**/test_*.py", root_dir=ROOT, recursive=True)):
         with open(os.path.join(ROOT, path), encoding="utf-8") as file:
             if text in file.read():
                 found.append(path)

@@ -106,9 +106,9 @@ def libraries() -> list[Step]:
         *steps.library_builds(RELEASE),
         steps.library_tests(RELEASE, "libraries-node", "conformance"),
         steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'"),
-        steps.library_tests(RELEASE, "libraries-together", "tests/libraries"),
+        steps.library_tests(RELEASE, "libraries-together", "tests/libraries/test_*.py"),
         steps.released_programs(RELEASE),
-        *(on(RELEASE, f"libraries-plants-{language}", SCENARIOS, f"tests/adapter/plants {language}",
+        *(on(RELEASE, f"libraries-plants-{language}", SCENARIOS, f"tests/libraries/conformance/plants {language}",
              needs=(f"build-{language}",), load=WAITING) for language in LANGUAGES),
         steps.web_lint(),
     ]
@@ -117,7 +117,7 @@ def libraries() -> list[Step]:
 def adapter() -> list[Step]:
     return [
         steps.adapter("adapter-node", RELEASE),
-        on(RELEASE, "adapter-plants", SCENARIOS, "tests/adapter/plants", load=WAITING),
+        on(RELEASE, "adapter-plants", SCENARIOS, "tests/libraries/conformance/plants", load=WAITING),
         steps.adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'"),
         Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
     ]

@@ -1,6 +1,6 @@
 /* Users from the text of their file: rights, passwords, what a change takes away; and which
  * refusals are logged. The rights themselves are compared with redis-server's in
- * tests/wire/test_users.py. */
+ * tests/wire/security/test_users.py. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,13 +1,16 @@
-"""The server as the adapter's tests see it: nodes, with a restricted user for each of many tenants."""
+"""A pytest plugin for the tests of the adapter and the libraries. It starts one store for the whole run, which has a
+restricted user for each of many tenants."""
 
 import re
 import uuid
 from pathlib import Path
 
+import pytest
 from sierradb.keys import NAMESPACE
+
 from support.certificate import Certificate
 from support.loopback import LoopbackCluster, Ports
-from support.node import ROOT, Node, port_free
+from support.node import ROOT, Node, first_port, port_free
 
 PACKAGE = Path(ROOT, "adapters", "python")
 README = (PACKAGE / "README.md").read_text(encoding="utf-8")
@@ -112,3 +115,23 @@ class Store:
     def __exit__(self, *_):
         for node in self.nodes:
             node.kill()
+
+
+def pytest_addoption(parser):
+    parser.addoption("--nodes", type=int, default=1, help="how many nodes the shared store has")
+    parser.addoption("--tls", action="store_true", help="the conformance suite uses TLS")
+
+
+@pytest.fixture(scope="session")
+def store(request, tmp_path_factory):
+    option = request.config.option
+    with Store(tmp_path_factory.mktemp("store"), option.nodes, first_port(9140), option.tls) as made:
+        made.start()
+        yield made
+
+
+@pytest.fixture
+def own_store(request, tmp_path_factory):
+    """own_store(node_count), for a test that kills nodes."""
+    return lambda node_count, tls=request.config.option.tls: \
+        Store(tmp_path_factory.mktemp("store"), node_count, first_port(9140) + 50, tls)

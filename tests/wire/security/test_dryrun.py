@@ -7,7 +7,7 @@ import pytest
 from shared.replies import is_refused
 from shared.users import Users
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 KEY = "7c9e6679-7425-40de-944b-e07fc1f90ae7"
 # Each command has valid forms, among them one for each option that may need a permission. S is a stream.
 FORMS = [line.split() for line in f"""

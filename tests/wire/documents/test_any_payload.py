@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from support.node import Node, wait_for
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
+DOCS = Path(__file__).resolve().parents[3] / "docs"
 
 
 @pytest.mark.parametrize(("page", "word", "says"), [("guides/modelling", "$all", "rebuilt.db ['bob@example.org']"),

@@ -139,7 +139,7 @@ class Trio(BaseCluster):
 def library(tmp_path_factory):
     path = tmp_path_factory.mktemp("library") / "slow_reads.so"
     subprocess.run(["cc", "-std=gnu17", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", "-o", path,
-                    Path(__file__).parents[1] / "support/slow_reads.c"], check=True)
+                    Path(__file__).parents[2] / "support/slow_reads.c"], check=True)
     return path
 
 

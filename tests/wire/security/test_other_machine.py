@@ -9,7 +9,7 @@ from support.certificate import Certificate
 from support.node import Node, wait_for
 from support.resp import Client
 
-sys.path.append(str(Path(__file__).parent.parent / "cluster"))
+sys.path.append(str(Path(__file__).parents[2] / "cluster"))
 
 from network import Namespaces, why_not  # noqa: E402
 from support.certificate import WANTS_TLS
