@@ -1,4 +1,6 @@
-/* ACL: who the users are, and what they may do. They are changed in their file alone. */
+/* Handles ACL, which here only inspects users: WHOAMI, CAT, USERS, LIST and DRYRUN. Users are
+ * defined in network.users_file alone, so the subcommands that would change them are refused with
+ * that advice. DRYRUN calls the same checks as a real command, and runs nothing. */
 #include "netd/clients/accounts.h"
 #include "netd/commands/command.h"
 #include "netd/commands/needs.h"
@@ -125,7 +127,8 @@ static enum handled try_command(struct request *request, struct args *args)
     return permission == NOT_PARSED ? HANDLED_FAILED : HANDLED_DONE;
 }
 
-/* `args` begin with the command's name. */
+/* Checks a command's permissions, and then deletion.streams. `args` begin with the command's
+ * name. */
 static enum permission ask(const struct config *config, const struct user *user,
                            const struct command *command, struct args args, struct buf *denied)
 {

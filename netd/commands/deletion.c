@@ -1,5 +1,14 @@
-/* XDEL, XDELEX, XACKDEL, DEL, UNLINK, EERASE, XTRIM and XCFGSET. Each stream takes one append to
- * `$deletions` of its partition (proto/deletion.h); the bucket's leader finds out what goes. */
+/* Handles the commands that delete events or set a stream's retention: XDEL, XDELEX, XACKDEL, DEL,
+ * UNLINK, EERASE, XTRIM and XCFGSET.
+ *
+ * 1. The command is parsed into an *ask*, which says what to delete in each of its streams.
+ * 2. All streams are checked first, so if one is refused, nothing is deleted in any.
+ * 3. For each stream, one event that carries the ask is appended to `$deletions` of the stream's
+ *    partition (proto/deletion.h). The bucket's leader works out which events go.
+ * 4. The reply is written when all appends are answered.
+ *
+ * A command with several streams isn't atomic, and its error says so. EERASE is *bounded* by
+ * versions, and its event id follows from its arguments, so a repeat is a duplicate. */
 #include "common/partition_map.h"
 #include "proto/deletion.h"
 
@@ -16,7 +25,7 @@
 struct deletion {
     struct args keys;
     const char *event_name;
-    struct rec_deletion_ask ask; /* without the stream */
+    struct rec_deletion_ask ask; /* prepare() adds the stream */
 };
 
 static enum handled dequeue(struct request *request, struct args *args, uint64_t flags);
@@ -126,7 +135,8 @@ static enum handled dequeue(struct request *request, struct args *args, uint64_t
     return erase(request, &deletion, &ids);
 }
 
-/* A time, which would erase the whole stream, is refused as that of a MINID is. */
+/* Handles XDELEX with IDS BELOW. A number that looks like a time would erase the whole stream, and
+ * is refused. */
 static enum handled erase_below(struct request *request, struct args *args)
 {
     struct deletion deletion = {.keys = take_keys(args, 1),
@@ -139,7 +149,8 @@ static enum handled erase_below(struct request *request, struct args *args)
     return start(request, &deletion);
 }
 
-/* The request keeps the versions in the order of their ids. */
+/* Erases the events with these ids. The ask has the versions sorted, and request->bytes keeps them
+ * in the client's order, for the reply. */
 static enum handled erase(struct request *request, struct deletion *deletion, struct args *ids)
 {
     if (ids->left > DELETION_VERSIONS_MAX) {
@@ -186,7 +197,7 @@ static enum handled start(struct request *request, const struct deletion *deleti
     struct args keys = deletion->keys;
     struct key key;
     request->writing = true;
-    request->read_ns = 0; /* it is neither an append nor a read */
+    request->read_ns = 0; /* a deletion counts as neither an append nor a read */
     request->deletion_kind = (uint8_t)ask->kind;
     request->lookups_left = keys.left;
     struct buf payload = {0};
@@ -200,8 +211,8 @@ static enum handled start(struct request *request, const struct deletion *deleti
     return HANDLED_LATER;
 }
 
-/* If one key is refused, nothing is deleted in any. PERSIST deletes nothing, and must be able to
- * end the trims of a stream that has left deletion.streams. */
+/* Checks all streams before any is touched. PERSIST deletes nothing, and must be able to end the
+ * trims of a stream that has left deletion.streams. */
 static enum handled check_keys(struct request *request, const struct deletion *deletion)
 {
     const struct rec_deletion_ask *ask = &deletion->ask;
@@ -339,7 +350,7 @@ static void write_receipt(struct request *request, const struct msg_append_reply
         resp_null(out, request->proto);
 }
 
-/* An id that stands twice has had its effect the first time. */
+/* Replies with the outcome of each id. An id that is given twice has its effect the first time. */
 static void write_outcomes(struct request *request, const struct rec_deletion_ask *ask,
                            struct span outcomes)
 {
@@ -384,7 +395,7 @@ static void write_error(struct request *request, const struct msg *reply)
     struct msg answer = *reply;
     struct buf *text = &request->services->error;
     if (answer.tag == TAG_fail_reply && answer.u.fail_reply.error == ERR_NOTFOUND) {
-        request_error(request, "ERR", answer.u.fail_reply.text); /* as in Redis */
+        request_error(request, "ERR", answer.u.fail_reply.text); /* Redis has this code */
         return;
     }
     if (answer.tag == TAG_fail_reply && request->lookup_count > 1) {

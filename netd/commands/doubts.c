@@ -1,4 +1,7 @@
-/* The warnings for doubtful arguments. */
+/* Logs warnings about *doubts*: arguments that are valid, but probably not what the client means. A
+ * doubt never changes the reply. Each kind is logged once in a process's life, so a client can't
+ * flood the log. A key or filter that matches nothing is logged once for each distinct argument,
+ * until a small table of their hashes is full. */
 #include "netd/commands/doubts.h"
 
 #include <xxhash.h>
@@ -82,7 +85,7 @@ void doubts_tell(const struct doubts *doubts, const char *command, const struct 
     buf_release(&about);
 }
 
-/* From now on it counts as told. */
+/* Returns whether the doubt must be logged, and records that it has been. */
 static bool is_news(const struct doubts *doubts, struct doubts_told *told)
 {
     if (doubt_is_told(told, doubts->found))

@@ -29,8 +29,9 @@ enum doubt {
 struct doubts {
     uint32_t partition_count;
     enum doubt found;
-    struct span stream; /* that it is about; may be empty */
-    /* Of DOUBT_MISMATCH. The argument's beginning is copied, since a command may free its own. */
+    struct span stream; /* the stream concerned; may be empty */
+    /* These describe a DOUBT_MISMATCH. The argument's beginning is copied, since a command may free
+     * its own. */
     const char *advice;
     uint8_t argument_len, argument[63];
 };
@@ -38,7 +39,8 @@ struct doubts {
 struct doubts_told;
 
 bool doubt_is_told(const struct doubts_told *told, enum doubt doubt);
-/* advice: as proto/mismatch.h returns it. It and `doubts` may be NULL. */
+/* Notes a mismatch, with the advice that proto/mismatch.h has returned. Does nothing if `advice` or
+ * `doubts` is NULL. */
 void doubts_note_mismatch(struct doubts *doubts, struct span argument, const char *advice);
 void doubts_tell(const struct doubts *doubts, const char *command, const struct log *log,
                  struct doubts_told *told);

@@ -1,5 +1,8 @@
-/* EERASED: how far erasures have left all disks and the archive, as `sierradb deletions` judges it.
- * It asks nobody, so it may learn that a second late. */
+/* Handles EERASED, which tells up to which receipt of EERASE the erased content has left all disks
+ * and the archive.
+ *
+ * The result is the lowest progress among the bucket's replicas and its archive, as `sierradb
+ * deletions` judges it. It comes from the nodes' last gossip, so it may be a second late. */
 #include "common/partition_map.h"
 #include "netd/commands/command.h"
 #include "proto/archive.h"

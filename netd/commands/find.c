@@ -1,4 +1,10 @@
-/* EFIND, ESTREAMS, ENAMES: each bucket searches its own log, and their pages become one. */
+/* Handles the searches EFIND, ESTREAMS and ENAMES.
+ *
+ * Each call asks every bucket that isn't done for one page, which the bucket finds by searching its
+ * own log backwards. The pages of events or streams are merged by time, newest first, and those of
+ * event types are added up. The merge stops where some bucket hasn't searched that far back yet.
+ * The reply's cursor has each bucket's place after the last event that was taken, so netd keeps no
+ * state between calls. The buckets apply the user's read permissions. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -11,7 +17,7 @@
 #include "netd/users/user.h"
 #include "proto/filter.h"
 
-/* All buckets together are asked for so much, and each for at least so much. */
+/* All buckets together are asked for PAGE_BYTES, and each for at least BUCKET_BYTES_MIN. */
 #define PAGE_BYTES       (1u << 20)
 #define BUCKET_BYTES_MIN (16u << 10)
 
@@ -19,7 +25,7 @@
 struct page {
     struct span found;
     struct chunk_events events; /* of `found`, unless it has names */
-    struct find_place behind;   /* where the bucket goes on when all are taken */
+    struct find_place behind;   /* where the bucket goes on once the whole page is taken */
     uint64_t reached_ms, left;
 };
 
@@ -73,7 +79,7 @@ static enum handled find(struct request *request, struct args *args, enum find_w
     if (handled != HANDLED_LATER)
         return handled;
     request->find_what = (uint8_t)what;
-    request->read_ns = 0; /* it takes long on purpose: the figures of reads aren't about that */
+    request->read_ns = 0; /* a search is slow by design, so it isn't timed as a read */
     request->lookup.form = asked.form;
     buf_append_span(kept, asked.text);
     const size_t readable_at = kept->len;
@@ -98,8 +104,9 @@ static enum handled find(struct request *request, struct args *args, enum find_w
     return HANDLED_LATER;
 }
 
-/* The buckets pass over what a user may not read. If that were done here, the cursor would tell
- * where a text stands in the events of others. False: the user may read nothing. */
+/* Adds the patterns that the user may read, for the buckets to apply. If netd filtered instead, the
+ * cursor would reveal where a string occurs in the events of others. Returns false if the user may
+ * read nothing. */
 static bool put_readable(const struct request *request, struct buf *patterns)
 {
     const struct user *user = request->replies->client->account;
@@ -115,7 +122,7 @@ static bool put_readable(const struct request *request, struct buf *patterns)
     return patterns->len > before;
 }
 
-/* Those that aren't done; the cursor says that there is one. */
+/* Asks the buckets that aren't done. A valid cursor has at least one. */
 static void ask_buckets(struct request *request, struct span cursor, struct msg_find_req *req)
 {
     const uint32_t bucket_count = request->services->config->bucket.count;
@@ -197,8 +204,9 @@ static void write_reply(struct request *request, struct page *pages)
     buf_release(&cursor);
 }
 
-/* By their times. The page ends where a bucket hasn't looked so far back yet: its next event might
- * be the newer one. That bucket has moved on, so every page does. */
+/* Merges the pages by time, and returns the number of rows. The merge ends where a bucket hasn't
+ * searched that far back, because its next event might be the newer one. That bucket has advanced,
+ * so every call makes progress. */
 static uint64_t merge_events(struct request *request, struct page *pages, struct buf *out)
 {
     const uint32_t bucket_count = request->services->config->bucket.count;
@@ -218,7 +226,7 @@ static uint64_t merge_events(struct request *request, struct page *pages, struct
         const size_t before = out->len;
         if (request->find_what != FIND_STREAMS)
             reply_event(out, &request->lookup.form, event);
-        else if (!is_deletions(&event->partition_key, event->stream)) /* as SCAN leaves it out */
+        else if (!is_deletions(&event->partition_key, event->stream)) /* SCAN omits it too */
             write_stream(out, request->proto, event);
         count += out->len > before;
         chunk_events_pop(&pages[bucket].events);
@@ -255,7 +263,7 @@ static void write_stream(struct buf *out, int proto, const struct rec_stored_eve
     buf_release(&name);
 }
 
-/* In the order of their names, each once. */
+/* Adds up the buckets' counts, and writes one row for each event type, sorted by name. */
 static uint64_t merge_names(struct request *request, struct page *pages, struct buf *out)
 {
     struct buf all = {0};

@@ -1,5 +1,6 @@
-/* ELEADER: where an append needs no forwarding. It asks nobody, so the answer may be out of date.
- */
+/* Handles ELEADER, which tells a client the node that leads a stream's bucket, or the leaders of
+ * all buckets. An append that is sent there needs no forwarding. The reply comes from what the
+ * router knows now, so it is only a hint and may be out of date. */
 #include "common/partition_map.h"
 #include "netd/commands/command.h"
 #include "netd/commands/sentinel.h"
@@ -62,7 +63,8 @@ static void write_leader(struct request *request, uint32_t bucket)
         resp_null(out, request->proto);
 }
 
-/* By these, a client knows whether an address leads to that node, and not to another store's. */
+/* Writes each node's boot id, by which a client checks that an address leads to that node, and not
+ * to another store's. */
 static void write_boots(struct request *request)
 {
     struct buf *out = request_out(request);

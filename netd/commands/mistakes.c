@@ -1,4 +1,8 @@
-/* A client makes its mistakes in every transaction, and at its beginning as much as anywhere. So
+/* Finds valid commands that most likely don't guard what their client means them to, such as a
+ * WATCH or an EUNLESS on another partition key than the append's. A finding is only logged, as a
+ * doubt (doubts.h); the command runs as usual.
+ *
+ * A client makes its mistakes in every transaction, and at its beginning as much as anywhere. So
  * only the first few events, watches and conditions are compared, which bounds the cost. */
 #include "netd/commands/mistakes.h"
 
@@ -98,7 +102,7 @@ static bool matches_but_for_key(const struct exec *exec, const struct exec_condi
     return matches;
 }
 
-/* In any case, and whatever separates its parts. */
+/* Whether the name is this upper-case word, ignoring case, '_' and '-'. */
 static bool reads_as(struct span name, const char *word)
 {
     for (size_t i = 0; i < name.len; i++) {

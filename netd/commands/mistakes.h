@@ -4,9 +4,9 @@
 
 #include "netd/commands/exec/exec.h"
 
-/* Its appends and conditions are prepared. */
+/* Call it when the transaction's appends and conditions are prepared. */
 void mistakes_in_transaction(const struct exec *exec);
-/* A prepared append outside MULTI, on a connection that watches streams. */
+/* Checks a prepared append outside MULTI, on a connection that watches streams. */
 void mistakes_in_lone_append(const struct request *request);
-/* A stream's name in EMAPPEND that stands where an option of the event before it may. */
+/* Checks a stream's name in EMAPPEND that stands where an option of the event before it could. */
 void mistakes_in_next_stream(const struct request *request, struct span stream);

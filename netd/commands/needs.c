@@ -1,6 +1,9 @@
-/* Some commands do what another command does, or show more than their keys. Each check first asks
- * what is cheap, and parses the arguments only where the user lacks something that they may need.
- */
+/* Checks the permissions that a command needs beyond its own and those of its keys.
+ *
+ * Some commands do what another command does, or show more than their keys. Without these checks, a
+ * user could use them to get around a rule. Each NEEDS row of commands.def names one function here.
+ * A check first asks what is cheap, and parses the arguments only if the user lacks something that
+ * they may need. A refusal writes its reason, or the missing command, to `denied`. */
 #include "netd/commands/needs.h"
 
 #include "common/assert.h"
@@ -90,7 +93,7 @@ void needs_print_other_command(const struct command *command, const char *other,
 
 /* --- Deletions --- */
 
-/* With ~, an append that may not trim is stored without its trim. */
+/* Checks XADD's trim. An approximate one (~) is never refused: the append is stored without it. */
 static enum permission ask_trim(const struct asking *asking, struct span deletable)
 {
     struct xadd_args xadd;

@@ -1,4 +1,9 @@
-/* SUBSCRIBE, PSUBSCRIBE, UNSUBSCRIBE and PUNSUBSCRIBE, and the messages. */
+/* Handles SUBSCRIBE, PSUBSCRIBE, UNSUBSCRIBE and PUNSUBSCRIBE, as far as Sentinel clients need
+ * them.
+ *
+ * Only the node publishes. The clients' port accepts only channels that look like Sentinel's, and
+ * answers others as an unknown command. A command subscribes to all its channels or to none.
+ * Messages aren't stored, and a client without room for pushes misses them. */
 #include "netd/commands/pubsub.h"
 
 #include "netd/commands/command.h"
@@ -138,7 +143,7 @@ static bool is_for_sentinel(struct channel_entry entry)
     return false;
 }
 
-/* text: NULL if there is none. */
+/* Confirms one change of the subscriptions. `text` is the channel, or NULL if there was none. */
 static void confirm(struct request *request, const char *word, const struct span *text)
 {
     struct buf *out = request_out(request);

@@ -10,6 +10,6 @@
 #define PUBSUB_NODE_DOWN     "+sdown"
 #define PUBSUB_NODE_UP       "-sdown"
 
-/* Once for each of the client's channels and patterns that match. A client that has no room for
- * pushes misses it. */
+/* Pushes the message once for each of the client's channels and patterns that match. A client that
+ * has no room for pushes misses it. */
 void pubsub_publish(struct client *client, const char *channel, struct span message);

@@ -1,4 +1,9 @@
-/* EQUERY: a filtered range of one partition, by positions (docs/guides/tags.md). */
+/* Handles EQUERY, which reads the events of one partition key that match a query
+ * (docs/guides/tags.md).
+ *
+ * The query becomes a filter on a scan of the key's partition, which starts after or before a
+ * position, exclusively. The reply has the position from which the next page goes on. With STATE it
+ * also has a token, by which a later ECOMMIT notices erasures since the read. */
 #include "netd/commands/args/query.h"
 #include "netd/commands/block.h"
 #include "netd/commands/commit/commit.h"
@@ -49,7 +54,8 @@ static enum handled start(struct request *request, const struct equery_args *equ
     return HANDLED_LATER;
 }
 
-/* Backwards there is no place to go on from at the end. */
+/* Writes the reply up to its events. A backward read that has ended has no position to go on
+ * from. */
 static void write_head(struct request *request, struct buf *out, const struct lookup *lookup,
                        uint64_t count)
 {

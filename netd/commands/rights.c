@@ -1,5 +1,12 @@
-/* What users may do: the one place that checks, so ACL DRYRUN knows all of it. Which streams a
- * command is about is found by the functions that the command itself parses its arguments with. */
+/* Decides whether a user may run a command with these arguments. ACL DRYRUN uses the same code.
+ *
+ * 1. The user's rules must allow the command, or its subcommand.
+ * 2. The user must have the command's kind of access to each of its keys. A *finder* gets the keys
+ *    with the parser that the command itself uses, so the two can't disagree.
+ * 3. Some commands need more (needs.c).
+ *
+ * Arguments that a finder can't parse are refused as well. A refusal inside MULTI fails the whole
+ * transaction. A client without an account has all permissions. */
 #include "common/operator_key.h"
 #include "common/retention.h"
 #include "netd/clients/accounts.h"
@@ -15,11 +22,11 @@ struct keys {
     const struct user *user;
     unsigned right;
     uint32_t partition_count;
-    struct buf *name; /* of the key that is looked at */
-    bool denied;      /* there is no right to it */
+    struct buf *name; /* the name of the key that was checked last */
+    bool denied;      /* the user lacks the permission for it */
 };
 
-/* False: the arguments are wrong. */
+/* Checks each key of a command. Returns false if the arguments are wrong. */
 typedef bool keys_finder(struct args *args, struct keys *keys);
 static keys_finder keys_emappend, keys_xread, keys_partition, keys_epscan, keys_esub, keys_epsub,
     keys_xreadgroup, keys_query, keys_commit;
@@ -203,8 +210,8 @@ static void ask_partition(struct keys *keys, uint32_t partition)
     ask_key(keys, &(struct key){.kind = KEY_PARTITION, .partition = partition});
 }
 
-/* Without a right to a partition a user may still read those of its events that pass a filter, if
- * each of its patterns is one that the user may read: then so are the streams that they match. */
+/* A user who may not read a partition may still read it through a filter, if the user may read each
+ * of the filter's patterns, and so all streams that they match. */
 static void ask_filter(struct keys *keys, const struct buf *filter)
 {
     struct span list = buf_span(filter);
@@ -294,8 +301,8 @@ static bool keys_query(struct args *args, struct keys *keys)
     return parsed;
 }
 
-/* Each clause needs the keys that its counterpart in MULTI needs. Who may read a partition may
- * guard its streams, which a query has shown. */
+/* Each clause needs the keys that its counterpart in MULTI needs. A user who may read a partition
+ * may guard its streams, which a query has shown. */
 static void ask_clause(struct keys *keys, const struct commit_clause *clause,
                        const struct buf *filter)
 {

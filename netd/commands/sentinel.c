@@ -1,4 +1,13 @@
-/* SENTINEL and ROLE, and what the node publishes on Sentinel's channels. */
+/* Speaks Redis Sentinel's protocol, so that client libraries fail over between nodes: the commands
+ * SENTINEL and ROLE, and the messages on Sentinel's channels.
+ *
+ * Every node can serve every stream, so nothing is elected. A node names itself as the master
+ * unless it is cut off or stalled, and names the other nodes as sentinels. A client thus ends up at
+ * the first node that can serve it. Addresses are chosen for each client, by how it has connected.
+ *
+ * After the loss of a peer, the node *invites* subscribed clients with +switch-master. A node that
+ * stays cut off *dismisses* its waiting clients by closing their connections. contact.c decides
+ * when. */
 #include "netd/commands/sentinel.h"
 
 #include <arpa/inet.h>
@@ -144,7 +153,8 @@ static void invite(const struct services *services)
     buf_release(&text);
 }
 
-/* On these, node-redis and Lettuce ask for the master again, and update their sentinels. */
+/* Publishes which nodes have joined, were lost or are back. node-redis and Lettuce then ask for the
+ * master again, and update their sentinels. */
 static void publish_changes(struct services *services, uint64_t now_ms)
 {
     static const char *const channels[] = {
@@ -208,7 +218,7 @@ static bool is_stack_exchange(const struct client *client)
     return strncmp(client->lib_name, "SE.Redis", 8) == 0;
 }
 
-/* The last argument. */
+/* Takes the master's name, which is the last argument. */
 static bool take_master(struct request *request, struct args *args, bool *ret_is_known)
 {
     struct span name;
@@ -318,7 +328,7 @@ static void write_fields(struct request *request, const char *const fields[][2],
     }
 }
 
-/* It begins with Redis's words, which clients compare. */
+/* The error begins with Redis's words, which clients compare. */
 static enum handled refuse_master(struct request *request)
 {
     buf_printf(&request->services->error,
@@ -327,7 +337,8 @@ static enum handled refuse_master(struct request *request)
     return HANDLED_FAILED;
 }
 
-/* Without network.announced_address, this node is at the IP by which the client has reached it. */
+/* Works out the addresses for this client. Unless network.announced_address is set, this node is at
+ * the IP by which the client has reached it. */
 static struct asker asker_of(const struct client *client)
 {
     const struct config *config = client->clients->config;
@@ -361,15 +372,15 @@ static uint32_t count_others(const struct services *services, const struct asker
     return count;
 }
 
-/* The highest index of a node + 1; 0: this is a single node. */
+/* Returns the highest index of a node plus 1, or 0 on a single node. */
 static uint32_t nodes_end(const struct services *services)
 {
     const struct peers *peers = cluster_peers(services->cluster);
     return peers != NULL ? peers_count(peers) : 0;
 }
 
-/* False: no such node is to be named. Its address isn't guessed if it has told none. Nor is it of
- * use if it is this node's own, as where all announce one load balancer. */
+/* Finds where the client can reach another node. Returns false if the node is removed, has told no
+ * usable address, or has this node's own, as where all announce one load balancer. */
 static bool find_other(const struct services *services, const struct asker *asker, uint32_t node,
                        struct other *ret_other)
 {

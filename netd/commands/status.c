@@ -1,5 +1,9 @@
 /* ESTATUS: the supervisor's reports, for the command line of another machine. Only the supervisor
- * knows all that is wrong with a node, so netd's own view wouldn't do. */
+ * knows all that is wrong with a node, so netd's own view wouldn't do.
+ *
+ * The two kinds of report, NODE and CLUSTER, each have at most one question to the supervisor in
+ * flight. Its reply answers all requests that wait by then, so clients can't crowd the operator
+ * out. */
 #include "netd/commands/status.h"
 
 #include "netd/commands/command.h"
@@ -17,7 +21,7 @@ enum handled cmd_estatus(struct request *request, struct args *args)
         return HANDLED_FAILED;
     LIST_INSERT_HEAD(&request->services->inquiries[of_cluster].waiting, request, in_inquiry);
     request->cancel = cancel;
-    request->read_ns = 0; /* it is neither an append nor a read */
+    request->read_ns = 0; /* the command counts as neither an append nor a read */
     return HANDLED_LATER;
 }
 

@@ -12,7 +12,7 @@
 #define COUNT_DEFAULT 10
 
 struct stream_report {
-    uint64_t count; /* of each list, at most */
+    uint64_t count; /* the most items of each list */
     uint64_t first, next;
     uint64_t at; /* the next event to read; they gather in work->entries */
     struct buf out;
@@ -251,7 +251,8 @@ static void ask_pending(struct group_work *work, uint64_t flags, group_step *ans
     group_ask(work, answered);
 }
 
-/* False: the request has ended with an error. A group that was destroyed meanwhile has none. */
+/* Writes the listed pending events, of which a group that was destroyed meanwhile has none. Returns
+ * false if the request has ended with an error. */
 static bool write_pending(struct group_work *work, bool with_consumer)
 {
     struct buf *out = &work->report->out;
@@ -276,7 +277,7 @@ static bool write_pending(struct group_work *work, bool with_consumer)
     return fits(work);
 }
 
-/* All but the list of its pending events. */
+/* Writes a consumer's fields, up to the list of its pending events. */
 static void write_consumer(struct group_work *work)
 {
     const struct rec_group_consumer *consumer = &work->report->consumer;
@@ -292,7 +293,7 @@ static void write_consumer(struct group_work *work)
     resp_bulk_str(out, "pending");
 }
 
-/* False: the request has ended with an error. */
+/* Checks the reply's size. Returns false if the request has ended with an error. */
 static bool fits(struct group_work *work)
 {
     uint64_t bytes_max = work->request->services->config->network.reply_bytes;

@@ -1,10 +1,10 @@
-/* What a command gets that isn't there: Redis's words, which clients compare, and for Redis's own
- * commands one sentence more that says what to do here. */
+/* Writes the error for an unknown command. It begins with Redis's words, which clients compare. For
+ * a command that Redis has, it adds a sentence on what to use here instead. */
 #include "netd/commands/command.h"
 
 #include "netd/users/redis_names.h"
 
-/* Of the command's name, and of its arguments. */
+/* The error quotes about this much of the command's name, and of its arguments. */
 #define SHOWN_BYTES_MAX 128u
 
 static const char stays[] = "streams keep their names, and their versions only increase";

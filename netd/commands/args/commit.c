@@ -1,4 +1,8 @@
-/* Parses ECOMMIT clause by clause (commit.h). */
+/* Parses ECOMMIT: first its head, REQUEST id [COMPAT] [COMMAND scope id], and then one clause at a
+ * time. A clause is an EVENT to append, or a *guard* that must hold: EXPECT, INTACT, UNLESS or ACK.
+ *
+ * The parser only checks the arguments, and its results are views into them. Events and guards are
+ * numbered separately from 0, and an error names its clause by that number. */
 #include "netd/commands/args/commit.h"
 
 #include "netd/commands/args/groups.h"

@@ -16,7 +16,7 @@ enum clause_kind { CLAUSE_EXPECT, CLAUSE_INTACT, CLAUSE_UNLESS, CLAUSE_ACK, CLAU
 
 struct commit_clause {
     enum clause_kind kind;
-    struct key key; /* a stream; of ACK, the group's key; of UNLESS, only the partition */
+    struct key key; /* a stream, ACK's group key, or only UNLESS's partition */
     union {
         struct rec_guard guard; /* EXPECT, INTACT */
         struct {
@@ -32,7 +32,7 @@ struct commit_clause {
     };
 };
 
-/* It begins as zeros, but for partition_count. */
+/* The caller zeroes the struct, and sets partition_count. */
 struct commit_parser {
     uint32_t partition_count;
     struct span request_id;
@@ -42,12 +42,14 @@ struct commit_parser {
 
     uint32_t guards, events; /* so far */
     struct query_size size;
-    struct key last_stream; /* most clauses name the same one, whose key takes a SHA-1 */
-    struct buf filter;      /* the caller releases it, after an error, too */
+    /* cached, because most clauses name one stream, whose key costs a SHA-1 */
+    struct key last_stream;
+    struct buf filter; /* the caller releases it, after an error, too */
 };
 
 bool args_commit_head(struct args *args, struct commit_parser *parser);
-/* While arguments are left. An error begins with the clause and its number. */
+/* Parses the next clause; arguments must be left. An error begins with the clause and its
+ * number. */
 bool args_commit_clause(struct args *args, struct commit_parser *parser,
                         struct commit_clause *ret_clause);
 /* Puts "EVENT 2: " or "guard 0 (EXPECT): " before an error's text. */

@@ -1,4 +1,8 @@
-/* Trims, lists of ids, and the retention of one stream. */
+/* Parses the arguments of the commands that delete: the trims of XTRIM and XADD, lists of ids,
+ * EERASE's versions, and XCFGSET's retention. Errors have Redis's words where Redis has them.
+ *
+ * An event's id is VERSION-1, whereas Redis's ids are times. A MINID that looks like a time would
+ * remove every event, so it is refused, or ignored in XADD's approximate trim. */
 #include "netd/commands/args/deletion.h"
 
 #include <stdlib.h>
@@ -43,7 +47,7 @@ bool args_is_trim_option(const struct args *args, const struct trim_args *trim)
 bool args_trim_option(struct args *args, struct trim_args *trim)
 {
     int64_t number = 0;
-    /* With KEEPREF or DELREF, as without, a trimmed event counts as acknowledged. */
+    /* KEEPREF and DELREF change nothing: a trimmed event always counts as acknowledged. */
     if (is_policy(args->at->value)) {
         trim->has_policy = true;
         trim->acked = text_is(args->at->value, "ACKED");
@@ -73,7 +77,7 @@ bool args_trim_option(struct args *args, struct trim_args *trim)
     }
     struct entry_id id;
     if (!text_parse_id(args->at->value, 0, &id))
-        return args_entry_id(args, &id) /* for its error */;
+        return args_entry_id(args, &id) /* which writes the error */;
     args->at++;
     args->left--;
     trim->number = id.number + (id.sub > 1 && id.number < UINT64_MAX); /* ids end in 1 */

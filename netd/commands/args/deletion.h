@@ -11,13 +11,13 @@ bool args_end_trim(struct args *args, struct trim_args *trim);
 /* XTRIM's arguments behind the key. */
 bool args_xtrim(struct args *args, struct trim_args *ret_trim);
 
-/* In the place of the version of an id that no event can have. */
+/* This stands for the version of an id that no event can have. */
 #define NO_VERSION UINT64_MAX
 /* Takes all further arguments as ids, and adds their versions (uint64_t), in their order. */
 bool args_versions(struct args *args, struct buf *versions);
-/* Makes them as deletion_ask has them. */
+/* Sorts the versions, and drops duplicates and NO_VERSION, as deletion_ask requires. */
 void versions_sort(struct buf *versions);
-/* Its place among such; SIZE_MAX: it has none. */
+/* Returns the version's index in such a sorted list, or SIZE_MAX. */
 size_t versions_find(struct span sorted, uint64_t version);
 /* XDELEX's and XACKDEL's options. *ret_ids: the arguments that are ids. */
 bool args_dequeue(struct args *args, bool *ret_acked, struct args *ret_ids);

@@ -1,4 +1,9 @@
-/* Reads what a search is asked for, and reads and writes its cursors. */
+/* Parses the arguments of EFIND, ESTREAMS and ENAMES, and reads and writes their cursors.
+ *
+ * A cursor has one place for each bucket, joined by `-`. The place `7.120` means that the search
+ * goes on before sequence 120 of partition 7, and an empty place that the bucket is done. The
+ * cursor `0` begins a search. A client's cursor is accepted only if each place lies in its
+ * bucket. */
 #include "netd/commands/args/find.h"
 
 #include "common/limits.h"
@@ -55,7 +60,7 @@ void find_cursor_add(struct buf *cursor, uint32_t bucket, struct find_place plac
         buf_printf(cursor, "%lu.%lu", place.partition, place.need);
 }
 
-/* It has a place for each bucket, and not all of them are done. */
+/* Whether the text has a valid place for each bucket, and not all of them are done. */
 static bool is_cursor(struct span cursor, uint32_t bucket_count, uint32_t partition_count)
 {
     uint32_t dashes = 0;
@@ -78,7 +83,7 @@ static bool take_option(struct args *args, enum find_what what, unsigned *given,
                         struct find_args *find)
 {
     static const char *const keywords[FIND_OPTIONS] = {"TEXT", "SINCE", "UNTIL", "COUNT", "FIELDS"};
-    /* Each kind of search knows the options before one. */
+    /* Each kind of search accepts the options before its `end`. */
     static const struct {
         enum find_option end;
         const char *expected;

@@ -14,14 +14,14 @@ struct find_args {
     struct event_form form; /* as the connection has it, until FIELDS is given */
 };
 
-/* As in find_req. */
+/* A search's place in one bucket, with the fields of find_req. */
 struct find_place {
     uint64_t partition, need;
 };
 
 bool args_find(struct args *args, enum find_what what, uint32_t bucket_count,
                uint32_t partition_count, struct find_args *find);
-/* Takes the next bucket's place off a cursor. False: there stands something else. */
+/* Takes the next bucket's place off a cursor. Returns false if it is malformed. */
 bool find_cursor_next(struct span *cursor, struct find_place *ret_place);
 /* Adds the next bucket's place. */
 void find_cursor_add(struct buf *cursor, uint32_t bucket, struct find_place place);

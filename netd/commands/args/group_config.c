@@ -1,4 +1,9 @@
-/* Where a group begins, its settings, and its filter. */
+/* Parses XGROUP CREATE, SETID and CONFIG after the group's name, into a request for the buckets.
+ *
+ * A group starts at the end ($), after an id of its key, or after a position or a time, which the
+ * size of the number tells from an id. LEASE, MAXDELIVERIES and BACKOFF can be changed later,
+ * whereas the filter and ORDER are fixed at creation. filter_each_word turns a stored filter back
+ * into arguments, for replies. */
 #include "netd/commands/args/group_config.h"
 
 #include <stdio.h>
@@ -141,7 +146,7 @@ static bool take_options(struct args *args, const struct key *key, struct msg_gr
     return is_taken;
 }
 
-/* It tells nothing new: numbers have no gaps. */
+/* ENTRIESREAD is checked and ignored, because numbers have no gaps here. */
 static bool take_entries_read(struct args *args)
 {
     int64_t read = 0;

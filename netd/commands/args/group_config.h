@@ -9,7 +9,7 @@
 
 /* These complete a request whose op is set. Its config is packed into `packed`, which is empty. */
 bool args_group_start(struct args *id, const struct key *key, struct msg_group_req *req);
-/* What follows the start. */
+/* Parses the options that follow the start. */
 bool args_group_options(struct args *args, const struct key *key, struct msg_group_req *req,
                         struct buf *packed);
 bool args_group_settings(struct args *args, struct msg_group_req *req, struct buf *packed);

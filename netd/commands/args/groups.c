@@ -1,4 +1,10 @@
-/* Keys, names, ids and options of the commands for consumer groups. */
+/* Parses the keys, names, ids and options of the commands for consumer groups. Errors have Redis's
+ * words where Redis has them.
+ *
+ * An id becomes a *place*: a partition, and an event's number in it or in its stream. Under a key
+ * that spans all partitions (KEY_OF_GROUPS) the id is PARTITION-(SEQUENCE+1), and otherwise
+ * NUMBER-1. A well-formed id that no event can have is no error, and gets the number NO_EVENT. A
+ * *ticket* is an id with the token of one delivery, as ID@HEX. */
 #include "netd/commands/args/groups.h"
 
 #include "common/event_tags.h"
@@ -165,7 +171,8 @@ static bool fail_nack_option(struct args *args, struct span word)
     return false;
 }
 
-/* A long one is cut between two characters: a failure must not go unreported for its text. */
+/* Takes XNACK's REASON. A long one is cut between two characters, because a failure must not go
+ * unreported for the length of its text. */
 static bool nack_reason(struct args *args, struct msg_group_req *req)
 {
     struct span *reason = &req->reason;

@@ -13,14 +13,14 @@
 /* Any key that a group can have. */
 bool args_group_key(struct args *args, uint32_t partition_count, struct key *ret_key);
 bool args_group_name(struct args *args, struct span *ret_name);
-/* One that may get events. */
+/* Takes the name of a consumer that may get events, which can't begin with $. */
 bool args_consumer(struct args *args, struct span *ret_name);
-/* Whoever may hold events: GROUP_PARKED, too. */
+/* Takes the name of any holder of events, including GROUP_PARKED. */
 bool args_holder(struct args *args, struct span *ret_name);
 
 /* The id of one event. */
 bool args_place(struct args *args, const struct key *key, struct group_place *ret_place);
-/* A ticket is an id, an @, and the token of a delivery in hex. The first is never an error. */
+/* A ticket is an id, an @, and the token of a delivery in hex. args_is_ticket writes no error. */
 bool args_is_ticket(const struct args *args);
 bool args_ticket(struct args *args, const struct key *key, struct rec_group_ticket *ret_ticket);
 /* All further arguments, as struct group_place. */

@@ -1,5 +1,9 @@
-/* An id <ms>-<n> names the position ms * 10^6 + n. As in Redis, the ends of a range may be ids that
- * no event can have. */
+/* Parses the keys, ids and positions of reads in the global order of events.
+ *
+ * An id <ms>-<n> names the position ms * 10^6 + n. As in Redis, the ends of a range may be ids that
+ * no event can have, so they are rounded inwards to positions. Ids, positions, times and the ids of
+ * consumer groups look alike. A number whose size shows it to be of the wrong kind is refused with
+ * advice, because it would silently select the wrong events. */
 #include "netd/commands/args/order.h"
 
 #include "common/limits.h"
@@ -111,7 +115,7 @@ bool args_ids_after(struct args *args, struct order_range *ret_range)
 {
     struct entry_id id;
     if (!text_parse_id(args->at->value, 0, &id))
-        return args_entry_id(args, &id); /* for its error */
+        return args_entry_id(args, &id); /* which writes the error */
     if (!is_order_id(args, id.number))
         return false;
     args->at++;

@@ -9,8 +9,8 @@
 bool args_is_ordered_key(const struct args *args);
 /* Takes such a key. */
 bool args_ordered_key(struct args *args, struct key *ret_key);
-/* For commands that read streams: refuses $partition-N and names `instead`. Where that is EPSUB, it
- * also refuses $deletions-N. */
+/* Refuses $partition-N in a command that reads streams, and advises the command `instead`. Where
+ * that is EPSUB, it also refuses $deletions-N. */
 bool args_lack_partition(struct args *args, const char *instead);
 
 /* False where a number that is given as a position is a time. */

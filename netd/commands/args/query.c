@@ -1,4 +1,11 @@
-/* A query becomes a filter (proto/filter.h): its key, its patterns, then its items. */
+/* Parses the queries of EQUERY, EUNLESS and group filters:
+ *
+ *   KEY [MATCH pattern ...] [item [OR item ...]]
+ *
+ * An item is EVENT with event types, TAGS with tags that must all be there, or both. The query is
+ * packed as a filter (proto/filter.h): its key, its patterns, and then its items. Options may stand
+ * before or after it, each once. Items, types and tags are each limited to QUERY_WORDS_MAX, over
+ * all conditions of a transaction together. */
 #include "netd/commands/args/query.h"
 
 #include "common/stream_name.h"

@@ -17,7 +17,7 @@ struct query_size {
 
 struct query_args {
     struct uuid key;
-    struct span spelling; /* of the key: a view into the arguments */
+    struct span spelling; /* the key as the client wrote it */
     uint32_t partition;
     /* filter_word records, the FILTER_KEY first. The caller releases it, after an error, too. */
     struct buf filter;
@@ -41,8 +41,8 @@ struct eunless_args {
 
 /* All arguments behind the command's name. The results are zeroed by the caller. */
 bool args_equery(struct args *args, uint32_t partition_count, struct equery_args *equery);
-/* A query without a key, as far as there is one: adds it to the filter. */
+/* Parses a query without a key, which may be empty, and adds it to the filter. */
 bool args_query(struct args *args, struct buf *filter);
-/* size: of the transaction's earlier conditions; this one is added. */
+/* `size` counts the transaction's earlier conditions, and this one is added to it. */
 bool args_eunless(struct args *args, uint32_t partition_count, struct query_size *size,
                   struct eunless_args *eunless);

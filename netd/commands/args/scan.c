@@ -1,4 +1,9 @@
-/* The grammar of what scans can be asked for: how many events, which of them, which fields. */
+/* Parses the options of ESCAN and EPSCAN, and the filter options that other commands share.
+ *
+ * A scan of one stream takes the options for *deciding*, STATE and CONSISTENCY, which prepare an
+ * ECOMMIT. Other scans take the filters MATCH, EVENT and TAGS, which are packed as filter_word
+ * records. A scan in the global order also takes the options for *projecting*: AFTER, READER,
+ * DELETIONS and WHOLE. A filter that probably matches nothing is accepted, and noted as a doubt. */
 #include "common/event_tags.h"
 #include "common/limits.h"
 #include "netd/commands/args.h"

@@ -1,4 +1,8 @@
-/* The grammar of XADD: its options, its id, and the fields of an event or of a plain entry. */
+/* Parses XADD into an append of one event.
+ *
+ * With a field `event_name`, the fields are the event's own, and any unknown one is refused.
+ * Otherwise the command is a *plain entry*, whose fields become the payload as a RESP array. An
+ * explicit id N-1 asks for version N, so it becomes an expected version of the stream. */
 #include "netd/commands/args/deletion.h"
 
 #include "common/limits.h"
@@ -88,7 +92,7 @@ static bool xadd_id(struct args *args, struct xadd_args *xadd)
     event->expect = id.number == 0 ? EXPECT_EMPTY : EXPECT_VERSION;
     event->expect_version = id.number - 1;
     event->must_exist = xadd->must_exist;
-    if (id.number == 0 && xadd->must_exist) /* no stream is there and has no event */
+    if (id.number == 0 && xadd->must_exist) /* no stream both exists and has no event */
         event->expect = EXPECT_VERSION;
     else if (id.number == 0) /* a deleted stream is empty, too, but its versions go on */
         event->expect_version = 1;

@@ -1,5 +1,13 @@
-/* Fills a commit's EXEC from its clauses, gives its events their ids, and decides whether it may
- * begin (commit.h). */
+/* Turns an ECOMMIT's clauses into the appends, guards and conditions of an EXEC, and decides
+ * whether it may begin.
+ *
+ * Each event's id follows from the REQUEST id, so a repeated request is stored once. With COMMAND,
+ * the first event in the scope's partition key gets an id that follows from the command instead, so
+ * that no other request can commit the same command.
+ *
+ * A commit that takes several steps waits for its connection's earlier writes, other than commits.
+ * If it may take two phases, it enters its keys in the connection's `commit_keys`, and later
+ * commits with one of those keys wait for it. */
 #include <stdlib.h>
 #include <xxhash.h>
 
@@ -208,7 +216,8 @@ static enum handled admit(struct commit *commit)
     return exec_member_count(exec) > 0 ? exec_appends_plan(exec) : HANDLED_LATER;
 }
 
-/* HANDLED_STALL: an earlier write of its connection must end first, which wakes the connection. */
+/* Returns HANDLED_STALL if an earlier write of the connection must end first, which then wakes the
+ * connection. */
 static enum handled take_turn(const struct build *build)
 {
     struct commit *commit = build->commit;
@@ -230,8 +239,8 @@ static enum handled take_turn(const struct build *build)
     if (!has_steps)
         return HANDLED_LATER;
     request_mark_steps(request);
-    /* In a bucket's line, a writer's requests keep their order. Among transactions that are under
-     * way together, that could make one wait for another that waits for its keys. */
+    /* The commit gets a writer id of its own. A bucket's wait queue keeps each writer's requests in
+     * order, which could make one transaction wait for another that waits for its keys. */
     request->append.writer = load_u64(services_random(request->services, sizeof(uint64_t))) | 1;
     if (!may_take_two_phases)
         return HANDLED_LATER;

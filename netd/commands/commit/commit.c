@@ -1,11 +1,13 @@
-/* One ECOMMIT, from its plan to its reply (commit.h).
+/* Runs one ECOMMIT, a transaction in a single request, from its plan (build.c) to its reply. The
+ * reply is `committed`, `repeat` if another request has committed the same COMMAND, or an error
+ * that names the guard that failed. The steps are:
  *
  *   with events     append -> [refused, with several keys: ask for the command]
  *   without events  check each key -> ask for the command -> acknowledge
  *
  * The command is asked for last: if another request has made a guard fail by committing it, it is
- * found. From the first question to the reply the request is `writing`, so it outlives its client.
- */
+ * found. From the first question to the reply the request is `writing`, so it outlives its
+ * client. */
 #include "netd/commands/commit/commit.h"
 
 #include <stdlib.h>
@@ -189,7 +191,7 @@ static void on_acknowledged(struct commit *commit, const struct msg_group_reply 
     }
 }
 
-/* In place of an earlier one. */
+/* Keeps a failure in place of any earlier one. An unexpected reply counts as an unknown outcome. */
 static void keep_failure(struct commit *commit, const struct msg *reply)
 {
     if (reply->tag == TAG_fail_reply && reply->u.fail_reply.error < ERR_COUNT &&

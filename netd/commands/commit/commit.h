@@ -25,7 +25,7 @@ struct commit_guard {
 };
 
 struct commit {
-    struct exec exec;  /* first */
+    struct exec exec;  /* first, so that callbacks can cast it to the commit */
     struct buf guards; /* struct commit_guard, by number */
     uint32_t ack_count;
     struct buf keys; /* struct hash_entry: what it has in its connection's commit_keys */
@@ -42,7 +42,7 @@ struct commit {
 };
 
 /* --- build.c --- */
-/* HANDLED_LATER: it must be sent now. */
+/* Returns HANDLED_LATER if the commit must be sent now. */
 enum handled commit_build(struct commit *commit, struct args *args);
 
 /* Lets the commits go on that wait for its keys. */
@@ -56,5 +56,5 @@ bool commit_is_deciding(const struct command *command, const struct resp_arg *ar
 enum handled commit_begin_read(struct request *request, const struct deciding_args *deciding);
 /* For request->range.then: replies with the stream's page and its state. */
 void commit_answer_state(struct request *request);
-/* The pair `token` of a page that this lookup has read. */
+/* Writes the field `token` of a page that this lookup has read. */
 void commit_write_token(struct buf *out, int proto, const struct lookup *lookup);

@@ -1,4 +1,6 @@
-/* Reads with STATE (commit.h). A token is the partition's watermark at the read.
+/* Answers reads with STATE, which tell a client what it needs for a later ECOMMIT: a stream's first
+ * and last version, whether its start is whole, trimmed or deleted, and a token. The token is the
+ * partition's watermark at the read.
  *
  * A page that ends an untrimmed stream tells its whole state. Otherwise the bucket is asked for the
  * stream's ends, and for its first event: if the stream began lower when that was appended, its
@@ -91,8 +93,8 @@ static void ask_ends(struct lookup *lookup)
     lookup_send(lookup, on_ends);
 }
 
-/* From here on, lookup->answer has the ends, and the cursor's range is that of the sequences in
- * which the deletion may be recorded. */
+/* Takes the stream's ends. From here on lookup->answer keeps them, and the cursor's range is that
+ * of the sequences in which the deletion may be recorded. */
 static void on_ends(struct call *call, const struct msg *reply)
 {
     struct lookup *lookup = lookup_of_call(call);
@@ -244,7 +246,7 @@ static void answer_start(struct lookup *lookup, bool is_trimmed)
                                                   .is_trimmed = is_trimmed});
 }
 
-/* False: the request has ended with the error. */
+/* Returns false if the request has ended with the reply's error. */
 static bool is_answered(struct request *request, const struct msg *reply, enum msg_tag tag)
 {
     if (reply->tag == tag)

@@ -54,7 +54,8 @@ enum handled exec_appends_prepare(struct exec *exec, struct buf *error)
     return handled == HANDLED_LATER ? exec_appends_plan(exec) : handled;
 }
 
-/* Meanwhile the append keeps the flags of those before it. */
+/* Begins one append command. Its exec_append keeps the flags of the earlier commands until
+ * exec_append_end. */
 void exec_append_begin(struct exec *exec, const struct command *command)
 {
     struct request *request = exec->request;
@@ -118,7 +119,7 @@ static enum handled prepare_acks(struct exec *exec, struct buf *error)
     return group_acks_pack(&exec->acks, exec->request) ? HANDLED_LATER : HANDLED_DONE;
 }
 
-/* As append_check, for two phases. */
+/* Checks that the transaction may take two phases, as append_check does for one entry. */
 static enum handled admit_keys(struct exec *exec)
 {
     struct request *request = exec->request;
@@ -237,7 +238,8 @@ static void on_outcome(void *ctx, const struct transaction_outcome *outcome)
     }
 }
 
-/* Puts the parts' answers into the order of the commands. False: they can't be read. */
+/* Puts the replies for the keys into the order of the commands. Returns false if they can't be
+ * read. */
 static bool take_parts(struct exec *exec, const struct msg_append_reply *parts)
 {
     struct request *request = exec->request;
@@ -265,7 +267,7 @@ static bool take_parts(struct exec *exec, const struct msg_append_reply *parts)
     return whole;
 }
 
-/* A failure counts the events within one key. */
+/* Converts a failure's event number, which counts within one key, to one among all events. */
 static uint64_t event_among_all(const struct exec *exec, const struct msg_fail_reply *failure)
 {
     for (uint32_t i = 0; i < exec->append_count; i++) {
@@ -320,7 +322,7 @@ void exec_appends_answer(struct exec *exec)
     struct rec_appended_event event;
     for (uint64_t i = 0; i < append->count && whole; i++)
         whole = rec_next_appended_event(&exec->appended_left, &event) == ERR_OK;
-    ASSERT(whole); /* they were counted when they came */
+    ASSERT(whole); /* the events were counted when they came */
     request_done(own);
 }
 

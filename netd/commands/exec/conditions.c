@@ -1,5 +1,10 @@
-/* EUNLESS: a condition of the transaction that it is queued in. The leader of its key checks it
- * (bucketd/core/write/conditions.c). */
+/* Handles EUNLESS, which makes its transaction fail if an event that matches a query was stored
+ * after a given position.
+ *
+ * The command is parsed twice: when it is queued, to report errors early, and at EXEC, where it
+ * becomes a condition record that travels with the appends. The leader of its key checks it
+ * (bucketd/core/write/conditions.c). A condition that could never work is refused: outside MULTI,
+ * without an append, or with the other spelling of the appends' UUID key. */
 #include "netd/commands/append.h"
 #include "netd/commands/args/query.h"
 #include "netd/commands/exec/exec.h"
@@ -9,7 +14,7 @@ static bool add_condition(struct exec *exec, struct args *args, const struct uui
 static bool is_spelled_right(struct args *args, const struct query_args *query,
                              const struct uuid *written);
 
-/* It only checks the arguments, before the command is queued. */
+/* Checks the arguments before the command is queued, and does nothing else. */
 enum handled cmd_eunless(struct request *request, struct args *args)
 {
     struct transaction *transaction = &request->replies->client->transaction;

@@ -15,7 +15,7 @@
 struct exec_append {
     const struct command *command;
     struct uuid partition_key;
-    bool given_id, given_key;     /* as in struct request_append */
+    bool given_id, given_key;     /* the flags of struct request_append */
     uint64_t first, count;        /* its events, among those of all commands */
     size_t events_at, events_end; /* their records in the request's bytes */
     size_t trims_at, trims_end;   /* ... and in its trims */
@@ -35,7 +35,7 @@ struct exec_guard {
 struct exec_condition {
     struct uuid partition_key;
     uint32_t partition;
-    uint32_t key;                 /* as in struct exec_append */
+    uint32_t key;                 /* the index of its partition key */
     size_t record_at, record_end; /* in condition_records */
 };
 
@@ -57,9 +57,9 @@ struct exec {
     struct transaction transaction;
     struct queued *next; /* command whose turn it is */
     bool stepping;       /* a command that ends within its own start must not start the next one */
-    /* The watched streams are checked, or the appends sent and answered. */
+    /* Is called when the watched streams are checked, or the appends are answered. */
     void (*go_on)(struct exec *exec, enum exec_outcome outcome);
-    /* In place of that, if a bucket or the coordinator has failed the appends. */
+    /* Is called instead if a bucket or the coordinator has failed the appends. */
     void (*on_failure)(struct exec *exec, const struct msg *reply);
 
     struct exec_append *appends; /* one for each append command, in order */
@@ -68,10 +68,10 @@ struct exec {
     struct buf guards, guard_records;         /* the same of struct exec_guard */
     struct exec_keys keys;                    /* where it takes two phases */
     struct group_acks acks;
-    struct span request_id; /* as in append_req */
+    struct span request_id; /* the field of that name in append_req */
     bool stored;
     struct buf appended;       /* appended_event records of all events */
-    struct span appended_left; /* of those whose commands aren't answered yet */
+    struct span appended_left; /* the records whose commands aren't answered yet */
 };
 
 /* --- watch.c --- */
@@ -79,7 +79,7 @@ struct exec {
 void watch_check(struct exec *exec);
 /* A WATCH with these arguments has failed before any bucket was asked. */
 void watch_refused(struct client *client, struct args keys);
-/* One for each watched stream. */
+/* Adds a guard for each watched stream. */
 void watch_add_guards(struct exec *exec);
 /* The transaction appends to a stream that a failed WATCH has named. */
 bool watch_lacks_a_stream(const struct exec *exec);
@@ -87,7 +87,7 @@ bool watch_lacks_a_stream(const struct exec *exec);
 /* --- appends.c --- */
 /* Packs the events of all appends into EXEC's own request. HANDLED_LATER: they can be sent. */
 enum handled exec_appends_prepare(struct exec *exec, struct buf *error);
-/* Its steps. Between the first two, one append packs its events into the request. */
+/* These are its steps. Between the first two, one append packs its events into the request. */
 void exec_append_begin(struct exec *exec, const struct command *command);
 void exec_append_end(struct exec *exec);
 /* Chooses between one entry and two phases. Without appends, it only fills exec->keys. */
@@ -106,14 +106,15 @@ static inline struct span exec_append_events(const struct exec *exec, uint32_t i
 }
 
 /* --- conditions.c --- */
-/* After the appends are packed. HANDLED_DONE: the transaction is refused. */
+/* Call it after the appends are packed. Returns HANDLED_DONE if the transaction is refused. */
 enum handled exec_conditions_prepare(struct exec *exec, struct buf *error);
 /* The partition key of all appends; nil unless there is exactly one. */
 struct uuid exec_written_key(const struct exec *exec);
-/* written: that key. label: as in the record. False: the error is in `args`. */
+/* `written` is that key, and `label` goes into the record. Returns false with the error in
+ * `args`. */
 bool exec_add_condition(struct exec *exec, struct args *args, const struct eunless_args *eunless,
                         const struct uuid *written, uint64_t label);
-/* One of them has met a match, which the connection's next read must show. */
+/* Notes that a condition has met a match, which the connection's next read must show. */
 void exec_conditions_failed(struct exec *exec, const struct msg_fail_reply *failure);
 static inline uint32_t exec_condition_count(const struct exec *exec)
 {

@@ -1,5 +1,9 @@
-/* Sorts a transaction's appends, guards and conditions by partition key. They aren't
- * hashed: a client could choose keys that all have the same hash. */
+/* Groups a transaction's appends, guards and conditions by partition key, as two-phase commit needs
+ * them. Within a key they keep the order of their commands, and each append remembers its key and
+ * its first event there, so that the replies can be put back in order.
+ *
+ * The keys are sorted and not hashed, because a client could choose keys that all have the same
+ * hash. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -8,7 +12,7 @@
 /* An append, a guard or a condition. */
 struct member {
     struct uuid key;
-    uint32_t number; /* in that order */
+    uint32_t number; /* counts the appends, then the guards, then the conditions */
 };
 
 static struct member member_at(const struct exec *exec, uint32_t number);

@@ -1,5 +1,11 @@
-/* ETRANSACTIONS: the holds of all buckets, and the operator's decision on a transaction whose
- * commit record is lost. It is needed most while a bucket is away, so it waits long for none. */
+/* Handles ETRANSACTIONS, the operator's tool for two-phase commits that don't end.
+ *
+ * LIST shows the locks (*holds*) of all buckets, oldest first. SETTLE commits or aborts one
+ * transaction by hand: it finds one of its locks, asks the deciding bucket for the outcome, and
+ * then tells all buckets. It refuses to contradict a known outcome, except that a single node may
+ * abort the corrupt parts of a committed transaction once all others are stored.
+ *
+ * The command is needed most while a bucket is unreachable, so it waits long for none. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -131,7 +137,7 @@ static void on_listed(void *ctx, const struct bucket_holds *buckets)
     end(request);
 }
 
-/* struct row, the oldest first. */
+/* Returns the locks of all buckets as struct row, the oldest first. */
 static struct buf rows_of(const struct request *request, const struct bucket_holds *buckets)
 {
     struct buf rows = {0};
@@ -173,7 +179,7 @@ static void write_row(const struct request *request, struct buf *out, const stru
     write_streams(request, out, row->hold.streams);
 }
 
-/* Only those that the user has some right to. */
+/* Writes the names of those streams for which the user has some permission. */
 static void write_streams(const struct request *request, struct buf *out, struct span streams)
 {
     struct buf names = {0}, name = {0};

@@ -1,5 +1,11 @@
-/* WATCH and UNWATCH. Buckets check the watched streams of a transaction that appends; those of any
- * other are looked up here. */
+/* Handles WATCH and UNWATCH.
+ *
+ * WATCH looks up each stream, and the connection remembers its next version and whether all its
+ * events are gone. If the transaction appends, these become guards that the buckets check together
+ * with the appends. Otherwise EXEC looks the streams up again here, and compares.
+ *
+ * A WATCH that fails is remembered too, with its streams, so that a client which ignores the error
+ * doesn't append unguarded. */
 #include "netd/commands/exec/exec.h"
 #include "netd/commands/lookup.h"
 
@@ -102,7 +108,7 @@ static void on_lengths(struct request *request)
     lookups_done(request);
 }
 
-/* False: the error is written. */
+/* Checks the limits on watched streams. Returns false if it has written an error. */
 static bool may_watch(struct request *request)
 {
     struct buf *error = &request->services->error;
@@ -130,7 +136,8 @@ static bool may_watch(struct request *request)
     return false;
 }
 
-/* Within EXEC, the connection's watches are those of its next transaction. */
+/* An UNWATCH within EXEC does nothing, because the connection's watches are then those of its next
+ * transaction. */
 enum handled cmd_unwatch(struct request *request, struct args *args)
 {
     struct client *client = request->replies->client;

@@ -1,4 +1,9 @@
-/* Gathers the ids of a transaction's XACKs: by group, sorted, and each one once. */
+/* Gathers the acknowledgements of a transaction, from its XACKs or ECOMMIT's ACK clauses, so that
+ * the buckets can apply them atomically with its appends.
+ *
+ * The ids are sorted by group and place, and packed as one record for each group, with each place
+ * once. An id that is named twice counts for the first command. The transaction is stored only if
+ * all these events are pending, so each XACK's reply is known in advance. */
 #include "netd/commands/groups/acks.h"
 
 #include <stdlib.h>
@@ -6,7 +11,7 @@
 #include "netd/commands/groups/work.h"
 
 struct ack_command {
-    struct buf key; /* as buckets know it */
+    struct buf key; /* the key as buckets know it */
     struct span group;
     uint64_t count; /* its ids that no command before it has */
 };
@@ -14,7 +19,7 @@ struct ack_command {
 struct ack_id {
     struct group_place place;
     uint32_t command;
-    struct rec_group_ticket ticket; /* without a label, there is none */
+    struct rec_group_ticket ticket; /* valid only if it has a label */
 };
 
 static int compare_groups(const struct ack_command *a, const struct ack_command *b);

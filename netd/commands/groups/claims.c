@@ -7,7 +7,7 @@
 
 #include "netd/commands/groups/work.h"
 
-/* For each event that it wants, XAUTOCLAIM looks at so many: as in Redis. */
+/* XAUTOCLAIM looks at up to this many pending events for each one that it wants, as in Redis. */
 #define ATTEMPTS 10u
 
 /* A record of some bucket's answer. */
@@ -204,7 +204,7 @@ static void claim(struct group_work *work)
     group_ask_places(work, on_claimed);
 }
 
-/* Writes them in the order in which they were named. */
+/* Writes the claimed events in the order in which they were named. */
 static void on_claimed(struct group_work *work)
 {
     if (!group_succeeded(work)) {
@@ -261,7 +261,7 @@ static void write_autoclaim(struct group_work *work)
 
 /* --- answers --- */
 
-/* What all buckets have found, as struct found, by place. */
+/* Returns what all buckets have found, as struct found, sorted by place. */
 static struct buf gather(const struct group_work *work)
 {
     struct buf all = {0};

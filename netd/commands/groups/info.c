@@ -1,5 +1,9 @@
-/* XINFO GROUPS and CONSUMERS, INFO groups, and XPENDING's summary: what each bucket says of its
- * part of a group is added up here. */
+/* Reports on consumer groups: XINFO GROUPS and CONSUMERS, INFO groups, and XPENDING's summary.
+ *
+ * Each bucket describes its own part of a group. The parts are sorted by key and name, and added
+ * up: counts are summed, and a consumer appears once, with its shortest idle time. Parked events
+ * have a pseudo-consumer, which isn't counted as one. If a bucket fails, INFO says how many are
+ * missing, whereas the other commands fail. */
 #include <stdlib.h>
 
 #include "netd/commands/args/group_config.h"
@@ -12,7 +16,7 @@ struct summing {
     size_t at;
     /* The group at hand: */
     struct rec_group_info sum;
-    struct group_place first, last; /* of its pending events */
+    struct group_place first, last; /* the ends of its pending events */
     struct buf consumers;           /* struct rec_group_consumer, by name */
 };
 
@@ -129,7 +133,7 @@ static void on_consumers(struct group_work *work)
     group_end(work);
 }
 
-/* False: an error is written. */
+/* Returns false, and writes the error, if a bucket has failed or the key doesn't exist. */
 static bool has_key(struct group_work *work, uint64_t *ret_outcome)
 {
     if (!group_outcome(work, ret_outcome))
@@ -315,7 +319,7 @@ static struct summing summing_begin(const struct group_work *work)
     return summing;
 }
 
-/* False: there is no further group. */
+/* Adds up the next group. Returns false if there is none. */
 static bool summing_next(struct summing *summing)
 {
     const struct rec_group_info *parts = BUF_ITEMS(struct rec_group_info, &summing->parts);
@@ -355,7 +359,7 @@ static void add_part(struct summing *summing, const struct rec_group_info *part)
         BUF_PUSH(struct rec_group_consumer, &summing->consumers, consumer);
 }
 
-/* Each name once. */
+/* Sorts the consumers, and merges those with the same name. */
 static void merge_consumers(struct buf *list)
 {
     struct rec_group_consumer *consumers = BUF_ITEMS(struct rec_group_consumer, list);

@@ -21,7 +21,7 @@ struct source {
     struct group_work *work;
     struct key key;
     bool is_new;             /* its id is > */
-    struct group_place from; /* else */
+    struct group_place from; /* otherwise, where its history is read from */
 };
 
 /* A bucket has given events for a key, or may have. */
@@ -37,7 +37,7 @@ struct group_reading {
     uint32_t found;
     struct buf gifts; /* struct gift */
     bool trusts_news, slept, delivered;
-    uint64_t charged; /* among the memory of blocked reads */
+    uint64_t charged; /* the bytes charged to the memory of blocked reads */
 
     /* A round goes through the sources from `at` up to `end`. */
     uint32_t at, end;
@@ -145,7 +145,7 @@ static enum handled start(struct group_work *work, struct args *args)
     return HANDLED_LATER;
 }
 
-/* First all keys, then their ids. */
+/* Parses the keys, and the ids that follow them. */
 static bool take_sources(struct group_work *work, struct args *args)
 {
     struct group_reading *reading = work->reading;
@@ -210,7 +210,7 @@ static void read_source(struct group_work *work)
     work->req.bytes = bytes_max - min_u64(bytes_max - 1, reading->out.len);
     if (!source->is_new) {
         work->req.idle_ms = 0;
-        /* In an ordered group, what comes again comes alone. */
+        /* An ordered group redelivers one event at a time. */
         work->wanted = source->key.kind == KEY_STREAM ? reading->count : 1;
         group_claim_own(work, source->from, on_own);
         return;
@@ -413,7 +413,8 @@ static void refuse(struct group_work *work, const struct msg_group_reply *reply)
     group_end(work);
 }
 
-/* Who waits anyway also waits for a bucket that will be back. */
+/* Replies, or blocks. A blocking read ignores a bucket's temporary failure if another bucket was
+ * heard. */
 static void end_round(struct group_work *work)
 {
     struct group_reading *reading = work->reading;
@@ -524,7 +525,7 @@ static void give_back(struct group_work *work, const struct gift *gift)
     router_submit(services->router, gift->bucket, &returning->call);
 }
 
-/* If it has failed, the events come again when their lease has ended, or are claimed. */
+/* If the return has failed, the events come again when their lease has ended, or are claimed. */
 static void on_returned(struct call *call, const struct msg *reply)
 {
     struct returning *returning = (struct returning *)call;

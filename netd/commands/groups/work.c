@@ -1,4 +1,10 @@
-/* What all commands about consumer groups do: keep their arguments, ask buckets, word refusals. */
+/* The machinery that all commands for consumer groups share.
+ *
+ * group_start copies the arguments into a `group_work`, which lives until the reply is written or
+ * the client leaves. It also draws a random token, by which a bucket recognises a repeated request.
+ * group_ask sends the request to each bucket of the key, and group_ask_places sends each bucket
+ * only its own events, sorted and without duplicates. The command's callback runs once, when all
+ * have replied or failed. Refusals are worded as Redis words them. */
 #include "netd/commands/groups/work.h"
 
 #include <stdio.h>
@@ -197,7 +203,8 @@ static int by_bucket(const void *a, const void *b, void *bucket_count)
     return order != 0 ? order : place_compare(x, y);
 }
 
-/* Without any place one bucket is asked all the same: whether it has the group. */
+/* Packs the places into chunks, each for one bucket. Without any place there is still one chunk, so
+ * that a missing group is noticed. */
 static void pack_places(struct group_work *work, struct buf *chunks)
 {
     uint32_t bucket_count = work->request->services->config->bucket.count, in_chunk = 0;

@@ -18,19 +18,19 @@ typedef void group_step(struct group_work *work);
 struct group_work {
     struct request *request;
     struct key key;           /* its text is the client's */
-    struct buf key_text;      /* as buckets know it */
-    struct msg_group_req req; /* what they are asked */
+    struct buf key_text;      /* the key as buckets know it */
+    struct msg_group_req req; /* what the buckets are asked */
     struct buf places;        /* struct group_place: the events that it is about */
     struct buf packed;        /* places or a config, as they travel */
-    struct buf tickets;       /* as they travel */
-    bool wants_reasons;       /* XPENDING's */
-    group_step *answered;     /* all buckets that were asked have */
+    struct buf tickets;       /* the packed tickets */
+    bool wants_reasons;       /* XPENDING has REASONS */
+    group_step *answered;     /* is called when all buckets have replied */
 
     /* Claims: */
     group_step *claimed;
     struct buf entries; /* the events that were got, or their ids, as they are written */
     uint64_t entry_count;
-    uint64_t wanted;           /* so many at most */
+    uint64_t wanted;           /* the most events to claim */
     uint64_t idle_ms;          /* XAUTOCLAIM's */
     struct group_place cursor; /* where XAUTOCLAIM goes on; number NO_EVENT: nowhere */
 
@@ -64,21 +64,21 @@ enum data_format group_format(const struct key *key);
 /* The data directory's format allows groups: then all nodes know them. */
 bool group_may_exist(const struct services *services);
 
-/* The buckets of the key: so many, from *ret_first on. */
+/* Returns the number of the key's buckets, which begin at *ret_first. */
 uint32_t group_buckets(const struct group_work *work, uint32_t *ret_first);
 /* Sends work->req to each of them. */
 void group_ask(struct group_work *work, group_step *answered);
 /* The same with work->places: each bucket gets its own, sorted, and each place once. */
 void group_ask_places(struct group_work *work, group_step *answered);
-/* Of the i-th of request->lookup_count questions, if it has succeeded. */
+/* Returns the reply to the i-th of request->lookup_count questions, which must have succeeded. */
 static inline const struct msg_group_reply *group_answer(const struct group_work *work, uint32_t i)
 {
     return &work->request->lookups[i].answer.u.group_reply;
 }
-/* False, and an error is written: a bucket has failed. Else *ret_outcome is GROUP_DONE, or the
- * first other one. */
+/* Returns false, and writes the error, if a bucket has failed. Otherwise *ret_outcome is
+ * GROUP_DONE, or the first other outcome. */
 bool group_outcome(struct group_work *work, uint64_t *ret_outcome);
-/* False, and an error is written: as above, or an outcome isn't GROUP_DONE. */
+/* Returns false, and writes the error, if a bucket has failed or an outcome isn't GROUP_DONE. */
 bool group_succeeded(struct group_work *work);
 /* Writes the error for an outcome, in the words of the command. */
 void group_refuse(struct group_work *work, uint64_t outcome);

@@ -1,4 +1,11 @@
-/* Fetches the lineage, and words what it says of checkpoints (checkpoints.h). */
+/* Checks and writes the checkpoints of ordered reads, so that a projection notices when the store
+ * no longer has the events that it has processed.
+ *
+ * A checkpoint is POSITION@HISTORY. The store's *lineage* records its restores, and tells up to
+ * which position two histories agree. netd fetches it once, since a restore restarts all processes.
+ * A checkpoint is refused with the last shared position if it belongs to a history that a restore
+ * has cut off, or if the store has never reached it. A *bare* position, with the history 0, may be
+ * any time, and needn't have been reached. */
 #include "netd/commands/order/checkpoints.h"
 
 #include <stdio.h>

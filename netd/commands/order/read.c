@@ -1,4 +1,9 @@
-/* A read begins when its reply is the next one of its connection, so a pipeline holds one merge at
+/* Runs one read in the global order of events, as a state machine whose current state is `step`.
+ * The steps are: check the checkpoint or find the store's end, if asked; gather events from the
+ * merge of all buckets; block, if there are none; and reply. XRANGE returns all events that it asks
+ * for, whereas XREAD and ESCAN may reply with a prefix, from which the client goes on.
+ *
+ * A read begins when its reply is the next one of its connection, so a pipeline holds one merge at
  * a time. It gathers its events, and writes them behind their number.
  *
  * That number isn't known in advance, since positions have gaps. So the part of an XRANGE that is
@@ -19,7 +24,7 @@
 #define GATHER_MS_MAX 1000U
 /* A read of more events always waits for a place (netd/order/places.h), unless it may block. */
 #define SHORT_COUNT_MAX 64U
-/* With WHOLE, a page takes at most so many further events. */
+/* The option WHOLE adds at most this many events to a page, to end it between transactions. */
 #define WHOLE_MORE_MAX 1000U
 #define OMIT_ALL                                                                                   \
     (PART_PARTITION_KEY | PART_TRANSACTION_ID | PART_STREAM | PART_METADATA | PART_PAYLOAD |       \
@@ -126,7 +131,7 @@ void ordered_read_start(struct request *request, const struct ordered_args *aske
         request->resume = on_turn;
 }
 
-/* Its reply is the next one, or its client has room again. */
+/* Is called when the read's reply is the next one, or when its client has room again. */
 static void on_turn(struct request *request)
 {
     struct ordered_read *read = request->ordered;
@@ -217,7 +222,7 @@ static void check_position(struct ordered_read *read)
 
 /* --- gathering --- */
 
-/* What may be held of the reply: less, the more is held for others. */
+/* Returns how much of the reply may be buffered, which is less the more is buffered for others. */
 static uint64_t body_bytes_max(const struct ordered_read *read)
 {
     const struct request *request = read->request;
@@ -301,7 +306,7 @@ static void on_pending(struct ordered_read *read)
         reader_alarm(reader);
 }
 
-/* Of the range, or of the store. */
+/* Handles the end of the range, or of the store. */
 static void on_end(struct ordered_read *read)
 {
     struct order_reader *reader = lowest(read);
@@ -412,7 +417,8 @@ static void answer(struct ordered_read *read, bool has_more)
     finish(read);
 }
 
-/* Backwards there is no place to go on from at the end. */
+/* Writes ESCAN's reply up to its events. A backward read that has ended has no position to go on
+ * from. */
 static void write_scan_head(const struct ordered_read *read, struct buf *out, bool has_more)
 {
     const int proto = read->request->proto;
