@@ -1,4 +1,7 @@
-/* Each file, and what is said about it. */
+/* Checks the files that a node would read at its start, for --check-config, with the node's own
+ * code and without changing anything. A bad users file or data directory fails the check. An
+ * expired certificate, unusable archive credentials and leftovers of the original SierraDB are only
+ * warnings, because a node starts in spite of them. */
 #include "supervisor/check_files.h"
 
 #include <stdio.h>
@@ -90,7 +93,7 @@ static void warn_of_archive(const struct config *config)
     buf_release(&error);
 }
 
-/* Only where this user can look into it: anybody may check a configuration. */
+/* Checks the data directory, if this user can read it: anybody may check a configuration. */
 static bool check_data(struct config *config)
 {
     struct meta *meta;

@@ -1,6 +1,6 @@
-/* What applications do in the whole cluster, for monitoring: their traffic, and how far their named
- * readers are. Each node measures its own clients, and tells the others with its heartbeats.
- * Nothing of it is stored, and nothing decides by it. Pure. */
+/* The cluster's traffic and the progress of its named readers, for monitoring. Each node measures
+ * its own clients, and tells the others with its heartbeats. Nothing of it is stored, and no
+ * decision depends on it. The module is pure. */
 #pragma once
 
 #include "common/histogram.h"
@@ -10,7 +10,7 @@
 /* A reader that has stopped is shown for so long. */
 #define READER_KEPT_MS (24ULL * 3600 * 1000)
 
-/* These counters run since netd's start. */
+/* The counters of this node's traffic since netd's start. */
 struct traffic_counts {
     uint64_t appended, read, pushed;
     struct histogram append_times;
@@ -19,7 +19,7 @@ struct traffic_counts {
 /* A zeroed struct is empty. */
 struct activity {
     struct known_reader {
-        struct rec_named_reader record; /* its name has only a length */
+        struct rec_named_reader record; /* the record's name has only a length */
         uint8_t name[READER_NAME_LEN_MAX];
     } readers[READERS_MAX];
     uint32_t reader_count;

@@ -11,11 +11,11 @@
  * that has shown. */
 #define CONTACT_SETTLE_MS 1000U
 
-/* What the node knows of the cluster. It counts itself among the nodes. */
+/* A node's count of the nodes and leaders that it hears, including itself. */
 struct census {
     uint32_t nodes, nodes_alive;
     uint32_t buckets_led; /* matters only if the nodes that are alive are no majority */
-    bool is_stalled;      /* this node is stalled, and no other one works in its place */
+    bool is_stalled;      /* the node is stalled, and no other one works in its place */
     uint64_t losses;      /* changes whenever the node loses contact with another */
 };
 

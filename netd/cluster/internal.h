@@ -7,9 +7,9 @@
 #include "netd/cluster/relay.h"
 #include "netd/cluster/split.h"
 
-/* What this node knows of its own replica of a bucket. */
+/* The state of this node's own replica of a bucket. */
 struct local_bucket {
-    bool placed;             /* this node holds a replica */
+    bool placed;             /* the node holds a replica */
     bool held;               /* the supervisor says that it does; with a list, that decides */
     bool linked;             /* the bucket's process is connected */
     bool known;              /* the process has reported its state, which is in `last` */
@@ -53,7 +53,7 @@ struct moves {
 /* How fast new copies grow. */
 struct speed {
     uint64_t measured_ms;
-    uint64_t bytes_left; /* what was left to copy at measured_ms */
+    uint64_t bytes_left; /* the bytes left to copy at measured_ms */
     uint64_t bytes_per_s;
 };
 
@@ -151,7 +151,7 @@ void changes_place_new_store(struct cluster *cluster, uint64_t now_ms);
 bool changes_begin_list(struct cluster *cluster, struct buf *why);
 /* Answers the supervisor. */
 void changes_on_request(struct cluster *cluster, const struct msg_change_req *request);
-/* These two are callbacks of peers_callbacks. */
+/* The next two are callbacks of peers_callbacks. */
 void changes_on_join(void *ctx, const struct msg_join_req *request, const char *ip,
                      struct buf *answer);
 void changes_on_moved(void *ctx, uint32_t node, const char *address);

@@ -14,12 +14,12 @@
 
 enum positions_state {
     POSITIONS_UNDECIDED, /* the store may be new */
-    POSITIONS_OFF,       /* until the format is raised */
-    POSITIONS_RAISING,   /* until all nodes have noted the format */
+    POSITIONS_OFF,       /* positions stay off until the format is raised */
+    POSITIONS_RAISING,   /* the nodes are still noting the format */
     POSITIONS_ON,
 };
 
-/* What a round of heads has found. */
+/* The result of asking all buckets whether they are empty. */
 enum heads_found { HEADS_EMPTY, HEADS_EVENTS, HEADS_FAILED };
 
 struct positions_config {

@@ -1,4 +1,4 @@
-/* Which nodes get copies first: from the list of nodes, and from how long each has been silent.
+/* Ranks the nodes for placement, by the membership list and by how long each has been silent.
  *
  * All nodes should come to the same ranks, also one that has just started, joined or been cut off.
  * So they tell each other of the silence that they have counted, and each takes the longest. But
@@ -26,9 +26,9 @@ void ranks_init(struct ranks *ranks, const struct roster *roster, const struct l
                 uint64_t silent_ms_max);
 /* A session with that node has begun or ended. This node is alive, too. */
 void ranks_on_node(struct ranks *ranks, uint32_t node, bool alive);
-/* So much time has passed since the last tick. */
+/* Counts the time that has passed since the last tick. */
 void ranks_tick(struct ranks *ranks, uint64_t passed_ms);
-/* These pack gossip_silence records for other nodes, and take those of another node. */
+/* The next two pack gossip_silence records for other nodes, and take those of another node. */
 void ranks_pack_silences(const struct ranks *ranks, struct buf *out);
 void ranks_take_silences(struct ranks *ranks, struct span records);
 /* Renews `list` after any call above, or a change of the roster. Returns whether a rank has

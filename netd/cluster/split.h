@@ -29,15 +29,15 @@ struct staged {
     struct cluster *cluster;
     uint32_t child;
     bool is_here, divides;
-    bool has_told;   /* its process is linked, and has said that it belongs to this plan */
+    bool has_told; /* the replica's process is linked, and has said that it belongs to this plan */
     uint64_t req_id; /* the divider's own, while the call is under way; else 0 */
     uint64_t stage, permille, closed_step;
     struct msg_split_step told; /* the step last sent to its process */
 };
 
-/* What a node has last said of its split. */
+/* A node's last gossip about the split. */
 struct split_word {
-    struct rec_split_node said; /* without its texts */
+    struct rec_split_node said; /* the record without its strings */
     struct buf failure;
 };
 
@@ -63,8 +63,8 @@ struct split {
     uint64_t sent_revision; /* the revision of the plan in the gossip, or 0 */
     uint64_t offer_ms;      /* when the supervisor is given the newest plan again */
 
-    struct staged *staged;    /* by child; NULL: no open plan is stored */
-    struct split_word *words; /* by node, this one included; NULL: no plan was heard of */
+    struct staged *staged;    /* indexed by child; NULL unless an open plan is stored */
+    struct split_word *words; /* indexed by node; NULL until a plan is heard of */
     struct buf gossip, report;
 
     struct split_call round;
@@ -88,7 +88,7 @@ void split_on_committed(struct cluster *cluster, const struct msg *msg);
 /* A local bucket's process is new, and knows no step. */
 void split_on_local(struct cluster *cluster, uint32_t bucket);
 void split_on_gossip(struct cluster *cluster, uint32_t node, struct span records);
-/* This is a callback of peers_callbacks. */
+/* The callback of peers_callbacks for a refused hello. */
 void split_on_refused(void *ctx, const struct msg_peer_hello *hello);
 /* Something has changed: tells the others of it, and lets the coordinator act. */
 void split_update(struct cluster *cluster);

@@ -6,7 +6,7 @@
 #include "netd/cluster/overloads.h"
 #include "proto/age_delay.h"
 
-/* At most this many nodes get notes, because a cluster is usually overloaded as a whole. */
+/* Only this many nodes get notes, because a cluster is usually overloaded as a whole. */
 #define NOTED_NODES_MAX 10U
 
 static void note_node(const struct cluster_view *view, const struct rec_report_node *node,

@@ -21,7 +21,7 @@
 #include "netd/commands/args/deletion.h"
 #include "netd/commands/lookup.h"
 
-/* What a command asks of each of its streams. */
+/* The deletion that a command asks for in each of its streams. */
 struct deletion {
     struct args keys;
     const char *event_name;

@@ -25,13 +25,14 @@ enum doubt {
     DOUBT_OPTION_IN_EMAPPEND,
 };
 
-/* What the grammar knows of the store while it reads one command, and what it has noticed. */
+/* The parser's facts about the store while it reads one command, and the doubt that it has
+ * found. */
 struct doubts {
     uint32_t partition_count;
     enum doubt found;
     struct span stream; /* the stream concerned; may be empty */
-    /* These describe a DOUBT_MISMATCH. The argument's beginning is copied, since a command may free
-     * its own. */
+    /* The next fields describe a DOUBT_MISMATCH. The argument's beginning is copied, since a
+     * command may free its own. */
     const char *advice;
     uint8_t argument_len, argument[63];
 };

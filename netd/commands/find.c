@@ -21,10 +21,10 @@
 #define PAGE_BYTES       (1u << 20)
 #define BUCKET_BYTES_MIN (16u << 10)
 
-/* What is left of one bucket's page. */
+/* The rest of one bucket's page that isn't merged yet. */
 struct page {
     struct span found;
-    struct chunk_events events; /* of `found`, unless it has names */
+    struct chunk_events events; /* iterates over `found`, unless that has names */
     struct find_place behind;   /* where the bucket goes on once the whole page is taken */
     uint64_t reached_ms, left;
 };

@@ -1,5 +1,5 @@
-/* What a command needs beyond its own permission and access to its keys: the NEEDS rows of
- * commands.def. Pure.
+/* Checks what a command needs beyond its own permission and access to its keys: the NEEDS rows of
+ * commands.def. The module is pure.
  *
  * `args` are the arguments behind the command's name. *denied gets what enum permission says. */
 #pragma once
@@ -19,7 +19,7 @@ enum permission needs_ask_deletion(const struct user *user, const struct command
 /* The user's rules allow the command of this name. */
 bool needs_may_run(const struct user *user, const char *command);
 
-/* These say why a deletion is refused, for the handlers and for ACL DRYRUN alike. */
+/* The next three say why a deletion is refused, for the handlers and for ACL DRYRUN alike. */
 void needs_print_undeletable(struct span stream, struct buf *out);
 void needs_print_untrimmable(struct buf *out);
 /* `other` is the command that the user lacks. */

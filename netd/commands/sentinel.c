@@ -21,12 +21,12 @@
 #define NUMBER_TEXT_LEN    sizeof "4294967295"
 #define NAME_SHOWN_LEN_MAX 100U
 
-/* What a client can reach, as far as this node knows. */
+/* The addresses at which one client can reach this node. */
 struct asker {
     const struct client *client;
     char dialled_ip[INET6_ADDRSTRLEN]; /* where its connection has arrived */
-    struct endpoint master;            /* this node's port for clients */
-    struct endpoint sentinel;          /* this node's port that it is connected to */
+    struct endpoint master;            /* the node's port for clients */
+    struct endpoint sentinel;          /* the node's port that the client is connected to */
 };
 
 /* Another node, as a sentinel of one client. */

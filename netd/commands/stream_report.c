@@ -18,7 +18,7 @@ struct stream_report {
     struct buf out;
 
     struct buf described; /* packed group_info */
-    struct span groups;   /* those that aren't written yet */
+    struct span groups;   /* the groups that aren't written yet */
     struct span consumers;
     struct rec_group_info group;
     struct rec_group_consumer consumer;
@@ -72,7 +72,8 @@ static enum handled start(struct group_work *work, struct args *args)
     ASSERT(work->report != NULL);
     work->release = release;
     work->report->count = count < 0 ? COUNT_DEFAULT : count == 0 ? INT64_MAX : (uint64_t)count;
-    void (*cancel)(struct request *) = request->cancel; /* it ends the lookups, too */
+    /* The group's cancel ends the lookups, too. */
+    void (*cancel)(struct request *) = request->cancel;
     lookup_last(lookups_new(request, 1), &key);
     request->cancel = cancel;
     lookups_send(request, NULL, on_ends);

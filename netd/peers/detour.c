@@ -15,8 +15,8 @@
 
 /* A way has this long to open a session. A connection that can be made is usually there by then. */
 #define TRY_MS 1000U
-/* At most about this many bytes are in flight through the third node, since Raft's heartbeats wait
- * behind them. */
+/* The window limits the bytes in flight through the third node, since Raft's heartbeats wait behind
+ * them. */
 #define WINDOW_BYTES  (512U << 10)
 #define CONFIRM_BYTES (WINDOW_BYTES / 8)
 /* A link that fails again so soon is left alone for twice as long as before. */

@@ -19,7 +19,7 @@
 
 struct peer_node;
 
-/* In gossip: no probe has come yet. */
+/* A node gossips this number while no probe has come. */
 #define PROBE_NONE 1U
 
 /* A zeroed struct means the direct way. */
@@ -27,7 +27,7 @@ struct detour {
     struct peer_node *through;  /* NULL: direct */
     uint64_t through_session;   /* how many sessions that node had begun when it was chosen */
     uint32_t tried;             /* the third node that was tried last */
-    bool is_dialled;            /* this node has connected anew since the detour began */
+    bool is_dialled;            /* a new connection was made since the detour began */
     bool is_proven, has_proven; /* a probe has passed on that connection; on the other node's */
     uint32_t renewals;          /* how often the direct way has got more time */
     uint64_t avoid_ms;          /* the direct way is ignored until this time */
@@ -65,7 +65,7 @@ static inline void node_set_put(struct node_set *set, uint32_t node, bool is_in)
     set->bits[node / 8] = (uint8_t)(is_in ? others | bit : others);
 }
 
-/* These work like their counterparts in wire.h, on whichever way is in use. */
+/* The next four work like their counterparts in wire.h, on whichever way is in use. */
 bool way_is_ready(const struct peer_node *node);
 bool way_is_tls(const struct peer_node *node);
 uint8_t *way_room(struct peer_node *node, size_t len);

@@ -1,4 +1,5 @@
-/* Which nodes there are, and where: from the list, the configuration, and what nodes say.
+/* Keeps track of which nodes there are and where to dial them, from the membership list, the
+ * configuration, and what nodes say of themselves.
  *
  * Each node is dialled by one name. The other entries of network.peers are seeds, which are asked
  * who they are while a member is missing. One seed reunites a cluster whose addresses have all
@@ -9,8 +10,7 @@
 #include "netd/peers/internal.h"
 #include "proto/roster_records.h"
 
-/* This limit on queued requests to hold a bucket is reached only if the connection takes
- * nothing. */
+/* The limit on queued requests to hold a bucket, reached only if the connection takes nothing. */
 #define HOLDS_BYTES_MAX 16384U
 
 static struct peer_node *place_of(struct peers *peers, uint32_t index);

@@ -42,8 +42,8 @@ struct peer_tls_keys {
 struct peer_tls {
     const struct peer_tls_keys *keys;
     SSL *ssl;
-    struct span in;              /* during a call: what OpenSSL hasn't read yet */
-    struct buf *out;             /* during a call: where it writes */
+    struct span in;              /* the input that OpenSSL hasn't read yet, during a call */
+    struct buf *out;             /* OpenSSL's output, during a call */
     uint32_t node;               /* the other node */
     unsigned secret;             /* the index of the secret to dial with */
     char identity[IDENTITY_LEN]; /* the identity to dial with */

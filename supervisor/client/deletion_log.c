@@ -1,4 +1,9 @@
-/* Merges the partitions, each of which is in order, and reads around corrupt events. */
+/* Reads the `$deletions` streams of all partitions as one list, oldest first.
+ *
+ * Each partition's stream is read in pages with ESCAN, and the heads of the pages are merged by
+ * time, so memory stays bounded. A corrupt event fails its whole page. The page's first event is
+ * then read alone, and skipped if it is the corrupt one. Whatever is left out is named on stderr,
+ * and sets `has_gaps`. */
 #include "supervisor/client/deletion_log.h"
 
 #include <stdio.h>
@@ -11,18 +16,18 @@
 #include "proto/deletion.h"
 #include "supervisor/operator/encoding.h"
 
-/* Of the pages of all partitions together; each has one event at least. */
+/* The size of all partitions' pages together. Each page has at least one event. */
 #define PAGES_BYTES     (8U << 20)
 #define PAGE_EVENTS_MAX 128U
 
-/* What is asked of each event, in this order. */
+/* The fields that are read of each event, in this order. */
 enum { VERSION, TIMESTAMP, PAYLOAD, METADATA, FIELDS };
 
 struct partition_log {
     uint64_t from; /* the first version that hasn't been read */
-    bool is_read;  /* to its end */
+    bool is_read;  /* the stream has been read to its end */
     struct buf page;
-    struct scan_reply rest; /* of the page */
+    struct scan_reply rest; /* the page's remaining events */
     struct deletion_event head;
     bool has_head;
 };
@@ -117,7 +122,7 @@ static void read_page(struct deletion_log *log, uint32_t partition)
         keep_page(log, partition, reply, single);
 }
 
-/* As many of its events as this partition has room for. */
+/* Keeps as many of the reply's events as this partition has room for. */
 static void keep_page(struct deletion_log *log, uint32_t partition, struct span reply, bool single)
 {
     struct partition_log *own = &log->partitions[partition];
@@ -161,7 +166,7 @@ static void pass_over(struct deletion_log *log, uint32_t partition, struct span 
     buf_release(&why);
 }
 
-/* For so many events, from the first one that hasn't been read; 0: for the last version. */
+/* Asks for `count` events from the first unread one, or with 0 for the stream's last version. */
 static bool ask(struct deletion_log *log, uint32_t partition, uint64_t count,
                 struct span *ret_reply)
 {

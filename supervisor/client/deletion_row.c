@@ -1,4 +1,9 @@
-/* Reads the JSON of netd and of the bucket, and compares it with how far the copies are. */
+/* Builds the rows of `sierradb deletions`. An event of `$deletions` has who asked in its payload,
+ * and what the bucket deleted in its metadata, both as JSON. Each of its streams becomes one row,
+ * with the command that would repeat the deletion.
+ *
+ * An erasure is "gone" once every node and the archive have erased up to its log entry, and
+ * otherwise "waits" for those that haven't. A trim erases nothing, and gets no such verdict. */
 #include "supervisor/client/deletion_row.h"
 
 #include "common/assert.h"

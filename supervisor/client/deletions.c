@@ -1,4 +1,9 @@
-/* Asks how far the copies are, and prints the deletions, the oldest first, some at a time. */
+/* Runs `sierradb deletions`, which lists what was deleted, by whom, and whether a disk still has
+ * it.
+ *
+ * The command first asks the node how far each replica has erased, and then prints the deletion log
+ * in batches, oldest first. Each row ends with a command that repeats the deletion after a restore,
+ * bounded so that it spares later events. The exit status is a failure if any record is missing. */
 #include "supervisor/client/deletions.h"
 
 #include <stdio.h>
@@ -20,7 +25,7 @@ enum { USER, ADDRESS, ON_DISK, CELLS };
 
 struct table {
     struct search *search;
-    struct buf nodes, replicas; /* of the node's cluster_reply */
+    struct buf nodes, replicas; /* copied from the node's cluster_reply */
     uint64_t bucket_count;
     json_t *rows;          /* not printed yet */
     json_t *archive_waits; /* the reasons of all rows, as keys */
@@ -209,7 +214,7 @@ static void bound_repeat(json_t *row)
     buf_release(&text);
 }
 
-/* In ASCII, so that no terminal takes a name for an order. */
+/* The JSON is in ASCII, so that no name can act as a terminal's control sequence. */
 static void print_json(const json_t *row, struct buf *out)
 {
     char *line = json_dumps(row, JSON_COMPACT | JSON_ENSURE_ASCII);
@@ -232,7 +237,7 @@ static void print_text(const json_t *row, const int widths[CELLS], struct buf *o
     buf_printf(out, "\n");
 }
 
-/* What a rule has trimmed has no user and no address. */
+/* A trim by a retention policy has no user and no address. */
 static void print_cell(const json_t *row, unsigned cell, struct buf *out)
 {
     if (cell == ON_DISK) {

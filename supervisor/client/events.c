@@ -1,4 +1,6 @@
-/* Adds up the pages of ENAMES, and prints the names of events, the most frequent one first. */
+/* Runs `sierradb events`, which lists the event types with their counts, sizes and latest times.
+ * ENAMES may name a type on several pages, so all pages are collected and added up first. The most
+ * frequent type is printed first. */
 #include "supervisor/client/events.h"
 
 #include <stdio.h>
@@ -9,7 +11,7 @@
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
 
-/* As in a row of ENAMES. */
+/* The values in a row of ENAMES. */
 enum { NAME, EVENTS, BYTES, FIRST, LAST };
 
 struct named {

@@ -1,4 +1,8 @@
-/* Prints the events that EFIND finds, as `sierradb tail` prints events. */
+/* Runs `sierradb find`, which searches events with EFIND and prints them as `sierradb tail` does.
+ *
+ * If the search string is a UUID and no option narrows the search, the event with that id comes
+ * first. If it is also a stream's name or a tag, a hint on stderr says so. Like grep, the command
+ * fails if it finds nothing. */
 #include "supervisor/client/find.h"
 
 #include <stdio.h>
@@ -13,7 +17,7 @@
 
 #define TERMINAL_BYTES_MAX 2000u
 
-/* What is asked of each event, in this order. */
+/* The fields that are read of each event, in this order. */
 enum { KEY, STREAM, VERSION, NAME, ID, TIMESTAMP, METADATA, PAYLOAD, TAGS, DUE, DUE_NAME, FIELDS };
 static const char *const fields[FIELDS] = {
     "partition_key", "stream_id", "stream_version", "event_name", "event_id", "timestamp",
@@ -129,7 +133,7 @@ static void tell_of_tag(struct search *search, const char *text)
     buf_release(&command);
 }
 
-/* Its last word is quoted for a shell. */
+/* Prints a hint with a command, whose last word is quoted for a shell. */
 static void tell_command(const char *begin, struct span word)
 {
     struct buf visible = {0};

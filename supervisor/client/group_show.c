@@ -30,7 +30,7 @@ struct rows {
 
 struct show {
     struct group_target target;
-    struct buf line; /* of INFO */
+    struct buf line; /* the group's line of INFO */
     bool is_complete;
     uint64_t rows_max;
     struct rows lists[LISTS];

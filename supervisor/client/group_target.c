@@ -1,4 +1,7 @@
-/* Sends commands about one group, and words their errors. */
+/* The part that the `sierradb groups` commands share: it takes KEY and GROUP from the command line,
+ * sends requests about that group, and walks its pending or parked events in pages of XPENDING. A
+ * failed request is reported on stderr, and Redis's several errors for a missing group become one
+ * message. */
 #include "supervisor/client/group_target.h"
 
 #include <stdio.h>

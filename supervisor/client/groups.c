@@ -1,4 +1,9 @@
-/* Lists consumer groups, rewinds and deletes them, and retries or skips their parked events. */
+/* Runs `sierradb groups list`, `rewind`, `delete`, `retry` and `skip`, as a client that sends INFO,
+ * XGROUP, XNACK and XACK.
+ *
+ * `retry` and `skip` first list the parked events, and change nothing unless every id that was
+ * given is among them, so that they don't take an event from a worker. `rewind` refuses a number
+ * that could mean several things, because a start that is too late would skip events. */
 #include "supervisor/client/groups.h"
 
 #include <limits.h>
@@ -25,15 +30,15 @@ enum { KEY, NAME, CONSUMERS, LAG, PENDING, DELAYED, PARKED, OLDEST, COLUMNS };
 
 /* Where a group is moved to. */
 struct start {
-    char id[GROUP_ID_LEN];         /* for XGROUP SETID */
-    char text[GROUP_ID_LEN + 16U]; /* for people */
+    char id[GROUP_ID_LEN];         /* the id for XGROUP SETID */
+    char text[GROUP_ID_LEN + 16U]; /* the start in words */
 };
 
 /* The parked events that a command is about. */
 struct choice {
     char *const *wanted; /* none: all */
     unsigned wanted_count;
-    bool *is_found; /* of each wanted one */
+    bool *is_found; /* one flag for each wanted id */
     struct buf ids; /* struct group_event */
 };
 
@@ -110,7 +115,7 @@ static void print_table(struct span section, struct search *search)
     buf_release(&text);
 }
 
-/* On stderr, so that stdout has only the table. */
+/* Prints the remarks to stderr, so that stdout has only the table. */
 static void tell_of_section(struct span section, const struct search *search)
 {
     const struct span schedules = group_list_find(section, "schedules");
@@ -346,7 +351,7 @@ static bool send_ids(struct group_target *target, const struct buf *ids, bool sk
     return true;
 }
 
-/* With the ids: the group keeps no record of what was skipped. */
+/* Prints the result with the ids, because the group keeps no record of what was skipped. */
 static void print_released(struct group_target *target, const struct buf *ids, bool skips,
                            uint64_t done)
 {

@@ -1,4 +1,7 @@
-/* Sends a command with a cursor again and again, and hands out the rows of its pages. */
+/* The part that the commands which search and list share. It turns the options --event, --tag,
+ * --since and --until into arguments, sends a command with its cursor until the cursor is 0 or
+ * there are enough rows, and passes each row to the caller. Output is flushed after each page, and
+ * a slow search shows its progress on a terminal. */
 #include "supervisor/client/search.h"
 
 #include <errno.h>
@@ -15,7 +18,7 @@
 #include "proto/mismatch.h"
 #include "supervisor/operator/selection.h"
 
-/* What ends sooner shows no progress. */
+/* A search that ends sooner than this shows no progress. */
 #define QUIET_MS 500u
 
 static void add_tags(struct search *search, const struct options *options);
@@ -177,7 +180,7 @@ static uint64_t take_head(struct span *reply, struct buf *cursor, uint64_t *ret_
     return next_item(reply).parts;
 }
 
-/* An empty one behind the reply's end. */
+/* Takes the next item off a reply, or returns an empty one at its end. */
 static struct resp_item next_item(struct span *reply)
 {
     struct resp_item item;

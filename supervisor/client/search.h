@@ -1,5 +1,5 @@
-/* What `find`, `streams` and `events` share: a command that is sent page by page, the options that
- * narrow it, and a line on the terminal that says how far it is. */
+/* The part that `find`, `streams` and `events` share: a command that is sent page by page, the
+ * options that narrow it, and a line on the terminal that shows its progress. */
 #pragma once
 
 #include "supervisor/operator/connection.h"
@@ -10,9 +10,9 @@
 struct search {
     struct connection connection;
     bool json, in_terminal, in_colours;
-    struct buf words; /* of the command, behind its cursor */
+    struct buf words; /* the command's arguments after its cursor */
     unsigned word_count;
-    uint64_t rows_max; /* of -n; UINT64_MAX: all */
+    uint64_t rows_max; /* the value of -n, or UINT64_MAX */
     uint64_t rows;     /* counted by who prints them */
     struct buf out;    /* goes to stdout behind each page */
     bool shows_progress, is_shown;
@@ -22,7 +22,7 @@ struct search {
 /* Takes --event, --tag, --since, --until, -n and --json, and connects. Returns 0, or the exit
  * status after a message; search_close follows only after 0. */
 int search_open(struct search *search, const struct options *options);
-/* It may be NULL. False: it is a key, and a message went to stderr. */
+/* Checks a pattern, which may be NULL. Returns false, after a message to stderr, if it is a key. */
 bool search_check_pattern(const char *pattern);
 void search_close(struct search *search);
 void search_add(struct search *search, const char *keyword, const char *value);

@@ -1,4 +1,8 @@
-/* Lists streams: by their names, from SCAN, or those that changed last, from ESTREAMS. */
+/* Runs `sierradb streams`, which lists streams with their lengths and last changes.
+ *
+ * The names come from SCAN and are sorted, or with --latest from ESTREAMS, newest first. Each
+ * name's length and last event are then read in pipelined batches. A stream that has no events by
+ * then is left out. */
 #include "supervisor/client/streams.h"
 
 #include <search.h>
@@ -14,12 +18,12 @@
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
 
-/* So many of the latest are printed, unless -n says it. */
+/* --latest prints this many streams, unless -n is given. */
 #define LATEST_USUAL 20u
 /* Streams whose last events are asked for together. */
 #define ASKED_TOGETHER 500u
 
-/* As in a row of ESTREAMS. */
+/* The values in a row of ESTREAMS. */
 enum { STREAM, VERSION, NAME, TIMESTAMP };
 
 struct streams {
@@ -27,7 +31,7 @@ struct streams {
     const char *pattern; /* NULL: all */
     /* The names that were met, each a struct span of copy_name. */
     struct buf names; /* pointers to them */
-    void *seen;       /* with --latest: a tree, by tsearch */
+    void *seen;       /* a tsearch tree of the names, for --latest */
 };
 
 static bool list_latest(struct streams *streams);
@@ -100,7 +104,7 @@ static bool list_by_name(struct streams *streams)
 {
     struct search *search = &streams->search;
     const uint64_t wanted = search->rows_max;
-    search->rows_max = UINT64_MAX; /* which are the first ones is known only at the end */
+    search->rows_max = UINT64_MAX; /* the first names are known only at the end */
     search_add(search, "COUNT", "10000");
     if (streams->pattern != NULL)
         add_any_key(search, streams->pattern);
@@ -147,7 +151,7 @@ static void take_name(void *ctx, const struct span row[SEARCH_VALUES_MAX])
     streams->search.rows++;
 }
 
-/* In one piece of memory, with a zero behind its bytes. */
+/* Copies a name into one allocation, with a NUL after its bytes. */
 static struct span *copy_name(struct span name)
 {
     struct span *copy = calloc(1, sizeof *copy + name.len + 1);
@@ -163,7 +167,7 @@ static int compare_names(const void *a, const void *b)
     return span_compare(*(const struct span *)a, *(const struct span *)b);
 }
 
-/* As people count: order-9 comes before order-10. */
+/* Compares names with their numbers by value, so that order-9 comes before order-10. */
 static int compare_pointed(const void *a, const void *b)
 {
     const struct span *left = *(const struct span *const *)a;
@@ -171,7 +175,7 @@ static int compare_pointed(const void *a, const void *b)
     return strverscmp((const char *)left->ptr, (const char *)right->ptr);
 }
 
-/* Those of the first `count` names that still have events. */
+/* Prints those of the first `count` names that still have events. */
 static bool print_names(struct streams *streams, size_t count)
 {
     struct span *const *names = (struct span *const *)streams->names.ptr;

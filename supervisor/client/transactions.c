@@ -1,4 +1,6 @@
-/* Sends ETRANSACTIONS, and prints its reply as a table or as lines of JSON. */
+/* Runs `sierradb transactions`, a client of ETRANSACTIONS. It lists the locks (holds) of open
+ * two-phase commits as a table or as lines of JSON, and names the buckets that didn't reply. With
+ * `settle`, it passes on the operator's decision about one transaction, which the node checks. */
 #include "supervisor/client/transactions.h"
 
 #include <stdio.h>
@@ -15,7 +17,7 @@ enum { ID, AGE, BUCKET, DECIDING, KEYS, STREAMS, COLUMNS };
 
 /* Views into the reply. */
 struct transaction {
-    struct span values[COLUMNS]; /* of a list: its items, as on the wire */
+    struct span values[COLUMNS]; /* a list has its items, as on the wire */
 };
 
 static bool is_settle(const struct options *options);
@@ -148,7 +150,7 @@ static struct transaction take_transaction(struct span *reply)
     return transaction;
 }
 
-/* An empty one behind the reply's end. */
+/* Takes the next item off a reply, or returns an empty one at its end. */
 static struct resp_item next_item(struct span *reply)
 {
     struct resp_item item;

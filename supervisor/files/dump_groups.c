@@ -1,5 +1,7 @@
-/* Changes of consumer groups as text. Groups and consumers appear by their numbers: the changes
- * that give the numbers may stand in an earlier segment. */
+/* Prints the changes of consumer groups as text, one on each line, for `sierradb dump`. They come
+ * from a log entry, or from a segment's snapshot file `groups`. Groups and consumers appear by
+ * their numbers, because the changes that name them may be in an earlier segment. A change that
+ * can't be read ends the list with DAMAGED. */
 #include "supervisor/files/dump_groups.h"
 
 #include <stdio.h>

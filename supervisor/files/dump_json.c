@@ -1,5 +1,8 @@
-/* A file of a data directory as lines of JSON. Hashes and ids of disks are texts of hexadecimal
- * digits, and positions of decimal ones, because many readers of JSON can't hold 64 bits. */
+/* The printer of `sierradb dump --json`, which writes one JSON object on each line, in ASCII.
+ *
+ * Hashes and disk ids are strings of hexadecimal digits, and positions of decimal ones, because
+ * many readers of JSON can't hold 64 bits. A user's bytes that aren't UTF-8 become
+ * {"hex":"ff00"}. */
 #include "supervisor/files/dump_json.h"
 
 #include <jansson.h>

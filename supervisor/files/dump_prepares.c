@@ -1,4 +1,9 @@
-/* The walk over events, prepares and their ends. */
+/* Describes a log's events and two-phase commits for `sierradb dump`: transactions with their
+ * events, prepares with the keys that they lock, their settlements, and a segment's file `holds`.
+ *
+ * Each function puts named values into a line, and ends it with a layout (dump_line.h). JSON shows
+ * the values, and text fills them into the layout, where {key} is a value, [key:...] is left out if
+ * that value is empty, and {*} stands for all others. */
 #include "supervisor/files/dump_prepares.h"
 
 #include "proto/extensions.h"
@@ -7,7 +12,7 @@
 #include "common/stream_name.h"
 #include "proto/messages.h"
 
-/* Of the values that put_names and put_content give to stored and to prepared events. */
+/* The layout of the values that put_names and put_content give to stored and to prepared events. */
 #define EVENT_LAYOUT                                                                               \
     "stream {stream}, name {name}[tags:, tags {tags}], metadata {metadata_bytes}, "                \
     "payload {payload_bytes}"
@@ -105,7 +110,7 @@ int dump_holds_file(const struct dump *dump, struct span bytes)
     return 0;
 }
 
-/* In text, what all events of a transaction share is on its entry's line. */
+/* Prints one event. Text has what all events of a transaction share on the entry's line instead. */
 static void dump_event(const struct dump *dump, const struct entry_head *head, uint32_t offset,
                        const struct event_view *event)
 {

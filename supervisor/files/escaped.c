@@ -1,4 +1,5 @@
-/* Other bytes can be commands to a terminal, also those that are UTF-8. */
+/* Quotes a user's bytes for a terminal. Only printable ASCII stays as it is, and all else becomes
+ * \xNN, because other bytes can be control sequences, even in valid UTF-8. */
 #include "supervisor/files/escaped.h"
 
 void escaped_print(struct buf *out, struct span bytes)

@@ -1,4 +1,10 @@
-/* meta.json is moved last, because no node starts on buckets without it. */
+/* Installs a restored store when a node starts. `sierradb archive restore` downloads into
+ * DIR/.incoming, and hands the result over as DIR/.restored.
+ *
+ * Under the directory's lock, the node's own data is removed, but only if it never had an event;
+ * otherwise the restored store is dropped with a warning. Then the buckets are moved in, and
+ * meta.json last, because no node starts on buckets without it. Each move is synced and may be
+ * repeated, so the next start finishes an interrupted one. */
 #include "supervisor/files/restored.h"
 
 #include <errno.h>
@@ -64,7 +70,7 @@ static bool remove_from_incoming(const char *dir, const char *name)
     return is_free;
 }
 
-/* It may have been moved before. */
+/* Moves one file or directory durably. A missing one counts as moved by an earlier start. */
 static enum err move(const char *from, const char *to, const char *name, struct buf *error)
 {
     const struct layout_path path = layout_path(from, name);

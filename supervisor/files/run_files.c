@@ -1,4 +1,9 @@
-/* Checks and prints the files of sorted runs (run_files.h). */
+/* Checks and prints the files of sorted runs, for `sierradb verify` and `sierradb dump`.
+ *
+ * A run is derived from sealed segments, and may hold copies of their events. A file is corrupt if
+ * it fails its own checks, and *outdated* if it still has the content of an event that the log has
+ * emptied. A running node may rewrite or remove a file meanwhile, so a failed check is repeated,
+ * and a missing file is no problem. */
 #include "supervisor/files/run_files.h"
 
 #include <inttypes.h>
@@ -176,7 +181,7 @@ static void print_header(const struct run_header *header, bool json)
            header->items, id->disk_id);
 }
 
-/* It is unpacked. */
+/* Prints one stream's slice, which must be unpacked. */
 static void print_slice(const struct slice *slice, size_t stored_len, bool json)
 {
     struct buf name = {0};

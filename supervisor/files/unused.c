@@ -1,4 +1,10 @@
-/* Only a log that can be read whole, and has neither an event nor a group, counts as unused. */
+/* Clears a data directory in which nothing was ever stored, so that its node can join a cluster or
+ * take a restored store.
+ *
+ * A directory counts as unused only if each log can be read without a problem, has no sealed
+ * segment, and has no data: no event, and for a join no group either. Any doubt keeps the data. The
+ * check is made under the directory's lock, and the removal is ordered so that the next start can
+ * finish an interrupted one. */
 #include "supervisor/files/unused.h"
 
 #include <errno.h>

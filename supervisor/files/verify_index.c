@@ -1,4 +1,7 @@
-/* Looks an event up in every way that the index offers (verify_index.h). */
+/* Checks for `sierradb verify` that a segment's index leads to an event of the log: by its id, by
+ * its stream and version, by its partition and sequence, and by each of its terms, such as its
+ * tags. A summary covers several segments, and only has to know these keys. Here `position` is the
+ * event's place in its segment. */
 #include "supervisor/files/verify_index.h"
 
 #include "bucketd/core/index/terms.h"

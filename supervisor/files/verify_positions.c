@@ -1,4 +1,11 @@
-/* Follows the positions and bounds of a log. */
+/* Checks the positions in a bucket's log for `sierradb verify`, entry by entry. The rules are:
+ *
+ * 1. Once positions have begun, every event has one.
+ * 2. A position lies in the bucket's *lane*, the share of each tick that no other bucket uses,
+ *    unless the event was inherited from a divided bucket.
+ * 3. Positions rise.
+ * 4. A position is above every position and *bound* of earlier terms. A bound is an entry by which
+ *    a leader records how far it may have promised to store nothing. */
 #include "supervisor/files/verify_positions.h"
 
 void verify_positions_on_entry(struct verify_positions *positions, uint64_t term, uint64_t bound)

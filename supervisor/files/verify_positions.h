@@ -6,9 +6,9 @@
 /* Zeroed but for the lane, it stands at the beginning of a log. */
 struct verify_positions {
     struct lane lane;
-    uint64_t last;  /* of the last event that has one */
+    uint64_t last;  /* the position of the last event that has one */
     uint64_t high;  /* the highest position or bound */
-    uint64_t term;  /* of the last entry */
+    uint64_t term;  /* the term of the last entry */
     uint64_t floor; /* `high` when that term began */
     /* That term's events may be those of a divided bucket, whose lane was wider
      * (bucketd/core/division.h). */

@@ -1,6 +1,10 @@
-/* The supervisor's part of a stop with an archive; archived/core/stop.c has the algorithm. It
- * passes on what the nodes wait for, stops netd's intake where the store ends, and says in the end
- * whether the archive is complete. */
+/* The supervisor's part of a stop with an archive; archived/core/stop.c has the algorithm.
+ *
+ * A stopping node wants the archive to reach a consistent cut after its last event. The supervisor
+ * passes on the position that other stopping nodes wait for, and stops netd's intake if the whole
+ * store is ending. It asks each bucket for its last position just before it stops it. In the end it
+ * reports the archive as complete only if the cut covers them all; a bucket that hasn't answered
+ * counts as not covered. */
 #include "supervisor/node/internal.h"
 
 /* A stopping node repeats its target with each gossip. */

@@ -1,5 +1,12 @@
-/* The node's part when the cluster changes: it stores the list of nodes, and runs the buckets that
- * come. netd decides (netd/cluster/moves.c). */
+/* The supervisor's part when the cluster changes; netd decides (netd/cluster/moves.c).
+ *
+ * - For `cluster add`, it opens a healthy single node to others, by storing a first membership
+ *   list.
+ * - It stores each newer list in meta.json, and retries if the disk refuses.
+ * - It starts a bucket's process when a leader asks this node to hold a replica, and forgets the
+ *   bucket when the replica is released.
+ *
+ * The processes learn of a raised data format from here only after meta.json has it. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,7 +28,8 @@ static void on_roster(struct node *node);
 static void save_meta(struct node *node, uint64_t now_ms);
 static void restart_alone(struct node *node, uint64_t now_ms);
 
-/* With a list: those that are here, wanted or not. The others' leaders will ask for them. */
+/* Finds the buckets to run. With a list, those are the ones on this disk, wanted or not; the
+ * leaders of the others will ask for them. */
 unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets)
 {
     const struct config *config = node->config;
@@ -63,7 +71,8 @@ void grow_log_placement(const struct node *node)
 
 /* --- A single node opens --- */
 
-/* Again for a node that has done so: its netd may have found the port taken. */
+/* Opens the node. One that is open already tells netd again, which may have found the port
+ * taken. */
 enum err grow_open(struct node *node, struct buf *error)
 {
     struct config *config = node->config;
@@ -80,7 +89,8 @@ enum err grow_open(struct node *node, struct buf *error)
     return ERR_OK;
 }
 
-/* What a bucket can't read, it can't pass on; and to vote, its log must name its disk. */
+/* Whether all buckets are healthy. A bucket can't pass on what it can't read, and to vote, its log
+ * must name its disk. */
 static bool may_open(const struct node *node, struct buf *error)
 {
     const struct config *config = node->config;
@@ -217,7 +227,8 @@ static void save_meta(struct node *node, uint64_t now_ms)
     buf_release(&error);
 }
 
-/* One after the other, so that each is back soon. Requests wait meanwhile. */
+/* Restarts the buckets that still run as those of a single node, one at a time, so that each is
+ * back soon. Requests wait meanwhile. */
 static void restart_alone(struct node *node, uint64_t now_ms)
 {
     unsigned next = 0;

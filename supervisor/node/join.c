@@ -1,5 +1,9 @@
-/* The first start of a node that joins a cluster. netd asks for it, in its sandbox, and ends with
- * the answer (netd/peers/join.h). */
+/* Joins a cluster at a node's first start, before it has any data.
+ *
+ * The supervisor draws a random number for the new data directory, and starts a netd only to ask
+ * the cluster, because netd alone talks to the network. That netd writes the reply into a file in
+ * memory, and exits (netd/peers/join.h); if it crashes, it is started again. meta.json is created
+ * only from a reply that admits the node, so a refused or interrupted join stores nothing. */
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/mman.h>

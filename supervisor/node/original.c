@@ -1,4 +1,9 @@
-/* Recognises the original's data, its environment variables, and its default paths. */
+/* Protects users who start this program in the place of the original SierraDB, which has the same
+ * name but other files and settings.
+ *
+ * A data directory of the original is recognised by its meta.json or a segment's magic, and is
+ * refused unchanged. Its environment variables, configuration files and default directories each
+ * get a warning, because they would otherwise be ignored in silence. */
 #include "supervisor/node/original.h"
 
 #include <ctype.h>
@@ -92,7 +97,7 @@ static bool has_its_segment(const char *dir)
     return found;
 }
 
-/* It has had both byte orders. */
+/* Whether the file begins with the original's magic, which has had both byte orders. */
 static bool begins_with_magic(const char *path)
 {
     char magic[4];
@@ -155,7 +160,7 @@ static void warn_of_dir(const struct config *config, const char *dir)
                   dir, config->dir);
 }
 
-/* By the XDG Base Directory Specification. */
+/* Builds a path by the XDG Base Directory Specification. */
 static void user_path(const char *variable, const char *in_home, const char *name,
                       char path[static PATH_MAX])
 {

@@ -1,4 +1,9 @@
-/* Tells processes that are busy from those that hang. */
+/* Tells a process that is busy from one that hangs, while it owes an answer. The module is pure.
+ *
+ * Once a second, the caller passes what the process has done. Any I/O call, or a wait for a disk,
+ * resets its idle time, so a long recovery is never taken for a hang. A process that only computes
+ * is charged the CPU time that it got, and one that sleeps the whole second. It hangs when that sum
+ * reaches PATIENCE_IDLE_MS. */
 #include "supervisor/node/patience.h"
 
 #include "common/bytes.h"

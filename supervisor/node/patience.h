@@ -11,9 +11,9 @@
 
 /* Seconds are counted, not measured: while the whole machine stands still, nobody counts. */
 #define PATIENCE_LOOK_MS 1000u
-/* It owes an answer for so long: it is shown as silent. */
+/* A process that owes an answer for this long is shown as silent. */
 #define PATIENCE_SILENT_MS 5000u
-/* It has been idle for so long meanwhile: it hangs. */
+/* A process that has been idle for this long meanwhile hangs. */
 #define PATIENCE_IDLE_MS 12000u
 
 struct patience {

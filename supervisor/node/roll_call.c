@@ -1,4 +1,7 @@
-/* The node runs one roll call at a time, and keeps its result until the next one begins. */
+/* Runs the *roll call* of `sierradb archive restore`, which asks who runs at the addresses of the
+ * archived store's members. A netd is started for that alone, and writes its result into a file in
+ * memory. The command polls with an id. The node runs one roll call at a time, and keeps its result
+ * until one with another id begins. */
 #include "supervisor/node/roll_call.h"
 
 #include <stdlib.h>

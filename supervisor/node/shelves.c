@@ -1,4 +1,10 @@
-/* Anonymous files of a fixed length, whose blocks tell how much memory they take. */
+/* Makes and sizes the *shelves*: the shared memory in which each bucket's process keeps its read
+ * cache, and from which netd reads it.
+ *
+ * A shelf is an anonymous file of a sealed length, with one descriptor that can write and one that
+ * can't. It takes memory only where it is written, so its blocks tell its use. Once a second, the
+ * limit for all shelves is fitted to the machine's available memory, and divided among the buckets
+ * that run. If shelves can't be made, there are none, and reads ask the buckets. */
 #include "supervisor/node/shelves.h"
 
 #include <errno.h>
@@ -32,7 +38,7 @@ static int make_file(size_t len)
     return -1;
 }
 
-/* A further descriptor that can't write. */
+/* Opens the file again, read-only. */
 static int open_readable(int fd)
 {
     char path[64];
@@ -48,7 +54,7 @@ void shelves_make(struct shelves *shelves, const struct config *config, uint64_t
     uint32_t partitions = slot_count_bound(config->bucket.count, config->partition.count);
     unsigned buckets =
         config->bucket.ids_count > 0 ? config->bucket.ids_count : config->bucket.count;
-    struct rlimit file_bytes; /* it counts for these files, too */
+    struct rlimit file_bytes; /* the limit on file sizes applies to these files, too */
     ASSERT(getrlimit(RLIMIT_FSIZE, &file_bytes) == 0);
     const size_t len =
         shelf_len(min_u64(range.most_bytes / max_u64(sharers, 1), file_bytes.rlim_cur), partitions);

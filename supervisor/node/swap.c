@@ -1,4 +1,7 @@
-/* Looks at the directories, takes the step that split_rules.c names, and looks again. All of them
+/* Replaces the parents' directory by the children's, at the first start after a split has switched
+ * meta.json: DIR/buckets moves into DIR/previous, and DIR/next/buckets takes its place.
+ *
+ * Looks at the directories, takes the step that split_rules.c names, and looks again. All of them
  * are synced before each look, so a step never builds on a change that a power failure could undo,
  * even if an earlier process made it. */
 #include "supervisor/node/swap.h"

@@ -1,5 +1,8 @@
-/* Adds up the nodes' notes. What is wrong with the archive is no problem of the cluster: a rolling
- * restart that waits for "nothing is wrong" may be what repairs it. */
+/* Builds the field "archive" of a node's or the cluster's status, from the nodes' notes. It shows
+ * the worst case: the lowest archived position, the longest lag, and every error.
+ *
+ * An error of the archive doesn't count as a problem of the cluster, because a rolling restart that
+ * waits for "nothing is wrong" may be what repairs it. */
 #include "supervisor/operator/archive_json.h"
 
 #include <inttypes.h>

@@ -1,4 +1,6 @@
-/* The cut, the lag and the recovery point, and a note for all that needs an operator. */
+/* Prints the archive's lines in `status` and `cluster status`, from the status's field "archive":
+ * the position up to which it has all events, its lag, and the age of the recovery point. Each
+ * error, and the buckets that no node ships, get a `note:` line. */
 #include "supervisor/operator/archive_lines.h"
 
 #include <stdlib.h>

@@ -1,4 +1,9 @@
-/* cluster add, cluster remove, cluster keep, cluster autoreplace, cluster rebalance. */
+/* Runs `sierradb cluster add`, `remove`, `keep`, `autoreplace` and `rebalance`.
+ *
+ * Each sends one change_req to the local supervisor; the nodes do the work, also without the
+ * command. `add` then prints how to start the next node. `remove` polls the cluster's status until
+ * the node is known to hold nothing (leaving.c), and fails if the removal is undone or the local
+ * node stops answering. */
 #include "supervisor/operator/change.h"
 
 #include <stdio.h>
@@ -113,7 +118,7 @@ static int run(const struct options *options, enum node_change change)
 
 /* --- add --- */
 
-/* As a shell takes it. */
+/* Prints one word, quoted for a shell if it needs that. */
 static void print_word(struct span text)
 {
     static const char plain[] =

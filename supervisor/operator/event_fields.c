@@ -1,4 +1,7 @@
-/* The rules of XADD (netd/commands/args_streams.c) for fields that come from a line. */
+/* Turns an imported line with `fields` into the event that XADD would make of them, by the same
+ * rules (netd/commands/args/xadd.c). Without a field `event_name`, the line stays a plain entry.
+ * With one, the fields must be among event_name, payload, metadata, timestamp and tags, each once
+ * and valid, or the line is refused. */
 #include "supervisor/operator/event_fields.h"
 
 #include "common/event_tags.h"

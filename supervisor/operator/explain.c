@@ -1,4 +1,6 @@
-/* Looks at the directory as its owner or a stranger would. */
+/* Checks that a command can work on a directory, and otherwise says on stderr why not and what to
+ * do. The directory must exist, be readable by this user, not belong to the original SierraDB, and
+ * have a meta.json. */
 #include "supervisor/operator/explain.h"
 
 #include <dirent.h>

@@ -1,4 +1,10 @@
-/* What a node that is to go still has. */
+/* Decides from the cluster's reports whether a removed node holds nothing any more, so that
+ * `cluster remove` may say that it can be stopped.
+ *
+ * A live node is empty once it has told what it holds, and no replica is listed on it. An
+ * unreachable one is empty only if none has been listed for LEAVING_AWAY_MS, all replicas that stay
+ * are known, and none is moving. Missing news never counts as empty, because a netd that has just
+ * started has heard of no replica yet. */
 #include "supervisor/operator/leaving.h"
 
 void leaving_look(struct leaving *leaving, const struct msg_cluster_reply *reply, uint64_t now_ms)

@@ -1,5 +1,9 @@
-/* Merges the sources from their ends on, a page of each at a time. That needs only positions and
- * times; the events themselves are read afterwards, one by one. */
+/* Finds the last events of several *sources* (streams or partitions) together, for `sierradb tail`.
+ *
+ * Each source is scanned backwards in pages that have only numbers and times, and the pages are
+ * merged by time until enough events are found. A source's own events keep their order, whatever
+ * their timestamps are. newest_read then fetches the chosen events, oldest first, and skips any
+ * that was deleted meanwhile. */
 #include "supervisor/operator/newest.h"
 
 #include <stdio.h>
@@ -13,7 +17,7 @@
 #define PAGE_EVENTS_MAX 1000u
 #define FIELDS_MAX      16u
 #define NOTICE_S        2
-/* So many events are asked for before the first of them is read. */
+/* Requests for this many events are pipelined. */
 #define BATCH_EVENTS 100u
 
 struct newest_event {
@@ -107,7 +111,7 @@ enum err newest_find(struct newest *newest, struct resp_client *client,
     return ERR_OK;
 }
 
-/* Until each page has an event, or its source has none left: a filter may pass over many. */
+/* Reads until each page has an event or its source has none left, since a filter may skip many. */
 static enum err load_pages(struct search *search)
 {
     struct buf commands = {0};
@@ -135,7 +139,7 @@ static enum err load_pages(struct search *search)
     return err;
 }
 
-/* Who waits for long learns what for. */
+/* Whether the time limit has passed. A long search also tells the user what it is doing. */
 static bool is_late(struct search *search)
 {
     time_t seconds = time(NULL) - search->begin;

@@ -1,4 +1,7 @@
-/* Adds up each group's parked events, and says what to do about them. */
+/* Writes the notes of `status` and `cluster status` on consumer groups with parked events, which no
+ * consumer gets until an operator acts. The counts come from the local buckets' statistics, added
+ * up by group, or from INFO for the whole cluster. The first NOTES_MAX groups each get a note with
+ * the commands to run, and the rest are counted. */
 #include "supervisor/operator/parked_notes.h"
 
 #include "common/cli/text.h"
@@ -6,7 +9,7 @@
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/group_list.h"
 
-/* So many groups are named. */
+/* Only this many groups get a note of their own. */
 #define NOTES_MAX 5U
 
 static void add_part(json_t *groups, json_t *by_label, struct span part);

@@ -1,5 +1,7 @@
-/* Tells local paths from their look-alikes. Messages leave out the text: URLs may hold passwords.
- */
+/* Refuses arguments that Linux would take for a local path although the user means something else:
+ * a URL, HOST:PATH, an unexpanded ~, or -. A backup would otherwise land on this machine unnoticed.
+ * If such a file exists already, paths_check only warns. Messages never quote the argument, because
+ * a URL may hold a password. */
 #include "supervisor/operator/paths.h"
 
 #include <ctype.h>
@@ -63,7 +65,8 @@ static struct mistake mistake_in(const char *path)
     return (struct mistake){0};
 }
 
-/* As scp, rsync and rclone write it. The colon of a time of day has a digit after it. */
+/* Whether the path names a host, as scp, rsync and rclone write it. The colon in a time of day has
+ * a digit after it, and doesn't count. */
 static bool is_on_host(const char *path)
 {
     const size_t len = strcspn(path, ":/");

@@ -1,4 +1,10 @@
-/* Follows where the lines are in each partition. */
+/* Keeps sequences unchanged when `sierradb append` imports a copy of a store.
+ *
+ * Each line of `$deletions` is stored as a *placeholder*, an erased event that deletes nothing, so
+ * that the later events keep their sequences and checkpoints stay valid. It must come directly
+ * after the line before it in its partition. So this file tracks, for each partition, where the
+ * imported lines end and where the store ended. If the store has gone on further, the placeholder
+ * is only looked up, and counts as left out unless an earlier run has stored it. */
 #include "supervisor/operator/placeholders.h"
 
 #include <stdlib.h>
@@ -52,7 +58,7 @@ void placeholders_on_stored(struct placeholders *placeholders, struct span reply
     }
 }
 
-/* Without its id, a second run would store it again. */
+/* A line without its id is left out, because a second run would store it again. */
 bool placeholders_find(struct placeholders *placeholders, const struct event_line *line,
                        uint32_t *ret_partition)
 {

@@ -1,4 +1,8 @@
-/* Prints due times, and remembers the streams that end in a schedule or have a retention. */
+/* Handles scheduled events in the lines of `sierradb tail` and `sierradb append`.
+ *
+ * An export shows a schedule's due time. An import stores the event without its timer, and doesn't
+ * apply XCFGSET's retention settings either. So it tracks the streams whose last line is a
+ * schedule, and those whose last setting is in force, and warns of both in the end. */
 #include "supervisor/operator/schedules.h"
 
 #include <jansson.h>

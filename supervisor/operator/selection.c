@@ -1,4 +1,10 @@
-/* Tells names from patterns, and writes the filter for the server. */
+/* Turns the arguments of `sierradb tail` into the events to print.
+ *
+ * If all arguments are plain names, the selection is a list of streams. A pattern, a key such as
+ * $ce-order, --all, --after or --since makes it a filter over all events instead (`of_all`), which
+ * is packed as the arguments MATCH, EVENT and TAGS for the server. A word is a pattern if it has *,
+ * ? or [ without a backslash. Combinations that can't be followed are refused, and those that
+ * probably match nothing get a warning. */
 #include "supervisor/operator/selection.h"
 
 #include <stdio.h>
@@ -197,7 +203,7 @@ static bool add_stream(struct selection *selection, const char *text)
     return true;
 }
 
-/* It becomes a filter, which also works on partitions, where positions are off. */
+/* Adds a key such as $ce-order as a filter, which also works on partitions if positions are off. */
 static bool add_key(struct selection *selection, const char *text)
 {
     const struct options *options = selection->options;

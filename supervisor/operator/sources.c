@@ -1,4 +1,11 @@
-/* The checkpoints of streams, partitions and `$all`. */
+/* Keeps the checkpoints of `sierradb tail`, so that a lost connection neither loses nor repeats an
+ * event.
+ *
+ * A *source* is a stream, a partition, or a key in the global order. Each has `next`, the version,
+ * sequence or position from which events are still to be printed, and `end`, where it ended when
+ * the command began. A new subscription starts FROM the checkpoints, and sources_move tells an
+ * event that was printed already. `unfinished` counts the sources whose `next` is before their
+ * `end`. */
 #include "supervisor/operator/sources.h"
 
 #include <stdio.h>
@@ -9,7 +16,7 @@
 #include "proto/client/push.h"
 #include "proto/client/scan_reply.h"
 
-/* Of an end. */
+/* An end that isn't known yet. */
 #define UNKNOWN UINT64_MAX
 
 static const struct source_words words_of[] = {
@@ -136,8 +143,9 @@ static enum err ask_ends(struct sources *sources, struct resp_client *client, st
     return err;
 }
 
-/* Who may only read streams of certain names may not ask where a partition ends. But a subscription
- * with these patterns tells of each partition where it begins, and that is the end. */
+/* Finds the ends for a user who may read only certain streams, and so may not ask where a partition
+ * ends. A subscription with that user's patterns tells where it begins in each partition, which is
+ * the end. */
 static enum err watch_ends(struct sources *sources, struct resp_client *client, struct buf *why)
 {
     static const char *const words[] = {
@@ -174,7 +182,7 @@ static enum err watch_ends(struct sources *sources, struct resp_client *client, 
         err = resp_client_send(client, buf_span(&command)) ? ERR_OK : ERR_DOWN;
     while (err == ERR_OK && (err = resp_client_read(client, &reply)) == ERR_OK &&
            reply.ptr[0] == '>')
-        ; /* what was on its way */
+        ; /* skips the pushes that were on their way */
     buf_release(&command);
     return err;
 }

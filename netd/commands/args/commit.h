@@ -20,7 +20,7 @@ struct commit_clause {
     union {
         struct rec_guard guard; /* EXPECT, INTACT */
         struct {
-            struct eunless_args condition; /* its filter is valid until the next clause */
+            struct eunless_args condition; /* the filter is valid until the next clause */
             bool has_token;
             uint64_t token;
         } unless;
@@ -40,7 +40,7 @@ struct commit_parser {
     struct key scope;
     struct span command_id; /* empty: there is no COMMAND */
 
-    uint32_t guards, events; /* so far */
+    uint32_t guards, events; /* the clauses parsed so far */
     struct query_size size;
     /* cached, because most clauses name one stream, whose key costs a SHA-1 */
     struct key last_stream;

@@ -77,7 +77,7 @@ bool args_trim_option(struct args *args, struct trim_args *trim)
     }
     struct entry_id id;
     if (!text_parse_id(args->at->value, 0, &id))
-        return args_entry_id(args, &id) /* which writes the error */;
+        return args_entry_id(args, &id) /* fails, and writes the error */;
     args->at++;
     args->left--;
     trim->number = id.number + (id.sub > 1 && id.number < UINT64_MAX); /* ids end in 1 */

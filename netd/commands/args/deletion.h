@@ -11,7 +11,7 @@ bool args_end_trim(struct args *args, struct trim_args *trim);
 /* XTRIM's arguments behind the key. */
 bool args_xtrim(struct args *args, struct trim_args *ret_trim);
 
-/* This stands for the version of an id that no event can have. */
+/* The version of an id that no event can have. */
 #define NO_VERSION UINT64_MAX
 /* Takes all further arguments as ids, and adds their versions (uint64_t), in their order. */
 bool args_versions(struct args *args, struct buf *versions);

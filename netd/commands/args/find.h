@@ -11,7 +11,7 @@ struct find_args {
     struct span text;
     struct buf filter; /* filter_word records; the caller releases it, after an error, too */
     uint64_t since_ms, until_ms, count;
-    struct event_form form; /* as the connection has it, until FIELDS is given */
+    struct event_form form; /* the connection's form, unless FIELDS is given */
 };
 
 /* A search's place in one bucket, with the fields of find_req. */

@@ -7,7 +7,8 @@
 
 #include "netd/commands/args/groups.h"
 
-/* These complete a request whose op is set. Its config is packed into `packed`, which is empty. */
+/* The next three complete a request whose op is set. Its config is packed into `packed`, which is
+ * empty. */
 bool args_group_start(struct args *id, const struct key *key, struct msg_group_req *req);
 /* Parses the options that follow the start. */
 bool args_group_options(struct args *args, const struct key *key, struct msg_group_req *req,

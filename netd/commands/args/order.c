@@ -115,7 +115,7 @@ bool args_ids_after(struct args *args, struct order_range *ret_range)
 {
     struct entry_id id;
     if (!text_parse_id(args->at->value, 0, &id))
-        return args_entry_id(args, &id); /* which writes the error */
+        return args_entry_id(args, &id); /* fails, and writes the error */
     if (!is_order_id(args, id.number))
         return false;
     args->at++;

@@ -130,7 +130,7 @@ static bool parse_after(struct args *args, unsigned *given, uint64_t *after)
     return true;
 }
 
-/* What XADD returns looks like the id of a position, but is a stream's version. */
+/* An id that XADD returns looks like that of a position, but is a stream's version. */
 static bool parse_position(struct args *args, const char *what, uint64_t *ret_position)
 {
     struct entry_id id;

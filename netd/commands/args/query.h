@@ -10,7 +10,7 @@
 
 #include "netd/commands/args.h"
 
-/* What counts against QUERY_WORDS_MAX. A query without items counts as one item. */
+/* The counts that QUERY_WORDS_MAX limits. A query without items counts as one item. */
 struct query_size {
     uint32_t items, tags, names;
 };
@@ -27,11 +27,11 @@ struct equery_args {
     struct query_args query;
     struct deciding_args deciding;
     bool reverse;
-    uint64_t position; /* AFTER, or (reverse) BEFORE: POSITION_MAX for + */
+    uint64_t position; /* the value of AFTER or BEFORE; POSITION_MAX for + */
     uint64_t count;
     bool block;
     uint64_t block_ms;
-    struct event_form form; /* as the caller has set it, until FIELDS is given */
+    struct event_form form; /* the caller's form, unless FIELDS is given */
 };
 
 struct eunless_args {

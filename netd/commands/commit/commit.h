@@ -18,7 +18,7 @@
 #include "netd/commands/args/commit.h"
 #include "netd/commands/exec/exec.h"
 
-/* What a conflict tells of a guard. */
+/* The facts about a guard that a conflict's reply needs. */
 struct commit_guard {
     enum clause_kind kind;
     uint32_t partition;
@@ -31,9 +31,9 @@ struct commit {
     struct buf keys; /* struct hash_entry: what it has in its connection's commit_keys */
     uint8_t request_id[TOKEN_LEN_MAX];
 
-    /* With COMMAND: */
+    /* The next fields are used only with COMMAND. */
     struct uuid scope_key;
-    struct rec_guard command; /* its kind is GUARD_COMMAND only then */
+    struct rec_guard command; /* has the kind GUARD_COMMAND only then */
     bool asks_command;        /* a refusal by one bucket doesn't rule out a repeat in another */
     struct buf packed_command;
 
@@ -54,7 +54,7 @@ bool commit_is_deciding(const struct command *command, const struct resp_arg *ar
                         uint32_t count);
 /* Applies the options to a read. HANDLED_LATER: it may begin. */
 enum handled commit_begin_read(struct request *request, const struct deciding_args *deciding);
-/* For request->range.then: replies with the stream's page and its state. */
+/* Replies with the stream's page and its state, as request->range.then. */
 void commit_answer_state(struct request *request);
 /* Writes the field `token` of a page that this lookup has read. */
 void commit_write_token(struct buf *out, int proto, const struct lookup *lookup);

@@ -11,15 +11,15 @@
 #include "netd/commands/command.h"
 #include "netd/commands/groups/acks.h"
 
-/* What one append command adds to the transaction. */
+/* One append command's share of the transaction. */
 struct exec_append {
     const struct command *command;
     struct uuid partition_key;
     bool given_id, given_key;     /* the flags of struct request_append */
-    uint64_t first, count;        /* its events, among those of all commands */
-    size_t events_at, events_end; /* their records in the request's bytes */
+    uint64_t first, count;        /* the command's events, among those of all commands */
+    size_t events_at, events_end; /* the events' records in the request's bytes */
     size_t trims_at, trims_end;   /* ... and in its trims */
-    uint32_t key;                 /* by exec_keys_pack: the index of its partition key */
+    uint32_t key;                 /* the index of its partition key, set by exec_keys_pack */
     uint64_t first_in_key;        /* ... and its first event among those of that key */
     uint64_t first_sequence;      /* once it is stored */
     bool (*write)(struct request *request, const struct msg_append_reply *reply);
@@ -28,7 +28,7 @@ struct exec_append {
 /* A watched stream, or a guard of ECOMMIT. */
 struct exec_guard {
     struct uuid partition_key;
-    size_t record_at, record_end; /* in guard_records */
+    size_t record_at, record_end; /* offsets in guard_records */
 };
 
 /* One EUNLESS. */
@@ -36,7 +36,7 @@ struct exec_condition {
     struct uuid partition_key;
     uint32_t partition;
     uint32_t key;                 /* the index of its partition key */
-    size_t record_at, record_end; /* in condition_records */
+    size_t record_at, record_end; /* offsets in condition_records */
 };
 
 /* The keys of a transaction as the coordinator takes them. Zeroed is empty. */
@@ -52,7 +52,7 @@ enum exec_outcome {
 };
 
 struct exec {
-    struct replies replies; /* of the queued commands */
+    struct replies replies; /* the replies of the queued commands */
     struct request *request;
     struct transaction transaction;
     struct queued *next; /* command whose turn it is */
@@ -87,7 +87,8 @@ bool watch_lacks_a_stream(const struct exec *exec);
 /* --- appends.c --- */
 /* Packs the events of all appends into EXEC's own request. HANDLED_LATER: they can be sent. */
 enum handled exec_appends_prepare(struct exec *exec, struct buf *error);
-/* These are its steps. Between the first two, one append packs its events into the request. */
+/* The next three are its steps. Between the first two, one append packs its events into the
+ * request. */
 void exec_append_begin(struct exec *exec, const struct command *command);
 void exec_append_end(struct exec *exec);
 /* Chooses between one entry and two phases. Without appends, it only fills exec->keys. */

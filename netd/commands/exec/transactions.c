@@ -70,7 +70,7 @@ enum handled cmd_etransactions(struct request *request, struct args *args)
     ASSERT(request->holds_task != NULL);
     *request->holds_task = task;
     request->cancel = cancel;
-    request->read_ns = 0; /* it is neither an append nor a read */
+    request->read_ns = 0; /* the command counts as neither an append nor a read */
     return HANDLED_LATER;
 }
 

@@ -13,7 +13,7 @@
 struct ack_command {
     struct buf key; /* the key as buckets know it */
     struct span group;
-    uint64_t count; /* its ids that no command before it has */
+    uint64_t count; /* the ids that no earlier command has named */
 };
 
 struct ack_id {

@@ -22,6 +22,6 @@ void group_acks_add_ticket(struct group_acks *acks, const struct key *key, struc
  * written. */
 bool group_acks_pack(struct group_acks *acks, struct request *request);
 bool group_acks_are_in(const struct group_acks *acks, uint32_t partition);
-/* What the next XACK answers, once the transaction is stored. */
+/* Returns the next XACK's reply, once the transaction is stored. */
 uint64_t group_acks_next_reply(struct group_acks *acks);
 void group_acks_release(struct group_acks *acks);

@@ -17,17 +17,17 @@
 #define NEWS_MS_MAX 100u
 
 struct source {
-    struct waiter waiter; /* with BLOCK */
+    struct waiter waiter; /* used only with BLOCK */
     struct group_work *work;
     struct key key;
-    bool is_new;             /* its id is > */
+    bool is_new;             /* the key's id is > */
     struct group_place from; /* otherwise, where its history is read from */
 };
 
 /* A bucket has given events for a key, or may have. */
 struct gift {
     uint32_t source, bucket;
-    bool answered; /* they are in the reply */
+    bool answered; /* the events are in the reply */
 };
 
 struct group_reading {

@@ -17,9 +17,9 @@ typedef void group_step(struct group_work *work);
 
 struct group_work {
     struct request *request;
-    struct key key;           /* its text is the client's */
+    struct key key;           /* the key's text is as the client wrote it */
     struct buf key_text;      /* the key as buckets know it */
-    struct msg_group_req req; /* what the buckets are asked */
+    struct msg_group_req req; /* the request to the buckets */
     struct buf places;        /* struct group_place: the events that it is about */
     struct buf packed;        /* places or a config, as they travel */
     struct buf tickets;       /* the packed tickets */

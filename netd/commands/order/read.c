@@ -32,7 +32,7 @@
 
 struct ordered_read {
     struct request *request;
-    struct ordered_args asked; /* its views are not valid; request->bytes has the key */
+    struct ordered_args asked; /* the views in it are invalid; request->bytes has the key */
     void (*step)(struct ordered_read *read);
     struct order_filters filters;
     struct order_reader reader;
@@ -41,18 +41,18 @@ struct ordered_read {
     uint64_t late_ms;
     uint64_t found; /* events in `body` */
     struct buf body;
-    struct order_range rest; /* of a long reply, behind `body` */
-    uint64_t counted;        /* its events that aren't written yet */
+    struct order_range rest; /* the range of a long reply that follows `body` */
+    uint64_t counted;        /* the events of `rest` that aren't written yet */
     bool is_answered;
-    uint64_t charged; /* among the memory of blocked reads */
+    uint64_t charged; /* the bytes charged to the memory of blocked reads */
 
-    /* For asked.projecting: */
-    struct deletion_merge *deletions; /* it reads through `reader`; NULL: none */
+    /* The next fields serve the options in asked.projecting. */
+    struct deletion_merge *deletions; /* merges deletions into `reader`, or is NULL */
     struct buf rows;                  /* struct page_row, for each event in `body` */
-    uint64_t page_count;              /* what the client has asked for, once `count` was raised */
+    uint64_t page_count;              /* the client's COUNT, once `count` was raised */
     uint64_t cut_at; /* the position of the first event that was taken back; 0: none */
     struct buf name;
-    uint64_t oldest_ms; /* as in named_reader */
+    uint64_t oldest_ms; /* the time of the page's first event */
 };
 
 static void on_turn(struct request *request);

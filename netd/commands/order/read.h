@@ -7,7 +7,7 @@
 enum ordered_reply {
     ORDERED_POSITION, /* the end of the store, and no events */
     ORDERED_XRANGE,   /* all events that are asked for, however many */
-    ORDERED_XREAD,    /* these two end at network.reply_bytes, and after a second */
+    ORDERED_XREAD,    /* XREAD and ESCAN end at network.reply_bytes, and after a second */
     ORDERED_ESCAN,
 };
 
