@@ -101,6 +101,8 @@ def wait_until_gone(
     until = time.monotonic() + (timeout_s if timeout_s is not None else float("inf"))
     wanted, searched = [], set()
     for one in erased:
+        if isinstance(one, list):
+            raise TypeError("expected an erasure or a stream, not a list: pass several as wait_until_gone(*erased)")
         stream, receipt = (one, None) if isinstance(one, str) else (one.stream, one.receipt)
         if receipt is not None:
             wanted.append((stream, receipt))

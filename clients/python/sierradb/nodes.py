@@ -65,6 +65,8 @@ class Nodes:
     """A leader's address may lead elsewhere from here, even to another store. So a node is asked who it is first."""
 
     def __init__(self, urls: Sequence[str], defaults: dict[str, Any], *, routes: bool) -> None:
+        if wrong := [url for url in urls if not isinstance(url, str)]:
+            raise TypeError(f"expected a URL, not a {type(wrong[0]).__name__}: pass several as Client(*urls)")
         self.listed = [parse_node(url, defaults) for text in urls for url in text.split()]
         if not self.listed:
             raise ValueError("expected the URL of at least one node, such as redis://localhost:9090")

@@ -44,6 +44,8 @@ class Cursor:
         """Without a deadline, each page has its own. `with_state`, the first page is kept as `state`."""
         if isinstance(source, str) and source.startswith("$") and not is_ordered(source):
             raise ValueError(f"expected a stream, $all, $ce-NAME, $et-TYPE, $tag-TAG or a Query, not {source!r}")
+        if isinstance(after, str) and after.isdecimal():  # Replies and JSON have positions as strings.
+            after = int(after)
         self.source, self.last, self.backwards, self.left = source, after, backwards, limit
         self._is_linearizable, self._deadline = linearizable, deadline
         self._has_older_path = has_older_path

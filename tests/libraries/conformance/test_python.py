@@ -38,6 +38,13 @@ def test_both_clients_have_the_same_methods():
     assert methods(Client) == methods(AsyncClient) and methods(sierradb.View) == methods(sierradb.AsyncView)
 
 
+def test_a_position_may_be_a_string(db, name):
+    db.append(NewEvent(name, name, 0))
+    db.append(NewEvent(name, name, 1))
+    first, second = db.read(f"$et-{name}")
+    assert list(db.read(f"$et-{name}", str(first.position))) == [second]
+
+
 def test_mistakes_are_named(db, connect, store, name):
     """10, and others."""
     query = Query("school", tags=[name], match=[shop.SCHOOL])
@@ -55,6 +62,8 @@ def test_mistakes_are_named(db, connect, store, name):
         (lambda: db.work(Group(name, "g"), lambda view, event: None, batch=0), ValueError, "a batch of 1"),
         (lambda: db.decide(lambda view: view.fold(name, 0, lambda *_: Decimal(1), Snapshots(int, 1))), TypeError,
          "check its state_type"),
+        (lambda: connect(store.urls()), TypeError, r"Client\(\*urls\)"),
+        (lambda: db.wait_until_gone(db.erase_tag(name)), TypeError, r"wait_until_gone\(\*erased\)"),
         (lambda: connect(ssl=True), ValueError, "no option `ssl`"),
         (lambda: db.append(), ValueError, "at least one event"),
         (lambda: db.append(NewEvent(name, "E", tags="ann")), TypeError, "a list of tags"),
