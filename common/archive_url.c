@@ -1,4 +1,9 @@
-/* Only characters that no server or library encodes in its own way are allowed. */
+/* Checks and splits the addresses in the archive's settings: its URL, the S3 endpoint, the provider
+ * of credentials and the proxy. Each parser returns NULL, or else what it expected.
+ *
+ * S3 addresses may have only characters that no server or library encodes in its own way. A
+ * provider may use plain HTTP only on a loopback or link-local address, so that credentials never
+ * cross a network unencrypted. */
 #include "common/archive_url.h"
 
 #include <arpa/inet.h>
@@ -31,7 +36,7 @@ static bool has_plain_parts(struct span path)
     return true;
 }
 
-/* Of http:// or https://. 0: it has neither. */
+/* Returns the length of http:// or https://, or 0 if the text begins with neither. */
 static size_t scheme_len(const char *text)
 {
     return strncmp(text, "https://", 8) == 0 ? 8 : strncmp(text, "http://", 7) == 0 ? 7 : 0;

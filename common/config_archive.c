@@ -1,4 +1,6 @@
-/* Completes and checks the section `archive` of the configuration, but for its paths. */
+/* Completes and checks the section `archive` of the configuration, except for its paths. The check
+ * covers the server, the provider of credentials and the encryption, and returns the first key that
+ * is wrong, with what was expected of it. It makes no request. */
 #include <stdio.h>
 #include <stdlib.h>
 

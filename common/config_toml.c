@@ -1,4 +1,6 @@
-/* Recognises TOML, in which the original SierraDB is configured, whatever the file's name is. */
+/* Refuses a configuration file in TOML, the original SierraDB's format, with advice on how to
+ * convert it. The file's name doesn't matter: it counts as TOML if its first statement is [table]
+ * or key = value. */
 #include <ctype.h>
 
 #include "common/config_keys.h"
@@ -18,7 +20,7 @@ enum err config_refuse_toml(struct span text, const char *source, struct buf *er
     return ERR_CONFIG;
 }
 
-/* What follows a byte order mark, comments and white space. */
+/* Returns the text after a byte order mark, comments and white space. */
 static struct span first_statement(struct span text)
 {
     bool in_comment = false;

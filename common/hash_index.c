@@ -1,4 +1,6 @@
-/* Separate chaining, with at most one entry per cell on average. */
+/* An intrusive hash table of 64-bit keys, which may repeat. The caller owns the entries, and they
+ * never move. Each cell is a doubly linked list, so removal needs no search. The cells double when
+ * there are as many entries, halve below a sixteenth of that, and are freed with the last entry. */
 #include "common/hash_index.h"
 
 #include <stdlib.h>

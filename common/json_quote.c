@@ -1,9 +1,12 @@
-/* Writes and reads strings of JSON. */
+/* Writes and reads JSON strings. Writing escapes all control characters, including DEL and C1, so
+ * the result is safe on a terminal. Bytes that aren't UTF-8 are refused, or written as
+ * {"hex":"..."}. Reading joins surrogate pairs, and copies an invalid escape as it is and reports
+ * it. */
 #include "common/json_quote.h"
 
 #include "common/utf8.h"
 
-#define UNIT_LEN 6U /* of \uXXXX */
+#define UNIT_LEN 6U /* the length of \uXXXX */
 
 static size_t put_escaped(struct span rest, struct buf *out);
 static uint32_t unit_at(struct span text, size_t at);

@@ -1,4 +1,8 @@
-/* Asks the kernel. Both versions of cgroups are understood. */
+/* Finds the limits on this process's open files and memory.
+ *
+ * The memory is the machine's, lowered by the limit of the process's cgroup and of each group above
+ * it, in version 1 or 2. A group's file pages count as available, because the kernel takes them
+ * back. A file that can't be read imposes no limit. */
 #include "common/resources.h"
 
 #include <errno.h>
@@ -15,9 +19,9 @@
 /* Where a version of cgroups says how much memory a group may have, and has. */
 struct cgroup_names {
     const char *controller, *limit, *usage;
-    const char *throttle;  /* above this, the kernel slows the group down; NULL: there is none */
-    const char *inherited; /* in memory.stat: the lowest limit above it; NULL: there is none */
-    const char *file_pages[2]; /* in memory.stat: the kernel takes these back when it needs them */
+    const char *throttle;      /* the limit above which the group is slowed down, or NULL */
+    const char *inherited;     /* memory.stat's lowest limit of the groups above, or NULL */
+    const char *file_pages[2]; /* memory.stat's counts of reclaimable pages */
 };
 
 static const struct cgroup_names VERSION_1 = {
@@ -53,7 +57,7 @@ struct memory resources_memory(void)
     return memory;
 }
 
-/* Its lines are "0::/group" in version 2, and "7:memory:/group" in version 1. */
+/* The membership file's lines are "0::/group" in version 2, and "7:memory:/group" in version 1. */
 void resources_lower_by_cgroups(struct memory *memory, const char *membership_path,
                                 const char *mount)
 {
@@ -123,7 +127,7 @@ static void lower_by_groups(struct memory *memory, const char *mount,
     }
 }
 
-/* The one behind the prefix, in the first line that begins with it. */
+/* Returns the number after the prefix, in the first line of the file that begins with it. */
 static uint64_t read_number(const char *dir, const char *name, const char *prefix,
                             uint64_t otherwise)
 {

@@ -1,9 +1,12 @@
-/* Patterns and rules are words, with blanks between them. */
+/* Parses and applies the settings deletion.rules and deletion.streams, which are words with blanks
+ * between them. A rule is PATTERN=DAYSd or PATTERN=EVENTS, and the first one whose glob pattern
+ * matches a stream applies. deletion.streams lists the patterns of the streams in which clients may
+ * delete. */
 #include "common/retention.h"
 
 #include "common/glob.h"
 
-/* Far more than anybody keeps; so no product of these overflows. */
+/* A number has at most this many digits, so that its days fit into 64 bits of milliseconds. */
 #define DIGITS_MAX 11U
 
 static bool next_word(struct span *text, struct span *ret_word);

@@ -1,4 +1,9 @@
-/* The list of nodes: entries with versions, of which the later one holds. */
+/* The cluster's membership list (the *roster*), which nodes merge without consensus.
+ *
+ * Each node has one entry, whose version rises with each change. A merge keeps the later entry, by
+ * a total order that also breaks ties between equal versions. Entries are marked as removed but
+ * never dropped, and `is_even` never becomes false again. So nodes that have seen the same changes
+ * have the same list in whatever order those came, which they check by roster_hash. */
 #include "common/roster.h"
 
 #include <stdlib.h>
@@ -58,7 +63,7 @@ uint64_t roster_hash(const struct roster *roster)
         hash = XXH3_64bits_withSeed(numbers, sizeof numbers, hash);
         hash = XXH3_64bits_withSeed(entry->address, strlen(entry->address), hash) | 1U;
         if (entry->zone[0] == '\0')
-            continue; /* as programs hash it that know no zones */
+            continue; /* older programs, which know no zones, get the same hash */
         hash = XXH3_64bits_withSeed(entry->zone, strlen(entry->zone), hash + entry->preferred) | 1U;
     }
     return hash;

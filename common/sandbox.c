@@ -1,6 +1,13 @@
-/* Landlock for files, TCP and signals; seccomp for calls that no part of the job needs. Both by
- * Linux's own calls: no library is needed, and the headers of Debian 12 know less than its kernel
- * may. */
+/* Confines a process to what its job needs, so that a flaw in it can do little harm.
+ *
+ * Each sandbox_enter_ function lists the paths and kinds of sockets for one program. Entering drops
+ * root's capabilities, and then applies two mechanisms for good:
+ *
+ * - Landlock allows only the listed paths. Newer kernels also restrict TCP and signals.
+ * - seccomp denies a list of dangerous system calls, and all other kinds of sockets.
+ *
+ * A mechanism that the kernel lacks is skipped, and sandbox_missing names it. Both use Linux's own
+ * calls and constants, because the headers of Debian 12 know less than its kernel may. */
 #include "common/sandbox.h"
 
 #include <errno.h>
@@ -41,7 +48,7 @@
 #define SANITIZED 0
 #endif
 
-/* What Landlock can forbid, by the version that brought it. */
+/* The rights that Landlock can forbid, each with the version that brought it. */
 #define FS_FIRST      ((1ull << 13) - 1)
 #define FS_REFER      (1ull << 13) /* 2 */
 #define FS_TRUNCATE   (1ull << 14) /* 3 */
@@ -65,7 +72,7 @@ struct ruleset {
 };
 
 struct sandbox {
-    long version;  /* of Landlock; below 1: there is none */
+    long version;  /* Landlock's version; below 1 without Landlock */
     int ruleset;   /* -1: there is none */
     uint64_t fs;   /* all that it can forbid */
     bool internet; /* sockets of TCP and UDP */
@@ -183,7 +190,7 @@ static struct sandbox begin(long version, bool internet, bool netlink)
                           .scoped = version >= 6 ? SCOPED : 0};
     if (version >= 1)
         sandbox.ruleset = (int)syscall(SYS_landlock_create_ruleset, &set, sizeof set, 0);
-    /* What the C library reads, of all processes. */
+    /* The C library reads these in every process. */
     allow(&sandbox, "/sys/devices/system/cpu", READ);
     allow(&sandbox, "/etc/localtime", READ);
     /* A rule is about an inode, and /proc makes new ones when memory is short: not as long as
@@ -209,7 +216,7 @@ static void note_owner(struct sandbox *sandbox, const char *path)
     sandbox->is_guest |= stat(path, &status) == 0 && status.st_uid != geteuid();
 }
 
-/* What isn't there needs no right. */
+/* Allows access to a path and all below it. A path that doesn't exist is skipped. */
 static void allow(struct sandbox *sandbox, const char *path, uint64_t access)
 {
     struct stat status;
@@ -307,7 +314,7 @@ static void enter(struct sandbox *sandbox, const struct log *log)
               seccomp);
 }
 
-/* Those of a node that root has started. */
+/* Drops the capabilities that a node started by root has. */
 static void drop_capabilities(bool is_guest)
 {
     struct __user_cap_header_struct head = {.version = _LINUX_CAPABILITY_VERSION_3};

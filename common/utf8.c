@@ -1,4 +1,6 @@
-/* Checks UTF-8; eight bytes at a time where they are ASCII. */
+/* Helpers for UTF-8: a strict check, which rejects overlong forms and surrogates and takes ASCII
+ * eight bytes at a time; the encoding of one character; and the escaping of any bytes for a
+ * terminal. Control characters are those of C0 and C1, and DEL. */
 #include "common/utf8.h"
 
 bool text_is_utf8(struct span text)

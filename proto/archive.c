@@ -1,4 +1,9 @@
-/* Reads the nodes' notes in a cluster_reply. */
+/* Draws conclusions about the archive and about erasures from a cluster's report, in which each
+ * node has a *note* on what it ships. The command line and netd share these functions and texts.
+ *
+ * A bucket's state is that of the live node with the highest term. An erasure counts as done on a
+ * node only if its live replica says so, the node is known to have none, or it was removed and is
+ * gone. A missing or unreadable note is an empty one. */
 #include "proto/archive.h"
 
 const char *archive_wait_text(uint64_t waits)
@@ -143,7 +148,8 @@ bool archive_find_peer(const struct msg_cluster_reply *cluster, struct rec_repor
     return nearest != 0;
 }
 
-/* What a replica said before it went away doesn't count: it may come back with older files. */
+/* A replica's word from before it became unreachable doesn't count: it may come back with older
+ * files. */
 uint64_t erased_idx_on(const struct msg_cluster_reply *cluster, const struct rec_report_node *node,
                        uint64_t bucket)
 {

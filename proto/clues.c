@@ -1,5 +1,12 @@
-/* Clues are kept by their hashes. Every part of a stream's name that is as long as some clue is
- * looked up. A wrong find costs only time, since the filter itself decides. */
+/* Finds which of many waiting filters want a new event, without running them all.
+ *
+ * Each waiter (a *set*) is indexed by *clues*, of which every event that it wants has at least one:
+ * a tag, an event type, a partition key, a partition, or a prefix or part of the stream's name. An
+ * event looks up the hashes of its own tags, type, key and partition, and of each piece of its
+ * stream's name that is as long as some clue. Only the sets that are found run their filters.
+ *
+ * So no wanted event is missed, and a wrong find costs only time. After one, a set switches to its
+ * next kind of clue, which may be rarer. */
 #include "proto/clues.h"
 
 #include <stdlib.h>
@@ -24,7 +31,7 @@ enum kind {
     BY_ITEM_NAMES,
     BY_KEY,
     FILTER_KINDS,
-    /* Behind those of both filters. */
+    /* The last two kinds follow those of both filters. */
     BY_PARTITION = 2 * FILTER_KINDS,
     BY_NOTHING,
     KINDS
@@ -34,7 +41,7 @@ struct clue {
     struct hash_entry entry;
     struct clue_set *set;
     enum clue_form form;
-    uint32_t len; /* of a prefix or a part */
+    uint32_t len; /* the length of a prefix or a part */
 };
 
 static uint32_t kinds_of(const struct filter *filter);
@@ -180,7 +187,7 @@ static uint32_t kinds_of(const struct filter *filter)
     return kinds | of_patterns;
 }
 
-/* Of the clues of any kind. */
+/* Returns the most clues that the filter has of any one kind. */
 static size_t count_max(const struct filter *filter)
 {
     if (filter == NULL)
@@ -227,7 +234,8 @@ static void add_of_filter(struct clues *clues, struct clue_set *set, const struc
     }
 }
 
-/* Of a long literal the end is kept, since names differ there more than at their beginning. */
+/* Adds a pattern's clue. A long literal keeps its end, where names differ more than at their
+ * beginning. */
 static void add_of_pattern(struct clues *clues, struct clue_set *set,
                            const struct filter_prefix *pattern, enum kind kind)
 {
@@ -239,7 +247,8 @@ static void add_of_pattern(struct clues *clues, struct clue_set *set,
         span_of(text.ptr + cut, text.len - cut));
 }
 
-/* Behind the prefix. Nothing behind a `[` is looked at: where a set ends is glob.c's business. */
+/* Returns the longest literal after the prefix. It stops at a `[`, because only glob.c knows where
+ * a set ends. */
 static struct span longest_part(const struct filter_prefix *pattern)
 {
     struct span best = {0};

@@ -1,4 +1,8 @@
-/* Writes, checks and reads the bytes of extensions. */
+/* Writes, checks and reads an event's *extensions*: a schedule, the record of a command, a change
+ * of retention, or a deletion's outcomes. A list is a row of items, each a byte for its kind, a
+ * varint length, and that many bytes. A valid list has either only kinds that are the event's
+ * content or none of them, and a command's record comes first. Readers check an item before they
+ * use it. */
 #include "proto/extensions.h"
 
 #include "common/limits.h"

@@ -1,4 +1,6 @@
-/* The kinds of faults, and what each means for readiness. */
+/* The *faults* of a node that serves badly although its processes run, such as an expired
+ * certificate. Each kind has a name for metrics, a description, and a flag for whether it makes the
+ * node unready. A fault's reason is cut to one short line, so that it fits into the statistics. */
 #include "proto/faults.h"
 
 const struct fault_kind *fault_kind(enum fault fault)

@@ -1,4 +1,9 @@
-/* Filters are read once from the list that travels; events are compared with views into it. A
+/* Decides whether an event passes a reader's filter. It must have one of the event types, match one
+ * of the stream patterns, match one of the *items* (all of the item's tags, and one of its types),
+ * and have the partition key; a part that the filter lacks passes all. The records of the deletion
+ * log pass only if a pattern asks for them.
+ *
+ * Filters are read once from the list that travels; events are compared with views into it. A
  * stream's name is matched against all patterns at once, by a binary search among their prefixes.
  * Likewise, each tag of an event is searched for once among the tags of all items. */
 #include "proto/filter.h"
@@ -12,7 +17,8 @@
 #include "common/stream_name.h"
 #include "proto/deletion.h"
 
-/* For filter_cost: a SHA-1, and the search for the tags in one byte of their text. */
+/* The costs, for filter_cost, of a SHA-1 and of searching for the tags in one byte of their
+ * text. */
 #define COST_OF_KEY      300u
 #define COST_OF_TAG_BYTE 8u
 
@@ -249,7 +255,8 @@ static bool is_among(const struct span *names, uint32_t count, struct span name)
     return count == 0;
 }
 
-/* Each prefix of the name sorts before it, and the last text that does so begins with them all. */
+/* Whether a pattern matches the name. All prefixes of the name sort before it, and the last prefix
+ * that does begins with each of them, so `shorter` leads from there to all candidates. */
 static bool matches(const struct filter *filter, struct span stream)
 {
     const struct filter_prefix *all = filter->prefixes;

@@ -1,4 +1,12 @@
-/* Each filter has its gaps in one array, by partition and number. Gaps never touch each other. */
+/* Remembers *gaps*: ranges of a partition, or of the global order, in which a filter is known to
+ * match no event. A reader that polls for rare events can then skip what was scanned before.
+ *
+ * A gap may be *open*, which means that it reaches to the end of the log. The caller shows each new
+ * event, and one that the filter may want closes its open gaps there. Only a costly scan adds a
+ * gap, whereas any scan extends one. Forgetting is always safe, so the filters that were used
+ * longest ago go when GAPS_BYTES_MAX is exceeded.
+ *
+ * Each filter has its gaps in one array, by partition and number. Gaps never touch each other. */
 #include "proto/gaps.h"
 
 #include <stdlib.h>
@@ -7,8 +15,8 @@
 #include "common/xxhash_inline.h"
 #include "proto/deletion.h"
 
-/* Of one filter in one partition. A poll needs one; the others let readers that are further back
- * work their way towards it. */
+/* The most gaps of one filter in one partition. A poll needs one; the others let readers that are
+ * further back work their way towards it. */
 #define GAPS_MAX 4U
 
 struct filter_gaps {
@@ -239,7 +247,8 @@ static size_t seek(const struct filter_gaps *known, uint32_t partition, uint64_t
     return low;
 }
 
-/* Those from `at` on and before `end`, by one gap; NULL: by none. */
+/* Replaces the gaps from index `at` up to, but without, `end` by one gap, or by none if that is
+ * NULL. */
 static void replace(struct filter_gaps *known, size_t at, size_t end, const struct gap *gap)
 {
     const size_t behind = BUF_COUNT(struct gap, &known->list) - end;
@@ -257,7 +266,7 @@ static void replace(struct filter_gaps *known, size_t at, size_t end, const stru
     }
 }
 
-/* Of the partition of the one that is kept, if it has too many. */
+/* Drops the shortest other gap in the partition of the gap `kept`, if that has too many. */
 static void drop_shortest(struct filter_gaps *known, size_t kept)
 {
     const struct gap *list = list_of(known);

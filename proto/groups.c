@@ -1,4 +1,6 @@
-/* Places of events as they travel, settings, and names in lines of figures. */
+/* Helpers for the messages about consumer groups. They pack and read *places* (an event's partition
+ * and number), check a group's packed settings against their limits, and percent-encode a name so
+ * that it can stand in a line of INFO or of the statistics. */
 #include "proto/groups.h"
 
 #include "common/limits.h"

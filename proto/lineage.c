@@ -1,4 +1,10 @@
-/* Judges checkpoints by the list of a store's histories (lineage.h). */
+/* Tells how much of a reader's checkpoint is still valid after the store was restored.
+ *
+ * Each restore begins a new *history*, which shares the events up to some position with the one
+ * before. The *lineage* lists a store's histories, oldest first. A checkpoint is a position and the
+ * history that stored it. It is valid up to the lowest `shared` of all later histories, and not at
+ * all if it is of another store. A *bare* checkpoint has no history, and is cut only if it lies in
+ * a range that a restore has dropped. */
 #include "proto/lineage.h"
 
 #include "common/generation.h"
@@ -7,7 +13,7 @@
 /* A fingerprint stands where other ids have their time. As a time, it is at most in 2004. */
 #define FINGERPRINT_MAX     (UINT64_C(1) << 30)
 #define UUID_VERSION_RANDOM 4U
-/* After a change of a leader, positions may be so far ahead of the clocks. */
+/* Positions may be this far ahead of the clocks after a change of a leader. */
 #define POSITIONS_AHEAD_S 2U
 #define POSITIONS_PER_S   (1000 * POSITIONS_PER_MS)
 

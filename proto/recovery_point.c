@@ -1,4 +1,7 @@
-/* A restore ends at the archive's cut: the lowest of the positions that the buckets have without a
+/* Computes the archive's *recovery point*: the time up to which a restore would have all events. A
+ * *sample* is the store's newest position at some time of this node's clock.
+ *
+ * A restore ends at the archive's cut: the lowest of the positions that the buckets have without a
  * gap. The recovery point is the time of the latest sample at or below that cut. So an idle store's
  * point keeps up with the clock, and no clock of another node is involved.
  *
@@ -15,10 +18,10 @@
 /* A node that starts waits this long for a sample that the cut reaches. */
 #define FIRST_SAMPLE_MS_MAX 15000
 
-/* What the notes of all nodes add up to. */
+/* The sum of all nodes' notes on the archive. */
 struct coverage {
-    uint64_t cut;     /* of the buckets that are reported; UINT64_MAX: there is none */
-    bool is_complete; /* all are */
+    uint64_t cut;     /* the lowest cut of the reported buckets, or UINT64_MAX */
+    bool is_complete; /* all buckets are reported, and can read their objects */
     uint64_t lag_ms;
 };
 

@@ -1,4 +1,7 @@
-/* Derives event ids from a request's id (request_ids.h). */
+/* Derives the ids of an ECOMMIT's events from its REQUEST id, each event's stream and key, and its
+ * number. A repeated request thus has the same ids, and is recognised as a duplicate. The *older*
+ * id is the one that the event would have got from the idempotency key "REQUEST-NUMBER", which
+ * COMPAT also looks for. */
 #include "proto/request_ids.h"
 
 #include "common/limits.h"
@@ -41,7 +44,7 @@ void request_ids_of_earlier(const struct request_stream *of, bool with_older,
     ret_ids->count = count;
 }
 
-/* With snprintf, this would take as long as the hash. */
+/* Prints the number by hand, because snprintf would take as long as the hash. */
 static struct span print_number(uint32_t number, char digits[static DIGITS_MAX])
 {
     size_t at = DIGITS_MAX;

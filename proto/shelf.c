@@ -1,7 +1,17 @@
-/* The ring, its table, and copies of both that can't be torn without being noticed.
+/* The *shelf*: a read cache in shared memory, which one bucket's process writes and netd reads
+ * without a lock or a message.
  *
- * All that both sides touch is read and written in words: a reader acquires each word, and the
- * writer releases it. So who has read a word of a new event also sees that the tail has moved. */
+ * Events lie in a ring, at *places* that only rise, and each points to the one before it in its
+ * stream. A hash table leads from a stream's name to its newest event. The writer moves the *tail*
+ * past old events before it overwrites them. A reader copies what it needs, and then checks that
+ * the tail hasn't passed it. If it has, or the shelf lacks the answer, the read returns false, and
+ * the caller asks the bucket.
+ *
+ * A partition's *watermark* rises only when a whole transaction is there, so readers never see part
+ * of one. The *level* is the time until which the shelf may be taken as current.
+ *
+ * Everything shared is read and written in words, which a reader acquires and the writer releases.
+ * So a reader that has seen a word of a new event also sees that the tail has moved. */
 #include "proto/shelf.h"
 
 #include <stdatomic.h>
@@ -16,34 +26,34 @@
 #define PAGE        4096u
 #define LINE_SLOTS  8u
 #define EVENTS_MIN  (64ull << 10)
-#define EVENT_BYTES 512u /* of the ring for each place in the table */
+#define EVENT_BYTES 512u /* the ring's bytes for each slot of the table */
 #define TABLE_PART  (EVENT_BYTES / WORD + 1)
 /* An event may take this part of the limit, and so many bytes. */
 #define EVENT_PART       32u
 #define RECORD_BYTES_MAX (1u << 20)
 /* The tail moves in steps of this part of the limit, so that readers' caches keep it. */
 #define TAIL_PART 32u
-/* A reader tries so often to find no commit under way. */
+/* A reader tries this often to find no commit under way. */
 #define LOOKS_MAX 2u
-/* An event has hints to so many events before its previous one. */
+/* An event has hints, for prefetching, to this many events before its previous one. */
 #define HINTS 7u
 
 /* The first words. Watermarks follow, one for each partition of the bucket. */
 enum { HEAD_TAIL, HEAD_LEVEL, HEAD_REACHED, HEAD_WORDS = 8 };
 
-/* In the ring, before a stored event. */
+/* The header that precedes a stored event in the ring. */
 struct shelf_event {
     uint64_t previous; /* place of the event before it in its stream; 0: not shown */
     uint64_t first;    /* the stream's versions below it are trimmed, as of this event */
     struct uuid partition_key;
-    uint32_t len : 31;    /* of the stored event */
+    uint32_t len : 31;    /* the stored event's length */
     uint32_t is_read : 1; /* a query has put its stream here */
     /* How many words before this event the earlier ones lie, the nearest first; 0: unknown. */
     uint32_t hints[HINTS];
 };
 _Static_assert(sizeof(struct shelf_event) == 8 * WORD, "whole words");
 
-/* What a reader needs of an event to know whose it is. */
+/* The part of an event that tells a reader its stream and version. */
 struct event_head {
     struct shelf_event shelf;
     struct stored_event_head stored;
@@ -55,7 +65,7 @@ size_t shelf_head_len(uint32_t partitions)
     return align_up((HEAD_WORDS + partitions) * WORD, PAGE);
 }
 
-/* What the head and the table leave to the ring. */
+/* Returns the bytes that the head and the table leave to the ring. */
 static uint64_t events_bytes_of(uint64_t len, uint32_t partitions)
 {
     const uint64_t rest = len - min_u64(len, shelf_head_len(partitions));
@@ -95,7 +105,7 @@ void shelf_release(struct shelf *shelf)
 
 /* --- Places. A lap has a power of two of them, and those beyond the ring are skipped --- */
 
-/* From there to the ring's end. */
+/* Returns the bytes from this place to the ring's end. */
 static uint64_t room_at(const struct shelf *shelf, uint64_t place)
 {
     return shelf->events_bytes - min_u64(place & shelf->mask, shelf->events_bytes);
@@ -106,7 +116,8 @@ static uint64_t next_lap(const struct shelf *shelf, uint64_t place)
     return (place | shelf->mask) + 1;
 }
 
-/* So many bytes of the ring before the writer's end; at most all of them. */
+/* Returns the place that lies this many bytes before the writer's end, at most one ring's
+ * length. */
 static uint64_t before_end(const struct shelf *shelf, uint64_t bytes)
 {
     const uint64_t skipped = shelf->mask + 1 - shelf->events_bytes;
@@ -233,7 +244,8 @@ void shelf_set_limit(struct shelf *shelf, uint64_t bytes)
     keep_limit(shelf);
 }
 
-/* From the ring's end towards the writer, who begins at its start. */
+/* Takes memory that an earlier process has left, from the ring's end towards the writer, who begins
+ * at its start. */
 static struct span take_left(struct shelf *shelf, uint64_t bytes)
 {
     const uint64_t len = min_u64(bytes, shelf->left_end - align_up(shelf->end, PAGE));
@@ -264,7 +276,8 @@ uint64_t shelf_bytes(const struct shelf *shelf)
                                               : room_at(shelf, tail) + (shelf->end & shelf->mask);
 }
 
-/* It never falls: a reader may be between an earlier process's answer and shelf_reached. */
+/* The position never falls: a reader may be between an earlier process's answer and
+ * shelf_reached. */
 void shelf_set_reached(struct shelf *shelf, uint64_t position)
 {
     if (position > atomic_load_explicit(&shelf->head[HEAD_REACHED], memory_order_relaxed))
@@ -314,7 +327,8 @@ static uint64_t take_room(struct shelf *shelf, size_t len)
     return place;
 }
 
-/* Those of the previous event, moved to `place`. A hint that overflows only fetches in vain. */
+/* Takes over the previous event's hints, relative to `place`. A hint that overflows only fetches in
+ * vain. */
 static void inherit_hints(struct shelf_event *head, uint64_t place,
                           const struct shelf_event *before)
 {
@@ -406,7 +420,7 @@ void shelf_show(struct shelf *shelf, uint64_t partition, struct span stream, uin
 
 /* --- Readers --- */
 
-/* What every read asks: how fresh, and of which stream. */
+/* The part that all reads ask: which stream, and how fresh the answer must be. */
 struct question {
     uint64_t partition, need, mode, now_ns;
     struct span stream;

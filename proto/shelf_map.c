@@ -1,11 +1,13 @@
-/* mmap, and holes in it. */
+/* The system calls for a shelf, the shared read cache of shelf.c. It maps the supervisor's file,
+ * writable for the bucket and read-only for netd, and keeps it out of core dumps. It also gives the
+ * pages that the shelf no longer uses back to the system, a little at a time. */
 #include "proto/shelf_map.h"
 
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* Giving back so much takes a fraction of a millisecond. */
+/* Giving back this much takes a fraction of a millisecond. */
 #define RETURN_BYTES (1u << 20)
 
 bool shelf_map(struct shelf *shelf, int fd, bool writable, const struct config *config)

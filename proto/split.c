@@ -1,4 +1,9 @@
-/* Reads and checks the plan of a split (split.h). */
+/* Reads and checks the *plan* of a split, which replaces a store's buckets (the parents) by more of
+ * them (the children).
+ *
+ * In a valid plan both counts are powers of two, there are more children than parents, and the
+ * store gets a new generation. Each child has the same number of different nodes, packed as 16-bit
+ * numbers. Only a plan that has switched may lack the nodes. */
 #include "proto/split.h"
 
 #include <inttypes.h>

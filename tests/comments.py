@@ -20,8 +20,9 @@ CHECKED = (
     "bucketd/core/consumers", "bucketd/core/deletion", "bucketd/core/events", "bucketd/core/groups",
     "bucketd/core/holds", "bucketd/core/pager", "bucketd/core/repair", "bucketd/core/scan", "bucketd/core/search",
     "bucketd/core/tables", "bucketd/core/transactions", "bucketd/core/write",
-    "netd/clients", "netd/order", "netd/routing", "netd/subscriptions", "netd/transactions",
-    "supervisor/backup",
+    "netd/clients", "netd/cluster", "netd/commands", "netd/order", "netd/peers", "netd/routing", "netd/subscriptions",
+    "netd/transactions",
+    "supervisor/backup", "supervisor/client",
 )
 PRODUCT = ("archived", "bucketd", "common", "netd", "proto", "supervisor", "webd")
 

@@ -1,5 +1,9 @@
-/* Three rings of slots and one of marks. Each record that changes is written over its old bytes,
- * without a sync. */
+/* Keeps the history of the console's charts in DIR/figures, a file of fixed size.
+ *
+ * The last hour, day and week are each a ring of *slots*, which add up the samples of one step of
+ * time. A slot has its start time, so one from an earlier lap is recognised. *Marks* note events
+ * such as restarts, and a new one replaces the oldest. A changed record is written over its old
+ * bytes without a sync, and one whose CRC is wrong is dropped at the next start. */
 #include "webd/past.h"
 
 #include <errno.h>
@@ -66,7 +70,7 @@ static uint64_t crc_of(const void *record, size_t len)
     return crc32c(0, (const uint8_t *)record + sizeof(uint64_t), len - sizeof(uint64_t));
 }
 
-/* What can't be written stays in memory. */
+/* Writes one record. If that fails, the record stays in memory only. */
 static void save(struct past *past, void *record, size_t len)
 {
     const uint64_t crc = crc_of(record, len);
@@ -151,7 +155,8 @@ static json_t *slot_json(const struct past_slot *slot)
         percentile(figures->read_times, 0.5), "read_p99_us", percentile(figures->read_times, 0.99));
 }
 
-/* As Prometheus estimates it: between two bounds all durations are equally likely. */
+/* Estimates a percentile as Prometheus does: between two bounds, all durations are equally
+ * likely. */
 static json_t *percentile(const uint64_t counts[static HISTOGRAM_BOUNDS + 1], double part)
 {
     double rank = 0;

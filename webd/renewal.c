@@ -1,4 +1,6 @@
-/* Looks at the files of the certificate, as netd does. */
+/* Waits for a new TLS certificate for the console. Once a second it checks whether the files have
+ * changed, and returns only when they hold a usable certificate with its key. A bad one is logged
+ * and waited out, and a temporary error is retried. */
 #include "webd/renewal.h"
 
 #include <unistd.h>

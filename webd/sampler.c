@@ -1,4 +1,8 @@
-/* Reads Prometheus's text, and compares each value with the one of the last time. */
+/* Samples the node's metrics for the console's charts, every SAMPLE_MS and when a browser asks.
+ *
+ * Each counter in the supervisor's Prometheus text is compared with its last value, and the growth
+ * is added to the history (past.c). When a process has restarted, its counters are taken to begin
+ * at 0 again. Restarts and elections become marks. One lock guards the whole sampler. */
 #include "webd/sampler.h"
 
 #include <pthread.h>
@@ -14,9 +18,9 @@
 #include "webd/past.h"
 
 #define SAMPLE_MS 10000u
-/* All who look share one sample for so long. */
+/* Requests within this time share one sample. */
 #define FRESH_MS 500u
-/* So young is a node at the first sample of its first webd. */
+/* A node that is younger than this at the first sample has only just started. */
 #define YOUNG_MS 5000u
 #define PREFIX   "sierradb_"
 #define RESTARTS "process_restarts_total{process=\""
@@ -26,7 +30,7 @@ struct sampler {
     pthread_mutex_t lock;
     const struct config *config;
     struct past past;
-    /* By name and labels. A process that is silent tells nothing: its values stay. */
+    /* The last value of each metric, by name and labels. A silent process's values stay. */
     json_t *values;
     uint64_t sampled_ms; /* 0: never */
     bool is_from_start;  /* counters that are told for the first time were 0 at the last sample */
@@ -43,7 +47,7 @@ struct sample {
     struct happened restarts, elections;
     unsigned append_bound, read_bound; /* lines of the histograms so far */
     bool has_peers;
-    uint64_t started_ms; /* of the node */
+    uint64_t started_ms; /* when the node was started */
 };
 
 static void *run(void *ctx);
@@ -78,7 +82,7 @@ void sampler_start(struct sampler *sampler)
     ASSERT(error == 0);
 }
 
-/* At the borders of the shortest slots. */
+/* The thread, which samples at the borders of the shortest slots. */
 static void *run(void *ctx)
 {
     struct sampler *sampler = ctx;
@@ -147,7 +151,8 @@ static void take_line(struct sampler *sampler, char *line, struct sample *sample
         reset_counters(sampler, name + strlen(RESTARTS));
 }
 
-/* process: as in the label, with what follows it there. */
+/* Zeroes a restarted process's counters. `process` is the label's value and the rest of the
+ * name. */
 static void reset_counters(struct sampler *sampler, const char *process)
 {
     char appended[64] = "-";

@@ -1,4 +1,9 @@
-/* A directory as the storage: a file gets its name when it is on the disk. */
+/* Keeps the archive's objects as files in a directory.
+ *
+ * An upload writes KEY.part, syncs it, renames it and syncs the folder, so an object is durable and
+ * complete or doesn't exist. A deletion is synced too, so that erased content can't come back after
+ * a power cut. A writer's listing removes the parts that interrupted uploads have left, but not
+ * those that this process is still writing. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -12,10 +17,10 @@
 #include "common/layout.h"
 
 #define PART_SUFFIX ".part"
-/* The disk begins with each piece at once, so that syncs of the logs never wait for much. */
+/* Writeback starts after each piece of this size, so that syncs of the logs never wait for much. */
 #define PIECE_BYTES (128U << 10)
 
-/* In access->parts while its upload runs. */
+/* An upload that is running, as listed in access->parts. */
 struct open_part {
     struct open_part *next;
     char key[sizeof(struct storage_key) + sizeof PART_SUFFIX];
@@ -173,7 +178,8 @@ static bool is_open_part(struct access *access, const char *folder, const char *
     return is_open;
 }
 
-/* False ends the listing, with a failure unless errno is 0.
+/* Passes one directory entry to `each`. Returning false ends the listing, with a failure unless
+ * errno is 0.
  *
  * A part may hold erased content, so it is removed, even if another node is writing it. This
  * process's uploads know the erasures (invariant 2 of work.c). */
@@ -190,7 +196,7 @@ static bool list_entry(const struct storage *storage, DIR *dir, const char *fold
     if (dot != NULL)
         return true;
     if (fstatat(fd, name, &info, 0) != 0)
-        return errno == ENOENT || errno == ESTALE; /* it was deleted meanwhile */
+        return errno == ENOENT || errno == ESTALE; /* the file was deleted meanwhile */
     const uint64_t now_ms = clock_wall_ms();
     const uint64_t stored_ms =
         ((uint64_t)info.st_mtim.tv_sec * 1000) + ((uint64_t)info.st_mtim.tv_nsec / 1000000);

@@ -1,4 +1,6 @@
-/* A server's words are shown on terminals, and stand between the quotes of a log line. */
+/* Records the error text of a storage. It may quote a server's words, which end up on terminals and
+ * between the quotes of a log line. So double quotes become single ones, and control characters
+ * become spaces, as do all bytes above ASCII if the text isn't valid UTF-8. */
 #include <stdarg.h>
 #include <stdio.h>
 

@@ -1,4 +1,8 @@
-/* A request ends when it has been silent for a while, or has missed its deadline. The deadline
+/* Sends one blocking HTTP request at a time with libcurl, on a connection that is kept. Redirects
+ * aren't followed, and the environment's proxy settings are ignored. A reply of any status is a
+ * success here. A failed certificate check is ERR_IO, and any other failure ERR_AGAIN.
+ *
+ * A request ends when it has been silent for a while, or has missed its deadline. The deadline
  * grows with the bytes that were transferred, so one setting suits objects of any size, and a
  * connection that crawls fails as early as one that hangs. Each limit grows with that setting. */
 #include "archived/storage/http.h"
@@ -54,7 +58,7 @@ enum err http_send(struct http *http, const struct http_request *request,
     struct transfer transfer = {.request = request, .begun_ms = clock_monotonic_ms()};
     struct curl_slist *headers = list_headers(request->headers);
     request->to->len = 0;
-    curl_easy_reset(http->curl); /* its connection stays */
+    curl_easy_reset(http->curl); /* keeps the connection */
     set_options(http, &transfer);
     set_certificates(http);
     set_proxy(http, proxy);

@@ -1,4 +1,7 @@
-/* The thread that finds a renewal due makes it, so an idle store asks nobody. It holds
+/* Keeps the S3 credentials that all threads share up to date, by asking the role's provider or by
+ * reading the file again. If a renewal fails, requests go on with the old credentials.
+ *
+ * The thread that finds a renewal due makes it, so an idle store asks nobody. It holds
  * access->renewing meanwhile. The other threads go on with the old credentials while those last,
  * and otherwise wait for that one result. credentials.h decides when a renewal is due. */
 #include "archived/storage/renewal.h"

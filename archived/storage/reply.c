@@ -1,5 +1,9 @@
-/* expat does the XML, and jansson the JSON. Servers differ in the order of fields, so an item is
- * told at its end. */
+/* Parses the replies of S3 and of the providers of credentials: listings, errors and credentials.
+ *
+ * expat reads the XML, and jansson the JSON. Servers differ in the order of fields, so a listed
+ * item is reported at its closing tag. XML with a DOCTYPE is refused, and long texts are cut. An
+ * error's code or message is dropped if it quotes a piece of a secret, because it will be
+ * logged. */
 #include "archived/storage/reply.h"
 
 #include <expat.h>
@@ -12,7 +16,7 @@
 #include "common/assert.h"
 #include "common/lines.h"
 
-/* So many bytes in a row don't agree with a secret by chance. */
+/* This many bytes in a row don't agree with a secret by chance. */
 #define QUOTE_LEN    16U
 #define ROLE_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_+=,.@-"
 
@@ -24,7 +28,7 @@ struct walk {
     element_fn *on_element;
     void *ctx;
     unsigned depth;
-    struct buf text; /* since the last tag */
+    struct buf text; /* the text since the last tag */
 };
 
 struct parsing {

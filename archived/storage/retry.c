@@ -1,4 +1,8 @@
-/* The backoff of commands, and what they say while they wait. */
+/* Decides whether a command repeats a failed request to the storage, and pauses before it does.
+ *
+ * Only ERR_AGAIN is repeated, with exponential backoff and jitter. Until some request of the
+ * process has succeeded, the settings may be wrong, so a request gives up within seconds. From then
+ * on it is retried for RETRY_MS_MAX, and a long wait is announced on stderr. */
 #include "archived/storage/retry.h"
 
 #include <stdio.h>

@@ -1,5 +1,10 @@
-/* An S3 server as the storage. It needs nothing conditional or multipart, in which servers differ.
- * A request whose credentials are refused is repeated once, if a renewal brings others. */
+/* Keeps the archive's objects on an S3 server.
+ *
+ * Only plain PUT, GET, DELETE and listings are used, and nothing conditional or multipart, in which
+ * servers differ. Each request is signed, and repeated once if its credentials are refused and a
+ * renewal brings others. A failure is ERR_AGAIN if it may pass, and otherwise ERR_IO with advice.
+ * An object counts as missing only if the server says NoSuchKey or its folder's listing lacks it,
+ * never for a bare 403 or 404. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -15,31 +20,31 @@
 #define SECOND_MS      1000U
 
 struct s3 {
-    struct storage storage; /* first */
+    struct storage storage; /* first, so that a storage can be cast to its s3 */
     struct http http;
     struct archive_url url;
     bool is_virtual_hosted;
-    bool is_bucket_in_endpoint; /* so it seems, since the host's name begins with the bucket's */
+    bool is_bucket_in_endpoint; /* the host's name begins with the bucket's */
     struct buf origin;          /* SCHEME://HOST, with the bucket in it if virtual-hosted */
-    struct span host;           /* in the origin */
+    struct span host;           /* a view into the origin */
     struct buf xml;
 };
 
 struct exchange {
     const char *method;
-    const char *key;   /* NULL: it is about the bucket */
+    const char *key;   /* NULL for a request about the bucket */
     const char *query; /* sorted */
     struct span body;
     struct buf *to;
     uint64_t bytes_max;
-    /* What came of it. */
+    /* The remaining fields are the results. */
     struct http_reply reply;
     bool has_no_key, is_cold, lacks_credentials;
     bool is_denied; /* this kind of request isn't allowed, or not known */
 };
 
 struct paging {
-    struct span folder; /* with the prefix */
+    struct span folder; /* includes the URL's prefix */
     storage_each_fn *each;
     void *ctx;
     uint64_t date_ms;
@@ -129,13 +134,14 @@ static void print_key(const struct s3 *s3, const char *key, struct buf *out)
     buf_printf(out, "%s%s", s3->url.prefix.len > 0 ? "/" : "", key);
 }
 
-/* Both clocks are cut to seconds, so it is told up to two seconds too low, and never too high. */
+/* Returns an item's age by the server's clock. Both times are cut to seconds, so the result is up
+ * to two seconds too low, and never too high. */
 static uint64_t age_ms_of(const struct reply_item *item, uint64_t date_ms)
 {
     return item->modified_ms != 0 ? date_ms - min_u64(date_ms, item->modified_ms + SECOND_MS) : 0;
 }
 
-/* With an ampersand behind it. One without a value is left out. */
+/* Appends a parameter and an ampersand, unless the value is empty. */
 static void add_parameter(struct buf *query, const char *name, struct span value)
 {
     if (value.len == 0)
@@ -172,7 +178,7 @@ static void on_item(void *ctx, const struct reply_item *item)
     paging->is_over = !paging->each(paging->ctx, &found);
 }
 
-/* token: of this page, and afterwards of the next. */
+/* Lists the page that `token` names, and replaces it by that of the next page. */
 static enum err list_page(struct s3 *s3, struct paging *paging, char token[static REPLY_TOKEN_SIZE])
 {
     struct reply reply = {.on_item = on_item, .ctx = paging};

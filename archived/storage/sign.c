@@ -1,4 +1,7 @@
-/* The canonical request, the string to sign, and the key of the day. */
+/* Signs a request to S3 with AWS Signature Version 4. The canonical request has the method, path,
+ * query, sorted headers and the body's SHA-256. Its hash goes into the string to sign, whose HMAC
+ * key is derived from the secret, the day, the region and the service. The headers are sent from
+ * the same list that is signed, so the two can't differ. */
 #include "archived/storage/sign.h"
 
 #include <openssl/hmac.h>

@@ -1,4 +1,9 @@
-/* `sierradb verify URL`: reads every object, also while a leader works on them. */
+/* Runs `sierradb verify URL`, which downloads and checks every object of one generation.
+ *
+ * It reports an object that is corrupt or missing, a gap in a bucket's entries, a bucket with two
+ * histories, one that ends long before the others, and an unreadable list of members. A leader may
+ * merge objects meanwhile, so a missing one is a problem only if a new listing still has it. A
+ * failure of the storage proves nothing about the archive, and exits with EXIT_NOT_RUN. */
 #include <jansson.h>
 #include <unistd.h>
 
@@ -12,7 +17,7 @@
 #include "common/clock.h"
 #include "common/layout.h"
 
-/* By then all leaders have shipped a cut that one of them has. */
+/* All leaders ship a cut within this time after one of them has. */
 #define CUT_MS_MAX 60000
 
 struct checking {
@@ -104,7 +109,7 @@ static enum err check_object(const struct archive *archive, struct fetch *fetch,
     return err == ERR_OK && !agrees ? ERR_EXISTS : err;
 }
 
-/* `content` marks the objects that were read. */
+/* Lists the bucket again, and keeps `content`, which here marks the objects that were read. */
 static enum err list_again(struct checking *checking, uint32_t bucket,
                            struct boundaries *boundaries)
 {

@@ -1,4 +1,9 @@
-/* The threads take objects from one list, in the order in which any reader has added them. A thread
+/* Downloads objects ahead of their readers in a pool of threads. Each reader gets its objects in
+ * the order in which it has queued them. All queues together stay within FETCH_AHEAD_BYTES_MAX and
+ * FETCH_AHEAD_OBJECTS_MAX, except that an empty queue always takes one, so no reader waits for
+ * another.
+ *
+ * The threads take objects from one list, in the order in which any reader has added them. A thread
  * is started when an object would otherwise wait, so a small archive needs few connections.
  *
  * One lock guards that list, the counts, and the state of each fetch. The results of a fetch belong
@@ -14,14 +19,14 @@
 
 struct fetcher {
     const struct archive *archive;
-    pthread_mutex_t lock; /* It guards the rest. */
+    pthread_mutex_t lock; /* guards the remaining fields */
     pthread_cond_t has_work, has_result;
     TAILQ_HEAD(, fetch) waiting;
-    uint64_t held_objects, held_bytes; /* These were added, and aren't popped yet. */
-    unsigned unfinished;               /* These are waiting or running. */
+    uint64_t held_objects, held_bytes; /* the objects that were added and aren't popped yet */
+    unsigned unfinished;               /* the fetches that are waiting or running */
     pthread_t threads[THREADS_MAX];
     unsigned thread_count;
-    uint64_t downloads; /* These have succeeded. */
+    uint64_t downloads; /* the downloads that have succeeded */
     bool is_closing;
     /* Once a request has run out of retries, later ones fail with it instead of waiting again. */
     bool has_given_up;

@@ -1,4 +1,12 @@
-/* The journal is an array of records, in the order of their entries. A record holds for the entries
+/* Records which objects a bucket's log was made of, so that a resumed restore gives what a fresh
+ * one would.
+ *
+ * Before entries are written, a record notes their range and a fingerprint of the objects that the
+ * listing offers for them. The next run computes each fingerprint again, and keeps the log only up
+ * to the first record that differs or is torn. The file is never synced, since a lost record only
+ * costs a download.
+ *
+ * The journal is an array of records, in the order of their entries. A record holds for the entries
  * from its `after` up to its `last`, or up to the next record if that begins earlier. */
 #include "archived/tools/journal.h"
 

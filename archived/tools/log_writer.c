@@ -1,4 +1,5 @@
-/* A segment grows in REWRITE_DIR, and is renamed into segments/ once it is sealed and synced.
+/* Writes one bucket's downloaded entries as the sealed segments of a backup. A segment grows in
+ * REWRITE_DIR, and is renamed into segments/ once it is sealed and synced.
  *
  * To resume, nothing that an earlier run has left is trusted:
  *
@@ -23,7 +24,7 @@ struct rereading {
     struct log_writer *writer;
     uint64_t valid_idx;
     bool copies;
-    enum err err; /* It tells why an entry was refused. Later ones are then ignored. */
+    enum err err; /* why an entry was refused; later ones are then ignored */
     struct wal_scan scan;
     struct wal_reader reader;
     struct wal_front front;

@@ -1,5 +1,6 @@
-/* Computes share, rate and time left, and draws them. The cursor waits in the line below, so that
- * an error that is printed meanwhile gets a line of its own. */
+/* Shows a long command's progress as one line on a terminal's stderr, with its share, rate and time
+ * left. Nothing is shown in a pipe, or in the first second. The cursor waits in the line below, so
+ * that an error that is printed meanwhile gets a line of its own. */
 #include "common/cli/progress.h"
 
 #include <stdio.h>
@@ -99,7 +100,7 @@ void progress_print(const struct progress *progress, uint64_t passed_ns,
                  done / size.bytes, size.name, per_s / rate.bytes, rate.name);
         return;
     }
-    /* What grows meanwhile can come to more than was expected. */
+    /* Data that grows meanwhile can exceed the expected total. */
     double share = done < total ? done / total : 1;
     if (per_s > 0 && done < total)
         print_left((total - done) / per_s, left);

@@ -1,4 +1,8 @@
-/* Rows of text cells, aligned when printed. */
+/* Collects rows of text cells, and prints them as aligned columns.
+ *
+ * If the table is wider than the terminal, the gaps narrow first. Then the columns that the caller
+ * has named as spare move into a further table below, which repeats the first column. Last, the
+ * widest left-aligned columns wrap. No cell is cut off. */
 #include "common/cli/table.h"
 
 #include <stdio.h>
@@ -6,12 +10,12 @@
 
 #include "common/assert.h"
 
-/* A column whose texts go on in further lines is at least so wide. */
+/* A wrapped column is at least this wide. */
 #define WRAPPED_LEN_MIN 8
 
 struct layout {
     int widths[TABLE_COLUMNS_MAX];
-    unsigned hidden; /* as in struct table */
+    unsigned hidden; /* one bit for each column that is left out */
     int gap;
 };
 

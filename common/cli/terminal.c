@@ -1,4 +1,5 @@
-/* Asks the kernel. */
+/* Tells how wide a terminal is: 0 if the descriptor is no terminal, and 80 columns if it doesn't
+ * say. */
 #include "common/cli/terminal.h"
 
 #include <sys/ioctl.h>

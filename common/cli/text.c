@@ -1,4 +1,5 @@
-/* Breaks lines between words. */
+/* Wraps text for a terminal. Lines break only at spaces, so a long word may exceed the width, and
+ * further lines are indented. A width of 0 means no wrapping. Widths count bytes. */
 #include "common/cli/text.h"
 
 #include <stdarg.h>

@@ -1,4 +1,8 @@
-/* Reads and writes dates with times. */
+/* Parses and prints the times of the command line, as milliseconds since 1970.
+ *
+ * time_text_parse takes ISO 8601 with a zone. time_text_parse_moment also takes an age such as 10m,
+ * or a date and time without a zone, which is local. A date that doesn't exist is refused. Times
+ * are printed in this machine's zone. */
 #include "common/cli/time_text.h"
 
 #include <stdio.h>

@@ -1,4 +1,6 @@
-/* Logging in, acknowledging, and the replies that all clients look into. */
+/* Small helpers for the project's own blocking RESP clients: they send a command and read its
+ * reply, log in with HELLO, acknowledge a subscription's events, and look for an error code or a
+ * map's field in a reply. Results are views into the reply. */
 #include "proto/client/commands.h"
 
 #include <inttypes.h>
@@ -59,7 +61,7 @@ bool client_field_of(struct span reply, const char *name, struct resp_item *ret_
     return false;
 }
 
-/* It may have a password in it. */
+/* Sends a command, and wipes its buffer, which may have a password in it. */
 static bool send_command(struct resp_client *client, const struct span words[], size_t count)
 {
     struct buf command = {0};

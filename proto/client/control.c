@@ -1,4 +1,7 @@
-/* Asks a running node over its control socket. */
+/* A blocking client of a running node's control socket, which the supervisor serves. It sends one
+ * request at a time, and waits for the reply up to a timeout. A reply's tag is its request's plus
+ * one, and anything else counts as a refusal. The reply is a view that lasts until the next
+ * request. */
 #include "proto/client/control.h"
 
 #include <errno.h>
@@ -86,7 +89,7 @@ bool control_client_try(struct control_client *client, const struct msg *request
                     receive(client, now_ms() + client->answer_ms_max, &message) &&
                     msg_unpack(&message, ret_answer) == ERR_OK;
     buf_release(&out);
-    if (answered && ret_answer->tag == request->tag + 1) /* so they are numbered */
+    if (answered && ret_answer->tag == request->tag + 1) /* messages are numbered that way */
         return true;
     *ret_refusal = answered && ret_answer->tag == TAG_refusal
                        ? ret_answer->u.refusal.text
@@ -141,8 +144,8 @@ static bool wait_for(const struct control_client *client, short event, uint64_t 
     return now < until_ms && poll(&poll_fd, 1, (int)(until_ms - now)) > 0;
 }
 
-/* It has where the connection ends and nobody listens any more: a node that serves many operators
- * closes a connection, too. */
+/* Waits until the node has ended. That takes a closed connection and a failed dial, because a node
+ * that serves many operators also closes connections. */
 bool control_client_wait_end(struct control_client *client, uint64_t timeout_ms,
                              struct buf *warning)
 {

@@ -1,5 +1,6 @@
-/* Both kinds have four parts: message, subscription, cursor, event; and position, subscription,
- * source, next. */
+/* Parses what a subscription pushes to a client. An event is [message, subscription, cursor,
+ * event], and a report of progress is [position, subscription, source, next]. Anything else is
+ * PUSH_OTHER. The results are views into the reply. */
 #include "proto/client/push.h"
 
 struct push push_read(struct span reply)

@@ -1,4 +1,6 @@
-/* Reads the map of has_more and events. */
+/* Parses a RESP3 reply of ESCAN or EPSCAN for a client: first the map's `has_more` and `next`, and
+ * then its `events` one by one, each as the values that FIELDS has asked for. An error reply
+ * becomes ERR_DENIED for NOPERM and otherwise ERR_INVALID, and any other shape ERR_PROTOCOL. */
 #include "proto/client/scan_reply.h"
 
 #include "common/utf8.h"

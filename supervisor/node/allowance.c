@@ -13,7 +13,7 @@
 
 /* The default sizes of the caches are meant for a node with this much memory. */
 #define USUAL_MEMORY_MIB 2048U
-/* Of the memory above this, a quarter is added to the caches. The index cache gets a quarter of
+/* A quarter of the memory above this is added to the caches. The index cache gets a quarter of
  * that, and no more, because it doesn't give memory back when others need it. */
 #define AMPLE_MEMORY_MIB 2560U
 #define ADDED_PART       4U

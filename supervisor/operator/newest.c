@@ -21,7 +21,7 @@
 #define BATCH_EVENTS 100u
 
 struct newest_event {
-    uint32_t source; /* its index */
+    uint32_t source; /* the index of the event's source */
     uint64_t position;
 };
 
@@ -39,7 +39,7 @@ struct page {
 struct search {
     struct resp_client *client;
     const struct sources *sources;
-    struct page *pages; /* of each source */
+    struct page *pages; /* one page for each source */
     uint32_t count, page_events;
     unsigned seconds_max;
     time_t begin;
@@ -173,7 +173,7 @@ static unsigned page_fields(const struct selection *selection)
     return selection->tags.len > 0 ? 4 : 3;
 }
 
-/* to NULL: only the event at `from`. */
+/* Appends a scan from `from` to `to`, or of the one event at `from` if `to` is NULL. */
 static void ask(const struct sources *sources, uint32_t source, uint64_t from, const char *to,
                 uint32_t count, const char *const fields[], unsigned fields_count,
                 struct buf *commands)
@@ -210,7 +210,7 @@ static enum err take_page(const struct search *search, struct page *page, struct
         page->entries = calloc(search->page_events, sizeof *page->entries);
     ASSERT(page->entries != NULL);
     page->at = page->count = 0;
-    uint64_t end = scan.next + 1; /* without a filter: of the last event that comes */
+    uint64_t end = scan.next + 1; /* an unfiltered scan ends at its last event instead */
     while (err == ERR_OK && scan.count > 0 && page->count < search->page_events) {
         struct span values[4] = {0};
         err = scan_reply_next(&scan, values, page_fields(selection), search->why);

@@ -87,7 +87,7 @@ static enum err say_hello(const struct options *options, const struct config *co
     return answered ? ERR_OK : ERR_DOWN;
 }
 
-/* At the terminal itself: standard input may be a file of events. */
+/* Asks at the terminal itself, because standard input may be a file of events. */
 static bool ask_password(const struct options *options, struct config *config, struct buf *why)
 {
     const char *user = options_get(options, "user");

@@ -43,7 +43,7 @@ enum outcome { OUTCOME_SETTLED, OUTCOME_UNSETTLED, OUTCOME_NO_REPLY, OUTCOME_FAI
 
 struct wait {
     struct target target;
-    const char *address; /* of --connect; NULL: the node is on this machine */
+    const char *address; /* the value of --connect, or NULL for this machine */
     json_t *cluster;     /* the last status; NULL: the node has never replied */
     struct buf reason;   /* why the last poll didn't end the wait */
 };
@@ -240,7 +240,7 @@ static json_t *describe(struct target *target, const struct msg *answer, bool as
     return status;
 }
 
-/* For notes on the buckets that this node leads: the nodes don't tell each other of groups. */
+/* Adds what the notes on this node's buckets need, since the nodes don't gossip about groups. */
 static void add_processes(struct target *target, json_t *cluster)
 {
     struct msg answer;
