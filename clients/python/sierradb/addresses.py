@@ -1,4 +1,7 @@
-"""The IP addresses of a node's host name."""
+"""Looks up the IP addresses of a node's host name, without blocking a caller beyond its deadline.
+
+A lookup can't be given a time limit, so it runs in a thread, and callers wait on a future that they share. Addresses to
+which a connection has failed are tried last."""
 
 import ipaddress
 import os
@@ -12,7 +15,7 @@ RESULT_S = 1.0
 
 
 class Addresses:
-    """A lookup can't be given a time limit, so it runs in a thread that callers may stop waiting for."""
+    """The lookups of one node's host name, and the time at which each of its addresses last failed."""
 
     def __init__(self) -> None:
         self._lookup: Future[list[str]] = Future()

@@ -1,4 +1,8 @@
-"""One ECOMMIT: events with all their guards. Any copy of it is safe, so it is simply sent until it is answered."""
+"""Builds and sends one ECOMMIT: events, together with the guards that must hold for them to be stored.
+
+Every copy of a commit carries the same request key, by which the server knows a repeat. A commit whose reply is lost is
+therefore simply sent again. Where the server lacks ECOMMIT, `send_by_any_path` falls back on `older.append`, which the
+library calls the older path."""
 
 import os
 import re
@@ -30,7 +34,7 @@ class Condition(NamedTuple):
 
 @dataclass(slots=True)
 class Commit:
-    """Without events, it only checks."""
+    """One commit, through all copies that are sent of it. A commit without events only checks its guards."""
 
     events: Sequence[NewEvent] = ()
     expected: Mapping[str, int | None] = field(default_factory=dict)
@@ -75,7 +79,7 @@ class Commit:
     def send_by_any_path(
         self, session: Session, deadline: float | None, *, is_older: bool = False
     ) -> Operation[Versions]:
-        """It has events, and no command."""
+        """Sends ECOMMIT, or uses the older path if the server lacks it. The commit must have events and no command."""
         if not is_older and session.offers("commits"):
             try:
                 return (yield from self.send(session, deadline))[0]
@@ -100,7 +104,10 @@ class Commit:
         )
 
     def is_ended_by(self, conflict: ConflictError) -> bool:
-        """True: no copy can be stored later. Versions only rise, but a deletion can empty a stream or a query."""
+        """Tells whether no delayed copy of this commit can be stored after the conflict.
+
+        A stream that has passed the expected version stays past it. Other conflicts can go away, because a deletion can
+        empty a stream or a query."""
         wanted = self.expected[conflict.source] if conflict.kind == "version" else None
         is_lasting = wanted is not None and conflict.version is not None and conflict.version > wanted
         return is_lasting or not (self.events and self.is_in_doubt)
@@ -116,7 +123,7 @@ class Commit:
         self.is_in_doubt = True
 
     def _guards(self) -> list[tuple[Any, Command]]:
-        """Each with the stream or query that it is about."""
+        """Returns the words of each guard, paired with the stream or query that the guard is about."""
         guards: list[tuple[Any, Command]] = [
             (stream, ("EXPECT", stream, "empty" if version is None else version))
             for stream, version in self.expected.items()
@@ -129,7 +136,7 @@ class Commit:
 
 
 def describe(error: ConflictError, sources: Sequence[Any]) -> None:
-    """Fills in its fields."""
+    """Fills in a conflict's fields from the server's message, which names the failed guard by its index."""
     if found := CONFLICT.match(str(error)):
         error.source, error.kind, number = sources[int(found[1])], found[2], int(found[3]) if found[3] else None
         error.version, error.position = (None, number) if error.kind == "position" else (number, None)
@@ -181,7 +188,9 @@ def send_append(session: Session, commit: Commit, key: str | UUID | None) -> Ope
 
 
 def cancel(session: Session, stream: str) -> Operation[bool]:
-    """Any append ends a schedule. The expected version decides between this one and the scheduled event."""
+    """Cancels a stream's scheduled event, and returns False if there is none.
+
+    Any append ends a schedule. The expected version decides between this append and the scheduled event."""
     while True:
         last = yield from Cursor(stream, backwards=True, limit=1).rest(session)
         if not last or last[0].type != "$scheduled":

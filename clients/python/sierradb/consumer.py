@@ -1,4 +1,8 @@
-"""The requests by which a worker takes, renews and releases a group's events."""
+"""The requests by which a worker takes, renews and releases a group's events.
+
+A request whose reply is lost can leave events pending under the worker's name that the worker doesn't hold. These are
+called strays. The next fetch searches for them and gives them back, so that they needn't wait for their lease to
+end."""
 
 import contextlib
 import os
@@ -23,7 +27,7 @@ DELAY_MAX = timedelta(days=7)
 
 
 class Consumer:
-    """Once `goes_on` is False, each request gets one try."""
+    """One worker's membership of a group, under a unique name. Once `goes_on` is False, requests get one try."""
 
     def __init__(self, session: Session, group: Group, goes_on: Callable[[], bool]) -> None:
         self._session, self._group, self._goes_on = session, group, goes_on
@@ -55,7 +59,9 @@ class Consumer:
         return deliveries
 
     def renew(self, deliveries: Sequence[Delivery], *, may_be_lost: bool) -> Operation[set[bytes]]:
-        """Returns the ids of the events that it still has. Without tickets, a claim would take another worker's."""
+        """Renews the leases, and returns the ids of the events that the worker still has.
+
+        Without tickets, a claim would take an event from another worker, so the pending events are checked first."""
         if may_be_lost and any(delivery.is_older for delivery in deliveries):
             own = set((yield from self.pending()))
             deliveries = [delivery for delivery in deliveries if delivery.entry in own]
@@ -65,11 +71,11 @@ class Consumer:
         return set((yield from self._ask("XCLAIM", *self._place, self._name, 0, *tickets, "JUSTID")))
 
     def has(self, delivery: Delivery) -> Operation[bool]:
-        """Asks whether the event is still pending under its name."""
+        """Asks whether the event is still pending under this worker's name."""
         return bool((yield from self._ask("XPENDING", *self._place, delivery.entry, delivery.entry, 1, self._name)))
 
     def pending(self, deadline: float | None = None) -> Operation[list[bytes]]:
-        """Returns the ids of the events that the server has under its name."""
+        """Returns the ids of up to a page of the events that are pending under this worker's name."""
         words = "XPENDING", *self._place, "-", "+", PAGE_EVENTS, self._name
         return [row[0] for row in (yield from self._ask(*words, deadline=deadline))]
 

@@ -1,4 +1,12 @@
-"""The loop of read, decide and commit."""
+"""Runs `Client.decide`: calls the application's function, commits its events, and repeats both after a conflict.
+
+The commit is guarded by all that the function has read (see decision.py). If the function stores nothing or raises an
+exception, its reads are confirmed first, so that no refusal rests on stale data. Tries are separated by random pauses
+of growing length, and share one deadline.
+
+A command with an id takes effect at most once. With a scope, the server records the id. Without one, the commit also
+appends to a marker, a stream that is named after the id and must have been empty. The older path is the way of
+committing on servers that lack ECOMMIT."""
 
 import hashlib
 import random
@@ -48,7 +56,7 @@ def decide(
 def try_until_done(
     session: Session, function: Callable[..., Any], command_id: str | None, scope: str | None
 ) -> Operation[Outcome]:
-    """All tries share one deadline."""
+    """Repeats the function until a try ends without a conflict, or until the deadline that all tries share."""
     deadline = session.deadline()
     contention = Contention(session.queues(), deadline)
     decision = Decision(session, deadline, contention, has_older_path=scope is None)
@@ -80,7 +88,7 @@ class Submission:
         self.was_unconfirmed = False  # the last try would have stored nothing
 
     def try_once(self, function: Callable[..., Any]) -> Operation[Outcome | ConflictError]:
-        """The function's own exception is raised once its reads are confirmed."""
+        """Calls the function and commits. An exception of the function is raised once its reads are confirmed."""
         decision, refusal = self._decision, None
         try:
             events = as_list((yield Call(function, decision)))
@@ -108,7 +116,10 @@ class Submission:
         return outcome if outcome.is_repeat else Outcome(events, outcome.versions)
 
     def _send_scoped(self, commit: Commit, marker: str) -> Operation[Outcome]:
-        """An earlier version of the application may have left a marker, unless its user has no right to markers."""
+        """Commits a command that has a scope, and also requires that its marker is empty.
+
+        An earlier version of the application may have left a marker. The check is dropped if the user has no right to
+        markers."""
         session, deadline, expected = self._session, self._decision.deadline, commit.expected
         if is_too_long(marker) or not session.offers("markers"):
             return Outcome([], *(yield from commit.send(session, deadline)))
@@ -124,7 +135,9 @@ class Submission:
         return outcome
 
     def _store(self, commit: Commit, marker: str | None) -> Operation[Outcome]:
-        """Without an id, the tries after a lost reply keep its key, which stops a delayed copy."""
+        """Commits events, with the marker's event if the command has an id.
+
+        Without an id, the tries after a lost reply keep the lost commit's request key, which stops a delayed copy."""
         count, doubtful_key = len(commit.events), self._doubtful.key if self._doubtful else None
         if marker:
             commit.events = [*commit.events, NewEvent(marker, "CommandHandled")]
@@ -145,7 +158,9 @@ class Submission:
         return Outcome([], versions)
 
     def _resend(self, doubtful: Commit) -> Operation[Outcome | None]:
-        """The function may have refused only because it has seen the events of its own delayed copy."""
+        """Sends an unanswered commit again, and returns its outcome, or None after a conflict.
+
+        The function may have refused only because it has seen the events of that commit's delayed copy."""
         try:
             versions = yield from doubtful.send_by_any_path(self._session, self._decision.deadline)
             return Outcome(list(doubtful.events), versions)

@@ -1,4 +1,9 @@
-"""What a function reads through its view, and the guards that follow from that."""
+"""Records what an application's function reads through its view, and turns that into the guards of its commit.
+
+A stream that was read must still have the same last version, and a query must have no newer match. Each read also
+yields a token, by which the server checks that nothing of it has been erased since. Because the commit checks all this,
+a command's first try may read stale data; the tries after a conflict read linearizably. The older path, for servers
+that lack ECOMMIT, has no tokens and always reads linearizably."""
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, NamedTuple
@@ -18,7 +23,9 @@ CONFIRMATIONS_MAX = 5
 
 
 class Read(NamedTuple):
-    """`last` is as in Cursor. `state` is the newest, and `token` the oldest; the older path has neither."""
+    """The events of one source, which may have been read in several tries.
+
+    `last` is as in Cursor. `state` is from the newest read, and `token` from the oldest. The older path has neither."""
 
     events: list[Event]
     last: int | None
@@ -27,7 +34,7 @@ class Read(NamedTuple):
 
 
 class Decision:
-    """Through all tries of one function. Its commit checks all that it has read, so its reads may be stale."""
+    """The reads of one function through all its tries, and the guards of the current try."""
 
     def __init__(
         self,
@@ -61,7 +68,7 @@ class Decision:
         self._begin_try()
 
     def commit_of(self, events: Sequence[NewEvent]) -> Commit:
-        """With the guards of this try."""
+        """Returns a commit of the events with this try's guards, which it drops as CONFIRMATIONS_MAX describes."""
         check_conditions(events, self._conditions)
         if events or self.conflicts < CONFIRMATIONS_MAX:
             return Commit(events, self._versions, self._tokens, self._conditions)
@@ -82,7 +89,7 @@ class Decision:
         return list(events)
 
     def read_guarded(self, source: str | Query, after: int | None) -> Operation[Read]:
-        """If a stream is read twice, the first version counts."""
+        """Reads a source and records its guards. If a stream is read twice, the first read's version is expected."""
         if isinstance(source, str) and source.startswith("$"):
             raise ValueError(f"no append can be conditional on {source}: read a stream or a Query")
         self.first = self.first or (source if isinstance(source, str) else source.key)
@@ -121,7 +128,7 @@ class Decision:
                 return read
 
     def _read_on(self, source: str | Query, after: int | None, earlier: Read | None) -> Operation[Read]:
-        """Behind an earlier read, if a token will tell whether that still holds."""
+        """Reads a source. A command continues behind its earlier read, whose token tells whether that still holds."""
         if self.is_older or not self._contention or self.conflicts >= CONFIRMATIONS_MAX:
             earlier = None
         is_fresh = self.is_older or self.conflicts > 0 or not self._contention or self._contention.has_turn()

@@ -1,4 +1,7 @@
-"""Erasure, and waiting until its content has left all disks."""
+"""Erases events, together with the snapshots that were folded from them, and waits until they have left all disks.
+
+An erasure returns a receipt, which is an entry of its bucket's log. EERASED reports the entry up to which erased
+content is gone, so waiting means polling until that entry reaches the receipt."""
 
 import contextlib
 import json
@@ -20,7 +23,9 @@ POLL_S_MIN, POLL_S_MAX = 0.05, 10.0
 
 
 def erase(session: Session, stream: str, versions: Iterable[int] | None) -> Operation[Erased]:
-    """Then its snapshots, of which no new one can have the erased content. A later receipt covers an earlier one."""
+    """Erases the given versions of a stream, or all of them, and then the stream's snapshots.
+
+    In this order, no new snapshot can have the erased content. The highest receipt covers the others."""
     listed = sorted(set(versions or ()))
     pages = [None] if versions is None else [listed[at : at + PAGE_EVENTS] for at in range(0, len(listed), PAGE_EVENTS)]
     count, receipts = 0, []
@@ -48,7 +53,8 @@ def erase_snapshots(session: Session, stream: str, *, warns: bool = True) -> Ope
 
 
 def erase_page(session: Session, stream: str, versions: list[int] | None) -> Operation[Erased]:
-    """Only of the events that are there now, so that a late copy of the request takes no newer one."""
+    """Erases only events that exist now, if the server can tell, so that a late copy of the request takes no newer
+    one."""
     try:
         end = yield from next_version(session, stream)
     except RefusedError as error:
@@ -67,7 +73,7 @@ def erase_page(session: Session, stream: str, versions: list[int] | None) -> Ope
 
 
 def next_version(session: Session, stream: str) -> Operation[int | None]:
-    """Trimmed events count. None: the server is older."""
+    """Returns the version of the stream's next event, counting trimmed ones, or None if the server is too old."""
     try:
         words = "ESCAN", stream, "+", "-", "STATE", "COUNT", 0
         state = as_map((yield from session.ask(*words, stream=stream, feature="erasures")))
@@ -79,7 +85,7 @@ def next_version(session: Session, stream: str) -> Operation[int | None]:
 
 
 def erase_tag(session: Session, tag: str) -> Operation[list[str]]:
-    """Returns the streams that had such events."""
+    """Erases all events with this tag, and returns the streams that had such events."""
     streams: set[str] = set()
     cursor = Cursor(f"$tag-{tag}")
     while cursor.has_more:
@@ -97,7 +103,10 @@ def erase_tag(session: Session, tag: str) -> Operation[list[str]]:
 def wait_until_gone(
     session: Session, erased: Iterable[Erased | str], timeout_s: float | None, stop: Stop | None
 ) -> Operation[bool]:
-    """Without a receipt, for the last erasure in the stream's partition, which includes the earlier ones."""
+    """Waits until the erased content is gone. Returns False after the timeout or a stop.
+
+    Where there is no receipt, it waits for the last erasure in the stream's partition, which covers the earlier
+    ones."""
     until = time.monotonic() + (timeout_s if timeout_s is not None else float("inf"))
     wanted, searched = [], set()
     for one in erased:
@@ -120,7 +129,7 @@ def wait_until_gone(
 
 
 def last_erasure(session: Session, partition: int) -> Operation[int]:
-    """Its entry in the bucket's log, or 0. Trims have no deadline, so they are skipped."""
+    """Returns the log entry of the partition's last erasure, or 0. Trims have no deadline, so they are skipped."""
     end: bytes | str = "+"
     while entries := (yield from session.ask("XREVRANGE", f"$deletions-{partition}", end, "-", "COUNT", 100)):
         for _, flat in entries:

@@ -1,4 +1,9 @@
-"""A state from events. A snapshot is only a cache: it is used if nothing that it was made of has changed."""
+"""Folds events into a state, and caches a stream's state in snapshots.
+
+The snapshots are events of a second stream. Each one records its schema, the last event that it covers, and the erasure
+token of its read. The newest snapshot is used only if that event is still the same and the server accepts the token;
+otherwise the fold starts from the first event. The commit that stores a snapshot is guarded by the same token, so no
+snapshot is stored of content that is already erased."""
 
 import contextlib
 import copy
@@ -76,7 +81,9 @@ def outline_of(code: CodeType) -> tuple[object, ...]:
 
 
 def snapshots_of(stream: str) -> str | None:
-    """Their stream has the same partition key, so an erasure's receipt covers both. None: its name is too long."""
+    """Returns the name of the stream that holds this stream's snapshots, or None if that name is too long.
+
+    Both streams have the same partition key, so an erasure's receipt covers both."""
     name = f"{{{key_of(stream)}}}folded-{bare_name(stream)}"
     return None if is_too_long(name) else name
 
@@ -146,7 +153,7 @@ def read_behind(decision: Decision, stream: str, made: dict[str, Any]) -> Operat
 
 
 def store(decision: Decision, home: str, cache: Cache, state: object, read: Read) -> Operation[None]:
-    """Unless something that it was made of is erased by now. It gets one try, so it holds up no command."""
+    """Stores a snapshot, unless some of its events are erased by now. It gets one try, so it holds up no command."""
     snapshots = cache.options
     last, payload = read.events[-1], json.dumps(snapshots.dump(state), separators=(",", ":"), allow_nan=False)
     if snapshots.load(snapshots.state_type, json.loads(payload)) != state:

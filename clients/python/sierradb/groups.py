@@ -1,4 +1,4 @@
-"""A group's settings, and the events that it delivers."""
+"""Creates a consumer group or applies its settings, and decodes the events that the group delivers."""
 
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -15,7 +15,7 @@ SETTINGS = b"lease", b"max-deliveries", b"backoff-first", b"backoff-max"
 
 
 class DeliveredEvent(Event):
-    """Of a plain Redis entry, a handler gets the fields `payload`, `metadata` and `tags` as the event's."""
+    """An event from a group. A plain Redis entry's fields `payload`, `metadata` and `tags` become the event's."""
 
     __slots__ = "_deliveries", "_strings"
 
@@ -36,19 +36,21 @@ class DeliveredEvent(Event):
 
 
 class Delivery(NamedTuple):
-    """The server takes a ticket only while this delivery has the event. On the older path it is a bare id."""
+    """An event with its ticket, which the server accepts only while this delivery has the event.
+
+    A server without tickets sends the entry's bare id instead."""
 
     ticket: bytes
     event: Event
 
     @property
     def entry(self) -> bytes:
-        """Its id in the group."""
+        """The event's id in the group."""
         return self.ticket.partition(b"@")[0]
 
     @property
     def is_older(self) -> bool:
-        """See above."""
+        """Tells whether the ticket is a bare id, from a server without tickets."""
         return self.entry == self.ticket
 
 

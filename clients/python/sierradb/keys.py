@@ -1,4 +1,7 @@
-"""Partition keys, as the server derives them from the names of streams."""
+"""Derives partition keys from the names of streams, exactly as the server does.
+
+A name of the form `{UUID}name` states its key. Any other name's key is the version 5 UUID of its hash tag, the text in
+its first braces, or of the whole name if it has no tag. Sixteen bits of the key select the partition."""
 
 import functools
 import hashlib
@@ -25,7 +28,7 @@ def decode(name: bytes) -> str:
 
 
 def hashed_part(stream: str) -> str:
-    """Its hash tag, or else all of its name."""
+    """Returns the stream's hash tag, or else its whole name."""
     found = HASH_TAG.match(stream)
     return found[1] if found else stream
 
@@ -38,7 +41,7 @@ def derived_key(stream: str) -> UUID:
 
 @functools.lru_cache(maxsize=4096)
 def key_of(stream: str) -> UUID:
-    """Also of `{UUID}name`."""
+    """Returns the stream's partition key, whether it is derived or stated as in `{UUID}name`."""
     explicit = EXPLICIT.match(stream)
     return UUID(explicit[1]) if explicit else derived_key(stream)
 
@@ -57,7 +60,7 @@ def keyed_id(stream: str, producer: bytes, token: bytes) -> UUID | None:
 
 
 def partition_of(stream: str, partition_count: int) -> int:
-    """Its bucket is this number modulo that of the buckets."""
+    """Returns the stream's partition. The bucket is this number modulo the number of buckets."""
     if "{" in stream:
         return (key_of(stream).int >> 46 & 0xFFFF) % partition_count
     digest = hashlib.sha1(NAMESPACE_BYTES + encode(stream), usedforsecurity=False).digest()  # a UUID would take longer
@@ -73,13 +76,13 @@ def full_name(stream: bytes, key: bytes) -> str:
 
 
 def bare_name(stream: str) -> str:
-    """Without an explicit partition key."""
+    """Returns the stream's name without an explicit partition key."""
     explicit = EXPLICIT.match(stream)
     return stream[explicit.end() :] if explicit else stream
 
 
 def is_too_long(stream: str) -> bool:
-    """For the server."""
+    """Tells whether the server would refuse the stream's name as too long."""
     return len(encode(bare_name(stream))) > NAME_BYTES_MAX
 
 
@@ -89,6 +92,6 @@ def has_snapshots(stream: str) -> bool:
 
 
 def beside(stream: str, name: str) -> str:
-    """A stream with this name, which has no braces, and the other's partition key."""
+    """Returns a stream called `name` that has the partition key of `stream`. `name` must have no braces."""
     tag = hashed_part(stream)
     return f"{{{key_of(stream)}}}{name}" if EXPLICIT.match(stream) or "}" in tag else f"{name}{{{tag}}}"

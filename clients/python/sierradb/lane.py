@@ -1,4 +1,7 @@
-"""A pipelined connection for asyncio, which the reads or the commits of one bucket share."""
+"""A pipelined connection for asyncio, which the reads or the commits of one bucket share.
+
+Each call queues its command and a future. One task reads replies while any are outstanding, and resolves the futures in
+order. A cancelled call's future stays in the queue, so that later replies still reach the right calls."""
 
 import asyncio
 import time
@@ -16,7 +19,7 @@ STALL_S = 0.25
 
 
 class Lane:
-    """A call that is cancelled only drops its reply. An error of the connection fails all calls, and ends the lane."""
+    """One shared connection. An error of the connection fails all outstanding calls, and ends the lane."""
 
     def __init__(
         self, packer: Any, connect: Callable[[Any], Awaitable[Any]], on_end: Callable[[Any, BaseException | None], None]

@@ -26,7 +26,7 @@ def find_loss(given: Any, back: Any, path: str, to_plain: Callable[[Any], Any]) 
 
 
 def parts_of(value: Any, to_plain: Callable[[Any], Any]) -> Iterator[tuple[str, Any]]:
-    """The names are those that the parts have in JSON. A value that is stored as text or as a number has none."""
+    """Yields a value's parts under their names in JSON. A value that is stored as text or a number has no parts."""
     if dataclasses.is_dataclass(value):
         yield from ((field.name, getattr(value, field.name)) for field in dataclasses.fields(value) if field.compare)
     elif isinstance(value, Mapping):
@@ -39,5 +39,5 @@ def parts_of(value: Any, to_plain: Callable[[Any], Any]) -> Iterator[tuple[str, 
 
 
 def text_of_key(key: Any) -> str:
-    """As `json.dumps` writes it."""
+    """Returns a mapping's key as `json.dumps` writes it."""
     return "null" if key is None else str(key).lower() if isinstance(key, bool) else str(key)

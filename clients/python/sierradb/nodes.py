@@ -1,4 +1,9 @@
-"""Which node gets a request: a listed one, or its bucket's leader. Any node is correct, so threads need no lock."""
+"""Chooses the node that gets a request: the leader of its stream's bucket if that is known, or else a listed node.
+
+Any node answers correctly, so the choice only saves time, and threads share this state without a lock. ELEADER's table,
+which is fetched again after TABLE_S, names each bucket's leader and each node's boot id. A leader's announced address
+may lead elsewhere from here, even to another store, so a node is used as a leader only after it has told the expected
+boot id. The search skips a node that has failed, for a time that doubles."""
 
 import ssl
 import time
@@ -26,7 +31,7 @@ def as_map(reply: list[Any]) -> dict[bytes, Any]:
 
 
 def boot_of(table: dict[bytes, Any]) -> int:
-    """Of the node that has replied to ELEADER. 0 if it doesn't tell."""
+    """Returns the boot id of the node that has sent this reply to ELEADER, or 0 if the reply has none."""
     return int(table[b"boots"][table[b"node"]]) if b"boots" in table else 0
 
 
@@ -62,7 +67,7 @@ def parse_node(url: str, defaults: dict[str, Any]) -> Node:
 
 
 class Nodes:
-    """A leader's address may lead elsewhere from here, even to another store. So a node is asked who it is first."""
+    """The nodes that one client knows, and which of them lead the buckets."""
 
     def __init__(self, urls: Sequence[str], defaults: dict[str, Any], *, routes: bool) -> None:
         if wrong := [url for url in urls if not isinstance(url, str)]:
@@ -80,7 +85,7 @@ class Nodes:
         self._shunned: dict[Node, tuple[float, float]] = {}  # until when, and for how long
 
     def choose(self, stream: str | None, until: float) -> Operation[Node]:
-        """For a request about this stream. Questions to nodes end by `until`."""
+        """Returns the node for a request about this stream. Questions to nodes end by `until`."""
         if stream is None or not self.routes or stream.startswith("$"):
             return self.current
         if time.monotonic() >= self._table_until:
@@ -117,7 +122,7 @@ class Nodes:
         return bucket
 
     def on_failure(self, node: Node) -> None:
-        """The next request goes to another one."""
+        """Notes that a node has failed, so that the next request goes to another listed node if there is one."""
         if node is self.current:
             self.current = self.listed[(self.listed.index(node) + 1) % len(self.listed)]
         self._by_boot = {boot: known for boot, known in list(self._by_boot.items()) if known is not node}
@@ -130,7 +135,7 @@ class Nodes:
             self._shunned[node] = time.monotonic() + seconds, seconds
 
     def _search(self, boot: int, host: bytes | None, port: int | None, until: float) -> Operation[None]:
-        """The listed nodes first, since they are known to be meant."""
+        """Looks for the node with this boot id. Listed nodes are asked before the announced address."""
         candidates = list(self.listed)
         if host is not None and port is not None:
             place = host.decode(), port
@@ -149,7 +154,7 @@ class Nodes:
                 return
 
     def _ask(self, node: Node, until: float) -> Operation[dict[bytes, Any]]:
-        """Empty where it doesn't tell, as with an older version or without the permission."""
+        """Returns a node's reply to ELEADER. The map is empty if the node fails, is too old, or denies permission."""
         until = (time.monotonic() + until) / 2  # a silent node must leave time for the request itself
         try:
             [reply] = yield Send(node, [["ELEADER"]], until=until)

@@ -1,4 +1,8 @@
-"""Finds a request its node, and a place among that node's connections. No bucket's requests can take all places."""
+"""Finds a request its node, and a place among that node's connections. No bucket's requests can take all places.
+
+A node has `max_connections` places, for which requests wait in order of arrival (see queues.py). When the node is busy,
+a request must first get a place in its bucket's smaller share, so a stopped bucket leaves places for the others. With
+asyncio, a request may instead join a lane, a pipelined connection that takes one place."""
 
 import math
 import os
@@ -56,7 +60,7 @@ class Place:
     is_refused: bool = False  # the time ran out while it waited
 
     def leave(self) -> None:
-        """Passes its seats on."""
+        """Leaves all queues, which passes the places on to the next waiters."""
         while self.seats:
             self.seats.pop().leave()
 
@@ -69,7 +73,7 @@ class Places:
         self.lanes: Lanes | None = None
 
     def queues(self) -> Queues:
-        """A forked process has none of its parent's waiters and holders."""
+        """Returns this process's queues. A forked process has none of its parent's waiters and holders."""
         if self._queues.pid != os.getpid():
             self._queues = Queues()
         return self._queues
@@ -77,7 +81,7 @@ class Places:
     def find(
         self, stream: str | None, traffic: Traffic | None, deadline: float, until: float, *, is_pooled: bool
     ) -> Operation[Place]:
-        """A request that isn't pooled needs no seat."""
+        """Chooses a node and waits for a place or a lane there. A request that isn't pooled needs neither."""
         place = Place((yield from self._nodes.choose(stream, until)))
         try:
             while is_pooled and not self._join_lane(place, traffic):
@@ -116,7 +120,7 @@ class Places:
         return [(Share(node, bucket), math.ceil(BUCKET_SHARE * (count - lanes))), (node, count)]
 
     def _join_lane(self, place: Place, traffic: Traffic | None) -> bool:
-        """A request that has a seat may turn it into a new lane."""
+        """Tells whether the request has joined a lane. A request that has a seat may turn it into a new lane."""
         if not (self.lanes and traffic and self.lanes.is_in_use(place.node)):
             return False
         if (bucket := self._nodes.bucket_of(traffic.streams())) is None:

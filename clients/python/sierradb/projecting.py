@@ -1,4 +1,8 @@
-"""The batches of a projection, and the events of a stream that is followed."""
+"""Reads the batches of a projection, and the events of a stream that is followed.
+
+Both poll with ESCAN from the point that the last reply reached, and let the server block when they have caught up. That
+point moves only with a reply, so a request that fails is repeated without skipping an event. While they follow, they
+log an outage and try again until they are stopped."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -28,7 +32,7 @@ class ProjectOptions:
 
 
 def erasures_in(record: Event) -> Iterator[Erasure]:
-    """Of one event of the deletion log. A trim erases nothing."""
+    """Yields the erasures that one event of the deletion log records. A trim erases nothing."""
     if record.type in ("Erased", "Deleted"):
         for done in json.loads(record.metadata)["streams"]:
             if done.get("erased_below"):
@@ -75,7 +79,7 @@ class Subscription:
 
 
 class Projection:
-    """It keeps the full checkpoint, also for a caller that stores only the position."""
+    """Reads a projection's batches. It keeps the full checkpoint, even if the caller stores only the position."""
 
     def __init__(self, session: Session, key: str, after: int | str, options: ProjectOptions) -> None:
         if not is_ordered(key):
@@ -88,7 +92,7 @@ class Projection:
         self._is_caught_up = False
 
     def next_batch(self) -> Operation[Batch | None]:
-        """None at the end. While it follows, it outlasts any outage."""
+        """Returns the next batch, or None at the end. A projection that follows outlasts any outage."""
         while self._goes_on() and (self._options.follow or not self._is_caught_up):
             try:
                 if self._checkpoint == NOW:

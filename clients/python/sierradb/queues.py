@@ -1,4 +1,7 @@
-"""Callers wait in order of arrival: for a connection to a node, or for their turn on a contended stream."""
+"""Callers wait in order of arrival: for a connection to a node, or for their turn on a contended stream.
+
+Each key has a fair semaphore. A caller joins it by making a Seat, which either holds a place or waits on a future. A
+holder that leaves hands its place straight to the first waiter. One lock guards all queues of a client."""
 
 import os
 import threading
@@ -32,7 +35,8 @@ class Queue:
 
 
 class Queues:
-    """Those of one process, for its threads and event loops alike. Only the queues for connections stay empty."""
+    """A client's queues in one process, for threads and event loops alike. Only queues for connections are kept
+    empty."""
 
     def __init__(self) -> None:
         self.pid = os.getpid()
@@ -60,11 +64,11 @@ class Seat:
                 self.queue.waiters[self] = Future()
 
     def waits(self) -> bool:
-        """It has no place yet, and hasn't left."""
+        """Tells whether this seat has no place yet, and hasn't left."""
         return self in self.queue.waiters
 
     def wait(self, until: float) -> Operation[None]:
-        """It may still wait at that time."""
+        """Waits for a place until the given time. The caller must ask `waits` whether it has got one."""
         if admission := self.queue.waiters.get(self):
             yield Wait(admission, min(max(until - time.monotonic(), 0), threading.TIMEOUT_MAX))
 
