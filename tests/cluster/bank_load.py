@@ -1,4 +1,9 @@
-"""The clients of a bank: tellers, an auditor, a process manager and readers of `$all`. bank_checker.py judges them."""
+"""The clients of a bank: tellers, an auditor, a process manager and readers of `$all`. bank_checker.py judges them.
+
+Tellers move money between accounts in different buckets, guarded either by WATCH or by expected versions with
+idempotency tokens. The auditor reads all accounts, the process manager reacts to each debit through a group, and two
+readers follow `$all`. Each operation enters the history before it is sent, with an unknown outcome until a reply
+settles it. `finish` adds the stored events, and returns the history for the checker."""
 
 import itertools
 import random
@@ -52,7 +57,7 @@ class BankLoad(Load):
             self.spawn(self.roam, way.__name__, way, 1 if way == self.by_esub else 10)
 
     def open_accounts(self) -> None:
-        """One transaction over all of them."""
+        """Opens all accounts in one transaction, and creates the process manager's group."""
         opening = self.begin("opening", [Append(account, "Opened", OPENING_BALANCE) for account in ACCOUNTS])
 
         def send(visit: Visit) -> bool:
@@ -64,13 +69,15 @@ class BankLoad(Load):
             client.ok("XGROUP", "CREATE", *GROUP, 0)
 
     def begin(self, kind: str, appends: Sequence[Append] = ()) -> Operation:
-        """It is in the history from now on."""
+        """Returns a new operation, which is in the history from now on."""
         operation = Operation(f"{kind}-{next(self.numbers)}", time.monotonic(), list(appends))
         self.history.operations.append(operation)
         return operation
 
     def execute(self, visit: Visit, operation: Operation, commands: list[Command], *, once: bool = False) -> None:
-        """Returns with the outcome. once: it is never sent again, so each error but -TIMEOUT is its refusal."""
+        """Sends a transaction and records its outcome, or raises RefusedError if it has none yet.
+
+        With `once`, the transaction is never sent again, so each error but -TIMEOUT is its refusal."""
         operation.tries += 1
         reply = visit.client.pipeline([("MULTI",), *commands, ("EXEC",)])[-1]
         code = reply.code if isinstance(reply, Error) else "null" if reply is None else "stored"
@@ -128,7 +135,7 @@ class BankLoad(Load):
         return operation
 
     def transfer_watching(self, visit: Visit, chance: random.Random, amounts: dict[str, list[int]]) -> None:
-        """It has no tokens, and also relies on an account that it doesn't write."""
+        """Transfers under WATCH, without tokens. The transfer also relies on an account that it doesn't write."""
         witness, *accounts = chance.sample(ACCOUNTS, chance.choice((3, 4)))
         visit.ask("WATCH", witness, accounts[0])
         length = visit.ask("XLEN", witness)
@@ -137,7 +144,7 @@ class BankLoad(Load):
         self.execute(visit, operation, commands_of(operation), once=True)
 
     def send_with_tokens(self, visit: Visit, operation: Operation) -> None:
-        """Then another connection to the same node reads its streams."""
+        """Sends the transaction. After its first success, another connection to the same node reads its streams."""
         self.execute(visit, operation, commands_of(operation, operation.name))
         if operation.outcome == "done" and not operation.later_lengths:
             neighbour = Visit(visit.node)
@@ -145,7 +152,7 @@ class BankLoad(Load):
                 operation.later_lengths = [neighbour.ask("XLEN", append.stream) for append in operation.appends]
 
     def send_with_a_new_token(self, visit: Visit, stored: Operation) -> None:
-        """Beside the known ones."""
+        """Repeats a stored transaction with one more append that has a new token, which must be refused."""
         other = self.begin("mixed", [Append(FEES[stored.tries % len(FEES)], "Noted", 0)])
         other.outcome = "refused"
         commands = [*commands_of(stored, stored.name), *commands_of(other, other.name)]
@@ -184,7 +191,7 @@ class BankLoad(Load):
                 self.execute(visit, reaction, [*commands_of(reaction), ("XACK", key, group, entry)], once=True)
 
     def by_escan(self, visit: Visit) -> None:
-        """From the bank's last event on."""
+        """Reads `$all` by ESCAN, from behind the last event of the bank that this reader has."""
         got = self.history.feeds["by_escan"]
         page, before = {"next": after(got), "has_more": True}, len(got)
         while page["has_more"] and len(got) == before:  # A whole page may hold only other clients' events.
@@ -193,7 +200,7 @@ class BankLoad(Load):
         self.over.wait(2 * REST_S)
 
     def by_esub(self, visit: Visit) -> None:
-        """The same by a subscription."""
+        """Reads `$all` by a subscription, from behind the last event of the bank that this reader has."""
         got = self.history.feeds["by_esub"]
         visit.ask("ESUB", "$all", "FROM", after(got), *FIELDS)
         goal = len(got) + PAGE
@@ -225,7 +232,7 @@ class BankLoad(Load):
         return history
 
     def summary(self) -> str:
-        """For people."""
+        """Returns a line of statistics for the test's output."""
         operations = self.history.operations
         done = Counter(one.name.partition("-")[0] for one in operations if one.outcome == "done")
         stored = {event.name for event in self.history.events}
@@ -237,7 +244,8 @@ class BankLoad(Load):
 
 
 def commands_of(operation: Operation, token: str = "") -> list[Command]:
-    """With a token, which outlasts a connection as WATCH doesn't, its conditions are expected versions."""
+    """Returns the operation's appends. With a token, its conditions are expected versions, which outlast a
+    connection."""
     commands: list[Command] = []
     for stream, kind, amount in operation.appends:
         entry = f"{operation.lengths[stream]}-1" if token and stream in operation.lengths else "*"
@@ -247,7 +255,7 @@ def commands_of(operation: Operation, token: str = "") -> list[Command]:
 
 
 def events_of(rows: list[list[Any]]) -> Iterator[Event]:
-    """Those of the bank, from rows with FIELDS."""
+    """Yields the bank's events among rows that were read with FIELDS."""
     for position, stream, version, kind, payload, *transaction in rows:
         if stream.startswith(b"bank-"):
             name, amount = payload.decode().split()

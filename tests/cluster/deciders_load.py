@@ -1,4 +1,8 @@
-"""Deciders: each reads a query, and appends unless a match has come since. deciders_checker.py judges them."""
+"""Deciders: each reads a query, and appends unless a match has come since. deciders_checker.py judges them.
+
+Each decision is a transaction of EUNLESS conditions and appends, on keys that lie in different buckets. It enters the
+history before it is sent. The load itself checks that a repeat gets the same outcome, and that after a refusal a read
+shows a match. `finish` adds the stored events, and returns the history for the checker."""
 
 import itertools
 import random
@@ -58,7 +62,10 @@ class DecidersLoad(Load):
         self.roam(f"decider {number}", step)
 
     def plan(self, visit: Visit, chance: random.Random) -> Decision:
-        """Most have one key. Some only read a second one, or write both; some claim a name without any read."""
+        """Reads and plans a decision.
+
+        Most decisions have one key. Some only read a second one, or write both; some also claim a name without any
+        read."""
         key, other = chance.sample(KEYS, 2)
         read, written = chance.choice([([key], [key])] * 5 + [([other], [key]), ([key, other], [key, other])])
         conditions = [read_on(visit, Condition(one, 0, some_items(chance))) for one in read]
@@ -73,7 +80,9 @@ class DecidersLoad(Load):
         return decision
 
     def execute(self, visit: Visit, decision: Decision, chance: random.Random, *, tokens: bool) -> None:
-        """Without tokens it is never sent again. Some get a further condition that holds, but needs a long read."""
+        """Sends a decision and records its outcome. A decision without tokens is never sent again.
+
+        Some get a further condition that holds, but needs a long read."""
         commands = list(commands_of(decision, tokens=tokens))
         if chance.random() < 0.2:
             commands.append(("EUNLESS", braced(decision.conditions[0].key), "MATCH", "*nobody*"))
@@ -107,7 +116,7 @@ class DecidersLoad(Load):
         return self.history
 
     def summary(self) -> str:
-        """For people."""
+        """Returns a line of statistics for the test's output."""
         decisions = self.history.decisions.values()
         return (
             f"decisions: {dict(Counter(one.outcome for one in decisions))}; "
@@ -116,12 +125,12 @@ class DecidersLoad(Load):
 
 
 def some_tags(chance: random.Random) -> frozenset[str]:
-    """One or two."""
+    """Returns one or two random tags."""
     return frozenset(chance.sample(TAGS, chance.choice((1, 2))))
 
 
 def some_items(chance: random.Random) -> tuple[Item, ...]:
-    """One or two."""
+    """Returns one or two random items of a query."""
     return tuple(Item(chance.choice(("", *KINDS)), some_tags(chance)) for _ in range(chance.choice((1, 2))))
 
 
@@ -139,7 +148,7 @@ def words_of(condition: Condition) -> list[object]:
 
 
 def read_on(visit: Visit, condition: Condition) -> Condition:
-    """Moves it behind all matches."""
+    """Reads the query to its end, and returns the condition with its position behind all matches."""
     while True:
         page = visit.ask("EQUERY", *words_of(condition), "COUNT", 5000, "FIELDS", 1, "position")
         condition = condition._replace(after=int(page["position"]))
@@ -148,7 +157,7 @@ def read_on(visit: Visit, condition: Condition) -> Condition:
 
 
 def shows_match(visit: Visit, condition: Condition) -> bool:
-    """To this connection."""
+    """Tells whether a read on this connection finds an event that violates the condition."""
     while True:
         page = visit.ask("EQUERY", *words_of(condition), "COUNT", 1, "FIELDS", 1, "position")
         if page["events"] or not page["has_more"]:
@@ -157,7 +166,7 @@ def shows_match(visit: Visit, condition: Condition) -> bool:
 
 
 def commands_of(decision: Decision, *, tokens: bool) -> Iterator[Command]:
-    """Between MULTI and EXEC."""
+    """Yields the decision's commands, which go between MULTI and EXEC."""
     options = ("IDMP", "deciders", decision.name) if tokens else ()
     for condition in decision.conditions:
         yield "EUNLESS", *words_of(condition)
@@ -167,7 +176,7 @@ def commands_of(decision: Decision, *, tokens: bool) -> Iterator[Command]:
 
 
 def scan(client: Client, key: str) -> Iterator[Event]:
-    """By the stream's index, which knows nothing of tags."""
+    """Yields a stream's events, read by the stream's index, which knows nothing of tags."""
     fields = ("FIELDS", 4, "position", "metadata", "event_name", "tags")
     for begin in itertools.count(0, 1000):
         rows = client.ok("ESCAN", key, begin, "+", "COUNT", 1000, *fields)["events"]

@@ -1,4 +1,8 @@
-"""ECOMMIT: commands, guards and tickets."""
+"""Sends ECOMMIT with commands, guards and tickets, and judges each outcome against the model.
+
+A request that was stored before must be answered `committed` again, and another request for a known command `repeat`. A
+new request must meet a conflict if the model knows that one of its reads is outdated. A ticket that was given back must
+commit nothing. A conflict is never judged wrong for a new request."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -23,7 +27,7 @@ class Read:
 
 @dataclass(frozen=True)
 class Request:
-    """command: its scope and its id."""
+    """One ECOMMIT. `command` is the scope and the id of its command, if it has one."""
 
     id: int
     drafts: Sequence[Draft]
@@ -51,7 +55,7 @@ def read(world: World, stream: Stream) -> Read:
 
 
 def commit(world: World, request: Request) -> bool:
-    """Whether this copy is the first that is told `committed`."""
+    """Sends the request and judges the reply. Returns whether this copy is the first that has stored its events."""
     model, sent = world.model, world.store.moment()
     broken = [read.stream.ref for read in request.reads if is_outdated(world, read)]
     was_stored = request.id in model.requests
@@ -84,7 +88,7 @@ def repeat_reordered(world: World, request: Request) -> None:
 
 
 def is_outdated(world: World, read: Read) -> bool:
-    """For certain. A restore replaces the model's streams."""
+    """Tells whether the read is certainly outdated. After a restore, which replaces the streams, none is."""
     stream = world.model.stream(read.stream.ref)
     return stream is read.stream and read.last is not None and (
         len(stream.events) > read.last + 1 or any(event.is_erased for event in read.events))

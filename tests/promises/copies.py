@@ -1,4 +1,8 @@
-"""A second store with other counts, which `tail` and `append` keep up to date (docs/reference/command-line.md)."""
+"""A second store with other counts, which `tail` and `append` keep up to date (docs/reference/command-line.md).
+
+After each run, the copy must have each of the source's events with the same id, version and content, no stream may be
+longer than the source's, and each command must count as a repeat. Erasures that are repeated in the copy must take the
+same events there."""
 
 import shutil
 import subprocess
@@ -20,7 +24,10 @@ ERASURES = ("none", "listed", "own")
 
 @dataclass
 class Copy:
-    """position: the source's before the last run. erased: what the copy's own erasures must have taken."""
+    """The second store, and what is expected of it.
+
+    `position` is the source's position before the last run. `erased` are the events that the copy's own erasures must
+    have taken."""
 
     node: Node
     position: int = 0

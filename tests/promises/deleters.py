@@ -1,4 +1,8 @@
-"""Trims and erasures, and whether erased content has left the disks."""
+"""Trims and erases events, records that in the model, and checks that erased content leaves the disks.
+
+An event is marked `is_erased` if the request has certainly taken it, and `may_be_erased` if that depends on a race.
+Trims are judged by history.py. Once the store reports all erasures as gone, the files of the data directories and the
+archive are searched for each erased event's secret, a part of its payload."""
 
 import contextlib
 import os
@@ -59,7 +63,7 @@ def check_expiry(world: World, stream: Stream, longest_s: int) -> None:
 
 
 def delete(world: World, command: str, refs: Sequence[str]) -> None:
-    """DEL or UNLINK."""
+    """Deletes whole streams by `command`, which is DEL or UNLINK, and checks that they are empty."""
     world.store.ask(command, *refs, is_write=True)
     for stream in map(world.model.stream, refs):
         catch_up(world, stream.partition)
@@ -127,7 +131,7 @@ def erase_below(world: World, ref: str, version: int) -> None:
 
 
 def erase_bounded(world: World, ref: str, versions: Sequence[int], is_through: bool) -> None:
-    """A restore may have lost the versions."""
+    """Erases versions by EERASE, unless a restore has lost them."""
     stream = world.model.stream(ref)
     observe(world, stream)
     if versions[-1] >= len(stream.events):
@@ -161,7 +165,7 @@ def erase_person(world: World, tag: str) -> None:
 
 
 def erase_tagged(world: World, tag: str) -> bool:
-    """False: this node finds no event with the tag."""
+    """Erases the events that this node finds with the tag, and returns whether it found any."""
     found = list(tagged(world, tag))
     for event in found:
         expect(not event.is_erased, Fault.ERASED_IS_READ, f"{event}, by $tag-{tag}")
@@ -204,7 +208,7 @@ def wait_gone(world: World) -> None:
 
 
 def remove_generations(world: World) -> None:
-    """Those from before a restore. One that was written in the last hour would be refused."""
+    """Removes the archive's generations from before a restore. An hour passes first, or that would be refused."""
     world.store.set_clocks(0)
     world.store.let_pass(HOUR_S + 60)
     for generation in world.store.lines("archive", "list"):
@@ -220,7 +224,7 @@ def expect_absent(world: World, events: Iterable[Event], fault: Fault) -> None:
 
 
 def on_disk(world: World, drafts: Iterable[Draft]) -> Iterator[tuple[Path, Draft]]:
-    """In the data directories and the archive."""
+    """Yields each file of the data directories and the archive that has a draft's secret, with that draft."""
     for top in filter(None, [*(node.dir for node in world.store.nodes), world.store.archive]):
         for path in (Path(folder, name) for folder, _, names in os.walk(top) for name in names):
             with contextlib.suppress(FileNotFoundError):

@@ -1,4 +1,9 @@
-"""Keeps the model level with the store: learns what was appended, fired and trimmed, and judges each."""
+"""Keeps the model level with the store: learns what was appended, fired and trimmed, and judges each.
+
+`catch_up` reads a partition's new events. They must have no gaps, and each must be an acknowledged append, a record of
+a deletion, or the copy of a schedule that was due. `observe` reads where a stream starts. Each promised event that has
+gone must be covered by a requested trim or a retention policy; a trim of acknowledged events only must also spare a
+waiting schedule and what a group needs. A violation raises Broken."""
 
 import itertools
 from collections.abc import Callable, Iterator, Mapping
@@ -17,8 +22,9 @@ FIELDS = ("stream_id", "stream_version", "partition_sequence", "position", "even
 
 @dataclass
 class World:
-    """A restore replaces the model. The rest belongs to the applications and the operator, and stays.
-    requests: all that were made, to be sent again. harmed: derived files, and their inodes."""
+    """The store, its model, and the state of the applications and the operator. A restore replaces only the model.
+
+    `requests` are all that were made, kept to be sent again. `harmed` maps damaged derived files to their inodes."""
 
     store: Store
     model: Model = field(default_factory=Model)
@@ -91,7 +97,7 @@ def judge_removal(world: World, event: Event, *asked: Trim) -> None:
 
 
 def judge_content(event: Event, type: bytes, content: bytes, how: str) -> None:
-    """What a read has shown, after the stream was observed."""
+    """Judges the type and content that a read has shown of an event. The stream must have been observed since."""
     if event.draft is None:
         return
     if type == b"$erased":

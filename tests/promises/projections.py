@@ -1,4 +1,8 @@
-"""Readers with a full checkpoint. After a restore each is exact, or is told from where to rebuild."""
+"""Readers with a full checkpoint. After a restore each is exact, or is told from where to rebuild.
+
+A projection pages through ESCAN and remembers the positions that it has got. It must get no event twice, miss no
+promised one, and hold none that a restore has lost. RESTORED is accepted only on its first request after a restore; the
+projection then forgets all behind the checkpoint that the error names."""
 
 from dataclasses import dataclass, field
 
@@ -12,7 +16,10 @@ from .readers import FIELDS, PAGE, judged, of_fields
 
 @dataclass
 class Projection:
-    """positions: of the events that it has got, or has rightly missed. restores: so many there had been by then."""
+    """One reader.
+
+    `positions` are those of the events that it has got, or has rightly missed. `restores` is the number of restores
+    before its last request."""
 
     of: Selection
     checkpoint: bytes = b"0"

@@ -1,4 +1,8 @@
-"""Appends and transactions."""
+"""Sends appends and transactions in each of their forms, and checks that the log has exactly what was acknowledged.
+
+Each draft has a unique mark. `stored` checks that a retry returns the first version of its mark, and that a new append
+is in the log at the version of its reply. A refused append that was stored anyway is found by history.py, as an event
+that nobody acknowledged."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -15,7 +19,7 @@ from .store import Command, Moment
 
 @dataclass(frozen=True)
 class Append:
-    """form: the command, and what makes it idempotent. version: the one that it must get."""
+    """One append. `form` is the command and what makes it idempotent; `version` is the one that it must get."""
 
     draft: Draft
     form: str = "XADD IDMP"
@@ -25,7 +29,7 @@ class Append:
     FORMS = ("XADD IDMP", "XADD", "EAPPEND IDEMPOTENCY_KEY", "EAPPEND EVENT_ID", "EMAPPEND IDEMPOTENCY_KEY")
 
     def fitted(self) -> "Append":
-        """Without what its form can't say."""
+        """Returns this append without the parts that its form can't express."""
         draft = self.draft if self.form.startswith("XADD") else replace(self.draft, delay_ms=None)
         if draft.type == "$entry":
             draft = replace(draft, tags=(), delay_ms=None, type="$entry" if self.form.startswith("XADD") else "Noted")
@@ -73,7 +77,7 @@ def mark(world: World, partition: int) -> Event:
 
 
 def burst(world: World, drafts: Sequence[Draft]) -> None:
-    """Pipelined."""
+    """Appends the drafts in one pipeline."""
     appends, sent = [Append(draft).fitted() for draft in drafts], world.store.moment()
     replies = world.store.pipeline([one.command(world.model.stream(one.draft.stream)) for one in appends],
                                    is_write=True)
@@ -83,7 +87,7 @@ def burst(world: World, drafts: Sequence[Draft]) -> None:
 
 def transact(world: World, appends: Sequence[Append], watched: Sequence[str] = (),
              conditions: Sequence[Command] = ()) -> bool:
-    """Whether it is stored. conditions: further commands that can make it fail."""
+    """Sends a transaction, and returns whether it is stored. `conditions` are further commands that can fail it."""
     commands = [one.command(world.model.stream(one.draft.stream)) for one in appends]
     sent = world.store.moment()
     *queued, reply = world.store.pipeline(
@@ -101,13 +105,14 @@ def transact(world: World, appends: Sequence[Append], watched: Sequence[str] = (
 
 
 def is_from_lost_history(world: World, condition: Command) -> bool:
-    """It was read before a restore."""
+    """Tells whether the condition is an EUNLESS after a position that a restore has lost."""
     positions = {0, *(event.position for log in world.model.logs for event in log)}
     return condition[0] == "EUNLESS" and int(condition[3]) not in positions
 
 
 def stored(world: World, appends: Sequence[Append], replies: Sequence[Any] | None, sent: Moment) -> None:
-    """replies: None if the appends were refused. The log then must not have them."""
+    """Judges the replies and updates the model. `replies` is None after a refusal; the log must then have nothing
+    new."""
     model = world.model
     streams = {one.draft.stream: model.stream(one.draft.stream) for one in appends}
     before = {event.draft.mark: event.version for stream in streams.values() for event in stream.events

@@ -1,4 +1,8 @@
-"""Reads in pages."""
+"""Reads a stream, a query or a source in the global order, page by page.
+
+A Cursor keeps the version or position that it has reached, and asks for each page from there. The server keeps nothing
+for it, so any page may be repeated or come from another node. Reads are linearizable unless the caller asks
+otherwise."""
 
 import logging
 from itertools import repeat
@@ -22,7 +26,7 @@ logger = logging.getLogger("sierradb")
 
 
 def is_ordered(source: str) -> bool:
-    """It has events of many streams, in the global order."""
+    """Tells whether the source has the events of many streams, in the global order."""
     return source == "$all" or source.startswith(ORDERED_PREFIXES)
 
 
@@ -54,7 +58,7 @@ class Cursor:
         self.has_more = limit != 0 and not (backwards and after == 0)
 
     def page(self, session: Session, *options: Word, end: Word = "+") -> Operation[list[Event]]:
-        """May be empty, although more follows."""
+        """Reads the next page, which may be empty although more follows."""
         source, count = self.source, min(self.left or PAGE_EVENTS, PAGE_EVENTS)
         step = -1 if self.backwards else 1
         start = ("+" if self.backwards else "-") if self.last is None else self.last + step
@@ -104,7 +108,7 @@ class Cursor:
         return as_map(reply)
 
     def rest(self, session: Session, *options: Word, end: Word = "+") -> Operation[list[Event]]:
-        """All pages."""
+        """Reads all remaining pages, and returns their events."""
         events: list[Event] = []
         while self.has_more:
             events += yield from self.page(session, *options, end=end)

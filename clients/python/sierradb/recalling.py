@@ -1,4 +1,8 @@
-"""Finds the events of a command's transaction again, from the position of one of them."""
+"""Finds the events of a command's transaction again, from the position of one of them.
+
+The event at that position gives the transaction's id and its number of events. The scope's stream is read backwards
+first. If that doesn't yield them all, `$all` is read in both directions, as far as DISTANCE_MAX. The result is either
+the whole transaction or a LookupError."""
 
 from collections.abc import Iterable
 from typing import Any

@@ -1,4 +1,10 @@
-"""One request until its outcome is known, on whichever node."""
+"""Sends one request, to one node after another, until its outcome is known or its time is over.
+
+Errors are classed by their code. After a NOT_DONE or PERHAPS_DONE error, the request is repeated after a growing pause.
+A PERHAPS_DONE error also puts a write in doubt. From then on, only a success or a FINAL error settles it, and any other
+end raises UnknownOutcomeError. UnavailableError thus means that the write has had no effect.
+
+The methods that communicate are generators of effects (see effects.py), so both kinds of client share them."""
 
 import logging
 import math
@@ -70,7 +76,7 @@ def code_of(error: BaseException | None) -> str:
 
 
 def refusal_of(error: BaseException | None, node: Node) -> RefusedError:
-    """With the server's code and text."""
+    """Returns a RefusedError with the server's code and text."""
     code = code_of(error)
     return (RestoredError if code == "RESTORED" else RefusedError)(
         code, str(error).removeprefix(code + " "), node.address
@@ -100,7 +106,7 @@ def check(replies: list[Any]) -> list[Any]:
 
 
 def pause(seconds: float, deadline: float) -> Sleep:
-    """Before a retry."""
+    """Returns the pause before a retry, cut short at the deadline."""
     return Sleep(max(min(seconds, deadline - time.monotonic()), 0))
 
 
@@ -127,7 +133,7 @@ class Session:
             logger.warning("%s", text)
 
     def offers(self, feature: str) -> bool:
-        """Unless the server has lately refused it."""
+        """Tells whether to try a feature: True unless the server has refused it in the last OLDER_S."""
         return feature not in self._lacking or time.monotonic() >= self._lacking[feature]
 
     def note_lack(self, feature: str) -> None:
@@ -135,7 +141,7 @@ class Session:
         self._lacking[feature] = time.monotonic() + OLDER_S
 
     def deadline(self) -> float:
-        """For an operation that begins now."""
+        """Returns the deadline of an operation that begins now."""
         return time.monotonic() + self.timeout_s
 
     def request(
