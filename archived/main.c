@@ -14,6 +14,7 @@
 #include "common/priority.h"
 #include "common/sandbox.h"
 #include "proto/child.h"
+#include "proto/split.h"
 
 /* Larger blocks go back to the system when they are freed. */
 #define MMAP_BYTES_MIN (4 << 20)
@@ -68,7 +69,7 @@ static int serve_task(struct program *program, const struct msg_archive_task *ta
 }
 
 /* Only the last part of a directory is made: a missing parent may be a disk that isn't mounted. */
-static int serve_node(struct program *program)
+static int serve_node(struct program *program, const struct msg_split_plan *plan)
 {
     const struct config *config = &program->config;
     const struct layout_path buckets = layout_path(config->dir, "buckets");
@@ -77,12 +78,24 @@ static int serve_node(struct program *program)
     if (!archive_url_is_s3(config->archive.url))
         (void)mkdir(config->archive.url, 0700);
     const uint64_t stamp = daemon_stamp(config);
-    if (access(layout_path(config->dir, "meta.json").text, F_OK) == 0) {
+    if (plan != NULL || access(layout_path(config->dir, "meta.json").text, F_OK) == 0) {
         (void)mkdir(buckets.text, 0700);
         (void)mkdir(cache.text, 0700);
     }
     sandbox_enter_archived(config, buckets.text, cache.text, &program->log);
-    return daemon_run(&program->access, &program->args.cluster_id, stamp, &program->log);
+    return daemon_run(&program->access, &program->args.cluster_id, stamp, plan, &program->log);
+}
+
+/* The children of a split are a store of their own, below SPLIT_DIR_NEXT. */
+static int serve_children(struct program *program, const struct msg_split_plan *plan)
+{
+    struct config *config = &program->config;
+    ASSERT(split_plan_is_valid(plan));
+    config->bucket.count = (uint32_t)plan->children;
+    config->dir = strdup(layout_path(config->dir, SPLIT_DIR_NEXT).text);
+    ASSERT(config->dir != NULL);
+    (void)snprintf(program->log.proc, sizeof program->log.proc, "staged-archived");
+    return serve_node(program, plan);
 }
 
 int main(int argc, char **argv)
@@ -100,9 +113,14 @@ int main(int argc, char **argv)
     access_init(&program.access, &program.config, &program.opener);
     struct span attached = buf_span(&program.args.attached);
     struct msg msg;
-    const bool has_task =
-        attached.len > 0 && msg_unpack(&attached, &msg) == ERR_OK && msg.tag == TAG_archive_task;
-    const int status = has_task ? serve_task(&program, &msg.u.archive_task) : serve_node(&program);
+    const bool has_msg = attached.len > 0 && msg_unpack(&attached, &msg) == ERR_OK;
+    int status;
+    if (has_msg && msg.tag == TAG_archive_task)
+        status = serve_task(&program, &msg.u.archive_task);
+    else if (has_msg && msg.tag == TAG_split_plan)
+        status = serve_children(&program, &msg.u.split_plan);
+    else
+        status = serve_node(&program, NULL);
     const bool is_printed = fflush(stdout) == 0;
     _exit(is_printed ? status : EXIT_FAILURE); /* other threads may still work */
 }

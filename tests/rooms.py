@@ -98,8 +98,8 @@ ROOMS = {
     "archived/storage": "archived/core/listing.h archived/core/versions.h archived/object",
     "archived/ship": "archived/core archived/object archived/storage bucketd/core/log bucketd/readonly"
                      " proto/client/control.h",
-    "archived/tools": "archived/object archived/storage bucketd/core/log bucketd/core/repair/rewrite.h"
-                      " bucketd/disk_posix.h common/cli",
+    "archived/tools": "archived/core/succession.h archived/object archived/storage bucketd/core/log"
+                      " bucketd/core/repair/rewrite.h bucketd/disk_posix.h common/cli",
     "archived": "archived/ship archived/tools",
 
     "supervisor": "supervisor/client supervisor/node supervisor/operator supervisor/files supervisor/backup"

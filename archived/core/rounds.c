@@ -14,7 +14,9 @@
  * 1. A cut has a position only if both of its points are of one term, and the second one was
  *    confirmed after the position was told. Other cuts ship the entries, but no restore ends there.
  * 2. A shipper is told of an erasure only when all replicas have compacted it, because any of them
- *    may lead next and would upload what it has. */
+ *    may lead next and would upload what it has.
+ * 3. Staged buckets get neither a position nor an erasure: both are those of their parents, and a
+ *    restore takes a position as the proof of the switch (succession.h). */
 #include "archived/core/rounds.h"
 
 #include <stdlib.h>
@@ -26,6 +28,7 @@
 #define RECUT_MS       1000
 #define POLL_MS        20
 #define POLLS_MAX      10
+#define STAGED_MS_MAX  1000U /* between uploads that the switch of a split waits for */
 
 static void take_first_points(struct rounds *rounds, struct span points, int64_t now_ms);
 static bool takes_cut(const struct rounds *rounds);
@@ -60,6 +63,8 @@ void rounds_init(struct rounds *rounds, const struct rounds_config *config,
                               .young_until_ms = now_ms + YOUNG_MS,
                               .buckets = calloc(config->bucket_count, sizeof *rounds->buckets)};
     ASSERT(rounds->buckets != NULL);
+    if (config->is_staged)
+        rounds->config.interval_ms = min_u64(config->interval_ms, STAGED_MS_MAX);
 }
 
 void rounds_release(struct rounds *rounds)
@@ -161,7 +166,7 @@ static void take_first_points(struct rounds *rounds, struct span points, int64_t
     const bool is_for_stop = rounds->stop.phase == STOP_CUTTING;
     if (is_for_stop) /* The position may take longer than the node waits. */
         tell_shippers(rounds, now_ms);
-    if (rounds->takes_cut && (has_one || is_for_stop) &&
+    if (rounds->takes_cut && (has_one || is_for_stop) && !rounds->config.is_staged &&
         rounds->stop.status.obstacle != STOP_OBSTACLE_QUORUM)
         go_to(rounds, ROUND_ASK_POSITION, now_ms);
     else
@@ -254,7 +259,7 @@ static int64_t take_second_point(struct rounds *rounds, const struct rec_archive
 static void end_cut(struct rounds *rounds, int64_t now_ms)
 {
     go_to(rounds, ROUND_ASK_CLUSTER, now_ms);
-    for (uint32_t i = 0; i < rounds->config.bucket_count; i++) {
+    for (uint32_t i = 0; i < rounds->config.bucket_count && !rounds->config.is_staged; i++) {
         if (rounds->buckets[i].news.point.erased_idx > 0 || rounds->stop.phase != STOP_NOT_ASKED)
             return;
     }
@@ -334,6 +339,7 @@ void rounds_check_invariants(const struct rounds *rounds)
                (news->cut.position == rounds->position && news->cut.first_idx != 0 &&
                 (int64_t)news->point.confirmed_ms > rounds->position_ms));
         ASSERT(news->erased_idx <= news->point.erased_idx);
+        ASSERT(!rounds->config.is_staged || (news->cut.position == 0 && news->erased_idx == 0));
     }
     dispatch_check_invariants(rounds->dispatch);
 }

@@ -9,6 +9,7 @@
 struct rounds_config {
     uint32_t bucket_count;
     uint64_t interval_ms, election_timeout_ms;
+    bool is_staged; /* The buckets are the children of a split, and aren't in service. */
 };
 
 /* A round goes through these from top to bottom, and skips some. */

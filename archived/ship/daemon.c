@@ -27,6 +27,7 @@
 
 struct daemon {
     struct access *access;
+    const struct msg_split_plan *plan; /* NULL: it uploads the buckets that are in service */
     const struct log *log;
     struct control_client *control;
     struct workers *workers;
@@ -35,7 +36,7 @@ struct daemon {
     struct buf members; /* the archive_members that an empty node has found */
     int wake_fd, signal_fd;
     struct rounds rounds;
-    bool can_ship;                  /* the key has been read */
+    bool can_ship;                  /* It has read the key, and named any predecessor. */
     char error[STORAGE_ERROR_SIZE]; /* of this thread */
     char key_problem[STORAGE_ERROR_SIZE];
     int64_t report_at_ms; /* the workers' next change is reported no sooner */
@@ -55,6 +56,7 @@ struct probe {
 
 static void carry_out(struct daemon *daemon, enum round_action action);
 static void begin_round(struct daemon *daemon);
+static bool name_predecessor(struct daemon *daemon);
 static void tell_recorder(struct daemon *daemon, struct span members);
 static void probe_prefix(struct daemon *daemon);
 static void wait_until(struct daemon *daemon, int64_t until_ms);
@@ -78,13 +80,14 @@ uint64_t daemon_stamp(const struct config *config)
 }
 
 int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t stamp,
-               const struct log *log)
+               const struct msg_split_plan *plan, const struct log *log)
 {
     const struct config *config = access->config;
     sigset_t signals;
     sigemptyset(&signals);
     sigaddset(&signals, SIGURG);
     struct daemon daemon = {.access = access,
+                            .plan = plan,
                             .log = log,
                             .wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK),
                             .signal_fd = signalfd(-1, &signals, SFD_CLOEXEC)};
@@ -101,7 +104,8 @@ int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t st
     const struct rounds_config rounds_config = {.bucket_count = config->bucket.count,
                                                 .interval_ms = config->archive.interval_ms,
                                                 .election_timeout_ms =
-                                                    config->replication.election_timeout_ms};
+                                                    config->replication.election_timeout_ms,
+                                                .is_staged = plan != NULL};
     rounds_init(&daemon.rounds, &rounds_config, workers_lock(daemon.workers), now_ms());
     for (;;) {
         const enum round_action action = rounds_next(&daemon.rounds, now_ms());
@@ -173,13 +177,27 @@ static void begin_round(struct daemon *daemon)
         (void)snprintf(daemon->error, sizeof daemon->error, "%.*s", (int)error.len,
                        error.len > 0 ? (char *)error.ptr : "");
     buf_release(&error);
-    daemon->can_ship |= is_loaded;
+    if (is_loaded && !daemon->can_ship)
+        daemon->can_ship = daemon->plan == NULL || name_predecessor(daemon);
     if (daemon->can_ship) {
         workers_start(daemon->workers);
         key_files_check(daemon->access, daemon->workers, daemon->key_problem);
     }
     rounds_on_begun(lock_rounds(daemon), daemon->can_ship, now_ms());
     workers_unlock(daemon->workers);
+}
+
+/* The marker precedes all objects of a split's generation, so no reader takes them for a store. */
+static bool name_predecessor(struct daemon *daemon)
+{
+    const struct storage_key key =
+        storage_predecessor_key(daemon->plan->next_generation, daemon->plan->generation);
+    struct storage *storage = storage_open(daemon->access);
+    const bool is_named = storage_put(storage, key.text, span_str("\n")) == ERR_OK;
+    if (!is_named)
+        memcpy(daemon->error, storage->error, sizeof daemon->error);
+    storage_close(storage);
+    return is_named;
 }
 
 /* A node that the archive has proven to be of another store must not record its members there. */
@@ -201,9 +219,11 @@ static void *run_probe(void *ctx)
                     : generations.len == 0 ? ARCHIVE_PREFIX_EMPTY
                                            : ARCHIVE_PREFIX_USED;
     const size_t count = BUF_COUNT(uint64_t, &generations);
+    uint64_t recorded;
     if (probe->prefix == ARCHIVE_PREFIX_USED &&
-        members_read(probe->storage, BUF_ITEMS(uint64_t, &generations)[count - 1],
-                     &probe->folder) != ERR_OK)
+        members_find_generation(probe->storage, BUF_ITEMS(uint64_t, &generations)[count - 1],
+                                &recorded) == ERR_OK &&
+        members_read(probe->storage, recorded, &probe->folder) != ERR_OK)
         members_folder_release(&probe->folder);
     buf_release(&generations);
     return NULL;
@@ -360,7 +380,9 @@ static struct msg report(struct daemon *daemon, bool wants_points)
                           .stats = buf_span(&stats),
                           .checks = buf_span(&checks),
                           .stop = buf_span(&stop),
-                          .members = buf_span(&daemon->members)}};
+                          .members = buf_span(&daemon->members),
+                          .next_generation =
+                              daemon->plan != NULL ? daemon->plan->next_generation : 0}};
     if (!control_client_try(daemon->control, &request, &answer, &refusal)) {
         log_error(daemon->log, "supervisor.lost", "error=\"%.*s\"", (int)refusal.len,
                   (const char *)refusal.ptr);

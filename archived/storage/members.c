@@ -66,6 +66,24 @@ enum err members_list(struct storage *storage, uint64_t generation, struct buf *
     return err;
 }
 
+enum err members_find_generation(struct storage *storage, uint64_t generation,
+                                 uint64_t *ret_generation)
+{
+    struct buf objects = {0};
+    enum err err = ERR_OK;
+    for (uint64_t older = generation;
+         err == ERR_OK && older != GENERATION_NONE && objects.len == 0;) {
+        generation = older;
+        err = storage_read_predecessor(storage, generation, &older);
+        if (err == ERR_OK && older != GENERATION_NONE)
+            err = members_list(storage, generation, &objects);
+    }
+    if (err == ERR_OK)
+        *ret_generation = generation;
+    buf_release(&objects);
+    return err;
+}
+
 enum err members_read(struct storage *storage, uint64_t generation, struct members_folder *folder)
 {
     enum err err;

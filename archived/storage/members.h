@@ -28,3 +28,7 @@ void members_folder_release(struct members_folder *folder);
 
 /* Makes the folder record this archive_members record, in one object with the present key. */
 enum err members_write(struct storage *storage, struct span record) MUST_CHECK;
+/* Finds the generation that records this one's members. That is a predecessor until a split has
+ * switched, and its new leader has recorded them. */
+enum err members_find_generation(struct storage *storage, uint64_t generation,
+                                 uint64_t *ret_generation) MUST_CHECK;

@@ -40,6 +40,19 @@ struct storage_key storage_object_key(uint64_t generation, uint32_t bucket,
     return storage_key(generation, bucket, text);
 }
 
+static struct storage_key key_of_follows(uint64_t generation, const char *name)
+{
+    struct storage_key key;
+    (void)snprintf(key.text, sizeof key.text, "%.22s/follows/%s", generation_name(generation).text,
+                   name);
+    return key;
+}
+
+struct storage_key storage_predecessor_key(uint64_t generation, uint64_t predecessor)
+{
+    return key_of_follows(generation, generation_name(predecessor).text);
+}
+
 /* --- Requests --- */
 
 enum err storage_put(struct storage *storage, const char *key, struct span bytes)
@@ -149,6 +162,28 @@ enum err storage_read_buckets(struct storage *storage, uint64_t generation, stru
     return err;
 }
 
+static bool on_predecessor(void *ctx, const struct storage_item *item)
+{
+    uint64_t generation;
+    if (!item->is_folder && generation_parse(item->name, &generation))
+        BUF_PUSH(uint64_t, (struct buf *)ctx, generation);
+    return true;
+}
+
+/* Only an older generation counts, so a walk along the predecessors ends. */
+enum err storage_read_predecessor(struct storage *storage, uint64_t generation,
+                                  uint64_t *ret_predecessor)
+{
+    struct buf found = {0};
+    const enum err err =
+        storage_list(storage, key_of_follows(generation, "").text, on_predecessor, &found);
+    if (err == ERR_OK)
+        *ret_predecessor = found.len > 0 && load_u64(found.ptr) < generation ? load_u64(found.ptr)
+                                                                             : GENERATION_NONE;
+    buf_release(&found);
+    return err;
+}
+
 static bool on_generation(void *ctx, const struct storage_item *item)
 {
     uint64_t generation;
@@ -187,7 +222,8 @@ static bool on_first_object(void *ctx, const struct storage_item *item)
     return !is_object;
 }
 
-/* Some servers keep folders that have become empty. */
+/* Some servers keep folders that have become empty. A predecessor's marker counts as an object,
+ * because a cancelled split may have left nothing else but an unfinished file. */
 static enum err has_objects(struct storage *storage, uint64_t generation, bool *ret_has)
 {
     struct buf buckets = {0};
@@ -197,7 +233,10 @@ static enum err has_objects(struct storage *storage, uint64_t generation, bool *
         err = storage_list(storage,
                            storage_key(generation, BUF_ITEMS(uint32_t, &buckets)[i], "").text,
                            on_first_object, &found);
-    *ret_has = found.len > 0;
+    uint64_t predecessor = GENERATION_NONE;
+    if (err == ERR_OK && found.len == 0 && generation != GENERATION_INITIAL)
+        err = storage_read_predecessor(storage, generation, &predecessor);
+    *ret_has = found.len > 0 || predecessor != GENERATION_NONE;
     buf_release(&buckets);
     buf_release(&found);
     return err;

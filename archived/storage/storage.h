@@ -65,6 +65,8 @@ void storage_close(struct storage *storage);
 struct storage_key storage_key(uint64_t generation, uint32_t bucket, const char *name);
 struct storage_key storage_object_key(uint64_t generation, uint32_t bucket,
                                       const struct object_name *name);
+/* GENERATION/follows/PREDECESSOR: a marker whose name says all. */
+struct storage_key storage_predecessor_key(uint64_t generation, uint64_t predecessor);
 
 /* These count their requests, and repeat them for a patient storage. */
 enum err storage_put(struct storage *storage, const char *key, struct span bytes) MUST_CHECK;
@@ -83,7 +85,12 @@ enum err storage_read_versions(struct storage *storage, const char *after,
 /* Replaces *buckets by the numbers (uint32_t) of the generation's folders, ascending. */
 enum err storage_read_buckets(struct storage *storage, uint64_t generation,
                               struct buf *buckets) MUST_CHECK;
-/* Replaces *generations by those (uint64_t) that have an object, the oldest first. */
+/* *ret_predecessor becomes the generation from which a split has made this one, or GENERATION_NONE.
+ */
+enum err storage_read_predecessor(struct storage *storage, uint64_t generation,
+                                  uint64_t *ret_predecessor) MUST_CHECK;
+/* Replaces *generations by those (uint64_t) that have an object or name a predecessor, the oldest
+ * first. */
 enum err storage_read_generations(struct storage *storage, struct buf *generations) MUST_CHECK;
 
 /* For the two kinds of storage: sets `error`, and returns err. */

@@ -13,6 +13,8 @@
 #define REFUSALS_MAX  4U
 #define DOWNLOADS_MAX 5U
 
+static bool choose_among_splits(struct archive *archive, const uint64_t *all, size_t count,
+                                uint64_t *ret_chosen);
 static enum err read_any_head(struct archive *archive, struct archive_text *ret_problem);
 static bool check_keys(const struct archive *archive);
 static const char *check_head(const struct archive *archive, const struct object_head *head);
@@ -23,27 +25,77 @@ bool archive_choose(struct archive *archive)
     const char *url = archive->access->config->archive.url;
     const uint64_t wanted = archive->task->generation;
     struct buf found = {0};
-    if (storage_read_generations(archive->storage, &found) != ERR_OK) {
-        buf_release(&found);
-        return archive_fail(archive);
-    }
+    const bool is_read =
+        storage_read_generations(archive->storage, &found) == ERR_OK || archive_fail(archive);
     const uint64_t *all = BUF_ITEMS(uint64_t, &found);
     const size_t count = BUF_COUNT(uint64_t, &found);
-    archive->generation = GENERATION_NONE;
+    uint64_t chosen = GENERATION_NONE;
     for (size_t i = 0; i < count; i++) {
         if (all[i] == wanted || (wanted == GENERATION_NONE && count == 1))
-            archive->generation = all[i];
+            chosen = all[i];
+    }
+    if (!is_read || (count > 1 && wanted == GENERATION_NONE &&
+                     !choose_among_splits(archive, all, count, &chosen))) {
+        buf_release(&found);
+        return false;
     }
     if (count == 0)
         fprintf(stderr, "sierradb: %s has no archive: check the URL\n", url);
-    else if (archive->generation == GENERATION_NONE)
+    else if (chosen == GENERATION_NONE)
         fprintf(stderr,
                 "sierradb: %s has %s. Name one of these; `sierradb archive list` has more:\n", url,
                 wanted == GENERATION_NONE ? "several generations" : "no such generation");
-    for (size_t i = 0; i < count && archive->generation == GENERATION_NONE; i++)
+    for (size_t i = 0; i < count && chosen == GENERATION_NONE; i++)
         fprintf(stderr, "  %s/%s\n", url, generation_name(all[i]).text);
     buf_release(&found);
-    return archive->generation != GENERATION_NONE;
+    archive->generation = chosen;
+    return chosen != GENERATION_NONE;
+}
+
+/* The newest generation of a single store comes from a split, which saves listing the others. */
+static bool choose_among_splits(struct archive *archive, const uint64_t *all, size_t count,
+                                uint64_t *ret_chosen)
+{
+    const struct msg_archive_task *task = archive->task;
+    uint64_t predecessor;
+    if (storage_read_predecessor(archive->storage, all[count - 1], &predecessor) != ERR_OK)
+        return archive_fail(archive);
+    if (predecessor == GENERATION_NONE)
+        return true;
+    struct generation_facts *facts = calloc(count, sizeof *facts);
+    ASSERT(facts != NULL);
+    bool is_read = true;
+    for (size_t i = 0; i < count && is_read; i++)
+        is_read = archive_read_facts(archive, all[i], &facts[i]);
+    archive_forget(archive);
+    if (is_read)
+        *ret_chosen = succession_choose(facts, count, task->until, task->all);
+    if (*ret_chosen != GENERATION_NONE && *ret_chosen != all[count - 1] &&
+        task->task != ARCHIVE_TASK_DESCRIBE)
+        fprintf(stderr, "sierradb: taking the generation %s, from before a split\n",
+                generation_name(*ret_chosen).text);
+    free(facts);
+    return is_read;
+}
+
+bool archive_read_facts(struct archive *archive, uint64_t generation,
+                        struct generation_facts *ret_facts)
+{
+    struct generation_facts facts = {.generation = generation};
+    archive_forget(archive);
+    archive->generation = generation;
+    if (storage_read_predecessor(archive->storage, generation, &facts.predecessor) != ERR_OK)
+        return archive_fail(archive);
+    if (!archive_list(archive))
+        return false;
+    facts.cut = archive_cut(archive);
+    for (uint32_t bucket = 0; bucket < archive->bucket_count; bucket++) {
+        const struct listing *listing = &archive->listings[bucket];
+        for (size_t i = 0; i < listing_count(listing); i++)
+            facts.highest_cut = max_u64(facts.highest_cut, listing_at(listing, i)->name.position);
+    }
+    *ret_facts = facts;
+    return true;
 }
 
 bool archive_list(struct archive *archive)

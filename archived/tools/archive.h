@@ -1,6 +1,7 @@
 /* One generation as the commands see it. False: a message went to stderr. */
 #pragma once
 
+#include "archived/core/succession.h"
 #include "archived/object/object.h"
 #include "archived/storage/storage.h"
 
@@ -20,8 +21,11 @@ struct archive_text {
     char text[1200];
 };
 
-/* The task's generation, or else the only one. */
+/* The task's generation, or else that of the only store (archived/core/succession.h). */
 bool archive_choose(struct archive *archive);
+/* Makes this archive->generation, and lists it. */
+bool archive_read_facts(struct archive *archive, uint64_t generation,
+                        struct generation_facts *ret_facts);
 /* Lists archive->generation. It has as many buckets as its folders suggest. */
 bool archive_list(struct archive *archive);
 /* Replaces one bucket's listing. Any thread may call it for a bucket that no other reads. */

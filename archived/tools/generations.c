@@ -16,7 +16,7 @@
 
 struct summary {
     uint64_t objects, bytes;
-    uint64_t cut;    /* 0: it has none */
+    struct generation_facts facts;
     bool is_whole;   /* no bucket has a gap */
     uint64_t age_ms; /* of its newest object */
     bool is_encrypted;
@@ -28,14 +28,13 @@ static bool summarise(struct archive *archive, uint64_t generation, struct summa
     const int64_t now_ms = (int64_t)clock_monotonic_ms();
     const struct archive_key *keys = &archive->access->key;
     struct archive_text gap;
-    archive_forget(archive);
-    archive->generation = generation;
-    if (!archive_list(archive))
+    struct generation_facts facts;
+    if (!archive_read_facts(archive, generation, &facts))
         return false;
     if (members_list(archive->storage, generation, &archive->members) != ERR_OK)
         return archive_fail(archive);
     struct summary summary = {.bytes = archive_bytes(archive),
-                              .cut = archive_cut(archive),
+                              .facts = facts,
                               .is_whole = archive->bucket_count > 0,
                               .age_ms = clock_wall_ms()};
     for (uint32_t bucket = 0; bucket < archive->bucket_count; bucket++) {
@@ -121,16 +120,21 @@ static void describe_keys(const struct archive *archive, struct buf *out)
 
 static void print_json(const struct archive *archive, const struct summary *summary)
 {
-    json_t *row =
-        json_pack("{s:s, s:b, s:o, s:b, s:I, s:I, s:I, s:b}", "generation",
-                  generation_name(archive->generation).text, "own",
-                  archive->generation == archive->task->own_generation, "position",
-                  summary->cut != 0 ? json_sprintf("%" PRIu64, summary->cut) : json_null(), "gaps",
-                  !summary->is_whole, "written_ms", (json_int_t)(clock_wall_ms() - summary->age_ms),
-                  "objects", (json_int_t)summary->objects, "bytes", (json_int_t)summary->bytes,
-                  "encrypted", summary->is_encrypted);
+    json_t *row = json_pack(
+        "{s:s, s:b, s:o, s:b, s:I, s:I, s:I, s:b}", "generation",
+        generation_name(archive->generation).text, "own",
+        archive->generation == archive->task->own_generation, "position",
+        summary->facts.cut != 0 ? json_sprintf("%" PRIu64, summary->facts.cut) : json_null(),
+        "gaps", !summary->is_whole, "written_ms", (json_int_t)(clock_wall_ms() - summary->age_ms),
+        "objects", (json_int_t)summary->objects, "bytes", (json_int_t)summary->bytes, "encrypted",
+        summary->is_encrypted);
     if (summary->is_encrypted)
         json_object_set_new(row, "keys", count_by_key(archive));
+    if (summary->facts.predecessor != GENERATION_NONE) {
+        json_object_set_new(row, "follows",
+                            json_string(generation_name(summary->facts.predecessor).text));
+        json_object_set_new(row, "unfinished", json_boolean(succession_is_staged(&summary->facts)));
+    }
     json_dumpf(row, stdout, JSON_COMPACT);
     putchar('\n');
     json_decref(row);
@@ -140,17 +144,19 @@ static void add_row(struct table *table, const struct archive *archive,
                     const struct summary *summary)
 {
     char(*row)[TABLE_CELL_LEN] = table_row(table);
+    const bool is_own = archive->generation == archive->task->own_generation;
+    const bool is_unfinished = !is_own && succession_is_staged(&summary->facts);
     const char *const notes[] = {
-        archive->generation == archive->task->own_generation ? ", this node's" : "",
+        is_own ? ", this node's" : "", is_unfinished ? ", unfinished split" : "",
         summary->is_whole ? "" : ", has gaps", summary->is_encrypted ? ", encrypted" : ""};
     char joined[64];
     (void)snprintf(row[0], TABLE_CELL_LEN, "%s", generation_name(archive->generation).text);
-    if (summary->cut >= POSITION_FLOOR)
-        (void)time_text_print(summary->cut / POSITIONS_PER_MS, row[1]);
+    if (summary->facts.cut >= POSITION_FLOOR)
+        (void)time_text_print(summary->facts.cut / POSITIONS_PER_MS, row[1]);
     (void)time_text_print(clock_wall_ms() - summary->age_ms, row[2]);
     (void)snprintf(row[3], TABLE_CELL_LEN, "%" PRIu64, summary->objects);
     table_bytes(row[4], (long long)summary->bytes);
-    if (snprintf(joined, sizeof joined, "%s%s%s", notes[0], notes[1], notes[2]) > 0)
+    if (snprintf(joined, sizeof joined, "%s%s%s%s", notes[0], notes[1], notes[2], notes[3]) > 0)
         table_put(table, 5, joined + strlen(", "));
 }
 
@@ -196,23 +202,43 @@ static bool refuse(const char *why)
     return false;
 }
 
+/* The node knows of a later plan, or of this one's end. Plans follow each other, and their
+ * generations have their times. An upload that lands after a removal has no marker. */
+static bool is_cancelled(const struct msg_archive_task *task, const struct generation_facts *facts)
+{
+    const bool is_staged = succession_is_staged(facts) ||
+                           (facts->generation == task->next_generation && facts->highest_cut == 0);
+    return is_staged && task->next_generation != 0 &&
+           generation_time_s(facts->generation) <= generation_time_s(task->next_generation);
+}
+
+/* Nobody writes to the generations that a split has ended, so those needn't be quiet first. */
 static bool may_remove(struct archive *archive, struct summary *ret_summary)
 {
     const struct msg_archive_task *task = archive->task;
     struct summary own;
     if (task->generation == task->own_generation)
         return refuse("this node writes to that generation");
-    if (!archive_choose(archive) || !summarise(archive, task->own_generation, &own))
+    if (task->is_plan_open != 0 && task->generation == task->next_generation)
+        return refuse("a split writes to that generation: see `sierradb cluster status`");
+    if (!archive_choose(archive) || !summarise(archive, task->generation, ret_summary))
         return false;
-    if (!own.is_whole || own.cut == 0 || archive->bucket_count < task->own_bucket_count)
+    if (is_cancelled(task, &ret_summary->facts))
+        return true;
+    if (!summarise(archive, task->own_generation, &own))
+        return false;
+    if (!own.is_whole || own.facts.cut == 0 || archive->bucket_count < task->own_bucket_count)
         return refuse("this node's own generation isn't complete yet, so the other one may be the "
                       "only backup: see `sierradb cluster status`");
     if (own.lacks_key)
         return refuse("the configured keys don't open this node's own generation, so the other one "
                       "may be the only backup: see `sierradb archive list`");
-    if (!summarise(archive, task->generation, ret_summary))
-        return false;
-    return ret_summary->age_ms >= QUIET_MS_MIN ||
+    uint64_t ancestor = own.facts.predecessor;
+    while (ancestor != GENERATION_NONE && ancestor != task->generation) {
+        if (storage_read_predecessor(archive->storage, ancestor, &ancestor) != ERR_OK)
+            return archive_fail(archive);
+    }
+    return ancestor == task->generation || ret_summary->age_ms >= QUIET_MS_MIN ||
            refuse("that generation was written to in the last hour: stop its store, and wait");
 }
 
@@ -248,6 +274,14 @@ static bool remove_members(struct archive *archive, struct progress *progress)
     return true;
 }
 
+/* The marker goes last, or what an interruption leaves would look like a store of its own. */
+static bool remove_marker(struct archive *archive, uint64_t predecessor)
+{
+    const struct storage_key key = storage_predecessor_key(archive->generation, predecessor);
+    return predecessor == GENERATION_NONE || storage_remove(archive->storage, key.text) == ERR_OK ||
+           archive_fail(archive);
+}
+
 int generations_remove(struct archive *archive)
 {
     struct summary summary;
@@ -260,7 +294,7 @@ int generations_remove(struct archive *archive)
     is_removed = is_removed && remove_members(archive, &progress);
     for (uint32_t i = 0; i < archive->bucket_count && is_removed; i++)
         is_removed = remove_bucket(archive, i, &progress);
-    if (!is_removed)
+    if (!is_removed || !remove_marker(archive, summary.facts.predecessor))
         return EXIT_FAILURE;
     progress_end(&progress);
     if (archive->task->json)

@@ -18,9 +18,13 @@ int survey_run(struct archive *archive)
         storage_read_generations(archive->storage, &found) == ERR_OK || archive_fail(archive);
     const uint64_t *all = BUF_ITEMS(uint64_t, &found);
     const size_t count = BUF_COUNT(uint64_t, &found);
+    uint64_t first = task->generation;
+    if (is_done && count > 0)
+        is_done = members_find_generation(archive->storage,
+                                          first != GENERATION_NONE ? first : all[count - 1],
+                                          &first) == ERR_OK ||
+                  archive_fail(archive);
     for (size_t i = 0; i < count && is_done; i++) {
-        const uint64_t first =
-            task->generation != GENERATION_NONE ? task->generation : all[count - 1];
         if (all[i] == first || (all[i] > first && task->with_later != 0))
             is_done = survey_generation(archive, all[i], &out);
     }

@@ -13,8 +13,6 @@
 #include "common/layout.h"
 
 #define THREADS 4U
-/* So much may be dropped behind the cut without asking. */
-#define BEYOND_POSITIONS_MAX (60000 * POSITIONS_PER_MS)
 /* Less than this is downloaded again in moments, so a refusal leaves none of it behind. */
 #define WORTH_KEEPING_BYTES_MIN (16U << 20)
 
@@ -31,6 +29,7 @@ struct unpacking {
     struct progress progress;
 };
 
+static bool list_served(struct archive *archive);
 static bool check_buckets(const struct unpacking *unpacking);
 static bool find_cut(struct unpacking *unpacking);
 static bool check_beyond(const struct unpacking *unpacking, uint32_t bucket, uint64_t reached);
@@ -54,7 +53,7 @@ int unpack_run(struct archive *archive, const struct log *log)
                                   .log = log,
                                   .dir = strndup((const char *)task->dir.ptr, task->dir.len)};
     pthread_mutex_init(&unpacking.lock, NULL);
-    bool is_done = archive_choose(archive) && archive_list(archive) &&
+    bool is_done = archive_choose(archive) && list_served(archive) &&
                    forks_select(archive, task->end) && archive_identify(archive) &&
                    check_buckets(&unpacking) && find_cut(&unpacking);
     if (is_done && task->task == ARCHIVE_TASK_UNPACK)
@@ -70,6 +69,17 @@ int unpack_run(struct archive *archive, const struct log *log)
 }
 
 /* --- Before anything is downloaded --- */
+
+static bool list_served(struct archive *archive)
+{
+    struct generation_facts facts;
+    if (!archive_read_facts(archive, archive->generation, &facts))
+        return false;
+    if (succession_is_staged(&facts))
+        fprintf(stderr, "sierradb: %s is of an unfinished split: restore the generation %s\n",
+                archive_name(archive).text, generation_name(facts.predecessor).text);
+    return !succession_is_staged(&facts);
+}
 
 static void refuse_fork(void)
 {

@@ -153,7 +153,9 @@ bool bucket_get_backup_point(const struct bucket *bucket, struct backup_point *r
     if (raft_is_orphan(bucket->raft, now)) {
         ret_point->by_ns = 0;
     } else if (!raft_is_alone(bucket->raft)) {
-        if (raft_freshness(bucket->raft, now) != FRESH_LEVEL)
+        /* A staged replica is never fresh, since it serves no reads, but its log is archived. */
+        if (bucket->config.staged_plan != 0 ? !raft_is_in_sync(bucket->raft, now)
+                                            : raft_freshness(bucket->raft, now) != FRESH_LEVEL)
             return false;
         ret_point->by_ns -= min_u64(now, bucket->config.election_timeout_ns);
     }

@@ -7,6 +7,7 @@
 #include "common/data_format.h"
 #include "common/generation.h"
 #include "netd/cluster/internal.h"
+#include "proto/archive.h"
 
 #define COMMIT_MS 15000U
 #define NS_PER_S  1000000000U
@@ -18,6 +19,8 @@
 
 static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why);
 static void check_nodes(const struct cluster_view *view, struct buf *why);
+static void check_archives(const struct cluster *cluster, const struct cluster_view *view,
+                           struct buf *why);
 static void submit_plan(struct cluster *cluster, uint32_t children);
 static uint32_t place(const struct cluster *cluster, uint32_t children, struct buf *nodes);
 static uint64_t estimate_child(struct cluster *cluster, uint32_t children);
@@ -77,12 +80,12 @@ static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *wh
     cluster_get_view(cluster, &view);
     if (config->bucket.ids_count > 0)
         buf_printf(why, "this node runs only the buckets of bucket.ids: leave the key out");
-    else if (config->archive.url[0] != '\0')
-        buf_printf(why, "a store with an archive can't be split yet: use restore --buckets");
     else if (cluster_generation(cluster) == GENERATION_NONE)
         buf_printf(why, "this node hasn't reached its cluster yet");
     else
         check_nodes(&view, why);
+    if (why->len == 0)
+        check_archives(cluster, &view, why);
     view_release(&view);
     const uint64_t now_ms = netd_env_ms(cluster->config.env);
     /* A list that begins after the format has risen is even at once, and would move the parents. */
@@ -113,6 +116,20 @@ static void check_nodes(const struct cluster_view *view, struct buf *why)
     for (uint32_t i = 0; i < view->bucket_count && why->len == 0; i++) {
         if (view->buckets[i].leader == VIEW_NONE)
             buf_printf(why, "bucket %u has no leader: see sierradb cluster status", i);
+    }
+}
+
+/* Any node may get a divider, and only its own node can upload that child. */
+static void check_archives(const struct cluster *cluster, const struct cluster_view *view,
+                           struct buf *why)
+{
+    const bool archives = cluster->config.config->archive.url[0] != '\0';
+    for (uint32_t node = 0; node < view->node_count && why->len == 0; node++) {
+        if (node != cluster->self && view_shows(view, node) && view->nodes[node].removed == 0 &&
+            archive_note_of(view->nodes[node].note).archives != archives)
+            buf_printf(why,
+                       "node %u has archive.url, but node %u reports none: set it on all nodes",
+                       archives ? cluster->self : node, archives ? node : cluster->self);
     }
 }
 

@@ -181,6 +181,9 @@ static void explain_wait(const struct cluster *cluster, const struct split_tally
     else if (split->failed_rounds > 0)
         buf_printf(out, "%" PRIu64 " attempt%s to switch failed, the last because node %u was late",
                    split->failed_rounds, split->failed_rounds == 1 ? "" : "s", split->late_node);
+    else if (tally->stage == STAGE_COPYING && tally->permille == 1000 &&
+             split->words[node].said.awaits_archive != 0)
+        buf_printf(out, "waiting for node %u to upload its new buckets to the archive", node);
     else if (tally->stage == STAGE_NEAR)
         buf_printf(out, "waiting for the indexes and merges on node %u", node);
     else if (tally->stage == STAGE_COPYING && tally->permille == 1000)

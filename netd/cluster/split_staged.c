@@ -93,6 +93,7 @@ void staged_describe(const struct cluster *cluster, struct rec_split_node *own)
     const struct split *split = &cluster->split;
     if (split->staged == NULL)
         return;
+    own->awaits_archive = split->awaits_archive;
     own->stage = split->awaits_archive ? STAGE_COPYING : STAGE_READY;
     own->permille = 1000;
     own->closed_step = SPLIT_STEP_SWITCHED;

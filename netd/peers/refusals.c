@@ -57,6 +57,7 @@ void peers_get_others_data(const struct peers *peers, struct rec_netd_state *sta
     state->has_generation = peer_settings_have_generation(&peers->model);
     state->generation = peers->model.generation;
     state->log_id = peers->model.log_id;
+    state->bucket_count = peers->model.bucket_count;
     state->peers_have_logs = false;
     for (uint32_t i = 0; i < peers->node_count && !state->peers_have_logs; i++) {
         const struct peer_node *node = &peers->nodes[i];

@@ -56,10 +56,16 @@ bool peer_settings_agree(const struct peer_settings *a, const struct peer_settin
     return fit(a, b) && are_of_one_store(a, b);
 }
 
+/* A store that was split before its restore has more buckets than its old settings say. One that
+ * names its parents wasn't restored since, and netd/cluster/split.c deals with it. */
 bool peer_settings_are_restored(const struct peer_settings *own, const struct peer_settings *theirs)
 {
+    struct peer_settings raised = *own;
+    if (theirs->format >= DATA_FORMAT_SPLIT && theirs->parent_generation == 0 &&
+        own->format < DATA_FORMAT_SPLIT && peer_settings_have_generation(own))
+        raised.bucket_count = max_u64(own->bucket_count, theirs->bucket_count);
     return own->generation == GENERATION_INITIAL && theirs->generation != GENERATION_INITIAL &&
-           fit(own, theirs);
+           fit(&raised, theirs);
 }
 
 bool peer_settings_deaf(const struct peer_settings *own, const struct peer_settings *theirs)

@@ -38,15 +38,18 @@ static bool check_peers(struct control_client *control, const struct member *mem
 static bool hand_over(const struct config *config, struct member *member);
 static void clean_up(const struct config *config, const struct member *member);
 
-/* Returns GENERATION_NONE if `dir` isn't a node's directory. */
-static uint64_t read_generation(const char *dir, uint32_t *ret_bucket_count)
+/* Describes the node's store in `task`. Returns GENERATION_NONE if `dir` isn't a node's directory.
+ */
+static uint64_t read_generation(const char *dir, struct msg_archive_task *task)
 {
     struct meta *meta;
     struct buf ignored = {0};
     uint64_t generation = GENERATION_NONE;
     if (meta_read(dir, &meta, &ignored) == ERR_OK) {
         generation = meta->generation;
-        *ret_bucket_count = meta->bucket_count;
+        task->own_bucket_count = meta->bucket_count;
+        task->next_generation = meta->split.plan.next_generation;
+        task->is_plan_open = split_is_open(&meta->split);
         meta_close(meta);
     }
     buf_release(&ignored);
@@ -65,14 +68,11 @@ static bool has_url(const struct config *config)
 static int run_task(const struct options *options, const char *url, struct msg_archive_task task)
 {
     struct config config = {0};
-    uint32_t bucket_count = 0;
     int status = task.task == ARCHIVE_TASK_VERIFY ? EXIT_USAGE : EXIT_FAILURE;
     task.json = options_get(options, "json") != NULL;
     if (options_load_config(options, &config) == ERR_OK &&
         (url != NULL ? tasks_set_url(&config, url, &task.generation) : has_url(&config))) {
-        task.own_generation =
-            url == NULL ? read_generation(config.dir, &bucket_count) : GENERATION_NONE;
-        task.own_bucket_count = bucket_count;
+        task.own_generation = url == NULL ? read_generation(config.dir, &task) : GENERATION_NONE;
         if (task.task == ARCHIVE_TASK_REMOVE && task.own_generation == GENERATION_NONE)
             fprintf(stderr,
                     "sierradb: %s has no store, so that generation may be the only backup. "
@@ -272,8 +272,8 @@ static bool hand_over(const struct config *config, struct member *member)
 {
     const struct layout_path restored = layout_path(config->dir, DATADIR_RESTORED_DIR);
     const char *incoming = member->dir;
-    uint32_t bucket_count;
-    const uint64_t generation = read_generation(incoming, &bucket_count);
+    struct msg_archive_task unused;
+    const uint64_t generation = read_generation(incoming, &unused);
     if (!tree_give(incoming, config->dir) || !ask_node(config, true, member) ||
         !tree_remove(restored.text))
         return false;
@@ -289,7 +289,7 @@ static bool hand_over(const struct config *config, struct member *member)
     for (unsigned waited_ms = 0; waited_ms < RELOAD_MS_MAX && access(restored.text, F_OK) == 0;
          waited_ms += POLL_MS)
         usleep(POLL_MS * 1000);
-    const bool is_taken = read_generation(config->dir, &bucket_count) == generation;
+    const bool is_taken = read_generation(config->dir, &unused) == generation;
     if (!is_taken)
         fprintf(stderr, "sierradb: the node hasn't taken the restored data: see its log\n");
     return is_taken;

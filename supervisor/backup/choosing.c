@@ -15,6 +15,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/data_format.h"
 #include "supervisor/backup/divide.h"
 #include "supervisor/backup/divergence.h"
 #include "supervisor/backup/restoring.h"
@@ -142,8 +143,13 @@ bool choosing_check_count(struct restore *restore, const struct meta *meta)
         restore->bucket_count = meta->bucket_count;
     else if (!divide_check(restore->bucket_count, meta))
         return false;
-    if (member == NULL || (member->bucket_count == restore->bucket_count &&
-                           member->partition_count == meta->partition_count))
+    if (member == NULL)
+        return true;
+    /* After a split, settings with an earlier bucket count keep working. */
+    const bool is_outgrown =
+        meta->format >= DATA_FORMAT_SPLIT && member->bucket_count < restore->bucket_count;
+    if ((is_outgrown || member->bucket_count == restore->bucket_count) &&
+        member->partition_count == meta->partition_count)
         return true;
     fprintf(stderr,
             "sierradb: the restored store has bucket.count %" PRIu64 " and partition.count %" PRIu32

@@ -473,6 +473,8 @@ static bool write_meta(struct restore *restore)
     for (size_t i = 0; i < restore->count; i++)
         meta_raise_format(meta, restore->sources[i].meta->format);
     meta_set_generation(meta, restore->generation);
+    if (meta->format >= DATA_FORMAT_SPLIT)
+        meta_allow_lower_count(meta);
     meta->dir = restore->part;
     bool written = meta_save(meta, &error) == ERR_OK;
     if (!written)

@@ -32,17 +32,20 @@ static uint32_t bucket_of_child(const struct node *node, const struct node_child
     return node->supervisor.children[child->number].index;
 }
 
-static struct rec_shipped_bucket find_shipped(const struct node *node,
-                                              const struct node_child *child)
+struct rec_shipped_bucket archive_find_shipped(struct span buckets, uint32_t bucket)
 {
-    const uint32_t bucket = bucket_of_child(node, child);
-    struct span list = buf_span(&node->archive.buckets);
     struct rec_shipped_bucket shipped;
-    while (rec_next_shipped_bucket(&list, &shipped) == ERR_OK) {
+    while (rec_next_shipped_bucket(&buckets, &shipped) == ERR_OK) {
         if (shipped.bucket == bucket)
             return shipped;
     }
     return (struct rec_shipped_bucket){.bucket = bucket, .waits = ARCHIVE_WAIT_CHECK};
+}
+
+static struct rec_shipped_bucket find_shipped(const struct node *node,
+                                              const struct node_child *child)
+{
+    return archive_find_shipped(buf_span(&node->archive.buckets), bucket_of_child(node, child));
 }
 
 static void replace(struct buf *kept, struct span text)
@@ -162,6 +165,25 @@ void archive_on_stats(struct node *node, struct node_child *child)
     child->gone_idx = max_u64(child->gone_idx, shipped.erased_idx);
 }
 
+void archive_pack_point(const struct node *node, unsigned number, uint64_t req_id, struct buf *out)
+{
+    const struct node_child *child = &node->children[number];
+    const struct rec_bucketd_state *state = &child->stats.bucket;
+    const bool has_point = child->stats.answered_id >= req_id && state->backup_by_ns != 0 &&
+                           state->backup_idx >= LOG_BEGUN_IDX;
+    const struct rec_archive_point point = {.bucket = bucket_of_child(node, child),
+                                            .term = state->term,
+                                            .idx = has_point ? state->backup_idx : 0,
+                                            .segment = state->backup_segment,
+                                            .offset = state->backup_offset,
+                                            .confirmed_ms = state->backup_by_ns / NS_PER_MS,
+                                            .erased_idx = state->erased_idx,
+                                            .rewrites = node->supervisor.children[number].boot +
+                                                        state->rewrites};
+    if (state->leads)
+        rec_pack_archive_point(out, &point);
+}
+
 void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer)
 {
     struct buf points = {0};
@@ -170,21 +192,8 @@ void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer
         meta_has_generation(node->meta) || node_now_ms() - node->started_ms >= GENERATION_MS_MAX;
     for (unsigned i = 1; i < node->supervisor.count && may_ship; i++) {
         const struct node_child *child = &node->children[i];
-        const struct rec_bucketd_state *state = &child->stats.bucket;
-        const bool has_point = child->stats.answered_id >= req_id && state->backup_by_ns != 0 &&
-                               state->backup_idx >= LOG_BEGUN_IDX;
-        const struct rec_archive_point point = {.bucket = bucket_of_child(node, child),
-                                                .term = state->term,
-                                                .idx = has_point ? state->backup_idx : 0,
-                                                .segment = state->backup_segment,
-                                                .offset = state->backup_offset,
-                                                .confirmed_ms = state->backup_by_ns / NS_PER_MS,
-                                                .erased_idx = state->erased_idx,
-                                                .rewrites = node->supervisor.children[i].boot +
-                                                            state->rewrites};
-        if (state->leads)
-            rec_pack_archive_point(&points, &point);
-        if (state->leads && point.bucket == 0)
+        archive_pack_point(node, i, req_id, &points);
+        if (child->stats.bucket.leads && bucket_of_child(node, child) == 0)
             pack_members(node, &members);
     }
     const struct msg_archive_reply reply = {.is_waiting = node->meta->is_unborn,
@@ -226,6 +235,15 @@ static void pack_members(const struct node *node, struct buf *out)
 }
 
 /* The bytes are estimated from the mean size of an entry. */
+uint64_t archive_pending_bytes(const struct rec_bucketd_state *state,
+                               const struct rec_shipped_bucket *shipped)
+{
+    if (shipped->idx >= state->commit_idx)
+        return 0;
+    return (uint64_t)((double)state->log_bytes / (double)state->commit_idx *
+                      (double)(state->commit_idx - shipped->idx));
+}
+
 static struct backlog find_backlog(const struct node *node, struct buf *buckets)
 {
     const uint64_t now_ms = node_now_ms();
@@ -240,8 +258,7 @@ static struct backlog find_backlog(const struct node *node, struct buf *buckets)
         if (shipped.idx >= commit_idx)
             continue;
         backlog.lag_ms = max_u64(backlog.lag_ms, now_ms - min_u64(now_ms, child->archived_ms));
-        backlog.bytes += (uint64_t)((double)child->stats.bucket.log_bytes / (double)commit_idx *
-                                    (double)(commit_idx - shipped.idx));
+        backlog.bytes += archive_pending_bytes(&child->stats.bucket, &shipped);
     }
     return backlog;
 }
@@ -270,7 +287,7 @@ static struct span find_error(const struct node *node)
         (!helper_state(node->helpers[HELPER_ARCHIVE], &archived) || archived.pid == 0 ||
          archived.silent))
         return span_str("sierradb-archived doesn't run, or doesn't report: see the log");
-    return buf_span(&node->archive.error);
+    return buf_span(node->archive.error.len > 0 ? &node->archive.error : &node->split.upload.error);
 }
 
 bool archive_is_empty(const struct node *node)

@@ -16,7 +16,7 @@
 
 static bool has_download(const struct node *node);
 static bool save_meta(struct node *node);
-static void follow(struct node *node, uint64_t generation, const struct uuid *log_id);
+static void follow(struct node *node, const struct rec_netd_state *peers);
 static void answer_as_empty(struct node *node, const struct msg_reload_req *request,
                             struct buf *answer);
 static void find_hindrances(const struct config *config, struct buf *out);
@@ -85,17 +85,17 @@ void empty_node_on_peers(struct node *node)
     if (!meta_has_generation(node->meta))
         meta_set_generation(node->meta, peers->generation);
     else if (node->meta->directory == 0 && archive_is_empty(node) && node->config->node.count > 1)
-        follow(node, peers->generation, &peers->log_id);
+        follow(node, peers);
 }
 
-static void follow(struct node *node, uint64_t generation, const struct uuid *log_id)
+static void follow(struct node *node, const struct rec_netd_state *peers)
 {
     const struct layout_path dir = layout_path(node->config->dir, DATADIR_RESTORED_DIR);
     struct buf error = {0};
     if (mkdir(dir.text, 0700) != 0 && errno != EEXIST)
         buf_printf(&error, "%s: %s\n", dir.text, strerror(errno));
     else if (access(layout_path(dir.text, "meta.json").text, F_OK) == 0 ||
-             meta_create_follower(node->config, dir.text, generation, log_id, &error) == ERR_OK)
+             meta_create_follower(node->config, dir.text, peers, &error) == ERR_OK)
         life_reload(node, "another node was restored");
     if (error.len > 0)
         log_warn(&node->log, "meta.not_saved", "error=\"%.*s\"", (int)error.len - 1,

@@ -26,12 +26,14 @@
 #define FULL_IDLE_MS 90000u
 
 struct helper_row {
-    const char *name; /* of its folder in a build; its program is sierradb-NAME */
-    const char *missing_event;
-    const char *again; /* why it may ask to be started again */
-    size_t setting;    /* in struct config: a text that is empty if it isn't wanted */
-    bool listens;      /* that text is its address */
+    const char *name;
+    const char *folder;        /* in a build; its program is sierradb-FOLDER */
+    const char *missing_event; /* NULL: another row warns of this program */
+    const char *again;         /* why it may ask to be started again */
+    size_t setting;            /* in struct config: a text that is empty if it isn't wanted */
+    bool listens;              /* that text is its address */
     bool gets_credentials;
+    bool begins_closed;
     struct opener_paths (*files)(const struct config *config);
 };
 
@@ -59,17 +61,26 @@ static void on_helper_exit(void *ctx, const char *how, bool again);
 
 static const struct helper_row rows[HELPER_KINDS] = {
     [HELPER_WEB] = {.name = "webd",
+                    .folder = "webd",
                     .missing_event = "web.missing",
                     .again = "its certificate was renewed",
                     .setting = offsetof(struct config, http.address),
                     .listens = true,
                     .files = files_of_web},
     [HELPER_ARCHIVE] = {.name = "archived",
+                        .folder = "archived",
                         .missing_event = "archive.missing",
                         .again = "it has a new directory",
                         .setting = offsetof(struct config, archive.url),
                         .gets_credentials = true,
                         .files = opener_paths_of_archive},
+    [HELPER_STAGED_ARCHIVE] = {.name = "staged-archived",
+                               .folder = "archived",
+                               .again = "it has a new directory",
+                               .setting = offsetof(struct config, archive.url),
+                               .gets_credentials = true,
+                               .begins_closed = true,
+                               .files = opener_paths_of_archive},
 };
 
 struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct config *config,
@@ -82,9 +93,10 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
     char name[32];
     if (address[0] == '\0')
         return NULL;
-    snprintf(name, sizeof name, "sierradb-%s", row->name);
-    if (process_find_program(name, row->name, &program) != ERR_OK) {
-        log_warn(log, row->missing_event, "reason=\"there is no program %s\"", name);
+    snprintf(name, sizeof name, "sierradb-%s", row->folder);
+    if (process_find_program(name, row->folder, &program) != ERR_OK) {
+        if (row->missing_event != NULL)
+            log_warn(log, row->missing_event, "reason=\"there is no program %s\"", name);
         return NULL;
     }
     struct helper *helper = calloc(1, sizeof *helper);
@@ -94,18 +106,19 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
                               .address = address,
                               .log = log,
                               .pause_ms = PAUSE_MS_MIN,
-                              .state.name = row->name};
+                              .state.name = row->name,
+                              .closed = true};
     helper->spec.program = program;
     helper->spec.gets_credentials = row->gets_credentials;
-    if (row->gets_credentials)
-        helper->spec.config_fd = process_archived_config_fd(config, (struct span){0});
     helper->spec.opens = row->files(config);
     ASSERT(uv_timer_init(loop, &helper->timer) == 0);
     helper->timer.data = helper;
     if (!row->listens) {
-        start(&helper->timer);
+        if (!row->begins_closed)
+            helper_begin(helper, config, (struct span){0});
         return helper;
     }
+    helper->closed = false;
     helper->spec.input_fd = ports_take(kept, address);
     if (helper->spec.input_fd < 0)
         helper->spec.input_fd = listen_on(address);
@@ -119,6 +132,18 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
              address, strerror(errno));
     uv_timer_start(&helper->timer, try_to_listen, helper->pause_ms, 0);
     return helper;
+}
+
+void helper_begin(struct helper *helper, const struct config *config, struct span attached)
+{
+    if (helper == NULL)
+        return;
+    ASSERT(helper->closed && helper->process == NULL && !helper->row->listens);
+    helper->closed = false;
+    helper->pause_ms = PAUSE_MS_MIN;
+    if (helper->row->gets_credentials)
+        helper->spec.config_fd = process_archived_config_fd(config, attached);
+    start(&helper->timer);
 }
 
 static struct opener_paths files_of_web(const struct config *config)

@@ -5,8 +5,9 @@
 #include "supervisor/node/ports.h"
 #include "supervisor/node/process.h"
 
-enum helper_kind { HELPER_WEB, HELPER_ARCHIVE };
-#define HELPER_KINDS 2u
+/* HELPER_STAGED_ARCHIVE runs only during a split, between helper_begin and helper_close. */
+enum helper_kind { HELPER_WEB, HELPER_ARCHIVE, HELPER_STAGED_ARCHIVE };
+#define HELPER_KINDS 3u
 
 struct helper;
 
@@ -18,13 +19,15 @@ struct helper;
 struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct config *config,
                            const struct process_spec *spec, struct ports *kept,
                            const struct log *log);
+/* Starts one that is closed and has ended, with a message behind its configuration. */
+void helper_begin(struct helper *helper, const struct config *config, struct span attached);
 /* Makes it report at once. One that has only just started misses this, and reports anyway. */
 void helper_wake(struct helper *helper);
 /* Asks it to finish its work and exit. One that waits for its restart is started for that. */
 void helper_finish(struct helper *helper);
 /* Its port, if it has one, outlasts the reload that follows. */
 void helper_keep_port(const struct helper *helper);
-/* Ends it for good. It may be closed already. */
+/* Ends it, and doesn't start it again. It may be closed already. */
 void helper_close(struct helper *helper);
 /* After helper_close: nobody holds its port any more, so that the next node gets it. */
 bool helper_has_ended(const struct helper *helper);

@@ -97,14 +97,23 @@ struct split_removal {
     struct buf error;
 };
 
+/* What the archived that uploads the children has reported last. */
+struct staged_upload {
+    uint64_t generation; /* for which it runs; 0: none runs */
+    struct buf buckets, error;
+    uint64_t reported_ms;
+};
+
 /* What the node knows of a split beyond meta.json. */
 struct node_split {
     struct buf failure;  /* why the node can't carry out the open plan; empty: it can */
     struct buf switched; /* a split_plan with VERDICT_SWITCH; empty: none has come */
     struct buf told;     /* the last split_stored on this link to netd */
     struct split_removal removal;
+    struct staged_upload upload;
     bool children_serve;       /* as in split_facts */
     uint64_t permille, rounds; /* of netd's last report_split */
+    uint64_t copied_ms;        /* since when `permille` is 1000; 0: it isn't */
     uint64_t look_ms;          /* when the disk and the removal are examined next */
     uint64_t retry_ms;         /* what the disk has refused isn't tried before this time */
 };
@@ -189,6 +198,13 @@ bool archive_wants_cluster(const struct node *node);
 void archive_on_cluster(struct node *node, const struct msg_cluster_reply *cluster);
 void archive_on_report(struct node *node, const struct msg_archive_req *report);
 void archive_on_stats(struct node *node, struct node_child *child);
+/* Finds a bucket in a list of shipped_bucket records. A missing one has uploaded nothing. */
+struct rec_shipped_bucket archive_find_shipped(struct span buckets, uint32_t bucket);
+/* Estimates how much of a log the archive lacks. */
+uint64_t archive_pending_bytes(const struct rec_bucketd_state *state,
+                               const struct rec_shipped_bucket *shipped);
+/* Packs the archive_point of a child that leads. Counters older than req_id give no idx. */
+void archive_pack_point(const struct node *node, unsigned number, uint64_t req_id, struct buf *out);
 /* The points are those of the buckets that have answered this stats_req. */
 void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer);
 /* One archive_note; nothing where there is nothing to tell. */
@@ -200,6 +216,14 @@ bool archive_is_empty(const struct node *node);
 /* For the metrics of the source ARCHIVE. Returns the recovery point, as wall time in ms; 0: there
  * is none. */
 uint64_t archive_print_stats(const struct node *node, struct buf *out);
+
+/* --- archive_next.c --- */
+/* Starts or ends the archived that uploads the children of a split. */
+void archive_next_turn(struct node *node);
+void archive_next_answer(struct node *node, const struct msg_archive_req *request,
+                         struct buf *answer);
+/* The switch must wait for that process. */
+bool archive_next_is_awaited(const struct node *node);
 
 /* --- empty_node.c --- */
 /* Decides what becomes of an empty node. True: its processes may start, with their buckets unless

@@ -111,14 +111,18 @@ enum err meta_create_joined(const struct config *config, uint64_t directory,
     return err;
 }
 
-enum err meta_create_follower(const struct config *config, const char *dir, uint64_t generation,
-                              const struct uuid *cluster_id, struct buf *error)
+enum err meta_create_follower(const struct config *config, const char *dir,
+                              const struct rec_netd_state *restored, struct buf *error)
 {
+    struct config born = *config;
+    born.bucket.count = (uint32_t)max_u64(config->bucket.count, restored->bucket_count);
     struct meta *meta = calloc(1, sizeof *meta);
     ASSERT(meta != NULL);
-    create_meta(meta, config);
-    set_cluster_id(meta, cluster_id);
-    meta_set_generation(meta, generation);
+    create_meta(meta, &born);
+    set_cluster_id(meta, &restored->log_id);
+    meta_set_generation(meta, restored->generation);
+    if (born.bucket.count > config->bucket.count)
+        meta_allow_lower_count(meta);
     meta->dir = dir;
     const enum err err = meta_save(meta, error);
     meta_close(meta);

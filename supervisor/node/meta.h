@@ -65,8 +65,8 @@ void meta_set_generation(struct meta *meta, uint64_t generation);
  * cluster it gets a list of nodes, so that no bucket begins a new log. */
 void meta_make_member(struct meta *meta, const struct config *config);
 /* Creates such a file in `dir` for a node that has nothing of the restored store yet. */
-enum err meta_create_follower(const struct config *config, const char *dir, uint64_t generation,
-                              const struct uuid *cluster_id, struct buf *error) MUST_CHECK;
+enum err meta_create_follower(const struct config *config, const char *dir,
+                              const struct rec_netd_state *restored, struct buf *error) MUST_CHECK;
 /* The store has been split, so settings with a lower bucket.count stay valid. */
 void meta_allow_lower_count(struct meta *meta);
 /* Replaces the whole file durably. */

@@ -28,6 +28,13 @@ bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struc
     if (request->tag == TAG_position_req)
         return ask_position(node, token, answer);
     const bool is_archived = request->tag == TAG_archive_req;
+    if (is_archived && request->u.archive_req.next_generation != 0) {
+        archive_next_answer(node, &request->u.archive_req, answer);
+        for (unsigned i = node->supervisor.count;
+             i < node->supervisor.end && request->u.archive_req.wants_points; i++)
+            gather_ask_child(node, i); /* for the next request */
+        return true;
+    }
     if (is_archived) {
         archive_on_report(node, &request->u.archive_req);
         requests_refresh_archive(node);

@@ -53,7 +53,7 @@ void split_on_plan(struct node *node, const struct msg_split_plan *plan)
     }
     supervisor_unstage(&node->supervisor);
     node->split.failure.len = 0;
-    node->split.permille = node->split.rounds = 0;
+    node->split.permille = node->split.rounds = node->split.copied_ms = 0;
     meta_set_plan(meta, plan);
     log_info(&node->log, "split.plan", "number=%lu phase=%s buckets=%lu reason=\"%.*s\"",
              plan->number, split_phase_name(plan->phase), plan->children, (int)plan->reason.len,
@@ -80,6 +80,8 @@ void split_on_cluster(struct node *node, const struct msg_report_reply *report)
         node->split.permille = split.permille;
         node->split.rounds = split.rounds;
     }
+    if (node->split.permille < 1000 || node->split.copied_ms == 0)
+        node->split.copied_ms = node->split.permille < 1000 ? 0 : node_now_ms();
     node->split.children_serve = do_buckets_serve(node, report->replicas);
 }
 
@@ -120,6 +122,7 @@ uint64_t split_turn(struct node *node, uint64_t now_ms)
         end_removal(node, now_ms);
         watch_replicas(node);
     }
+    archive_next_turn(node);
     if (now_ms >= split->retry_ms)
         do_chore(node);
     tell_netd(node);
@@ -174,8 +177,10 @@ static void do_chore(struct node *node)
 {
     const struct split_state *state = &node->meta->split;
     const struct split_facts facts = {.is_saved = !node->meta->unsaved,
-                                      .is_busy = supervisor_has_staged(&node->supervisor) ||
-                                                 node->split.removal.name != NULL,
+                                      .is_busy =
+                                          supervisor_has_staged(&node->supervisor) ||
+                                          !helper_has_ended(node->helpers[HELPER_STAGED_ARCHIVE]) ||
+                                          node->split.removal.name != NULL,
                                       .has_failed = node->split.failure.len > 0,
                                       .has_children = count_own(node) > 0,
                                       .children_serve = node->split.children_serve};
@@ -372,6 +377,7 @@ static void tell_netd(struct node *node)
                               .has_switched = has_switched,
                               .parent_generation = has_switched ? meta->split.parent_generation : 0,
                               .has_leftovers = split_has_leftovers(&meta->split),
+                              .awaits_archive = archive_next_is_awaited(node),
                               .failure = buf_span(&split->failure)});
     if (!span_equal(buf_span(&now), buf_span(&split->told)))
         buf_append_span(link_outbox(node->children[0].link), buf_span(&now));

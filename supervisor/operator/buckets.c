@@ -51,6 +51,7 @@ static void print_plan(const struct watch *watch, const json_t *plan);
 static void print_state(struct watch *watch, const json_t *plan, size_t leaderless);
 static void print_json(struct watch *watch, const json_t *plan, bool is_serving);
 static void print_end(struct watch *watch, enum outcome outcome, const json_t *plan);
+static void print_removal(const struct watch *watch, const json_t *plan, enum outcome outcome);
 static void print_text(const struct watch *watch, struct buf *text);
 static json_int_t number_of(const json_t *object, const char *name);
 static const char *text_of(const json_t *object, const char *name);
@@ -120,6 +121,9 @@ static bool cancel(struct watch *watch)
     puts(watch->is_json
              ? "{\"phase\":\"cancelled\"}"
              : "cancelled: the store keeps its buckets, and the nodes delete the new ones");
+    json_t *status = watch->is_json ? NULL : poll_status(watch);
+    print_removal(watch, json_object_get(status, "split"), OUTCOME_CANCELLED);
+    json_decref(status);
     return true;
 }
 
@@ -276,6 +280,24 @@ static void print_end(struct watch *watch, enum outcome outcome, const json_t *p
                    watch->to);
         print_text(watch, &text);
     }
+    if (!watch->is_json)
+        print_removal(watch, plan, outcome);
+}
+
+/* The plan names its generations only if the store has an archive. */
+static void print_removal(const struct watch *watch, const json_t *plan, enum outcome outcome)
+{
+    const bool is_cancelled = outcome == OUTCOME_CANCELLED;
+    const char *generation = text_of(plan, is_cancelled ? "next_generation" : "generation");
+    struct buf text = {0};
+    if (generation[0] == '\0' ||
+        (is_cancelled && watch->to != 0 && number_of(plan, "to") != watch->to))
+        return;
+    buf_printf(
+        &text,
+        "The archive keeps %s, and erasures wait until you run `sierradb archive remove %s`.",
+        is_cancelled ? "what was uploaded of the new buckets" : "the old buckets", generation);
+    print_text(watch, &text);
 }
 
 /* Releases the text. */

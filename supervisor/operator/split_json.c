@@ -2,6 +2,8 @@
 #include "supervisor/operator/split_json.h"
 
 #include "common/assert.h"
+#include "common/generation.h"
+#include "proto/archive.h"
 #include "proto/names.h"
 #include "proto/split.h"
 
@@ -23,6 +25,11 @@ json_t *split_json(const struct msg_cluster_reply *cluster)
                              "waits_for", text_json(report.waits_for), "reason",
                              text_json(plan.reason), "nodes", nodes_json(&plan));
     ASSERT(json != NULL);
+    if (archive_is_on(cluster)) {
+        json_object_set_new(json, "generation", json_string(generation_name(plan.generation).text));
+        json_object_set_new(json, "next_generation",
+                            json_string(generation_name(plan.next_generation).text));
+    }
     return json;
 }
 

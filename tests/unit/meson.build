@@ -23,6 +23,7 @@ unit_tests = [
   ['archive_members', ['archived/members_test.c', '../../archived/storage/members.c',
     '../../archived/storage/storage.c'], [archive_formats_lib, proto_lib]],
   ['archive_rounds', 'archived/rounds_test.c', [archive_core_lib, proto_lib, common_lib]],
+  ['archive_succession', 'archived/succession_test.c', [archive_core_lib]],
   ['archive_formats', 'archived/formats_test.c', [archive_formats_lib]],
   ['archive_health', 'archived/health_test.c', [archive_core_lib, proto_lib, common_lib]],
   ['archive_retry', 'archived/retry_test.c', [archive_formats_lib]],

@@ -16,7 +16,7 @@ void node_lead(struct world *world, struct node *node)
     node_exit(node);
     node->runs = true;
     dispatch_init(&node->dispatch, 1, INTERVAL_MS);
-    rounds_init(&node->rounds, &(struct rounds_config){1, INTERVAL_MS, ELECTION_MS},
+    rounds_init(&node->rounds, &(struct rounds_config){1, INTERVAL_MS, ELECTION_MS, false},
                 &node->dispatch, world->now_ms);
     node->rounds_ms = world->now_ms;
 }

@@ -26,7 +26,7 @@ static struct bench *begin(void)
                             .reply = {.generation = 3, .format = 4},
                             .points = {{.term = 2, .idx = 50}, {.bucket = 1}}};
     dispatch_init(&bench->dispatch, BUCKETS, INTERVAL_MS);
-    rounds_init(&bench->rounds, &(struct rounds_config){BUCKETS, INTERVAL_MS, ELECTION_MS},
+    rounds_init(&bench->rounds, &(struct rounds_config){BUCKETS, INTERVAL_MS, ELECTION_MS, false},
                 &bench->dispatch, START_MS);
     return bench;
 }

@@ -22,11 +22,17 @@ struct bench {
     unsigned positions_asked;
 };
 
-static void begin(struct bench *bench, unsigned leader)
+static void begin_as(struct bench *bench, unsigned leader, bool is_staged)
 {
     *bench = (struct bench){.now_ms = 1, .leader = leader, .position = 100, .last_position = 100};
     dispatch_init(&bench->dispatch, 1, INTERVAL_MS);
-    rounds_init(&bench->rounds, &(struct rounds_config){1, INTERVAL_MS, 1000}, &bench->dispatch, 1);
+    rounds_init(&bench->rounds, &(struct rounds_config){1, INTERVAL_MS, 1000, is_staged},
+                &bench->dispatch, 1);
+}
+
+static void begin(struct bench *bench, unsigned leader)
+{
+    begin_as(bench, leader, false);
 }
 
 static void end(struct bench *bench)
@@ -141,6 +147,21 @@ START_TEST(an_erasure_counts_when_all_replicas_have_compacted)
     bench.nodes[2].is_gone = true;
     run_for(&bench, 100);
     ck_assert_uint_eq(news->erased_idx, 0);
+    end(&bench);
+}
+END_TEST
+
+START_TEST(a_staged_bucket_is_uploaded_each_second_without_a_cut)
+{
+    struct bench bench;
+    begin_as(&bench, 0, true);
+    const struct bucket_news *news = &bench.dispatch.buckets[0].news;
+    for (unsigned i = 0; i < NODES; i++)
+        bench.nodes[i].erased_idx = 40;
+    run_for(&bench, 30000);
+    ck_assert_uint_eq(news->cut.first_idx, 50);
+    ck_assert_int_ge(news->cut.taken_ms, bench.now_ms - 1100);
+    ck_assert(bench.positions_asked == 0 && news->cut.position == 0 && news->erased_idx == 0);
     end(&bench);
 }
 END_TEST
@@ -265,6 +286,7 @@ int main(void)
 {
     TCase *tcase = tcase_create("archive_rounds");
     tcase_add_loop_test(tcase, an_erasure_counts_when_all_replicas_have_compacted, 0, NODES);
+    tcase_add_test(tcase, a_staged_bucket_is_uploaded_each_second_without_a_cut);
     tcase_add_test(tcase, a_new_leader_takes_a_cut_without_waiting_for_the_interval);
     tcase_add_test(tcase, a_leader_takes_a_cut_for_a_peer_that_stops);
     tcase_add_test(tcase, a_stop_waits_for_the_buckets_of_other_leaders);

@@ -1,0 +1,52 @@
+/* A store's newest generation is in service, and has no successor that is. The choice begins there,
+ * and goes back to the predecessor in two cases:
+ *
+ * 1. The predecessor reaches --until. It may have content that was compacted before the split.
+ * 2. Only some buckets have a cut yet, and none is far ahead of the predecessor. A successor that
+ *    has lost objects much later is still chosen, so that the restore names the damage instead of
+ *    dropping all events since the split. */
+#include "archived/core/succession.h"
+
+static bool is_succeeded(const struct generation_facts *all, size_t count, uint64_t generation)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (all[i].predecessor == generation && !succession_is_staged(&all[i]))
+            return true;
+    }
+    return false;
+}
+
+static const struct generation_facts *find(const struct generation_facts *all, size_t count,
+                                           uint64_t generation)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (all[i].generation == generation)
+            return &all[i];
+    }
+    return NULL;
+}
+
+uint64_t succession_choose(const struct generation_facts *all, size_t count, uint64_t until,
+                           bool takes_all)
+{
+    const struct generation_facts *chosen = NULL;
+    for (size_t i = 0; i < count; i++) {
+        if (succession_is_staged(&all[i]) || is_succeeded(all, count, all[i].generation))
+            continue;
+        if (chosen != NULL)
+            return GENERATION_NONE;
+        chosen = &all[i];
+    }
+    while (chosen != NULL && !takes_all) {
+        const struct generation_facts *before = find(all, count, chosen->predecessor);
+        if (before == NULL || before->cut == 0)
+            break;
+        const bool reaches_until = until != 0 && until <= before->cut;
+        const bool lacks_first_cut =
+            chosen->cut == 0 && chosen->highest_cut <= before->cut + BEYOND_POSITIONS_MAX;
+        if (!reaches_until && !lacks_first_cut)
+            break;
+        chosen = before;
+    }
+    return chosen != NULL ? chosen->generation : GENERATION_NONE;
+}
