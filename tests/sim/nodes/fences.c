@@ -5,6 +5,8 @@
 #include "common/partition_map.h"
 
 static struct known_log describe(const struct bucket *bucket);
+static bool reads_behind_fence(const struct node *replica);
+static bool is_own_voter(const struct node *replica);
 static void on_divider(struct known_log *known, const struct known_log *now);
 static bool on_parent(struct fences *fences, const struct node *replica,
                       const struct known_log *now);
@@ -18,10 +20,15 @@ bool fences_on_turn(struct fences *fences, const struct node *replica)
     if (state.damaged || state.holed) /* Corruption hides entries. */
         return false;
     const struct known_log now = describe(replica->bucket);
+    if (config->replica_count > 1 && reads_behind_fence(replica))
+        trace_fail(replica->trace, "%s offers reads behind its fence", replica->name);
     if (config->staged_plan == 0)
         return on_parent(fences, replica, &now);
-    if (config->replicas[0] == config->node)
-        on_divider(&fences->logs[config->bucket_count + config->bucket], &now);
+    if (config->replicas[0] != config->node)
+        return false;
+    if (state.last_idx > 0 && !is_own_voter(replica))
+        trace_fail(replica->trace, "%s has voters that aren't its own", replica->name);
+    on_divider(&fences->logs[config->bucket_count + config->bucket], &now);
     return false;
 }
 
@@ -39,6 +46,27 @@ static struct known_log describe(const struct bucket *bucket)
     for (struct rec_history history; rec_next_history(&lineage, &history) == ERR_OK;)
         log.history = history.id;
     return log;
+}
+
+static bool reads_behind_fence(const struct node *replica)
+{
+    const struct bucket *bucket = replica->bucket;
+    const enum freshness freshness = raft_freshness(bucket->raft, node_now(replica));
+    return split_is_fenced(wal_step(bucket->events.wal)) &&
+           (freshness == FRESH_LEVEL || freshness == FRESH_STALE);
+}
+
+/* A log's first entry names no disks yet. */
+static bool is_own_voter(const struct node *replica)
+{
+    const struct wal *wal = replica->bucket->events.wal;
+    const struct wal_voters *voters = wal_voters(wal);
+    for (uint32_t i = 0; i < voters->count; i++) {
+        const struct wal_voter *voter = &voters->list[i];
+        if (voter->node == replica->config.node)
+            return voter->disk_id == 0 || voter->disk_id == wal_disk_id(wal);
+    }
+    return voters->count == 0;
 }
 
 /* A divider of an old plan may still run, also when other children are in service. One with an

@@ -3,7 +3,8 @@
  *
  *   - A log's committed step never falls, whatever restarts.
  *   - No log has a step before bucket 0 has committed it.
- *   - A fenced log commits no event.
+ *   - A fenced log commits no event, and in a cluster its replica offers no reads.
+ *   - A divider's log names the divider's own disk among its voters.
  *   - When the switch is committed, every parent is fenced. Each child has committed all its
  * events, and a position or a bound as high as its parent's.
  *   - The children's generation is among the store's histories. */

@@ -204,7 +204,7 @@ enum planted {
     PLANT_FENCE_TIMES_OUT,    /* a leader lifts its fence after a round's time */
     PLANT_ANY_RESUME,         /* the end of an earlier round lifts a fence */
     PLANT_FENCED_READ,        /* a fenced replica serves reads */
-    PLANT_STEP_NOT_RECOVERED, /* a checkpoint lacks the log's step */
+    PLANT_STEP_NOT_RECOVERED, /* recovery forgets the log's step, and so its fence */
     PLANT_COPIED_BEYOND_MARK, /* a divider's mark doesn't cover the entries that it has copied */
     PLANT_REPORT_BEFORE_SYNC, /* a divider reports a round before its closing entries commit */
     PLANT_CONFIG_INHERITED,   /* a child takes its parent's voters */
