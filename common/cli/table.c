@@ -33,7 +33,7 @@ void table_init(struct table *table, const char *const *titles, unsigned columns
 
 void table_release(struct table *table)
 {
-    char **texts = (void *)table->texts.ptr;
+    char **texts = (char **)(void *)table->texts.ptr;
     for (size_t i = 0; i < table->texts.len / sizeof *texts; i++)
         free(texts[i]);
     buf_release(&table->texts);
@@ -60,7 +60,7 @@ void table_put(struct table *table, unsigned column, const char *text)
 static const char *cell_text(const struct table *table, size_t row, unsigned column)
 {
     size_t cell = row * table->columns + column;
-    char *const *texts = (const void *)table->texts.ptr;
+    char *const *texts = (char *const *)(const void *)table->texts.ptr;
     return texts[cell] != NULL ? texts[cell] : (char *)table->cells.ptr + cell * TABLE_CELL_LEN;
 }
 
@@ -69,7 +69,7 @@ void table_print(const struct table *table, unsigned width, struct buf *out)
     unsigned left_out = print_some(table, width, out);
     char first[TABLE_CELL_LEN];
     const char *titles[TABLE_COLUMNS_MAX];
-    memcpy(titles, table->titles, table->columns * sizeof *titles);
+    memcpy((void *)titles, (const void *)table->titles, table->columns * sizeof *titles);
     snprintf(first, sizeof first, "%s (more)", titles[0]);
     titles[0] = first;
     struct table further = *table;
@@ -141,7 +141,7 @@ static void print_row(const struct table *table, const char *const cells[],
                       const struct layout *layout, struct buf *out)
 {
     const char *rests[TABLE_COLUMNS_MAX];
-    memcpy(rests, cells, table->columns * sizeof *rests);
+    memcpy((void *)rests, (const void *)cells, table->columns * sizeof *rests);
     for (bool more = true; more;) {
         int blanks = -layout->gap; /* are printed when a text follows: no trailing spaces */
         more = false;
