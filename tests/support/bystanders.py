@@ -1,4 +1,6 @@
-"""Readers that wait for events which never come, of every kind, and appends beside them."""
+"""Readers that wait for events which never come, of every kind, and appends beside them.
+
+Tests compare the node's CPU time for the same appends with and without such readers, to see what idle readers cost."""
 
 import contextlib
 import ctypes
@@ -77,7 +79,7 @@ def append(client: Client, count: int, pipeline: int = PIPELINE) -> None:
 
 
 def cpu_us(node: Node) -> float:
-    """Of all its processes, finer than the kernel's ticks."""
+    """Returns the CPU time of the node's child processes in microseconds, finer than the kernel's ticks."""
     total = 0.0
     for pid in node.children().values():
         clock = ctypes.c_int()
@@ -101,7 +103,7 @@ def discard(client: Client, over: threading.Event) -> None:
 
 @contextlib.contextmanager
 def bystanders(node: Node, kind: Kind, count: int) -> Iterator[None]:
-    """Subscribers read what they are pushed."""
+    """Keeps `count` readers of one kind waiting while the block runs. Subscribers discard what they are pushed."""
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with contextlib.ExitStack() as stack, node.client() as control:
         keys = [kind.group_key.format(n=n) for n in range(count if kind.group_key else 0)]

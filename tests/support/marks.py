@@ -13,7 +13,7 @@ BATCH = 500
 
 
 def on_disk(directory: str) -> set[int]:
-    """The marks in any file below it. A node may run there, and remove or rename files meanwhile."""
+    """Returns the marks in all files below a directory. A running node may remove or rename files meanwhile."""
     found: set[int] = set()
     for folder, _, names in os.walk(directory):
         for path in (os.path.join(folder, name) for name in names):
@@ -27,7 +27,7 @@ def on_disk(directory: str) -> set[int]:
 
 
 def wait_gone(node: Node) -> None:
-    """Until the node says of each deletion that it is on no disk."""
+    """Waits until the node says of each erasure that it is on no disk."""
 
     def is_gone() -> bool:
         lines = node.cli("deletions", "--json", "-d", node.dir, check=False).stdout.splitlines()
@@ -74,5 +74,5 @@ class Marks:
 
 
 def send(client: Client, commands: list[tuple[object, ...]]) -> None:
-    """Again and again, until all are acknowledged."""
+    """Sends the commands again and again, until all are acknowledged."""
     wait_for("they are acknowledged", lambda: not any(isinstance(r, Error) for r in client.pipeline(commands)))

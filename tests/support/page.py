@@ -1,4 +1,8 @@
-"""Runs the programs of a document, as they are printed there but for the ports."""
+"""Runs the programs of a document, as they are printed there but for the ports.
+
+A page's snippets run one after the other in a shared folder. Where the document shows output, the real output must
+equal it once ids, positions and times are masked. Each snippet gets its own session, by which `end` finds the processes
+that it has left running."""
 
 import os
 import re
@@ -90,7 +94,9 @@ class Page:
         return f"no Redis client for {language}"
 
     def run(self, snippet, may_fail=False, runner=None):
-        """False: it has ended with an error, as it may. `runner` takes the place of the language's row in RUNNERS."""
+        """Runs a snippet and checks its output. Returns False if it has failed and `may_fail` allows that.
+
+        `runner` takes the place of the language's row in RUNNERS."""
         if name := snippet.note.partition("file: ")[2]:  # the block is the next part of that file
             with open(self.folder / name, "a", encoding="utf-8") as file:
                 file.write(self.text(snippet.body))
@@ -155,5 +161,5 @@ class Page:
 
 
 def free_ports(begin):
-    """Three in a row."""
+    """Returns the first of three free ports in a row."""
     return next(port for port in range(begin, first_port(9140) + 98) if all(map(port_free, range(port, port + 3))))

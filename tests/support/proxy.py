@@ -1,4 +1,7 @@
-"""Stands between clients and a node: it records the requests, and can lose or delay them, or their replies."""
+"""Stands between clients and a node: it records the requests, and can lose or delay them, or their replies.
+
+Each client connection gets a thread and its own connection to the node. The thread parses both directions, to count the
+replies that are due. A test asks for a fault by setting one of the attributes of Proxy."""
 
 import contextlib
 import select
@@ -88,7 +91,8 @@ class Proxy:
         return frames[0]
 
     def loses(self, request, transaction):
-        """transaction: the connection's requests since MULTI."""
+        """Tells whether this request's reply is to be lost. `transaction` collects the connection's requests since
+        MULTI."""
         if request[0] == self.lose_reply_to:
             self.lose_reply_to = None
             return True
