@@ -9,7 +9,7 @@ from released import Release
 from support.archive import wait_archived
 from support.node import Node
 from support.report import Result
-from trial import scan
+from trial import Trial, scan
 from workload import ACTIVE
 
 
@@ -21,6 +21,18 @@ def names_the_unshipped(node: ClusterNode, upgraded: int) -> bool:
     wanted = [bucket for bucket, leader in leaders.items() if leader > upgraded]
     said = node.cli("cluster", "status", "-d", node.dir, check=False).stdout
     return report["archive"]["unshipped"] == wanted and ("no node ships bucket" in said) == bool(wanted)
+
+
+def expect_restored(trial: Trial, url: str, build: str) -> None:
+    """The trial has finished, so its nodes are stopped."""
+    first = trial.cluster.start().nodes[0]
+    wait_archived(first)
+    stored = scan(first, range(ACTIVE))
+    trial.cluster.stop()
+    with Node(os.path.join(trial.base, "restored"), first.port, build=build, wait=None) as restored:
+        restored.host = "127.0.0.1"  # type: ignore[attr-defined]
+        restored.cli("restore", url, "-d", restored.dir)
+        trial.expect(scan(restored.start(), range(ACTIVE)) == stored, "the restore has the cluster's events")
 
 
 def run(release: Release, seed: int, build: str, port: int, result: Result) -> None:
@@ -39,10 +51,4 @@ def run(release: Release, seed: int, build: str, port: int, result: Result) -> N
         trial.healed()
         trial.finish()
         result.expect(set(trial.refusals()) <= RETRIED, f"clients were told {trial.refusals()}")
-        wait_archived(trial.cluster.start().nodes[0])
-        stored = scan(nodes[0], range(ACTIVE))
-        trial.cluster.stop()
-        with Node(os.path.join(trial.base, "restored"), nodes[0].port, build=build, wait=None) as restored:
-            restored.host = "127.0.0.1"  # type: ignore[attr-defined]
-            restored.cli("restore", url, "-d", restored.dir)
-            result.expect(scan(restored.start(), range(ACTIVE)) == stored, "the restore has the cluster's events")
+        expect_restored(trial, url, build)

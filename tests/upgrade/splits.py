@@ -1,6 +1,9 @@
 """`cluster buckets` waits for the last old node. Until it is used, a node can go back to the old version. Then a
-cluster that the old version made is split under load."""
+cluster and an archive that the old version made are split under load, and a restore has all events."""
 
+import os
+
+from archiving import expect_restored
 from growth import upgrade
 from loaded import SMALL, trial_of
 from released import Release
@@ -13,7 +16,10 @@ SPLIT_FORMAT = 18
 
 
 def steps(trial: Trial, release: Release, build: str) -> None:
-    nodes = trial.begin().cluster.nodes
+    nodes, url = trial.cluster.nodes, os.path.join(trial.base, "archive")
+    for node in nodes:
+        node.config |= {"archive.url": url, "archive.interval_ms": 200}
+    trial.begin()
     old_format = nodes[0].data_format()
     for node in nodes:
         if node is nodes[-1]:
@@ -26,6 +32,7 @@ def steps(trial: Trial, release: Release, build: str) -> None:
 
     finish(trial, [split(trial, 8)])
     trial.expect({node.data_format() for node in nodes} == {SPLIT_FORMAT}, "all nodes have the new format")
+    expect_restored(trial, url, build)
     nodes[0].build = release.build()
     done = nodes[0].cli("verify", nodes[0].dir, check=False)
     trial.expect(f"format {SPLIT_FORMAT}" in done.stderr, f"the old version refuses the data: {done.stderr}")
