@@ -52,6 +52,9 @@ def forget(world: World) -> None:
 def harm_derived(world: World, node: Node, kinds: Sequence[str], harm: str, every: int) -> None:
     """The log is intact, so the node needs no help."""
     store, attic = world.store, attic_of(world, node)
+    if harm == "stale" and store.most_buckets != store.config["bucket.count"]:
+        # A child can't tell its parent's `newest` from its own, and takes a higher number there for a lost segment.
+        kinds = [kind for kind in kinds if kind != "newest"]
     store.stop([node], kills=True)
     for name in list(derived(attic if harm == "stale" else Path(node.dir), kinds))[::every]:
         path = node.dir / name

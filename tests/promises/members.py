@@ -102,7 +102,8 @@ def replace(world: World, node: Node) -> None:
 
 
 def restore_without_joiners(store: Store, *words: object) -> None:
-    """The nodes that had joined the lost store are gone for good. The operator says so if the command asks."""
+    """The nodes that had joined the lost store are gone. The operator says so if the command asks, and then replaces
+    or removes them."""
     lost: list[str] = []
 
     def refusal() -> str | None:
@@ -114,7 +115,11 @@ def restore_without_joiners(store: Store, *words: object) -> None:
     store.eventually(Fault.REFUSED, refusal)
     store.site.happened["restores with lost members"] += bool(lost)
     for entry in entries_of(store.node):
-        if entry["index"] >= len(store.founders):
+        if entry["index"] < len(store.founders):
+            continue
+        if len(store.nodes) < REPLICAS:  # A removal would wait for a node that can take the replicas.
+            store.add_node(entry["index"], store.founders[0].config["network.cluster_address"]).start(wait=False)
+        else:
             store.operate("cluster", "remove", entry["index"])
 
 
