@@ -354,7 +354,8 @@ class Store:
             disk.stop_after(None)
 
     def fill(self, nodes: Sequence[Node], seconds: float) -> None:
-        """The next steps go on meanwhile."""
+        """The next steps go on meanwhile. A first start on a full disk exits, so a new node joins first."""
+        wait_for("the nodes have joined", lambda: all(Path(node.dir, "meta.json").exists() for node in nodes))
         self.note("full disk", seconds, *(node.listen for node in nodes))
         self.site.happened["full disks"] += 1
         self.may_cancel_splits = True
