@@ -1,4 +1,8 @@
-/* A name is a row of hexadecimal numbers of fixed width, so that names sort by their entries. */
+/* Prints and parses the names of the archive's objects, erasure markers and membership records.
+ *
+ * A name is a row of lowercase hexadecimal numbers of fixed width, joined by hyphens, and one table
+ * for each kind drives both directions. An object's name begins with its range of log entries, so
+ * names sort in the order of the log. The parser accepts only text that the printer could write. */
 #include "archived/core/name.h"
 
 #include <stddef.h>

@@ -1,4 +1,13 @@
-/* Packs, seals, opens and reads objects. */
+/* Writes and reads the archive's objects, each of which holds a range of one bucket's log entries.
+ *
+ * An object consists of an envelope, a header, LZ4 blocks of entries, and an AES-256-GCM tag. The
+ * cipher's secret is derived from the archive's key and the envelope's salt. The tag covers all
+ * bytes and the object's name, so a corrupt or renamed object fails to open. With a configured key,
+ * the header and the blocks are also encrypted.
+ *
+ * The name holds a hash of the uncompressed entries, whose CRCs are zeroed first. A reader checks
+ * the tag before it unpacks anything, and at the last entry compares the size, the chains and, if
+ * asked, the hash with those in the name. */
 #include "archived/object/object.h"
 
 #include <lz4.h>

@@ -1,4 +1,10 @@
-/* The steps of archived/core/plan.h, as requests and reads. */
+/* Carries out the steps that the planner (archived/core/plan.h) chooses for one bucket: it reads
+ * the local log, sends requests to the storage, and reports each result to the planner.
+ *
+ * A worker holds the bucket's lock during a step, but releases it for each request to the storage
+ * and while it paces its reads, so other steps of the bucket can run meanwhile. An upload reads
+ * its entries first, then looks whether compaction has rewritten them, and is sent only if the
+ * planner still wants it and this node still leads the bucket in the same term. */
 #include "archived/ship/bucket.h"
 
 #include <sys/random.h>
@@ -195,7 +201,8 @@ static enum err carry_out(struct bucket_io *io, const struct step *step, struct 
     return err;
 }
 
-/* object: NULL if only the hash is wanted. ERR_READ. */
+/* Reads the step's entries from the log, and packs them into `object`, which is NULL if only their
+ * name is wanted. Any failure is returned as ERR_READ. */
 static enum err read_entries(struct bucket_io *io, const struct step *step, struct storage *storage,
                              struct buf *object, struct reading *reading,
                              struct wal_point *ret_before)

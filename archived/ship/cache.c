@@ -1,5 +1,10 @@
-/* The two arrays as they are in memory, behind a checksum that also covers their layout and
- * the folder that was listed. */
+/* Saves what archived knows of a bucket's local segments and of its objects in one file, so that
+ * this knowledge survives a restart.
+ *
+ * The file has a header and the two arrays as they are in memory. Its checksum also covers the
+ * structs' sizes, CACHE_VERSION, the storage's endpoint and URL, and the generation. The file is
+ * neither synced nor replaced atomically: if it is torn, or belongs to another archive, the
+ * checksum fails and both arrays are read as empty. */
 #include "archived/ship/cache.h"
 
 #include <fcntl.h>
@@ -8,7 +13,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-/* Raise it when a field of either struct changes its meaning. */
+/* Raise this when a field of struct local_segment or struct listed changes its meaning. */
 #define CACHE_VERSION 1U
 
 struct cache_head {

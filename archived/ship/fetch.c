@@ -1,4 +1,9 @@
-/* An object's tag proves all its bytes and its name, so its entries aren't unpacked. */
+/* Reads one object back from the storage, and says whether it is intact, corrupt, missing, in a
+ * cold storage class, or sealed with a key that this node lacks. Any other failure of the request
+ * is returned as an error, and says nothing about the object.
+ *
+ * An object's authentication tag covers all its bytes and its name, so its entries needn't be
+ * unpacked. */
 #include "archived/ship/fetch.h"
 
 #include "archived/object/object.h"

@@ -1,5 +1,8 @@
-/* A rotation changes both files before the restart, so a key may be in either of them. An old key
- * may leave once no object has it. */
+/* Checks that the key files still hold every key that the archive needs, by reading their ids again
+ * and comparing them with the keys that were loaded at the start.
+ *
+ * A rotation changes both files before the restart, so a key may be in either of them. The current
+ * key is always needed, and an old one only while some object is encrypted with it. */
 #include "archived/ship/key_files.h"
 
 #include <inttypes.h>

@@ -1,6 +1,16 @@
-"""What the clients of a bank have seen, and the check of the guarantees of transactions (docs/guides/transactions.md).
+"""Checks what the clients of a bank saw (bank_load.py) against the guarantees of docs/guides/transactions.md.
 
-G1 atomic, G2 serializable, G3 reads of streams, G4 snapshots, G5 feeds, G6 backups, G7 retries."""
+A History has each operation as its client saw it, and the events that are stored at the end. Each violation names its
+guarantee:
+
+- G1: a transaction is stored whole or not at all, as its client was told.
+- G2: one serial order agrees with all streams, all reads and real time, and no account is overdrawn. The order is found
+  by a topological sort, in which a cycle is a violation.
+- G3: the node that has acknowledged a transaction shows all of it.
+- G4: the balances have the same sum in each snapshot.
+- G5: each reader of all events (a feed) gets exactly the stored ones, in their order.
+- G6: a restore has exactly the transactions that begin at or before its position, each of them whole.
+- G7: each retry is answered with the versions that are stored."""
 
 import bisect
 import graphlib
@@ -16,7 +26,7 @@ DEBITED = "Debited"
 
 
 class Event(NamedTuple):
-    """As it is stored. `name` is that of the operation that has appended it."""
+    """A stored event. `name` is the name of the operation that has appended it."""
 
     position: int
     stream: str
@@ -29,7 +39,7 @@ class Event(NamedTuple):
 
 
 class Append(NamedTuple):
-    """An operation has at most one for each stream."""
+    """An event that an operation sends. An operation has at most one for each stream."""
 
     stream: str
     kind: str
@@ -71,7 +81,7 @@ class History:
 
 
 class Checker:
-    """Of a history whose transactions are all settled."""
+    """Checks a history whose transactions are all committed or aborted."""
 
     def __init__(self, history: History) -> None:
         self.history = history
@@ -83,7 +93,7 @@ class Checker:
         self.effective = [one for one in history.operations if one.outcome == "done" or one.name in self.parts]
 
     def violations(self) -> Iterator[str]:
-        """None, if all guarantees hold."""
+        """Yields a line for each violation, and nothing if all guarantees hold."""
         yield from self.check_outcomes()
         yield from self.check_answers()
         yield from self.check_money()
@@ -93,7 +103,7 @@ class Checker:
         yield from self.check_restored()
 
     def check_outcomes(self) -> Iterator[str]:
-        """G1."""
+        """G1: what is stored of each operation fits its outcome, and nothing else is stored."""
         for one in self.history.operations:
             stored = sorted(Append(event.stream, event.kind, event.amount) for event in self.parts.get(one.name, []))
             whole = sorted(one.appends)
@@ -155,7 +165,7 @@ class Checker:
             yield f"G2: no serial order: {' before '.join(step for step in error.args[1] if isinstance(step, str))}"
 
     def check_feeds(self) -> Iterator[str]:
-        """G5."""
+        """G5: all feeds agree with the streams, and each event names its transaction and that one's size."""
         for who, events in self.history.feeds.items():
             if events != self.history.events:
                 differing = sorted(set(events) ^ set(self.history.events))

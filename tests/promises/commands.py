@@ -1,4 +1,7 @@
-"""Each command of netd/commands/commands.def is sent by a rule of the model, or is exempt for a reason."""
+"""Checks that the model test covers each command of netd/commands/commands.def, so that none is added without it.
+
+A command counts as covered if its name is a string constant in another module of this folder. Any other command must be
+listed in EXEMPT, under its reason."""
 
 import ast
 import re
@@ -23,14 +26,14 @@ def exempt() -> set[str]:
 
 
 def defined() -> set[str]:
-    """Commands, and subcommands as XGROUP|CREATE."""
+    """Returns the names of all commands, and those of subcommands in the form XGROUP|CREATE."""
     table = TABLE.read_text(encoding="utf-8")
     subcommands = re.findall(r'^SUBCOMMAND\("(\w+)", "([-\w]+)"', table, re.M)
     return {*re.findall(r'^COMMAND\("(\w+)"', table, re.M), *(f"{name}|{sub}".upper() for name, sub in subcommands)}
 
 
 def with_rules() -> set[str]:
-    """Those that must be sent."""
+    """Returns the commands that aren't exempt, which the model must send."""
     return {name for name in defined() if not {name, name.partition("|")[0]} & exempt()}
 
 

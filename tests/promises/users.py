@@ -1,5 +1,8 @@
-"""Restricted users (docs/operate/security.md). One of them tries the requests of any other steps first. The server,
-ACL DRYRUN and the manual must agree on each, and no reply may show what the user can't read."""
+"""Checks the permissions of restricted users (docs/operate/security.md) with the requests of the model's other steps.
+
+After `log_in`, the next requests are first sent as a restricted user. The server's reply, ACL DRYRUN and
+`by_the_manual`, a model of the documented rules, must agree on whether each is allowed. No reply may contain the secret
+of an event in a stream that the user can't read."""
 
 import fnmatch
 import itertools
@@ -36,7 +39,7 @@ class User:
     commands: str
 
     def may(self, access: str, key: str) -> bool:
-        """access: R or W."""
+        """Says whether the user's patterns grant `access`, which is R or W, to the key."""
         rules = (rule.partition("~") for rule in self.patterns.split())
         return any((not flags or access in flags) and fnmatch.fnmatchcase(key, pattern)
                    and (not key.startswith("$") or pattern == "*" or pattern.startswith("$"))
@@ -53,7 +56,7 @@ def write_file(path: Path, has_password: bool) -> None:
 
 
 def log_in(world: World, user: User, requests: int) -> None:
-    """The user tries so many of the next requests. Those that it is refused are then sent as usual."""
+    """Sends the next `requests` requests as this user. Those that are refused are then sent as usual."""
     numbers = itertools.count(1)
 
     def stand_in(command: Command, options: dict[str, bool]) -> list[Any]:
@@ -83,7 +86,7 @@ def is_refusal(reply: Any) -> bool:
 
 
 def by_the_manual(user: User, command: Command) -> bool | None:
-    """Whether it is allowed. None: that takes more of the manual than is modelled here."""
+    """Says whether the manual allows the user this command, or None if that takes rules that aren't modelled."""
     name, rules = str(command[0]), user.commands.split()
     if f"-{name.lower()}" in rules:
         return False
@@ -99,7 +102,7 @@ def by_the_manual(user: User, command: Command) -> bool | None:
 
 
 def check_reply(world: World, user: User, command: Command, reply: Any) -> None:
-    """A key that begins with $ covers its events in any stream."""
+    """Checks that the reply shows no forbidden event. A readable $ key grants its events in any stream."""
     if any(isinstance(word, str) and word.startswith("$") and user.may("R", word) for word in command):
         return
     shown = b"\0".join(strings_of(reply))

@@ -1,4 +1,4 @@
-"""ECOMMIT and its reads, for tests with a plain connection."""
+"""Builds ECOMMIT requests and the reads that precede them, for tests that use no client library."""
 
 import uuid
 
@@ -14,7 +14,7 @@ def event(stream, *options, payload="p"):
 
 
 def outcome(reply):
-    """The versions if it is committed, "repeat", or what a program reads of an error."""
+    """Returns a commit's versions, another outcome such as "repeat", or an error's code (WRONGVER with details)."""
     if isinstance(reply, Error):
         return reply.decode().partition(":")[0] if reply.code == "WRONGVER" else reply.code
     return reply["versions"] if reply["outcome"] == b"committed" else reply["outcome"].decode()
@@ -29,13 +29,13 @@ def state(client, stream, start="-", *options):
 
 
 def deliver(client, key, consumer="c", count=1):
-    """The rows [ticket, deliveries, [stream, version, position]] that the group g delivers."""
+    """Reads new events of the group g, and returns rows of [ticket, deliveries, [stream, version, position]]."""
     reply = client.ok("XREADGROUP", "GROUP", "g", consumer, "COUNT", count, "FIELDS", 3, "stream_name",
                       "stream_version", "position", "STREAMS", key, ">")
     return reply[key] if reply else []
 
 
 def in_each_bucket(client, name):
-    """One stream for each of the four buckets, in their order."""
+    """Returns the name of one stream in each of the four buckets, in the buckets' order."""
     found = {client.ok("ELEADER", f"{name}-{n}")["bucket"]: f"{name}-{n}" for n in range(100)}
     return [found[bucket] for bucket in range(4)]

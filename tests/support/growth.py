@@ -20,7 +20,7 @@ class GrowingCluster:
             client.ok("EAPPEND", "order-17", "OrderPlaced")
 
     def make(self, index: int, **more: object) -> Node:
-        """Not started yet."""
+        """Returns a node that is set up to join, but isn't started. In `more`, node_zone stands for node.zone."""
         config = {
             "node.index": index,
             "network.peers": self.address,

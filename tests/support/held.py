@@ -1,4 +1,7 @@
-"""A transfer that holds its first key, because the process of its deciding bucket is paused."""
+"""Stops a transaction over two buckets in the middle of its two-phase commit, so that a test can meet its lock.
+
+The transaction is a transfer from SOURCE in bucket 0 to TARGET in bucket 1. Bucket 1 decides the outcome, and its
+process is paused, so bucket 0 keeps its lock (a "hold") on SOURCE."""
 
 import contextlib
 import os
@@ -14,8 +17,8 @@ TRANSFER = [("MULTI",), ("XADD", SOURCE, "*", "event_name", "Debited"),
 
 @contextlib.contextmanager
 def held_transfer(node, *more):
-    """Each stream has one event before. Bucket 0 has the hold, and bucket 1 decides. Leaving waits for EXEC's reply.
-    more: further commands of the transaction."""
+    """Commits one transfer, and keeps a second one open, with the commands in `more` added to it. The end of the
+    block resumes bucket 1 and waits for EXEC's reply."""
     commands = [*TRANSFER[:-1], *more, TRANSFER[-1]]
     with node.client() as client:
         assert client.pipeline(TRANSFER)[-1] == [b"0-1", b"0-1"]

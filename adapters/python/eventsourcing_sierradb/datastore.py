@@ -1,4 +1,7 @@
-"""An application's place in SierraDB: one partition key, and the names of its streams."""
+"""Connects an application of the eventsourcing library to SierraDB, names its streams, and translates errors.
+
+A stream is called `KIND-NAME{APPLICATION}`. The part in braces is a hash tag, which gives all of the application's
+streams one partition key."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -33,7 +36,7 @@ class Datastore:
         self.partition_key = str(keys.derived_key(self.hash_tag))
 
     def connect(self) -> None:
-        """A wrong address fails when the application starts, and without delay."""
+        """Pings the server once, so that a wrong address fails when the application starts, and without delay."""
         if not self._has_connected:
             with self.errors():
                 try:
@@ -43,13 +46,13 @@ class Datastore:
         self._has_connected = True
 
     def execute(self, *commands: Command) -> list[Any]:
-        """One pipeline. After a temporary error it is sent again, so each append needs an idempotency key."""
+        """Sends one pipeline, and again after a temporary error, so each append needs an idempotency key."""
         with self.errors():
             return self.client.execute(*commands)
 
     @contextmanager
     def errors(self) -> Iterator[None]:
-        """Turns those of the client into the library's."""
+        """Turns the errors of SierraDB's client into those of the eventsourcing library."""
         try:
             yield
         except ConflictError as error:
@@ -69,7 +72,7 @@ class Datastore:
         return f"{kind}-*{self.hash_tag}"
 
     def name_in(self, stream: str) -> str:
-        """The name that was given to `stream`."""
+        """Returns the name from which the method `stream` has built this stream's name."""
         return unquote(stream.partition("-")[2].removesuffix(self.hash_tag))
 
 

@@ -26,7 +26,10 @@ class Erased:
 
 
 def notification_of(datastore: Datastore, sequence: int, record: Sequence[bytes]) -> Notification | None:
-    """record: its type and metadata. That of an erasure names one stream, which may be another application's."""
+    """Turns a record of the deletion log, given as its type and metadata, into a notification.
+
+    Returns None unless the record erases events of one of this application's aggregates.
+    """
     if record[0] not in (b"Erased", b"Deleted"):
         return None
     done = json.loads(record[1])["streams"][0]
@@ -42,7 +45,7 @@ def notification_of(datastore: Datastore, sequence: int, record: Sequence[bytes]
 
 
 def with_erasures(mapper: Mapper[Any]) -> Mapper[Any]:
-    """Such a notification is neither compressed nor encrypted, so the application's own mapper can't read it."""
+    """Makes the mapper decode erasures too. Unlike its own events, they are neither compressed nor encrypted."""
     usual = mapper.to_domain_event
 
     def to_domain_event(stored_event: StoredEvent) -> Any:

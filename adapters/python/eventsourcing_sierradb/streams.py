@@ -37,7 +37,7 @@ class Event(NamedTuple):
 
 
 class End(NamedTuple):
-    """What an append to a stream has to follow. They differ in more than an offset once events are erased."""
+    """A stream's last version, and the number of its last event that isn't erased. None means there is none."""
 
     version: int | None
     number: int | None
@@ -52,7 +52,7 @@ def parse(stream: str, version: int, name: bytes, metadata: bytes, payload: byte
 
 
 def find_ends(datastore: Datastore, streams: Sequence[str]) -> dict[str, End]:
-    """One round trip, unless a stream ends with an erased event."""
+    """Reads the end of each stream. That takes one round trip, unless a stream ends with an erased event."""
     fields: Command = ["FIELDS", 3, "stream_version", "event_name", "metadata"]
     replies = datastore.execute(*(["ESCAN", stream, "+", "-", "COUNT", 1, *fields] for stream in streams))
     ends = dict.fromkeys(streams, End(None, None))
@@ -89,7 +89,10 @@ def append(datastore: Datastore, events: Sequence[NewEvent]) -> range:
 
 
 def send(datastore: Datastore, events: Sequence[NewEvent], ends: dict[str, End], firsts: dict[str, int]) -> range:
-    """firsts: the version that the first event of an empty stream gets, if that isn't 0."""
+    """Sends the events as one EMAPPEND that expects these ends, and returns their partition sequences.
+
+    `firsts` has the version that the first event of an empty stream gets, if that isn't 0.
+    """
     # Random: a key made of stream and number would make the server drop a new aggregate with a deleted one's id.
     token = uuid4().hex
     command: list[str | bytes | int] = ["EMAPPEND", datastore.partition_key]
@@ -124,7 +127,7 @@ class Reader:
         return list(islice(takewhile(lambda event: lte is None or event.number <= lte, events), limit))
 
     def forwards(self, start: int, count: int) -> Iterator[Event]:
-        """count: the size of the first page."""
+        """Yields the events from the version `start` on. The first page has up to `count` events."""
         has_more = True
         while has_more:
             rows, has_more = self._page(start, "+", count)
@@ -133,7 +136,7 @@ class Reader:
                 start, count = rows[-1][0] + 1, min(2 * count, PAGE_EVENTS)
 
     def backwards(self, start: int | str, count: int, gt: int | None = None) -> Iterator[Event]:
-        """Ends above the number `gt`. Once an event is known, so is the most that can lie between the two."""
+        """Yields the events from `start` back that have numbers above `gt`. Each number bounds the next page."""
         has_more = True
         while has_more:
             rows, has_more = self._page(start, "-", count)
@@ -156,7 +159,7 @@ class Reader:
         return self.backwards(start, count=limit or (PAGE_EVENTS if gt is None else 1), gt=gt)
 
     def _first_above(self, number: int) -> int:
-        """The version from which on all numbers are higher. A binary search, whose first guess assumes no gaps."""
+        """Finds the version from which on all numbers are higher, by a binary search that first assumes no gaps."""
         last = next(self.backwards("+", count=1), None)
         if last is None:
             return 0

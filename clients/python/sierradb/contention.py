@@ -19,7 +19,7 @@ STALL_S = 1.0
 
 
 class Contention:
-    """Of one command, through all its tries."""
+    """Tracks the conflicts and the turn of one command, through all its tries."""
 
     def __init__(self, queues: Queues, deadline: float) -> None:
         self._queues, self._deadline = queues, deadline
@@ -29,12 +29,12 @@ class Contention:
         self._has_ended = False
 
     def note(self, source: Hashable, last_event: object) -> None:
-        """After each read."""
+        """Records a read, and marks its source as contended if an earlier read saw another last event."""
         if self._seen.setdefault(source, last_event) != last_event and not self._mark and not self._has_ended:
             self._mark = Seat(self._queues, ("contended", source), math.inf)
 
     def has_turn(self) -> bool:
-        """Another command of this client has just appended, perhaps through another node."""
+        """Is True after `take_turn`: another command may have just appended, perhaps through another node."""
         return self._turn is not None
 
     def needs_turn(self, source: Hashable) -> bool:
@@ -42,7 +42,7 @@ class Contention:
         return ("contended", source) in self._queues.by_key and not self._turn and not self._has_ended
 
     def take_turn(self, source: Hashable) -> Operation[bool]:
-        """True: it had to wait, so what it has read of that source is outdated."""
+        """Waits for the command's turn. Returns True if it had to wait, so that its reads there are outdated."""
         turn = self._turn = Seat(self._queues, ("turn", source))
         admitted = None
         while turn.waits() and turn.queue.admitted != admitted:
@@ -51,7 +51,7 @@ class Contention:
         return admitted is not None
 
     def end(self) -> None:
-        """A view that outlives its command takes no turn."""
+        """Gives up the mark and the turn. A view that outlives its command takes no further turn."""
         self._has_ended = True
         for seat in self._turn, self._mark:
             if seat:

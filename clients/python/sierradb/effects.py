@@ -46,13 +46,13 @@ class NotSentError(Exception):
 
 
 class Sleep(NamedTuple):
-    """The result is None."""
+    """Pauses the operation for `seconds`. The result is None."""
 
     seconds: float
 
 
 class Wait(NamedTuple):
-    """Until the future is done, but at most so long."""
+    """Waits until the future is done, but for at most `seconds`."""
 
     future: Future[Any]
     seconds: float

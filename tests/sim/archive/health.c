@@ -1,4 +1,15 @@
-/* A storage that loses, corrupts and freezes objects, and the oracles of what is said about it. */
+/* Damages the simulated storage, and checks what the archive reports about its own health.
+ *
+ * A fault loses one object or all of them, makes one corrupt or unreadable, or moves about half of
+ * them to a cold storage class. The leader's reports go to the real code that computes the recovery
+ * point, the time up to which a restore is said to have all events. The oracles check that:
+ *
+ * - no damage is reported in a run that has no such faults;
+ * - the undamaged objects reach the recovery point;
+ * - after the faults, a restore reaches the last position, and the recovery point is recent;
+ * - the scrub, which reads objects back, averages at most one object per interval.
+ *
+ * Runs in which a copy of the store writes to the same archive (has_fork) aren't checked here. */
 #include "tests/sim/archive/world.h"
 
 static void expect(struct world *world, bool holds, const char *what)
@@ -41,7 +52,7 @@ enum damage health_fetch(const struct world *world, const struct object_name *na
     return DAMAGE_MISSING;
 }
 
-/* The latest cut of the objects that a restore could read. */
+/* Returns the position that a restore could reach with the undamaged objects, or 0. */
 static uint64_t restorable_position(const struct world *world)
 {
     struct listing listing = {0};
@@ -56,6 +67,7 @@ static uint64_t restorable_position(const struct world *world)
     return position;
 }
 
+/* Returns the last position that was committed before at_ms, or 0. */
 static uint64_t position_by(const struct history *history, int64_t at_ms)
 {
     uint64_t idx = history->last;
@@ -81,7 +93,8 @@ static void tell_recovery_point(struct world *world, const struct rec_shipped_bu
     buf_release(&nodes);
 }
 
-/* After damage, the claim must hold once a scrub has begun and ended without further faults. */
+/* In a run with damage, the recovery point must be true only after a scrub has begun and ended
+ * without further faults. */
 void health_on_report(struct world *world, const struct shipper_report *report)
 {
     if (world->has_fork)

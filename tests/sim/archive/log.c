@@ -1,4 +1,13 @@
-/* The log: entries have a size and perhaps a position, and compaction empties some. */
+/* Simulates the bucket's log, from which the archive reads its objects.
+ *
+ * An entry has no bytes, only a size and, if it is a transaction, a position. An entry may erase or
+ * trim earlier ones, or be a prepare of a two-phase commit that a later entry settles. Compaction
+ * empties the erased, trimmed and settled entries. All replicas share one array of entries (a
+ * history), and differ only in their edition, which says how far each has compacted.
+ *
+ * A read yields only the name that the object would have. The name's hash and chains depend on the
+ * history, the entries, their sizes and the key, so that the planner can tell objects apart as it
+ * does real ones. */
 #include "tests/sim/archive/world.h"
 
 #define EMPTIED_SIZE 4U
@@ -58,6 +67,7 @@ bool log_has_content(const struct entry *entry, struct edition edition)
            (entry->trimmed_by == 0 || entry->trimmed_by > edition.trimmed_idx);
 }
 
+/* Stands in for the hash chain at idx. Two histories have the same chain up to their fork. */
 uint64_t log_chain(const struct world *world, unsigned history, uint64_t idx, uint64_t key_id)
 {
     return mix((2 * idx) + (idx > world->histories[history].shared_idx ? history : 0)) ^ key_id;

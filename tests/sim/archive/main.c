@@ -1,4 +1,18 @@
-/* archive-sim [--seed S] [--seeds N] [--trace] [--plant NAME|list], for tests/sim/run --archive. */
+/* Runs the archive's simulator (world.h), for tests/sim/run --archive:
+ *
+ * archive-sim [--seed S] [--seeds N] [--trace] [--plant NAME|list]
+ *
+ * A seed determines the settings and all faults of a run, which has these phases in virtual time:
+ *
+ * 1. Appends, compactions, failovers, stops and storage faults happen at random.
+ * 2. In some runs one fault, the obstacle, remains, and must not hold up the other work.
+ * 3. All faults end, and the archive must become complete and compact.
+ * 4. The store idles for an hour, in which it may list once and must upload nothing.
+ * 5. The leader stops during a short outage of the storage, and must still complete the archive.
+ *
+ * A run in which a copy of the store writes to the same archive (has_fork) is exempt from most of
+ * these demands. The first violation fails a run. --plant turns on a known mistake, and succeeds
+ * only if one of the first PLANT_SEEDS seeds fails. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -87,7 +101,7 @@ static void stop_in_outage(struct world *world)
         world->failure = "a stop doesn't outlast a short outage";
 }
 
-/* Returns what went wrong, or NULL. */
+/* Runs one seed. Returns the first violation, or NULL. */
 static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
 {
     struct world *world = calloc(1, sizeof *world);
@@ -151,7 +165,8 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
     return failure;
 }
 
-/* With "list", prints the names. */
+/* Looks for a seed that exposes the named mistake, and returns the exit status. The name "list"
+ * prints all names instead. */
 static int find_plant(const char *name)
 {
     static const char *const names[PLANTS] = {

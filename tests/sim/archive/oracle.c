@@ -1,4 +1,19 @@
-/* What must hold for the storage, whatever the shippers believe. */
+/* Checks the objects in the simulated storage against the true log, whatever the nodes believe.
+ *
+ * These invariants are checked at uploads, deletions, listings, reports and stops:
+ *
+ * - An entry that was stored stays stored, and the latest cut never goes back. A cut is a position
+ *   up to which a restore gets all transactions.
+ * - An entry's content stays for undo_ms after the first replica has emptied the entry.
+ * - An object that names a cut ends exactly there, and its chain is that of its log.
+ * - A prepare within a cut has its content, or the entry that settles it is stored too.
+ * - After a leader has confirmed an erasure, no object or old version has the erased content, and
+ *   every replica has compacted that far.
+ * - A stop that is called complete leaves an archive from which its events can be restored.
+ *
+ * The last three functions check progress: one lasting fault holds up no other work, and without
+ * faults the archive becomes complete and compact. Several checks are off in runs where the storage
+ * loses objects (has_losses), or where a copy of the store writes to it too (has_fork). */
 #include "tests/sim/archive/world.h"
 
 static void check_parts(struct world *world);
@@ -9,7 +24,8 @@ static void expect(struct world *world, bool holds, const char *what)
         world->failure = what;
 }
 
-/* The last entry of this history that the object has. */
+/* Returns the last entry of this history that the object covers. An object of the other history
+ * counts only up to the fork. */
 static uint64_t last_of(const struct world *world, const struct stored *stored, unsigned history)
 {
     return stored->history == history
@@ -51,7 +67,7 @@ void oracle_on_change(struct world *world)
     check_parts(world);
 }
 
-/* The log up to the object's end is the bucket's part of its cut. */
+/* Checks that the transactions up to the object's end are exactly those up to its position. */
 static void check_cut(struct world *world, const struct stored *stored)
 {
     const struct history *history = &world->histories[stored->history];
@@ -183,7 +199,7 @@ void oracle_on_calm(struct world *world)
            "work that fails or is slow holds up new entries");
 }
 
-/* Objects with the first entries may stay as they are. */
+/* The obstacle may block work on objects that begin before OBSTACLE_IDX, so those don't count. */
 void oracle_beside_obstacle(struct world *world)
 {
     const struct history *history = &world->histories[0];

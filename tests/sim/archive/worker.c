@@ -1,10 +1,20 @@
-/* Carries out the tasks of the dispatch as archived/ship does, against the simulated storage. */
+/* Simulates archived's worker threads (archived/ship) and the storage that they send requests to.
+ *
+ * A worker takes a task from the real dispatch, asks the real planner for a step, and reports the
+ * step's result after a random delay. Nothing blocks: a step is split into begin_step and end_step,
+ * and other workers and nodes run in between. An upload first reads the log, and is sent only if
+ * the planner still wants it and the node still believes that it leads.
+ *
+ * An upload or a deletion waits in world->requests until storage_turn applies it and calls the
+ * oracles. A request that succeeds takes effect by the time of its reply. One that fails may still
+ * take effect, up to LATE_MS_MAX after it was sent. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "tests/sim/archive/world.h"
 
-/* Of a request. With the time that a deposed leader goes on, it is less than IN_FLIGHT_MS_MAX. */
+/* This is the longest delay of a request. Together with the time for which a deposed leader goes
+ * on, it is less than IN_FLIGHT_MS_MAX. */
 #define LATE_MS_MAX 25000
 
 static void begin_task(struct world *world, struct node *node, struct worker *worker);

@@ -1,5 +1,9 @@
-/* What simulated users delete: they erase events and streams, and trim streams, by a request of its
- * own or with an append. They aim at what is known of a stream, and a little beyond it. */
+/* Invents the deletions that simulated users request. They erase events and streams, and trim
+ * streams, by a request of its own or as a part of an append. The versions that they name lie in
+ * what the model knows of the stream, or a little beyond it.
+ *
+ * Each long enough field of a new event gets a mark that identifies the event, so that
+ * cl_oracle_erase.c can search the disks for erased content. */
 #include "tests/sim/cluster/cl_client_internal.h"
 
 static void draw_trim(struct cl_client *client, struct tx_ask *ask);
@@ -80,7 +84,8 @@ static void draw_trim(struct cl_client *client, struct tx_ask *ask)
         ask->number = ask->kind == DELETION_BELOW ? DELETION_TIME_MIN - 1 : UINT64_MAX;
 }
 
-/* Often the newest ones: they may not be committed yet, and they are in the open segment. */
+/* Draws the versions to erase. These are often the newest ones, which may not be committed yet and
+ * are in the open segment. */
 static void draw_versions(struct cl_client *client, struct tx_ask *ask)
 {
     struct prng *prng = &client->prng;

@@ -1,5 +1,8 @@
-/* Filters of simulated users: each is kept once, as long as the model, so that whoever has seen it
- * in a request can judge the answer later. */
+/* Invents the filters of simulated users, and counts the events that pass one.
+ *
+ * Each distinct filter is stored once and lives as long as the model, so that an oracle which has
+ * seen it in a request can judge the reply later. A count is a range, because a deleted event may
+ * be seen with its content, without it, or not at all. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -53,7 +56,8 @@ const struct filter *model_invent_filter(struct model *model, struct prng *prng)
     return filter;
 }
 
-/* That of some event, wherever it is; or none, as many events have it. */
+/* Adds an event type to the filter: that of a random event, or the empty one, which many events
+ * have. */
 static void add_name(const struct model *model, struct prng *prng, struct buf *words)
 {
     struct span name = {0};

@@ -1,4 +1,6 @@
-/* The keys of the groups, and which events they show. */
+/* Defines the simulated consumer groups: the key that each one reads, and which of the model's
+ * events that key contains. There is one group each for all events, a category, a tag, the model's
+ * first stream, and that stream's partition. */
 #include "tests/sim/cluster/cl_groups.h"
 
 #include "common/assert.h"

@@ -1,4 +1,8 @@
-/* See cl_planted_router.h. */
+/* Plants bugs in the freshness checks of a real router, by changing its state from outside, to show
+ * that the oracles notice stale reads. A run without a planted bug is left alone.
+ *
+ * PLANT_START_KNOWS_ALL makes a new router assume that no write preceded its start.
+ * PLANT_ROUND_JOINED lets a new read share a question that was sent before the read arrived. */
 #include "tests/sim/cluster/cl_planted_router.h"
 
 #include "tests/sim/planted/planted.h"
@@ -11,7 +15,7 @@ void plant_in_new_router(const struct bucket_config *config, struct router *rout
         router->routes[config->bucket].fresh.recent_until_ms[WRITE_FORGOTTEN] = 0;
 }
 
-/* UINT64_MAX: the read is of another kind. */
+/* Returns the partition that the call reads, or UINT64_MAX for any other kind of call. */
 static uint64_t partition_of(const struct call *call)
 {
     const struct msg *msg = &call->msg;

@@ -1,5 +1,9 @@
-/* What a seed with transactions over several keys draws, and what each of their planted bugs needs
- * to show itself. */
+/* Draws the faults and the workload of a seed that has transactions over several partition keys.
+ *
+ * Some seeds are peaceful: their crashes and other faults are off, so that no recovery hides a
+ * deadlock or a stall. Many planted bugs show only under certain faults or settings. The table
+ * `needs` names these, and a run with such a bug is adjusted to them. A "hold" is the lock that a
+ * prepared transaction has on a key, and the "neighbour" is the store's second, modelled bucket. */
 #include "tests/sim/planted/planted.h"
 #include "common/placement.h"
 #include "tests/sim/cluster/cl_internal.h"

@@ -1,4 +1,8 @@
-/* What a seed with tags draws, and what each of their planted bugs needs to show itself. */
+/* Draws the workload of a seed that uses tags: how many tags exist, how often events, conditions
+ * and queries have them, and whether their hashes in the index (terms) collide.
+ *
+ * Some planted bugs show only under certain faults or settings. The table `needs` names these, and
+ * a run with such a bug always turns them on. */
 #include "bucketd/core/index/terms.h"
 #include "tests/sim/planted/planted.h"
 #include "tests/sim/cluster/cl_internal.h"

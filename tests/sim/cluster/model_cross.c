@@ -1,4 +1,8 @@
-/* See model_cross.h. */
+/* Keeps the model's list of transactions over several partition keys, which are called crosses.
+ *
+ * The simulated store has one real bucket and a second, modelled one, the neighbour. The
+ * neighbour's keys and event ids are constructed so that an oracle can read the key's number and
+ * the transaction's index back from their bytes. */
 #include "tests/sim/cluster/model_cross.h"
 
 #include <stdlib.h>
@@ -32,7 +36,7 @@ struct cross_key *cross_find_key(struct cross *cross, const struct uuid *key)
     return NULL;
 }
 
-/* A store with a neighbour has two buckets. */
+/* Orders keys by bucket, and then by value. A store with a neighbour has two buckets. */
 static bool is_before(const struct uuid *a, const struct uuid *b)
 {
     if (uuid_hash(a) % 2 != uuid_hash(b) % 2)

@@ -1,4 +1,10 @@
-/* See model_tags.h. */
+/* Evaluates filters, queries and append conditions by brute force, as the reference for the
+ * oracles. The code shares no evaluation with proto/filter.c, which is under test.
+ *
+ * An event passes a filter if it matches one of the stream patterns, one of the event types, one of
+ * the partition keys and one of the query's items. A kind that the filter doesn't name is no
+ * restriction. An item matches if the event has all of its tags and, if it names types, one of
+ * those. A condition is checked by scanning the partition from its first event. */
 #include "tests/sim/cluster/model_tags.h"
 
 #include <stdlib.h>
@@ -12,7 +18,7 @@
 #define MARK_HEAD_LEN (sizeof MARK_HEAD - 1)
 #define MARK_DIGITS   16
 
-/* Words of which one must fit, if there are any. */
+/* A choice is a list of alternatives. It is satisfied if it is empty or one of them matches. */
 struct choice {
     bool is_asked, is_met;
 };

@@ -1,4 +1,7 @@
-"""Erasures that must reach an archive."""
+"""Helpers for tests that erased events also leave the archive.
+
+`erase_some` archives events with searchable marks, and then erases some of them. `wait_erasure_blocked` waits until
+only the archive keeps the erasures from being complete, for a reason that contains the given text."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Making backups, and restoring them or an archive."""
+"""Runs `sierradb backup`, and `sierradb restore` from a backup or an archive."""
 
 import json
 from pathlib import Path
@@ -16,7 +16,7 @@ def backup(node: Node, target: Path, *args: str, rate: str = "0") -> dict[str, A
 
 
 def restore(start: Start, *args: object, config: dict[str, Any] = SMALL_SEGMENTS) -> tuple[Node, str]:
-    """The node, which doesn't run yet, and all that the command has said."""
+    """Restores into a new node. Returns the node, which isn't started yet, and the command's output."""
     node = start(config, wait=None)
     done = node.cli("restore", *map(str, args), "-d", node.dir)
     return node, done.stdout + done.stderr
@@ -29,6 +29,6 @@ def refused_restore(node: Node, folder: Path, *args: object) -> tuple[int, str]:
 
 
 def restored_events(start: Start, *args: object, config: dict[str, Any] = SMALL_SEGMENTS) -> list[Stored]:
-    """All events of a new node that is restored with these arguments."""
+    """Restores a new node with these arguments, and returns all its events."""
     with restore(start, *args, config=config)[0].start() as node, node.client() as client:
         return read_all(client)

@@ -1,4 +1,4 @@
-"""A node's metrics."""
+"""Reads a node's Prometheus metrics through `sierradb metrics`."""
 
 import re
 import subprocess
@@ -9,7 +9,7 @@ REASONS = ("node_away", "no_leader", "replica_behind", "process_down", "log_dama
 
 
 def promtool(*args, text=None):
-    """Prometheus's own checks, of Debian's package prometheus."""
+    """Asserts that promtool, which is in Debian's package prometheus, succeeds with these arguments."""
     done = subprocess.run(["promtool", *args], input=text, capture_output=True, text=True, timeout=DEADLINE_S,
                           check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -20,12 +20,12 @@ def metrics_text(node):
 
 
 def metrics_of(node):
-    """{"ready": 1.0, 'process_up{process="netd"}': 1.0, ...}"""
+    """Returns the samples without their prefix: {"ready": 1.0, 'process_up{process="netd"}': 1.0, ...}"""
     return {name: float(value) for name, value in re.findall(r"^sierradb_(.+) (\S+)$", metrics_text(node), re.M)}
 
 
 def problems(node):
-    """The reasons, each with its number, of which there are any."""
+    """Returns the number of problems for each of REASONS that has any."""
     now = metrics_of(node)
     return {reason: now[name] for reason in REASONS if now.get(name := f'problems{{reason="{reason}"}}')}
 

@@ -1,4 +1,4 @@
-"""Clients that a node takes for those of another machine."""
+"""Clients that connect from an address other than loopback, so that a node treats them as remote."""
 
 import pytest
 from support import resp
@@ -6,7 +6,7 @@ from support.addresses import beside_loopback
 
 
 def second_address():
-    """Who connects to 127.0.0.1 from it looks like another machine."""
+    """Returns an address of this machine other than loopback, or skips the test if there is none."""
     return beside_loopback() or pytest.skip("this machine has no address but loopback")
 
 

@@ -10,7 +10,7 @@ STREAM_NUMBERS = itertools.count()
 
 
 def filled_stream(client: Client, count: int = 6, prefix: str = "open") -> str:
-    """A new stream with so many events. It has been read, so it is in memory."""
+    """Creates a stream with `count` events and returns its name. The stream is read once, so it is in memory."""
     stream = f"{prefix}-{next(STREAM_NUMBERS)}"
     client.pipeline(("XADD", stream, "*", "event_name", "Made", "payload", f"secret-{i}", "metadata", "private")
                     for i in range(count))
@@ -43,7 +43,7 @@ def versions(client: Client, stream: str) -> list[int]:
 
 
 def all_events(node):
-    """All events as (stream, version, id, name, payload, metadata, timestamp), in each stream's order."""
+    """Returns the sorted (partition key, stream, version, id, type, payload, metadata, timestamp) of all events."""
     events = []
     with node.client() as client:
         for partition in range(int(node.config.get("partition.count", 32))):
@@ -58,7 +58,7 @@ def all_events(node):
 
 
 def subscribe(client, *args):
-    """The subscription's id, with its confirmation taken off the wire."""
+    """Sends a command that subscribes, reads the pushed confirmation, and returns the subscription's id."""
     reply = client.cmd(*args)
     assert type(reply) is Simple, reply
     push = client.push()

@@ -1,4 +1,4 @@
-"""Nodes with a users file."""
+"""Starts nodes with a users file (network.users_file), and changes that file while they run."""
 
 import hashlib
 from collections.abc import Callable
@@ -16,7 +16,7 @@ def digest(password: str) -> str:
 
 
 def write_users(path: Path, text: str) -> None:
-    """As tools do that renew secrets: the new file takes the old one's place."""
+    """Replaces the file by a rename, as tools that renew secrets do."""
     new = path.with_suffix(".new")
     new.write_text(text)
     new.chmod(0o600)
@@ -35,7 +35,7 @@ class Users:
         write_users(self.path, text)
 
     def change(self, text: str) -> None:
-        """Returns when it counts."""
+        """Replaces the file, and waits until netd has accepted or refused the new one."""
         seen = self.logged("users.read") + self.logged("users.refused")
         self.write(text)
         wait_for("netd has read the users", lambda: self.logged("users.read") + self.logged("users.refused") > seen)
