@@ -41,7 +41,7 @@ def name_of(path: Path | str) -> Name:
 
 def objects(folder: Path | str, bucket: int | None = None) -> list[Path]:
     """Of all generations, in the order of their entries. The node may be writing meanwhile."""
-    found = Path(folder).glob(f"*/{'*' if bucket is None else f'{bucket:05}'}/0*")
+    found = Path(folder).glob(f"*/{'[0-9]*' if bucket is None else f'{bucket:05}'}/0*")
     return sorted(path for path in found if path.suffix != ".part")
 
 
