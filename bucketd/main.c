@@ -291,9 +291,11 @@ int main(int argc, char **argv)
     abort(); /* it ends in child_bye */
 }
 
-/* A staged replica has its plan behind its configuration, and its files below SPLIT_DIR_NEXT. */
+/* A staged replica has its plan behind its configuration, and its files below SPLIT_DIR_NEXT. No
+ * client waits for it before the fence, so it and its future threads give way to the parents. */
 static void enter_stage(struct daemon *d)
 {
+    priority_low_thread();
     ASSERT(split_plan_read(buf_span(&d->args.attached), &d->plan));
     d->config.dir = strdup(layout_path(d->config.dir, SPLIT_DIR_NEXT).text);
     ASSERT(d->config.dir != NULL);
