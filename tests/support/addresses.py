@@ -4,7 +4,9 @@ import socket
 
 
 def beside_loopback() -> str | None:
-    """One that isn't loopback: who connects to 127.0.0.1 from it looks like another machine. None: there is none."""
+    """Returns an address of this machine other than loopback, or None if there is none.
+
+    A client that connects to 127.0.0.1 from that address looks like one on another machine."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.connect(("203.0.113.1", 9))  # sends nothing

@@ -1,4 +1,4 @@
-"""`sierradb` as people run it: with lines as its input, in a time zone, in a working directory."""
+"""Runs the `sierradb` command as people do: with lines as its input, in a time zone, in a working directory."""
 
 import contextlib
 import json
@@ -17,7 +17,7 @@ REMOTE_ENV = {"PATH": os.environ["PATH"], "TZ": "UTC"}
 
 
 def sierradb(node, *args, lines=(), env=None, cwd=None, here=True):
-    """The finished process, whatever its exit status. here: the command gets the node's directory."""
+    """Returns the finished process, whatever its exit status. With `here`, the command gets the node's directory."""
     return subprocess.run([node.binary, *(["-d", node.dir] if here else []), *map(str, args)], cwd=cwd, text=True,
                           input="".join(json.dumps(line) + "\n" for line in lines), capture_output=True, check=False,
                           env=node.environment() | {"TZ": "UTC"} | (env or {}), timeout=DEADLINE_S)
@@ -30,7 +30,7 @@ def json_lines(node, *args):
 
 
 def export(node, *start):
-    """All events, as `append` reads them."""
+    """Returns all events, in the form that `sierradb append` reads."""
     return json_lines(node, "tail", "--all", *(start or ("--from", "start")), "--no-follow")
 
 
@@ -40,7 +40,7 @@ def run(*argv, **options):
 
 
 def operate(node, *args, lines=(), check=True):
-    """`sierradb ARGS` on this node, with these lines as its input."""
+    """Runs `sierradb ARGS` on this node, with these lines as its input."""
     text = "".join(line if isinstance(line, str) else json.dumps(line) + "\n" for line in lines)
     done = run(BINARY, "-d", node.dir, *args, input=text)
     assert not check or done.returncode == 0, (args, done.stdout, done.stderr)
@@ -49,7 +49,7 @@ def operate(node, *args, lines=(), check=True):
 
 @contextlib.contextmanager
 def following(node, *args):
-    """A function that returns the next line of `sierradb ARGS`, which goes on until the block ends."""
+    """Runs `sierradb ARGS` until the block ends, and yields a function that returns its next line."""
     with subprocess.Popen([BINARY, "-d", node.dir, *args], stdout=subprocess.PIPE, text=True, env=ENV) as process:
         guard = threading.Timer(30, process.kill)
         guard.start()
@@ -61,7 +61,7 @@ def following(node, *args):
 
 
 def run_remote(folder: Path, *args: object, **options: object) -> subprocess.CompletedProcess:
-    """In a folder without a node."""
+    """Runs `sierradb ARGS` in a folder that has no node."""
     return subprocess.run([BINARY, *map(str, args)], check=False, **{
         "cwd": folder, "env": REMOTE_ENV, "capture_output": True, "text": True, "timeout": 60,
         "start_new_session": True, **options})  # without a terminal

@@ -22,14 +22,14 @@ def entries(frames: list[Any]) -> list[Entry]:
 
 
 def entries_of(reply: Any) -> list[Entry]:
-    """Of all keys in an answer of XREADGROUP."""
+    """Returns the entries of all keys in a reply of XREADGROUP."""
     if reply is None or isinstance(reply, NullArray):
         return []
     return [entry for _, frames in reply for entry in entries(frames)]
 
 
 def overview(client: Client) -> dict[tuple[bytes, bytes], dict[str, int]]:
-    """`INFO groups`: (key, name) -> its figures."""
+    """Returns the numbers in `INFO groups`, by each group's key and name."""
     found = {}
     for line in client.ok("INFO", "groups").split(b"\r\n"):
         label, _, text = line.partition(b":")
@@ -52,15 +52,15 @@ class Group:
         return as_dict(self.client.ok("XGROUP", "CONFIG", self.key, self.name, *settings))
 
     def figures(self) -> dict[str, int]:
-        """Its line of `INFO groups`."""
+        """Returns the numbers in the group's line of `INFO groups`."""
         return overview(self.client)[self.key.encode(), self.name.encode()]
 
     def ids(self, consumer: str = "ann", *options: object) -> list[str]:
-        """Of one read."""
+        """Reads once, and returns the entries' ids."""
         return [id for id, _ in self.read(consumer, *options)]
 
     def claim(self, consumer: str, idle_ms: int, *options: object) -> list[tuple[str, int, int]]:
-        """One read with CLAIM: each entry's id, idle time and earlier deliveries."""
+        """Reads once with CLAIM, and returns each entry's id, idle time and earlier deliveries."""
         reply = self.client.ok(*self.reading(consumer, "CLAIM", idle_ms, *options))
         keys = [] if reply is None or isinstance(reply, NullArray) else reply
         return [(id.decode(), idle, deliveries) for _, frames in keys for id, _, idle, deliveries in frames]
@@ -69,21 +69,21 @@ class Group:
         return self.client.ok("XNACK", self.key, self.name, mode, "IDS", 1, id, "DELAY", ms)
 
     def reading(self, consumer: str, *options: object, start: str = ">") -> tuple[object, ...]:
-        """The command, for those who send it themselves."""
+        """Returns the XREADGROUP command without sending it."""
         return "XREADGROUP", "GROUP", self.name, consumer, *options, "STREAMS", self.key, start
 
     def read(self, consumer: str, *options: object, start: str = ">") -> list[Entry]:
         return entries_of(self.client.ok(*self.reading(consumer, *options, start=start)))
 
     def read_all(self, consumer: str) -> list[Entry]:
-        """Until an answer is empty: one answer has only the events of one bucket."""
+        """Reads until a reply is empty, because one reply has only the events of one bucket."""
         found: list[Entry] = []
         while more := self.read(consumer):
             found += more
         return found
 
     def drain(self) -> list[str]:
-        """Reads and acknowledges until nothing more comes; the ids."""
+        """Reads and acknowledges until nothing more comes, and returns the ids."""
         found: list[str] = []
         while more := [id for id, _ in self.read("drain")]:
             self.ack(*more)
@@ -101,11 +101,11 @@ class Group:
         return [Held(id.decode(), holder.decode(), deliveries) for id, holder, _, deliveries in lines]
 
     def info(self) -> dict[str, Any]:
-        """Its line of XINFO GROUPS."""
+        """Returns the group's line of XINFO GROUPS."""
         lines = map(as_dict, self.client.ok("XINFO", "GROUPS", self.key))
         return next(line for line in lines if line["name"] == self.name.encode())
 
     def consumers(self) -> dict[str, int]:
-        """Name -> how many events it holds."""
+        """Returns the number of pending events of each consumer, by its name."""
         lines = map(as_dict, self.client.ok("XINFO", "CONSUMERS", self.key, self.name))
         return {line["name"].decode(): line["pending"] for line in lines}

@@ -33,7 +33,7 @@ exec "$REAL" "$@"
         (folder / "build" / "webd").symlink_to(Path(build_dir(), "webd"))
 
     def open(self, crashes: bool = False) -> None:
-        """crashes: from now on, that replica exits at each start."""
+        """Lets the staged replica run. With `crashes`, it exits at each start instead."""
         if crashes:
             self._broken.touch()
         self._closed.unlink()
@@ -50,13 +50,13 @@ def split_of(node: Node) -> dict[str, Any]:
 
 
 def wait_until_held(node: Node, children: int) -> None:
-    """On a single node, all staged replicas but the gate's have begun their logs."""
+    """Waits until all staged replicas of a single node, except the gate's, have begun their logs."""
     others = sorted(set(range(children)) - {1})
     wait_for("staged logs", lambda: sorted(meta_of(node).get("split", {}).get("next", {}).get("logs", [])) == others)
 
 
 def wait_until_clean(node: Node) -> None:
-    """The node has deleted the buckets that aren't in service, and has recorded that."""
+    """Waits until the node has deleted the buckets that aren't in service, and has recorded that."""
     wait_for("no leftovers", lambda: not {"next", "previous", "swapping"} & set(meta_of(node)["split"]))
     assert not Path(node.dir, "next").exists()
     assert not Path(node.dir, "previous").exists()

@@ -1,5 +1,10 @@
-/* How fresh the users want their reads, and whether these are: a read sees all that its node has
- * acknowledged, also before its netd started again; a linearizable one all that was committed. */
+/* Chooses the consistency level of each simulated read, and checks that its reply is fresh enough.
+ *
+ * When a read is made, it gets a demand: the least number of its partition's events (a watermark)
+ * that the reply must reflect. At the level NODE, that covers the relevant writes that the same
+ * node has acknowledged, also before its netd restarted. At LINEARIZABLE, it covers all that the
+ * bucket has committed. A reply below its demand fails the run, unless freshness_is_owed excuses
+ * it. Many acknowledgements are followed by a read at once, when a stale reply is likeliest. */
 #include "tests/sim/planted/planted.h"
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
@@ -123,7 +128,8 @@ enum consistency freshness_choose_start(struct cl_subscription *sub)
                                                                           : consistency;
 }
 
-/* As netd's connections: none on a single node. Some keep none, as reads that netd itself makes. */
+/* A single node reads at the level ANY, as netd's connections do there. In a cluster some reads
+ * have that level too, like those that netd itself makes. */
 static enum consistency draw_consistency(struct cl_client *client)
 {
     static const enum consistency levels[] = {CONSISTENCY_ANY, CONSISTENCY_NODE, CONSISTENCY_NODE,

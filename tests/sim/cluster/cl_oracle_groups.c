@@ -1,6 +1,15 @@
-/* Consumer groups, judged by requests and answers alone: what a group gives is its own, comes in
- * order, belongs to one consumer for a lease, never comes again when it is acknowledged, takes
- * effect once, and at the end nothing is left out. Inside, the groups are a function of the log. */
+/* Checks consumer groups by their requests and replies, from which it keeps each event's history in
+ * each group (struct fate). These must hold:
+ *
+ * - A group delivers only events of its key, and none that was deleted before the request came.
+ * - In an ordered group, the earlier events of a partition key are acknowledged or in the same
+ *   reply.
+ * - An event goes to no other request during its lease, unless a request may have released it.
+ * - An acknowledged event isn't delivered again, and takes effect with at most one transaction.
+ * - At the end, each event has been acknowledged or deleted.
+ *
+ * Inside the replicas, a delivery must be committed before its reply, and all must have the same
+ * groups at the same committed index. Most checks are off if a run may lose events (is_blind). */
 #include <stdlib.h>
 
 #include <xxhash.h>
@@ -164,7 +173,7 @@ void oracle_group_answered(struct oracle *oracle, const struct oracle_op *op,
     oracle->totals.group_answers++;
     if (op->mode == GROUP_READ || op->mode == GROUP_CLAIM)
         judge_events(oracle, op, reply->found);
-    /* Of several, it doesn't tell which. */
+    /* A reply only counts the acknowledged events, so it proves one only if it counts all. */
     if (op->mode == GROUP_ACK && op->count > 0 && reply->count == op->count) {
         struct fate *last = fate_of(oracle, op->group, op->place);
         if (last->acknowledged_ns != 0 && !is_blind(oracle))

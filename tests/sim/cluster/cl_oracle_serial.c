@@ -1,5 +1,16 @@
-/* Transactions over several keys, compared with a store that carries out each in one step: at the
- * moment when its commit record is committed. The logs are known whole by now. */
+/* Checks at the end of a run, when the logs are known whole, that each transaction over several
+ * keys took effect as if in one step, at the moment when its commit record was committed.
+ *
+ * A part is what a transaction writes to one key, and the part of its last key is the commit
+ * record. A try is one attempt at a transaction, and has its own transaction id. These must hold:
+ *
+ * - All parts are stored, by one try that wasn't aborted, or none is. Users were told nothing else.
+ * - The commit record's position lies after the prepares, within the deadline, and before the other
+ *   parts. A backup up to any position therefore has no part without its commit record.
+ * - Watched keys were unchanged at the commit, and nothing changes a key between the commit and its
+ *   part. Transactions on one key are stored in the order of their commits.
+ * - A linearizable read that began after the commit sees the part, and so does a later read from a
+ *   replica that had reached the commit. */
 #include "tests/sim/cluster/cl_oracle.h"
 
 /* A read of a stream, or a query of a key, up to the watermark of its answer. */

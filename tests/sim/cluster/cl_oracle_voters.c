@@ -1,5 +1,12 @@
-/* How the voters change (docs/internals/replication.md, "Members"): each CONFIG that a leader
- * writes, what it sends meanwhile, and whose copy is removed. */
+/* Checks how a bucket's voters change (docs/internals/replication.md, "Members"). A CONFIG is the
+ * log entry that names the voters, and a replica is released when its node removes it.
+ *
+ * - A change adds or removes one voter, or goes from one voter to three.
+ * - A leader changes the voters only after an entry of its term and the last change are committed.
+ * - A node without a vote is sent no uncommitted entry from the CONFIG in force onwards.
+ * - While a CONFIG isn't durable on the leader, the leader sends no entry that isn't durable.
+ * - No replica is released that the committed CONFIG names, or on the word of an earlier term.
+ * - At the end, there are as many voters as the target placement has nodes. */
 #include "tests/sim/cluster/cl_oracle.h"
 
 #include "bucketd/core/bucket_internal.h"
@@ -76,8 +83,8 @@ static void on_committed(struct oracle *oracle, const struct oracle_voters *conf
     }
 }
 
-/* What a replica was sent while it had a vote may still leave when it has none: that stands before
- * the CONFIG. */
+/* Entries that were queued for a replica while it had a vote may still be sent when it has none.
+ * They precede the CONFIG. */
 void oracle_voters_entries(struct oracle *oracle, uint32_t from, uint32_t to,
                            const struct msg_entries *m)
 {

@@ -1,5 +1,11 @@
-/* How a simulated netd gives positions: wall clocks that are wrong and jump, the moment when
- * positions begin, restarts, and what each append must come behind. */
+/* Drives the clocks from which a simulated netd proposes positions, the numbers that order all
+ * events. Wall clocks may be wrong and jump, positions begin at a random time, and netd restarts.
+ *
+ * The property under test is causality: an append gets a higher position than any that its node has
+ * told a user before (`told`). This file checks that each proposal is above `told` and that the
+ * node's clock learns each position in a reply, and it gives each append the bound that it must
+ * exceed. It also appends to the neighbour, the store's second, modelled bucket, so that a cause
+ * and its effect can lie in different logs. */
 #include "tests/sim/planted/planted.h"
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
