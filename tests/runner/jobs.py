@@ -134,7 +134,8 @@ def simulation() -> list[Step]:
            load=BACKGROUND),
         on(RELEASE, "sim-nodes-determinism", SEEDS, "tests/sim/run --nodes --verbose --seeds 10 --check-determinism",
            load=BACKGROUND),
-        on(RELEASE, "sim-scale", CHECK, "tests/sim/scale --nodes 10 --seconds 5 --rate 500 --kills 5", load=BACKGROUND),
+        on(RELEASE, "sim-scale", CHECK, "tests/sim/scale --nodes 10 --seconds 5 --rate 500 --kills 5 --power-cuts 2",
+           load=BACKGROUND),
         # Segments fill up all the time, and ticks are so rare that an append which waits for one is too slow.
         on(RELEASE, "sim-full-segments", CHECK, "tests/sim/scale --nodes 3 --buckets 4 --seconds 5 --rate 5000"
            " --payload 1024 --kills 0 --tick-ms 300 --election-ms 3000", load=BACKGROUND),

@@ -31,12 +31,15 @@ test('cluster sim determinism', csim, args: ['--seeds', '10', '--check-determini
   suite: 'sim', timeout: test_timeout_s)
 
 # Whole nodes, whose clients speak RESP (tests/sim/run --nodes).
-nodes_sim = executable('nodes-sim',
+sim_nodes = static_library('sim_nodes',
   'nodes/actor.c', 'nodes/crowds.c', 'nodes/deadlines.c', 'nodes/faults.c', 'nodes/lasting.c', 'nodes/machine.c',
-  'nodes/commits.c', 'nodes/main.c', 'nodes/oracle.c', 'nodes/queues.c', 'nodes/replica.c',
+  'nodes/commits.c', 'nodes/oracle.c', 'nodes/queues.c', 'nodes/replica.c',
   'nodes/roles.c', 'nodes/socket.c', 'nodes/wire.c', 'nodes/wire_absent.c', 'nodes/world.c',
   'nodes/fences.c', 'nodes/secrets.c', 'nodes/splits.c', 'nodes/staging.c',
-  objects: sim_world,
+  include_directories: root, c_args: test_code_args, dependencies: [crypto, lz4, ssl, xxhash],
+  build_by_default: false).extract_all_objects(recursive: false)
+nodes_sim = executable('nodes-sim', 'nodes/main.c',
+  objects: [sim_world, sim_nodes],
   include_directories: root,
   c_args: test_code_args,
   link_with: [bucket_core_lib, bucket_relay_lib, netd_core_lib, supervisor_core_lib, proto_lib, common_lib],
@@ -45,12 +48,12 @@ test('nodes sim', nodes_sim, args: ['--seeds', '10', '--check-determinism'], sui
 
 # A large cluster without faults, for what it costs (tests/sim/scale).
 scale = executable('scale-sim',
-  'large/sc_calls.c', 'large/sc_main.c', 'large/sc_netd.c', 'large/sc_reader.c', 'large/sc_world.c',
-  objects: sim_world,
+  'large/sc_calls.c', 'large/sc_main.c', 'large/sc_reader.c', 'large/sc_world.c',
+  objects: [sim_world, sim_nodes],
   include_directories: root,
   c_args: test_code_args,
-  link_with: [bucket_core_lib, bucket_relay_lib, netd_core_lib, proto_lib, common_lib],
-  dependencies: [xxhash, lz4])
+  link_with: [bucket_core_lib, bucket_relay_lib, netd_core_lib, supervisor_core_lib, proto_lib, common_lib],
+  dependencies: [crypto, lz4, ssl, xxhash])
 test('scale sim', scale,
   args: ['--nodes', '5', '--buckets', '8', '--partitions', '64', '--seconds', '3', '--kills', '2'],
   suite: 'sim', timeout: test_timeout_s)

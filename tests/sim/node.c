@@ -292,7 +292,7 @@ static void send_all(struct node *node, uint64_t frames)
         }
         buf_release(&frame);
     }
-    for (unsigned i = 0; i < NODE_PEERS_MAX && frames > 0; i++) {
+    for (unsigned i = 0; i < node->peer_count && frames > 0; i++) {
         if (node->peers[i].len == 0)
             continue;
         node->callbacks.on_peer_frame(node->callbacks.ctx, i, buf_span(&node->peers[i]));
@@ -374,7 +374,7 @@ static void bury(struct node *node)
     for (unsigned i = 0; i < node->link_count; i++)
         buf_release(&node->links[i].outbox);
     node->link_count = 0;
-    for (unsigned i = 0; i < NODE_PEERS_MAX; i++)
+    for (unsigned i = 0; i < node->peer_count; i++)
         buf_release(&node->peers[i]);
     node->counters.merges += node->bucket->run_jobs.merges;
     node->counters.merge_deaths += node->bucket->runs.output_count > 0;
@@ -595,6 +595,7 @@ static struct buf *env_peer(struct env *env, uint32_t to)
 {
     struct node *node = node_of(env);
     ASSERT(to < NODE_PEERS_MAX);
+    node->peer_count = (unsigned)max_u64(node->peer_count, to + 1);
     return node->dead || node->callbacks.on_peer_frame == NULL ? NULL : &node->peers[to];
 }
 

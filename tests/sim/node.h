@@ -11,7 +11,7 @@
 #include "tests/sim/sched.h"
 
 #define NODE_LINKS_MAX 128u
-#define NODE_PEERS_MAX REPLICAS_MAX
+#define NODE_PEERS_MAX 128u
 #define NODE_JOBS_MAX  1024u
 /* What wall clocks show when a run begins. They all show the true time. */
 #define NODE_EPOCH_MS 1700000000000ULL
@@ -57,7 +57,7 @@ struct drifting_clock {
 struct node {
     struct env env;
     struct log log;
-    char name[16]; /* in the trace's lines */
+    char name[20]; /* in the trace's lines */
     struct sched *sched;
     struct trace *trace;
     struct prng prng;      /* faults and latencies */
@@ -91,6 +91,7 @@ struct node {
     } links[NODE_LINKS_MAX];
     unsigned link_count;
     struct buf peers[NODE_PEERS_MAX];
+    unsigned peer_count; /* up to the last one that was written to */
     struct node_counters counters;
 };
 

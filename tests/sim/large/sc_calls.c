@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/assert.h"
+#include "common/partition_map.h"
 #include "tests/sim/large/sc.h"
 
 #define STREAMS     64u /* of a partition */
@@ -13,6 +13,7 @@ static void on_next(void *ctx, uint64_t unused);
 static void send_call(struct scale *scale, uint32_t partition, bool probe);
 static uint32_t alive_node(struct scale *scale);
 static void fill_request(struct sc_call *call, uint32_t partition);
+static void submit(struct sc_call *call);
 static void on_done(struct call *call, const struct msg *reply);
 static void end_call(struct sc_call *call);
 
@@ -36,9 +37,10 @@ static void on_next(void *ctx, uint64_t unused)
     (void)unused;
     if (!scale->loaded)
         return;
-    send_call(scale, (uint32_t)prng_below(&scale->prng, scale->options.partitions), false);
-    sched_after(&scale->sched, prng_below(&scale->prng, 2 * SECOND / scale->options.rate + 1),
-                on_next, scale, 0);
+    send_call(scale, (uint32_t)prng_below(&scale->world.prng, scale->options.partitions), false);
+    sched_after(&scale->world.sched,
+                prng_below(&scale->world.prng, 2 * SECOND / scale->options.rate + 1), on_next,
+                scale, 0);
 }
 
 void calls_probe(struct scale *scale, const bool *buckets)
@@ -53,37 +55,47 @@ static void send_call(struct scale *scale, uint32_t partition, bool probe)
 {
     struct sc_call *call = calloc(1, sizeof *call);
     ASSERT(call != NULL);
-    struct sc_node *entry = &scale->nodes[alive_node(scale)];
+    struct machine *entry = &scale->world.machines[alive_node(scale)];
+    struct sc_node *node = &scale->nodes[entry->index];
     *call = (struct sc_call){
-        .entry = entry, .next = entry->calls, .probe = probe, .since_ns = scale->sched.now_ns};
-    if (entry->calls != NULL)
-        entry->calls->prev = call;
-    entry->calls = call;
+        .entry = entry, .next = node->calls, .probe = probe, .since_ns = scale->world.sched.now_ns};
+    if (node->calls != NULL)
+        node->calls->prev = call;
+    node->calls = call;
     scale->probes_open += probe;
     fill_request(call, partition);
-    netd_submit(entry, partition, &call->call);
+    submit(call);
+}
+
+static void submit(struct sc_call *call)
+{
+    struct process *process = call->entry->process;
+    const uint32_t partition = (uint32_t)call->call.msg.u.append_req.partition;
+    router_submit(process->netd.services.router, bucket_of(partition, call->entry->bucket_count),
+                  &call->call);
+    process_wake(process);
 }
 
 static uint32_t alive_node(struct scale *scale)
 {
     uint32_t node;
     do
-        node = (uint32_t)prng_below(&scale->prng, scale->options.nodes);
-    while (!scale->nodes[node].alive);
+        node = (uint32_t)prng_below(&scale->world.prng, scale->options.nodes);
+    while (scale->world.machines[node].process == NULL);
     return node;
 }
 
 static void fill_request(struct sc_call *call, uint32_t partition)
 {
-    struct scale *scale = call->entry->scale;
+    struct scale *scale = scale_of(call->entry);
     uint8_t random[16], payload[PAYLOAD_MAX];
     char stream[32];
-    uint64_t now_ms = netd_wall_ns(call->entry) / MS;
-    prng_fill(&scale->prng, random, sizeof random);
+    uint64_t now_ms = netd_env_wall_ns(&call->entry->process->env) / MS;
+    prng_fill(&scale->world.prng, random, sizeof random);
     struct uuid id = uuid_event_id(now_ms, (uint16_t)partition, random);
     /* Half of it is what lz4 can save. */
     for (size_t i = 0; i < scale->options.payload; i++)
-        payload[i] = i % 2 == 0 ? (uint8_t)prng_next(&scale->prng) : (uint8_t)'e';
+        payload[i] = i % 2 == 0 ? (uint8_t)prng_next(&scale->world.prng) : (uint8_t)'e';
     struct uuid key = {.bytes = {[6] = 0x50}};
     key.bytes[8] = (uint8_t)(0x80 | partition >> 10);
     key.bytes[9] = (uint8_t)(partition >> 2);
@@ -111,39 +123,40 @@ static void fill_request(struct sc_call *call, uint32_t partition)
 static void on_done(struct call *done, const struct msg *reply)
 {
     struct sc_call *call = (struct sc_call *)done;
-    struct scale *scale = call->entry->scale;
+    struct scale *scale = scale_of(call->entry);
     if (reply->tag == TAG_append_reply) {
         scale->acked++;
         samples_add(call->probe ? &scale->failover : &scale->latency,
-                    scale->sched.now_ns - call->since_ns);
+                    scale->world.sched.now_ns - call->since_ns);
         end_call(call);
         return;
     }
     const struct msg_fail_reply *failure = &reply->u.fail_reply;
     if (err_class((enum err)failure->error) == ERR_CLASS_NONE)
-        trace_fail(&scale->trace, "an append failed: %.*s", (int)failure->text.len,
+        trace_fail(&scale->world.trace, "an append failed: %.*s", (int)failure->text.len,
                    (const char *)failure->text.ptr);
-    netd_submit(call->entry, (uint32_t)done->msg.u.append_req.partition, done);
+    submit(call);
 }
 
 static void end_call(struct sc_call *call)
 {
-    struct sc_node *entry = call->entry;
+    struct scale *scale = scale_of(call->entry);
     if (call->prev != NULL)
         call->prev->next = call->next;
     else
-        entry->calls = call->next;
+        scale->nodes[call->entry->index].calls = call->next;
     if (call->next != NULL)
         call->next->prev = call->prev;
-    entry->scale->probes_open -= call->probe;
+    scale->probes_open -= call->probe;
     buf_release(&call->events);
     free(call);
 }
 
-void calls_on_netd_end(struct sc_node *entry)
+void calls_on_stop(struct machine *entry)
 {
-    while (entry->calls != NULL)
-        end_call(entry->calls);
+    const struct sc_node *node = &scale_of(entry)->nodes[entry->index];
+    while (node->calls != NULL)
+        end_call(node->calls);
 }
 
 /* --- figures --- */

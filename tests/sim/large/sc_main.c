@@ -4,8 +4,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "bucketd/core/bucket_internal.h"
-#include "common/assert.h"
 #include "tests/sim/large/sc.h"
 
 #define STEP          (100 * MS)
@@ -15,6 +13,13 @@
 #define DOWN_NS       (4 * SECOND)
 /* While nodes are killed: what is measured is a probe of each bucket, beside some load. */
 #define KILL_RATE_MAX 500u
+/* Half of the failovers take at most the time to notice the loss, and so many ticks more. A killed
+ * node is noticed after KILL_NOTICED_MS. A silent one is replaced after the election's timeout, but
+ * a router sends an append again only after RESENT_MS. */
+#define KILL_NOTICED_MS 300u
+#define RESENT_MS       1500u
+#define FAILOVER_TICKS  5u
+#define TICK_MS_MIN     100u /* netd's own steps are no shorter */
 /* Where nothing fails. A follower that has no room for what it could take makes a leader wait for
  * a quarter of the election's timeout. */
 #define LATENCY_NS_MAX (100 * MS)
@@ -29,11 +34,11 @@
 
 static const char usage[] =
     "usage: scale [--nodes N] [--buckets N] [--partitions N] [--rf N] [--seed S]\n"
-    "             [--seconds N] [--rate N] [--kills N] [--tick-ms N] [--election-ms N]\n"
-    "             [--payload BYTES]\n"
+    "             [--seconds N] [--rate N] [--kills N] [--power-cuts N] [--tick-ms N]\n"
+    "             [--election-ms N] [--payload BYTES]\n"
     "The whole cluster in the simulator: what it costs idle and at --rate appends/s, for\n"
     "--seconds of virtual time each, also with a live reader of all events in their order,\n"
-    "and how long writes stand still when a node is killed.\n";
+    "and how long writes stand still when a node is killed or loses power.\n";
 
 static void parse(int argc, char **argv, struct sc_options *options);
 static void run(struct scale *scale, uint64_t ns);
@@ -64,47 +69,48 @@ static void print_head(const char *name)
     printf("%-36s %10s %10s %10s %10s\n", name, "min", "median", "max", "mean");
 }
 
-#define PRINT_TRAFFIC(scale, name, field)                                                          \
+#define PRINT_TRAFFIC(scale, before, name, field)                                                  \
     do {                                                                                           \
-        uint64_t values[SC_NODES_MAX];                                                             \
+        uint64_t values[MACHINES_MAX];                                                             \
         for (uint32_t i_ = 0; i_ < (scale)->options.nodes; i_++)                                   \
-            values[i_] = (scale)->nodes[i_].traffic.field;                                         \
+            values[i_] = scale_traffic(scale, i_).field - (before)[i_].field;                      \
         print_spread(name, values, (scale)->options.nodes, (double)(scale)->options.seconds);      \
     } while (0)
 
 /* Ticks come further apart where nothing happens. */
-static void check_idle(struct scale *scale)
+static void check_idle(struct scale *scale, const struct sc_traffic *before)
 {
     uint64_t ticks = 0, replicas = 0;
-    for (uint32_t i = 0; i < scale->options.nodes; i++) {
-        ticks += scale->nodes[i].traffic.ticks_out;
-        replicas += scale->nodes[i].replica_count;
-    }
+    for (uint32_t i = 0; i < scale->options.nodes; i++)
+        ticks += scale_traffic(scale, i).ticks_out - before[i].ticks_out;
+    for (uint32_t i = 0; i < scale->options.buckets; i++)
+        replicas += scale->homes[i].count;
     require(scale, ticks <= IDLE_TICKS_MAX * replicas * scale->options.seconds,
             "idle replicas say little");
 }
 
 static void measure(struct scale *scale, const char *name)
 {
+    struct sc_traffic before[MACHINES_MAX] = {0};
     for (uint32_t i = 0; i < scale->options.nodes; i++)
-        scale->nodes[i].traffic = (struct sc_traffic){0};
+        before[i] = scale_traffic(scale, i);
     scale->latency.count = 0;
     uint64_t acked = scale->acked;
     run(scale, scale->options.seconds * SECOND);
     print_head(name);
-    PRINT_TRAFFIC(scale, "frames out/s", frames_out);
-    PRINT_TRAFFIC(scale, "  of them gossip", gossip_frames_out);
-    PRINT_TRAFFIC(scale, "frames in/s", frames_in);
-    PRINT_TRAFFIC(scale, "items out/s", items_out);
-    PRINT_TRAFFIC(scale, "  of them routine ticks", ticks_out);
-    PRINT_TRAFFIC(scale, "items in/s", items_in);
-    PRINT_TRAFFIC(scale, "bytes out/s", bytes_out);
-    PRINT_TRAFFIC(scale, "  of them gossip", gossip_bytes_out);
-    PRINT_TRAFFIC(scale, "netd's turns/s", netd_turns);
-    PRINT_TRAFFIC(scale, "turns/s of all bucket processes", bucket_turns);
+    PRINT_TRAFFIC(scale, before, "frames out/s", frames_out);
+    PRINT_TRAFFIC(scale, before, "  of them gossip", gossip_frames_out);
+    PRINT_TRAFFIC(scale, before, "frames in/s", frames_in);
+    PRINT_TRAFFIC(scale, before, "items out/s", items_out);
+    PRINT_TRAFFIC(scale, before, "  of them routine ticks", ticks_out);
+    PRINT_TRAFFIC(scale, before, "items in/s", items_in);
+    PRINT_TRAFFIC(scale, before, "bytes out/s", bytes_out);
+    PRINT_TRAFFIC(scale, before, "  of them gossip", gossip_bytes_out);
+    PRINT_TRAFFIC(scale, before, "netd's turns/s", netd_turns);
+    PRINT_TRAFFIC(scale, before, "turns/s of all bucket processes", bucket_turns);
     acked = scale->acked - acked;
     if (acked == 0)
-        check_idle(scale);
+        check_idle(scale, before);
     else
         require(scale, samples_at(&scale->latency, 1000) < LATENCY_NS_MAX,
                 "without faults no append waits for long");
@@ -117,21 +123,19 @@ static void measure(struct scale *scale, const char *name)
 
 static void measure_reader(struct scale *scale)
 {
-    uint64_t before[BUCKET_COUNT_MAX], most = 0, asked = 0;
+    uint64_t before[BUCKET_COUNT_MAX], most = 0;
     const uint64_t seconds = scale->options.seconds;
-    live_reader_begin(&scale->nodes[0]);
+    struct sc_reader *reader = live_reader_begin(&scale->world.machines[0]);
     run(scale, SECOND);
     scale->delivery.count = 0;
-    for (uint32_t i = 0; i < scale->options.buckets; i++) {
+    for (uint32_t i = 0; i < scale->options.buckets; i++)
         before[i] = replica_count_bounds(scale_leader(scale, i));
-        scale_leader(scale, i)->asked_bounds = 0;
-    }
+    scale->counts_bounds = true;
     measure(scale, "the same with a live reader");
-    for (uint32_t i = 0; i < scale->options.buckets; i++) {
+    for (uint32_t i = 0; i < scale->options.buckets; i++)
         most = max_u64(most, replica_count_bounds(scale_leader(scale, i)) - before[i]);
-        asked += scale_leader(scale, i)->asked_bounds;
-    }
-    live_reader_end(&scale->nodes[0]);
+    scale->counts_bounds = false;
+    live_reader_end(reader);
     printf(
         "  %zu events/s delivered; ms from the append: p50 %.1f, p99 %.1f; at most %.1f bounds/s "
         "in a bucket\n",
@@ -141,7 +145,7 @@ static void measure_reader(struct scale *scale)
     require(scale, samples_at(&scale->delivery, 990) < DELIVERY_P99_NS_MAX,
             "the reader gets events soon");
     if (scale->options.rate / scale->options.buckets >= BUSY_APPENDS_PER_S)
-        require(scale, asked == 0 && most <= RENEWALS_PER_S_MAX * seconds,
+        require(scale, scale->asked_bounds == 0 && most <= RENEWALS_PER_S_MAX * seconds,
                 "busy buckets write bounds only along with appends");
     else
         require(scale, most <= BOUNDS_PER_S_MAX * seconds, "buckets write few bounds");
@@ -160,14 +164,19 @@ static void measure_load(struct scale *scale)
 
 static void print_placement(struct scale *scale)
 {
-    uint64_t replicas[SC_NODES_MAX], leaders[SC_NODES_MAX] = {0}, peers[SC_NODES_MAX];
-    for (uint32_t i = 0; i < scale->options.buckets; i++)
-        leaders[scale->buckets[i].nodes[0]]++;
-    for (uint32_t i = 0; i < scale->options.nodes; i++) {
-        replicas[i] = scale->nodes[i].replica_count;
-        peers[i] = 0;
-        for (uint32_t k = 0; k < scale->options.nodes; k++)
-            peers[i] += scale->nodes[i].peers[k].shares;
+    uint64_t replicas[MACHINES_MAX] = {0}, leaders[MACHINES_MAX] = {0}, peers[MACHINES_MAX] = {0};
+    bool shares[MACHINES_MAX][MACHINES_MAX] = {0};
+    for (uint32_t bucket = 0; bucket < scale->options.buckets; bucket++) {
+        const struct placement *home = &scale->homes[bucket];
+        leaders[home->nodes[0]]++;
+        for (uint32_t i = 0; i < home->count; i++) {
+            const uint32_t node = home->nodes[i];
+            replicas[node]++;
+            for (uint32_t k = 0; k < home->count; k++) {
+                peers[node] += k != i && !shares[node][home->nodes[k]];
+                shares[node][home->nodes[k]] = true;
+            }
+        }
     }
     print_head("placement");
     print_spread("replicas of a node", replicas, scale->options.nodes, 1);
@@ -177,70 +186,79 @@ static void print_placement(struct scale *scale)
 
 /* --- phases --- */
 
-static void wait_for(struct scale *scale, uint32_t (*count)(struct scale *), uint64_t ns_max,
+static void wait_for(struct scale *scale, bool (*is_so)(struct scale *), uint64_t ns_max,
                      const char *what)
 {
-    uint64_t begin = scale->sched.now_ns;
-    while (count(scale) < scale->options.buckets) {
-        if (scale->sched.now_ns - begin >= ns_max)
+    uint64_t begin = scale->world.sched.now_ns;
+    while (!is_so(scale)) {
+        if (scale->world.sched.now_ns - begin >= ns_max)
             fail(what);
         run(scale, STEP);
     }
     scale->passed++;
-    printf("%s: after %.1f s\n", what, (double)(scale->sched.now_ns - begin) / SECOND);
+    printf("%s: after %.1f s\n", what, (double)(scale->world.sched.now_ns - begin) / SECOND);
 }
 
 static void start(struct scale *scale)
 {
-    for (uint32_t i = 0; i < scale->options.nodes; i++) {
-        scale_start_node(scale, i);
-        run(scale, prng_below(&scale->prng, 5 * MS));
-    }
-    wait_for(scale, scale_settled, START_NS_MAX, "every bucket has a leader, all replicas ready");
-    wait_for(scale, scale_at_home, HOME_NS_MAX, "every bucket is led by its first choice");
+    wait_for(scale, scale_is_settled, START_NS_MAX,
+             "every bucket has a leader, all replicas ready");
+    if (scale->options.factor >= LISTED_COPIES_MIN)
+        wait_for(scale, scale_is_listed, START_NS_MAX, "every node has the membership list");
+    scale_find_homes(scale);
+    wait_for(scale, scale_is_at_home, HOME_NS_MAX, "every bucket is led by its first choice");
     run(scale, 5 * SECOND);
 }
 
-/* Under load one node after another is killed; how long until each bucket that it led has
- * acknowledged an append again. */
-static void kill_nodes(struct scale *scale)
+/* Under load one node after another stops; how long until each bucket that it led has acknowledged
+ * an append again. The others soon find that nobody listens at a killed node, while one without
+ * power is only silent. */
+static void stop_nodes(struct scale *scale, uint64_t count, enum node_end end)
 {
     bool *led = calloc(scale->options.buckets, sizeof *led);
     ASSERT(led != NULL);
     uint64_t buckets = 0;
-    for (uint64_t k = 0; k < scale->options.kills; k++) {
-        uint32_t node = (uint32_t)prng_below(&scale->prng, scale->options.nodes);
-        uint64_t begin = scale->sched.now_ns;
+    scale->failover.count = 0;
+    for (uint64_t k = 0; k < count; k++) {
+        struct machine *machine =
+            &scale->world.machines[prng_below(&scale->world.prng, scale->options.nodes)];
+        uint64_t begin = scale->world.sched.now_ns;
         for (uint32_t i = 0; i < scale->options.buckets; i++) {
-            const struct sc_replica *leader = scale_leader(scale, i);
-            led[i] = leader != NULL && leader->node == node;
+            const struct replica *leader = scale_leader(scale, i);
+            led[i] = leader != NULL && leader->machine == machine;
             buckets += led[i];
         }
-        scale_kill_node(scale, node);
+        machine_stop(machine, end);
+        calls_on_stop(machine);
         calls_probe(scale, led);
         while (scale->probes_open > 0) {
-            if (scale->sched.now_ns - begin >= ANSWER_NS_MAX)
-                fail("every bucket that a killed node led acknowledges again");
+            if (scale->world.sched.now_ns - begin >= ANSWER_NS_MAX)
+                fail("every bucket that a stopped node led acknowledges again");
             run(scale, MS);
         }
-        run(scale, max_u64(scale->sched.now_ns, begin + DOWN_NS) - scale->sched.now_ns);
-        scale_start_node(scale, node);
-        begin = scale->sched.now_ns;
-        while (scale_settled(scale) < scale->options.buckets) {
-            if (scale->sched.now_ns - begin >= START_NS_MAX)
+        run(scale, max_u64(scale->world.sched.now_ns, begin + DOWN_NS) - scale->world.sched.now_ns);
+        machine_start(machine);
+        begin = scale->world.sched.now_ns;
+        while (!scale_is_settled(scale)) {
+            if (scale->world.sched.now_ns - begin >= START_NS_MAX)
                 fail("a node that is back is ready");
             run(scale, STEP);
         }
-        run(scale, prng_range(&scale->prng, SECOND, 2 * SECOND));
+        run(scale, prng_range(&scale->world.prng, SECOND, 2 * SECOND));
     }
     free(led);
     struct sc_samples *f = &scale->failover;
     require(scale, f->count == buckets, "each probe was answered once");
-    printf("failover: %lu nodes killed, %lu buckets led by them; ms until each acknowledged "
+    printf("failover: %lu nodes %s, %lu buckets led by them; ms until each acknowledged "
            "again: min %.0f, p50 %.0f, p99 %.0f, max %.0f\n",
-           scale->options.kills, buckets, (double)samples_at(f, 0) / MS,
-           (double)samples_at(f, 500) / MS, (double)samples_at(f, 990) / MS,
-           (double)samples_at(f, 1000) / MS);
+           count, end == NODE_KILLED ? "killed" : "without power", buckets,
+           (double)samples_at(f, 0) / MS, (double)samples_at(f, 500) / MS,
+           (double)samples_at(f, 990) / MS, (double)samples_at(f, 1000) / MS);
+    const uint64_t noticed_ms =
+        end == NODE_KILLED ? KILL_NOTICED_MS : max_u64(scale->options.election_ms, RESENT_MS);
+    const uint64_t tick_ms = max_u64(scale->options.tick_ms, TICK_MS_MIN);
+    require(scale, samples_at(f, 500) <= (noticed_ms + FAILOVER_TICKS * tick_ms) * MS,
+            "buckets fail over soon");
 }
 
 static size_t heap_bytes(void)
@@ -252,13 +270,19 @@ static size_t heap_bytes(void)
 /* What the core's objects of a replica hold: what the heap gets back when its process ends. */
 static void print_memory(struct scale *scale)
 {
-    uint64_t nodes[SC_NODES_MAX] = {0}, sum = 0, count = 0, least = UINT64_MAX, most = 0;
+    uint64_t nodes[MACHINES_MAX] = {0}, sum = 0, count = 0, least = UINT64_MAX, most = 0;
     calls_end_load(scale);
     run(scale, 5 * SECOND);
     for (uint32_t i = 0; i < scale->options.nodes; i++) {
-        for (uint32_t k = 0; k < scale->nodes[i].replica_count; k++) {
+        struct machine *machine = &scale->world.machines[i];
+        machine_kill_netd(machine, 0);
+        for (uint32_t k = 0; k < scale->options.buckets; k++) {
+            struct node *process = &machine->replicas[k].process;
+            if (process->bucket == NULL)
+                continue;
+            process->callbacks.on_end = NULL; /* its restart would take memory */
             size_t before = heap_bytes();
-            node_die(&scale->nodes[i].replicas[k]->process, NODE_KILLED);
+            node_die(process, NODE_KILLED);
             uint64_t bytes = before - heap_bytes();
             nodes[i] += bytes;
             sum += bytes;
@@ -296,26 +320,26 @@ int main(int argc, char **argv)
     struct scale *scale = calloc(1, sizeof *scale);
     ASSERT(scale != NULL);
     scale_init(scale, &options);
-    print_placement(scale);
     start(scale);
+    print_placement(scale);
     measure(scale, "idle");
     if (options.rate > 0)
         measure_load(scale);
-    kill_nodes(scale);
+    stop_nodes(scale, options.kills, NODE_KILLED);
+    if (options.power_cuts > 0)
+        stop_nodes(scale, options.power_cuts, NODE_POWER_CUT);
     print_memory(scale);
-    printf("%.0f s of virtual time, hash %016lx\n", (double)scale->sched.now_ns / SECOND,
-           scale->trace.hash);
+    printf("%.0f s of virtual time, hash %016lx\n", (double)scale->world.sched.now_ns / SECOND,
+           scale->world.trace.hash);
     printf("%u passed, 0 failed\n", scale->passed);
-    scale_release(scale);
-    free(scale);
     return 0;
 }
 
 static void run(struct scale *scale, uint64_t ns)
 {
-    scale_run_until(scale, scale->sched.now_ns + ns);
-    if (scale->trace.failed)
-        fail(scale->trace.failure);
+    world_pass(&scale->world, ns);
+    if (scale->world.trace.failed)
+        fail(scale->world.trace.failure);
 }
 
 static void require(struct scale *scale, bool ok, const char *what)
@@ -333,11 +357,19 @@ static _Noreturn void fail(const char *what)
 
 static void parse(int argc, char **argv, struct sc_options *options)
 {
-    static const struct option known[] = {
-        {"nodes", 1, NULL, 'n'},       {"buckets", 1, NULL, 'b'}, {"partitions", 1, NULL, 'p'},
-        {"rf", 1, NULL, 'f'},          {"seed", 1, NULL, 's'},    {"seconds", 1, NULL, 't'},
-        {"rate", 1, NULL, 'r'},        {"kills", 1, NULL, 'k'},   {"tick-ms", 1, NULL, 'i'},
-        {"election-ms", 1, NULL, 'e'}, {"payload", 1, NULL, 'l'}, {NULL, 0, NULL, 0}};
+    static const struct option known[] = {{"nodes", 1, NULL, 'n'},
+                                          {"buckets", 1, NULL, 'b'},
+                                          {"partitions", 1, NULL, 'p'},
+                                          {"rf", 1, NULL, 'f'},
+                                          {"seed", 1, NULL, 's'},
+                                          {"seconds", 1, NULL, 't'},
+                                          {"rate", 1, NULL, 'r'},
+                                          {"kills", 1, NULL, 'k'},
+                                          {"tick-ms", 1, NULL, 'i'},
+                                          {"election-ms", 1, NULL, 'e'},
+                                          {"payload", 1, NULL, 'l'},
+                                          {"power-cuts", 1, NULL, 'c'},
+                                          {NULL, 0, NULL, 0}};
     bool ok = true;
     for (int c; (c = getopt_long(argc, argv, "", known, NULL)) != -1;) {
         char *end = NULL;
@@ -347,6 +379,7 @@ static void parse(int argc, char **argv, struct sc_options *options)
                        : c == 't' ? &options->seconds
                        : c == 'r' ? &options->rate
                        : c == 'k' ? &options->kills
+                       : c == 'c' ? &options->power_cuts
                        : c == 'i' ? &options->tick_ms
                        : c == 'e' ? &options->election_ms
                        : c == 'l' ? &options->payload
@@ -361,7 +394,7 @@ static void parse(int argc, char **argv, struct sc_options *options)
         if (ok && to32 != NULL)
             *to32 = (uint32_t)value;
     }
-    ok = ok && optind == argc && options->nodes >= 2 && options->nodes <= SC_NODES_MAX &&
+    ok = ok && optind == argc && options->nodes >= 2 && options->nodes <= MACHINES_MAX &&
          options->factor >= 1 && options->factor <= REPLICAS_MAX &&
          options->factor <= options->nodes && options->buckets >= 1 &&
          options->buckets <= BUCKET_COUNT_MAX && options->partitions >= options->buckets &&

@@ -73,9 +73,9 @@ void machine_configure(const struct machine *machine, struct config *ret_config)
     config->node.count = world->node_count;
     config->node.index = machine->index;
     config->listed = roster_size(&machine->roster);
-    config->replication.factor = (uint32_t)min_u64(world->node_count, 3);
+    config->replication.factor = world->shape.factor;
     config->bucket.count = machine->bucket_count;
-    config->partition.count = PARTITIONS;
+    config->partition.count = world->shape.partition_count;
     const uint64_t event_bytes = world->lasting[FAULT_LARGE_EVENT] ? LARGE_EVENT_BYTES : 32 << 10;
     config->append.max_event_bytes = event_bytes;
     config->append.max_transaction_bytes = event_bytes + (32 << 10);
@@ -96,6 +96,8 @@ void machine_configure(const struct machine *machine, struct config *ret_config)
         buf_printf(&peers, "%snode%u:7890", i > 0 ? "," : "", i);
     buf_append_zeros(&peers, 1);
     ASSERT(config_parse_peers((char *)peers.ptr, &config->network.peers, &why));
+    if (world->shape.configure != NULL)
+        world->shape.configure(world, config);
 }
 
 struct child_args machine_next_args(struct machine *machine, uint32_t index)
@@ -161,9 +163,13 @@ static struct buf *supervisor_outbox(void *ctx)
 
 static void power_on(void *ctx, uint64_t unused)
 {
-    struct machine *machine = ctx;
     (void)unused;
-    machine->is_off = false;
+    machine_start(ctx);
+}
+
+void machine_start(struct machine *machine)
+{
+    machine->is_off = machine->is_killed = false;
     machine->age_ms = NODE_EPOCH_MS + machine->world->sched.now_ns / MS;
     start_netd(machine, 0);
     for (uint32_t i = 0; i < machine->bucket_count; i++)
@@ -220,15 +226,21 @@ void machine_kill_netd(struct machine *machine, uint64_t down_ns)
     sched_after(&machine->world->sched, down_ns, start_netd, machine, 0);
 }
 
+void machine_stop(struct machine *machine, enum node_end end)
+{
+    machine->is_off = true;
+    machine->is_killed = end != NODE_POWER_CUT;
+    machine_kill_netd(machine, 0);
+    for (uint32_t i = 0; i < machine_slots(machine); i++)
+        node_die(&machine_replica(machine, i)->process, end);
+    staging_on_power_cut(machine);
+}
+
 void machine_cut_power(struct machine *machine, uint64_t down_ns)
 {
     if (machine->is_off)
         return;
-    machine->is_off = true;
-    machine_kill_netd(machine, 0);
-    for (uint32_t i = 0; i < machine_slots(machine); i++)
-        node_die(&machine_replica(machine, i)->process, NODE_POWER_CUT);
-    staging_on_power_cut(machine);
+    machine_stop(machine, NODE_POWER_CUT);
     sched_after(&machine->world->sched, down_ns, power_on, machine, 0);
 }
 
@@ -284,6 +296,7 @@ static void on_turn(void *ctx, uint64_t time_ns)
     if (process->has_ended || process->turn_ns != time_ns)
         return;
     process->turn_ns = 0;
+    process->turns++;
     const uint64_t wait_ms = netd_end_turn(&process->netd);
     if (router_is_gathering(process->netd.services.router))
         plan_turn(process, POLL_NS);

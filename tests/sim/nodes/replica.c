@@ -8,14 +8,15 @@
 #include "tests/sim/nodes/world.h"
 #include "tests/sim/planted/planted.h"
 
-#define SHELF_BYTES     (100U << 10)
-#define OPEN_FILES      1024U
-#define SHELF_ALIGNMENT 4096U
+#define SHELF_RING_BYTES (96U << 10) /* with its table */
+#define OPEN_FILES       1024U
+#define SHELF_ALIGNMENT  4096U
 
 struct links {
     struct process *process;
     struct links_callbacks callbacks;
-    struct buf urgent[2 * BUCKETS_MAX], other[2 * BUCKETS_MAX]; /* by slot */
+    struct buf urgent[2 * BUCKET_COUNT_MAX], other[2 * BUCKET_COUNT_MAX]; /* by slot */
+    size_t patient_bytes[2 * BUCKET_COUNT_MAX]; /* of the urgent messages: they may wait */
 };
 
 static void replica_init(struct replica *replica);
@@ -63,7 +64,18 @@ static bool may_reach_quorum(const struct replica *replica)
             return false;
         healthy++;
     }
-    return replica->machine->process != NULL && 2 * healthy > min_u64(world->node_count, 3);
+    return replica->machine->process != NULL && 2 * healthy > world->shape.factor;
+}
+
+void replica_judge_turn(struct replica *replica)
+{
+    struct world *world = world_of(replica);
+    if (world->faults[FAULT_SPLIT] && fences_on_turn(&world->fences, &replica->process))
+        splits_on_step(replica->machine);
+    if (!replica->is_staged && !may_reach_quorum(replica)) {
+        for (uint32_t p = replica->bucket; p < PARTITIONS; p += replica->bucket_count)
+            oracle_on_outage(&world->oracle, p, replica->machine->index, world->sched.now_ns);
+    }
 }
 
 /* --- what the relay calls --- */
@@ -120,13 +132,8 @@ static void on_turn(void *ctx)
     struct buf news = {0};
     bucket_get_replica_state(replica->process.bucket, &state);
     replica->had_log |= state.commit_idx >= LOG_BEGUN_IDX;
-    struct world *world = world_of(replica);
-    if (world->faults[FAULT_SPLIT] && fences_on_turn(&world->fences, &replica->process))
-        splits_on_step(replica->machine);
-    if (!replica->is_staged && !may_reach_quorum(replica)) {
-        for (uint32_t p = replica->bucket; p < PARTITIONS; p += replica->bucket_count)
-            oracle_on_outage(&world->oracle, p, replica->machine->index, world->sched.now_ns);
-    }
+    if (world_of(replica)->shape.on_replica_turn != NULL)
+        world_of(replica)->shape.on_replica_turn(replica);
     if (replica->link != 0)
         report_replica(&replica->report, replica->process.bucket, node_now(&replica->process),
                        &news);
@@ -175,7 +182,7 @@ static void on_end(void *ctx, enum node_end end)
     struct links *links = process->links;
     replica->link = 0;
     const uint32_t slot = slot_of_replica(replica);
-    links->urgent[slot].len = links->other[slot].len = 0;
+    links->urgent[slot].len = links->other[slot].len = links->patient_bytes[slot] = 0;
     links->callbacks.on_process(links->callbacks.ctx, slot, false);
     if (!replica->is_staged)
         netd_on_bucket_ended(&process->netd, replica->bucket, replica->process.config.boot);
@@ -207,16 +214,26 @@ static void replica_init(struct replica *replica)
                                              .on_end = on_end};
     node_init(&replica->process, &world->sched, &world->trace, &world->prng,
               &(struct bucket_config){0}, &callbacks);
-    snprintf(replica->process.name, sizeof replica->process.name, "n%c/b%cof%c",
-             '0' + machine->index, '0' + replica->bucket, '0' + replica->bucket_count);
+    snprintf(replica->process.name, sizeof replica->process.name, "n%u/b%uof%u",
+             machine->index % 1000, replica->bucket % 10000, replica->bucket_count % 10000);
     sim_disk_set_name(replica->process.disk, replica->process.name);
     replica->process.faults = HEALTHY_DISK;
     node_set_clock(&replica->process, machine->clock_ns, 0);
-    const size_t len = shelf_len(SHELF_BYTES, slot_count_bound(replica->bucket_count, PARTITIONS));
+}
+
+/* Only a replica that runs needs a shelf, and in a large cluster most never do. */
+static struct shelf *shelf_of(struct replica *replica)
+{
+    if (replica->shelf.head != NULL)
+        return &replica->shelf;
+    const uint32_t partitions = world_of(replica)->shape.partition_count;
+    const size_t len =
+        shelf_head_len(slot_count_bound(replica->bucket_count, partitions)) + SHELF_RING_BYTES;
     void *memory = aligned_alloc(SHELF_ALIGNMENT, len);
     ASSERT(memory != NULL);
     memset(memory, 0, len);
-    ASSERT(shelf_open(&replica->shelf, memory, len, replica->bucket_count, PARTITIONS));
+    ASSERT(shelf_open(&replica->shelf, memory, len, replica->bucket_count, partitions));
+    return &replica->shelf;
 }
 
 /* A node with a list runs the buckets that have a directory, and waits to be asked for others. */
@@ -224,7 +241,7 @@ void replica_enter_service(struct replica *replica)
 {
     const struct machine *machine = replica->machine;
     struct world *world = machine->world;
-    const uint32_t factor = (uint32_t)min_u64(world->node_count, 3);
+    const uint32_t factor = world->shape.factor;
     replica->is_placed =
         machine->roster.count > 0
             ? replica->is_staged
@@ -264,7 +281,7 @@ void replica_start(struct replica *replica)
     args.had_log = replica->had_log || (args.had_log && !replica->is_staged);
     machine_configure(machine, &config);
     settings_of_bucket(&config, &args, OPEN_FILES, &process->config);
-    shelf_clear(&replica->shelf);
+    shelf_clear(shelf_of(replica));
     if (replica->is_staged)
         settings_stage(&machine->staging.state.plan, &process->config);
     else
@@ -292,7 +309,7 @@ void replica_hold(struct replica *replica)
         return;
     replica->is_placed = true;
     if (process != NULL)
-        router_set_shelf(process->netd.services.router, replica->bucket, &replica->shelf);
+        router_set_shelf(process->netd.services.router, replica->bucket, shelf_of(replica));
     replica_start(replica);
 }
 
@@ -301,7 +318,7 @@ void replica_on_netd(struct replica *replica)
     struct process *process = replica->machine->process;
     if (process != NULL) {
         if (replica->is_placed && !replica->is_staged)
-            router_set_shelf(process->netd.services.router, replica->bucket, &replica->shelf);
+            router_set_shelf(process->netd.services.router, replica->bucket, shelf_of(replica));
         introduce(replica);
     } else if (replica->link != 0) {
         const uint32_t link = replica->link;
@@ -359,13 +376,18 @@ static void on_input(void *ctx, uint64_t unused)
         return;
     struct span rest = buf_span(&replica->from_netd);
     trace_mix_bytes(&world_of(replica)->trace, rest.ptr, rest.len);
+    const struct shape *shape = &world_of(replica)->shape;
     node_begin(&replica->process);
+    if (shape->on_input != NULL)
+        shape->on_input(replica, false);
     while (msg_unpack(&rest, &msg) == ERR_OK) {
         if (msg.tag == TAG_relay)
             relay_on_message(&replica->relay, &msg.u.relay);
         else
             on_request(replica, replica->link, &msg);
     }
+    if (shape->on_input != NULL)
+        shape->on_input(replica, true);
     replica->from_netd.len = 0;
     node_end(&replica->process);
 }
@@ -405,25 +427,26 @@ struct buf *links_outbox(struct links *links, uint32_t bucket, bool urgent)
     return urgent ? &links->urgent[bucket] : &links->other[bucket];
 }
 
-/* Here no message waits for company. */
 void links_may_wait(struct links *links, uint32_t bucket, size_t before)
 {
-    (void)links, (void)bucket, (void)before;
+    if (links->process->machine->world->shape.ticks_wait && links->patient_bytes[bucket] == before)
+        links->patient_bytes[bucket] = links->urgent[bucket].len;
 }
 
 void links_hurry(struct links *links)
 {
-    (void)links;
+    memset(links->patient_bytes, 0,
+           machine_slots(links->process->machine) * sizeof *links->patient_bytes);
 }
 
 void links_flush(struct links *links, uint32_t bucket)
 {
-    if (links->urgent[bucket].len + links->other[bucket].len == 0)
+    if (links->urgent[bucket].len + links->other[bucket].len == links->patient_bytes[bucket])
         return;
     struct replica *replica = machine_replica(links->process->machine, bucket);
     buf_append_span(&replica->from_netd, buf_span(&links->urgent[bucket]));
     buf_append_span(&replica->from_netd, buf_span(&links->other[bucket]));
-    links->urgent[bucket].len = links->other[bucket].len = 0;
+    links->urgent[bucket].len = links->other[bucket].len = links->patient_bytes[bucket] = 0;
     if (!replica->plans_turn)
         sched_after(&world_of(replica)->sched, world_latency(world_of(replica)), on_input, replica,
                     0);

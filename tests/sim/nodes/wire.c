@@ -42,7 +42,7 @@ struct peer_wire {
         struct peer_source *connection;
         uint64_t try_ns;
         char address[24]; /* empty: it isn't dialled */
-    } nodes[ORACLE_NODES_MAX];
+    } nodes[MACHINES_MAX];
     struct buf room;
 };
 
@@ -63,10 +63,15 @@ static uint32_t index_of(const struct peer_wire *wire)
     return wire->process->machine->index;
 }
 
+static bool is_dark(const struct machine *machine)
+{
+    return machine->is_off && !machine->is_killed;
+}
+
 static bool is_silent(const struct world *world, uint32_t a, uint32_t b)
 {
-    return world->paths[a][b].is_cut || world->paths[b][a].is_cut || world->machines[a].is_off ||
-           world->machines[b].is_off;
+    return world->paths[a][b].is_cut || world->paths[b][a].is_cut || is_dark(&world->machines[a]) ||
+           is_dark(&world->machines[b]);
 }
 
 static bool is_stuck(const struct peer_source *connection)
@@ -172,6 +177,8 @@ void peer_wire_send(struct peer_wire *wire, uint32_t node, size_t len, bool late
                           len * SECOND / world->paths[index_of(wire)][node].bytes_per_s;
     *frame = (struct frame){.arrival_ns = connection->free_ns + delay_ns(world), .len = len};
     memcpy(frame->bytes, wire->room.ptr, len);
+    if (world->shape.on_frame != NULL)
+        world->shape.on_frame(wire->process->machine, span_of(frame->bytes, len));
     if (STAILQ_EMPTY(&connection->frames))
         sched_after(&world->sched, frame->arrival_ns - now_ns, on_arrival, connection, 0);
     STAILQ_INSERT_TAIL(&connection->frames, frame, others);

@@ -21,6 +21,9 @@ bool world_run(struct world *world, const struct options *options)
     world->bucket_count = (uint32_t)PICK(&world->prng, 1, 2, 4, 4);
     world->is_linearizable = prng_chance(&world->prng, 300000);
     faults_draw(world);
+    world->shape = (struct shape){.partition_count = PARTITIONS,
+                                  .factor = (uint32_t)min_u64(world->node_count, 3),
+                                  .on_replica_turn = replica_judge_turn};
     trace_line(&world->trace, "%u nodes, %u buckets, linearizable: %d", world->node_count,
                world->bucket_count, world->is_linearizable);
     oracle_init(&world->oracle, &world->trace);

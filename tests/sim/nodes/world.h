@@ -20,7 +20,7 @@
  *   main.c     the command line
  *
  * tests/sim/cluster looks into one bucket much more closely, and breaks its disks in many more
- * ways.
+ * ways. tests/sim/large runs these machines in a world of another shape, with clients of its own.
  *
  * netd never frees its memory, so neither does this: each run has a process of its own. */
 #pragma once
@@ -35,7 +35,8 @@
 #include "tests/sim/nodes/oracle.h"
 #include "tests/sim/node.h"
 
-#define PARTITIONS ORACLE_PARTITIONS
+#define MACHINES_MAX NODE_PEERS_MAX
+#define PARTITIONS   ORACLE_PARTITIONS
 /* At the start, and after splits. */
 #define FIRST_BUCKETS_MAX 4U
 #define BUCKETS_MAX       PARTITIONS
@@ -102,6 +103,7 @@ struct process {
     struct socket *sockets;
     struct buf to_supervisor;
     uint64_t turn_ns; /* of the next one that is planned; 0: none is */
+    uint64_t turns;
     bool has_ended;
 };
 
@@ -139,6 +141,7 @@ struct machine {
     uint64_t boots, age_ms, format, generation;
     struct roster roster; /* as in meta.json */
     bool is_off, is_disk_full;
+    bool is_killed; /* while it is off: only its processes are gone, and its kernel answers */
     struct process *process; /* NULL: no netd runs */
     /* Each bucket and each child has an item, also where it isn't placed. */
     struct replica *replicas, *staged;
@@ -180,8 +183,22 @@ struct splits {
     bool may_ambush, has_broken_disk, has_lost_data;
 };
 
+/* What the simulators that share these machines choose differently. Each function may be NULL. */
+struct shape {
+    uint32_t partition_count, factor;
+    bool ticks_wait; /* for company on the links to the buckets, as in the product */
+    /* Has the last word on a node's configuration. */
+    void (*configure)(const struct world *world, struct config *config);
+    /* A replica is about to take messages from netd, or has taken them, within one turn. */
+    void (*on_input)(struct replica *replica, bool has_taken);
+    void (*on_replica_turn)(struct replica *replica);
+    /* This frame leaves for another node. */
+    void (*on_frame)(struct machine *machine, struct span frame);
+};
+
 struct world {
     struct options options;
+    struct shape shape;
     struct sched sched;
     struct trace trace;
     struct prng prng;
@@ -189,8 +206,8 @@ struct world {
     uint32_t node_count;
     uint32_t bucket_count; /* as in the settings, until a seed's splits have ended */
     bool is_linearizable, faults[FAULT_CLASSES], lasting[FAULT_CLASSES];
-    struct machine machines[ORACLE_NODES_MAX];
-    struct path paths[ORACLE_NODES_MAX][ORACLE_NODES_MAX];
+    struct machine machines[MACHINES_MAX];
+    struct path paths[MACHINES_MAX][MACHINES_MAX];
     struct oracle oracle;
     struct splits splits;
     struct fences fences;
@@ -265,6 +282,9 @@ struct child_args machine_next_args(struct machine *machine, uint32_t index);
 /* Its processes end, and are started again after that time. */
 void machine_kill_netd(struct machine *machine, uint64_t down_ns);
 void machine_cut_power(struct machine *machine, uint64_t down_ns);
+/* All its processes end, until machine_start. */
+void machine_stop(struct machine *machine, enum node_end end);
+void machine_start(struct machine *machine);
 /* An empty node starts in its place after that time. */
 void machine_replace(struct machine *machine, uint64_t down_ns);
 void machine_set_disk_full(struct machine *machine, bool is_full);
@@ -304,6 +324,8 @@ void replica_hold(struct replica *replica);
 /* A new netd runs, or the last one has ended. */
 void replica_on_netd(struct replica *replica);
 void replica_on_format(struct replica *replica);
+/* Shows the oracle and the fences what the replica's turn has done. */
+void replica_judge_turn(struct replica *replica);
 
 /* --- wire.c, socket.c --- */
 void wire_on_end(struct peer_wire *wire);
