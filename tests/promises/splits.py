@@ -19,7 +19,7 @@ def split(world: World, factor: int, sequel: str, node: Node) -> None:
     store = world.store
     store.finish_split()
     count = min(store.buckets * factor, PARTITIONS)
-    if count == store.buckets or len(store.nodes) == 2 or store.archive:
+    if count == store.buckets or len(store.nodes) == 2:
         return
     loses_disk = sequel == "lost disk" and store.is_cluster
     if loses_disk:
