@@ -57,7 +57,7 @@ def test_a_genuine_nng_socket_asks_for_the_status(node, ask):
 
 
 def test_other_questions(node, ask):
-    tag, _, name, _, index, count, factor, partitions, nodes, replicas, problems, moving, notes, _ = ask(CLUSTER_REQ)
+    tag, _, name, _, index, count, factor, partitions, nodes, replicas, problems, moving, notes, *_ = ask(CLUSTER_REQ)
     assert (tag, name, index, count, factor, partitions) == (CLUSTER_REPLY, "sierradb", 0, 1, 1, 32)
     assert (len(records(nodes)), len(records(replicas)), records(problems), records(moving)) == (1, 4, [], [])
     assert records(notes) == []
