@@ -7,7 +7,8 @@
 
 /* The preferred leader gets the leadership only after a probation, counted in election timeouts.
  * The short one follows its first start and a single outage. The long one follows a slow or full
- * disk, a transfer that failed, and a second outage, and it doubles with each further outage. */
+ * disk, a transfer that failed, and a second outage, and it doubles with each further outage.
+ * Without balance_leaders, an early transfer gains nothing, so the probation is never short. */
 #define PROBATION_SHORT_TIMEOUTS 2u
 #define PROBATION_LONG_TIMEOUTS  30u
 #define PROBATION_DOUBLINGS_MAX  3u
@@ -462,7 +463,8 @@ void election_on_tick(const struct raft *raft, struct peer *peer, const struct m
             peer->outages = 0;
         peer->outages += peer->boot != 0;
         peer->up_since_ns = now;
-        uint64_t timeouts = PROBATION_SHORT_TIMEOUTS;
+        uint64_t timeouts =
+            raft->config.balance_leaders ? PROBATION_SHORT_TIMEOUTS : PROBATION_LONG_TIMEOUTS;
         if (peer->outages > 1)
             timeouts = PROBATION_LONG_TIMEOUTS
                        << min_u64(peer->outages - 2, PROBATION_DOUBLINGS_MAX);

@@ -420,10 +420,11 @@ static uint64_t timeouts_until_transfer(void)
 START_TEST(leadership_returns_to_the_preferred_node_when_that_is_stable)
 {
     enum { OLDEST, FIRST_WANTED, RESTARTED, WAS_SLOW, WAS_FULL, IS_FULL, SAME_AGE, CASES };
-    const uint64_t waits[CASES] = {1, 1, 2, 30, 30, UINT64_MAX, UINT64_MAX};
+    const uint64_t waits[CASES] = {29, 1, 2, 30, 30, UINT64_MAX, UINT64_MAX};
     for (int is = 0; is < CASES; is++) {
-        lead_beside_preferred(is == FIRST_WANTED);
-        one->says.age = is == FIRST_WANTED || is == SAME_AGE ? 10 : 1;
+        const bool balances = is != OLDEST && is != SAME_AGE;
+        lead_beside_preferred(balances);
+        one->says.age = is == OLDEST ? 1 : 10;
         two->says.age = is == SAME_AGE ? 10 : 2;
         one->says.boot += is == RESTARTED;
         one->says.slow = is == WAS_SLOW;
