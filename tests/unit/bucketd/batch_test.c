@@ -97,11 +97,11 @@ END_TEST
 /* A record of a term alone. Only a no-op is valid so, and kinds whose bodies are checked later. */
 START_TEST(kinds_keep_their_bytes)
 {
-    static const char *const names[] = {
-        [1] = "noop", "configuration", [5] = "groups", "bound", "prepare", "settled"};
+    static const char *const names[] = {[1] = "noop", "configuration", [5] = "groups", "bound",
+                                        "prepare",    "settled",       "step"};
     for (uint8_t kind = 0; kind < ENTRY_TX; kind++) {
         const uint8_t bytes[] = {0, 0, 0, 0, 2, kind, 5};
-        const bool is_known = kind >= 1 && kind <= 8;
+        const bool is_known = kind >= 1 && kind <= 9;
         struct wal_record record;
         const char *what =
             wal_record_read(span_of(bytes, sizeof bytes), &(struct wal_point){0}, &record);

@@ -20,6 +20,9 @@
 
 enum staged { STAGED_NONE, STAGED_OWN, STAGED_OTHER, STAGED_KINDS };
 
+/* AddressSanitizer calls mkdir for its log before it is ready to check any access. */
+#define BEFORE_SANITIZER __attribute__((no_sanitize_address))
+
 static const uint8_t nodes[] = {0, 0, 1, 0, 1, 0, 2, 0, 2, 0, 0, 0, 0, 0, 1, 0};
 static const char member[] = "node: {count: 3, index: 0}\nnetwork: {peers: ['127.0.0.1:1', "
                              "'127.0.0.1:2', '127.0.0.1:3']}\ncluster: {secret: "
@@ -31,7 +34,7 @@ static struct buf error;
 /* So many more changes of the directory succeed. A failed one leaves the same state as a crash. */
 static unsigned changes_left = UINT32_MAX;
 
-static bool may_change(void)
+BEFORE_SANITIZER static bool may_change(void)
 {
     errno = EIO;
     if (changes_left == 0)
@@ -45,7 +48,7 @@ int rename(const char *from, const char *to)
     return may_change() ? renameat(AT_FDCWD, from, AT_FDCWD, to) : -1;
 }
 
-int mkdir(const char *path, mode_t mode)
+BEFORE_SANITIZER int mkdir(const char *path, mode_t mode)
 {
     return may_change() ? mkdirat(AT_FDCWD, path, mode) : -1;
 }
