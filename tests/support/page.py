@@ -4,6 +4,7 @@ A page's snippets run one after the other in a shared folder. Where the document
 equal it once ids, positions and times are masked. Each snippet gets its own session, by which `end` finds the processes
 that it has left running."""
 
+import contextlib
 import os
 import re
 import shutil
@@ -146,7 +147,8 @@ class Page:
         left = [int(pid) for pid in os.listdir("/proc") if pid.isdigit() and self.is_ours(int(pid))]
         for sig in (signal.SIGTERM, signal.SIGKILL):
             for pid in filter(process_alive, left):
-                os.kill(pid, sig)
+                with contextlib.suppress(ProcessLookupError):  # A node's processes end with their supervisor.
+                    os.kill(pid, sig)
             if sig == signal.SIGTERM and left:
                 try:
                     wait_for("the page's processes have ended", lambda: not any(map(process_alive, left)))
