@@ -167,7 +167,7 @@ def make_cluster(tmp_path_factory, next_port):
 
 @pytest.fixture(scope="module")
 def cluster(make_cluster):
-    # Leadership wanders to where it should be after 30 timeouts: later than these tests.
+    # With this timeout, a busy machine causes no election.
     cluster = make_cluster("replication: {election_timeout_ms: 2000}\n")
     cluster.start()
     return cluster

@@ -35,7 +35,13 @@ def test_every_bucket_has_one_leader_and_all_nodes_agree(cluster):
 @pytest.mark.slow
 def test_the_tables_print(cluster):
     node = cluster.nodes[0]
-    table = node.cli("cluster", "status", "-d", node.dir).stdout
+
+    def level_table():
+        """The entries of a new cluster's first second reach the others' gossip later."""
+        text = node.cli("cluster", "status", "-d", node.dir).stdout
+        return "behind" not in text and text
+
+    table = wait_for("all replicas are level", level_table, every=0.1)
     assert table.startswith("cluster tests as node 0 of 3 sees it: ok\n") and table.endswith("\nnothing is wrong\n")
     assert len(re.findall(r"^\d( \(here\))? +127\.0\.0\.1:\d+ +127\.0\.0\.1:\d+ +healthy ", table, re.M)) == 3
     assert len(re.findall(r"^ +\d+ +[012] +\d+ +\d+  [012], [012], [012]$", table, re.M)) == BUCKETS

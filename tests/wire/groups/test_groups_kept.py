@@ -287,7 +287,9 @@ def test_a_cluster_takes_groups_when_all_nodes_know_them(make_cluster: Callable[
     cluster = make_cluster()
     new, other, old = cluster.nodes
     build, old.build = old.build, released.FIRST.build()
-    cluster.start()
+    for node in cluster.nodes:
+        node.start(wait=False)
+    cluster.wait_ok()
     with new.client() as client:
         group = Group(client, "$ce-order")
         append_each(client, *(f"order-{number}" for number in range(20)))
