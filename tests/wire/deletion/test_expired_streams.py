@@ -100,7 +100,11 @@ def test_an_upgrade_drops_dead_timers_and_a_downgrade_has_their_settings(start):
 def test_replicas_of_both_versions_agree(tmp_path, next_port):
     with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=CONFIG) as cluster:
         new = cluster.nodes[0].build
+        for node in cluster.nodes:  # The old version can't open a store that today's has created.
+            node.build = OLD.build()
         cluster.start()
+        for node in cluster.nodes:
+            restart(cluster, node, new)
         expire_all(cluster.nodes[0])
         for node in cluster.nodes[1:]:
             restart(cluster, node, OLD.build())
