@@ -1,4 +1,4 @@
-/* A thread that has a low priority for processor and disk, and runs one job at a time. It is often
+/* A thread that has a low priority for CPU and disk, and runs one job at a time. It is often
  * preempted, so it doesn't wake the loop through libuv, which would spin for such a sender.
  *
  * All functions are for the loop's thread. */
@@ -20,8 +20,8 @@ struct background {
     uv_poll_t poll;
 };
 
-/* Without a job. The job's `done` is called by the loop. */
+/* No job may be running. The loop calls the job's `done`. */
 void background_start(struct background *background, uv_loop_t *loop, struct disk *disk,
                       struct job *job);
-/* Without a job. The loop must run once more before the memory is freed. */
+/* No job may be running. The loop must run once more before the memory is freed. */
 void background_release(struct background *background);

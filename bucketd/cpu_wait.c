@@ -1,4 +1,7 @@
-/* See cpu_wait.h.
+/* Detects that the process is short of CPU, from how long the kernel has kept its main thread
+ * waiting to run. A Raft leader then replicates in fewer and larger batches. The event loop samples
+ * /proc/self/schedstat, which has three totals: the time run, the time waited, and the number of
+ * runs. Each sample is compared with the one before.
  *
  * Waking an idle CPU counts as waiting, too. Those waits are either short, on a large and busy
  * machine, or rare, where CPUs sleep deeply. So a shortage needs waits that are both long and a
@@ -12,7 +15,8 @@
 
 #define MEAN_WAIT_NS_MIN 80000U
 #define WAIT_PERCENT_MIN 6U
-/* Samples are this far apart at least, so an idle bucket hardly takes any. */
+/* Samples are at least this many loop iterations and this much time apart, so an idle bucket hardly
+ * takes any. */
 #define SAMPLE_TURNS 64U
 #define SAMPLE_NS    100000000U
 

@@ -1,4 +1,10 @@
-/* Writes whole blocks with O_DIRECT and RWF_DSYNC. */
+/* Makes the log's writes durable with one system call, by O_DIRECT and RWF_DSYNC. disk_posix.c
+ * falls back to a write and a sync if direct_begin refuses, or if direct_write fails with EINVAL.
+ *
+ * O_DIRECT needs whole blocks, so each write is padded. It begins with the bytes that its first
+ * block has already, which are kept from the previous write or else read from the file. It ends
+ * with zeros, which is safe because the caller promises that the file has only zeros up to
+ * `zeros_end`, and that nobody else writes there. */
 #include "bucketd/disk_direct.h"
 
 #include <errno.h>
@@ -16,7 +22,7 @@
 #define BLOCK_BYTES 4096u
 /* Larger writes gain nothing. */
 #define WRITE_BYTES_MAX (256u << 10)
-/* Is read into the page cache at a time. */
+/* read_back loads the page cache in pieces of this size. */
 #define PIECE_BYTES (128u << 10)
 
 static bool is_known(int fd);
@@ -43,8 +49,8 @@ bool direct_begin(struct direct *direct, int fd, uint64_t offset, size_t len, ui
     return direct->on;
 }
 
-/* Others may take O_DIRECT and forget about the sync, copy each block, or let pages be changed
- * while their blocks are written. */
+/* Only ext4 and XFS are trusted. Other file systems may accept O_DIRECT and omit the sync, copy
+ * each block, or let pages be changed while their blocks are written. */
 static bool is_known(int fd)
 {
     struct statfs info;
@@ -88,8 +94,9 @@ bool direct_write(struct direct *direct, int fd, uint64_t offset, const void *fr
     return true;
 }
 
-/* Readers who are a little late, and a start after a kill, find in memory what is on the disk. The
- * last block is still written to. */
+/* Direct writes bypass the page cache. This loads each completed piece into it, for readers that
+ * lag a little and for a start after a kill. The last piece is left out, since it is still written
+ * to. */
 static void read_back(int fd, uint64_t from, uint64_t to)
 {
     from -= from % PIECE_BYTES;

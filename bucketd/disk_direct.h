@@ -1,26 +1,27 @@
-/* Durable writes past the page cache: the disk writes and flushes, and the kernel has little else
- * to do. For a log, which grows into zeros that are there already.
+/* Durable writes with O_DIRECT, for a log that grows into preallocated zeros. They bypass the page
+ * cache, so the disk writes and flushes, and the kernel has little else to do.
  *
- * All others read and write the file through the page cache. Linux drops what it holds there of the
- * blocks that are written here, and lets nobody change their pages meanwhile. Nobody else may write
- * to the same blocks. */
+ * All other reads and writes of the file go through the page cache. Linux drops its cached pages of
+ * the blocks that are written here, and lets nobody change those pages meanwhile. Nobody else may
+ * write to the same blocks. */
 #pragma once
 
 #include "common/bytes.h"
 
-/* Of one descriptor. Zeroed: nothing was written yet. */
+/* The state of one descriptor. It is zeroed before the first write. */
 struct direct {
-    bool on;         /* the descriptor passes the page cache by */
+    bool on;         /* the descriptor has O_DIRECT */
     bool refused;    /* the file system can't do it */
     uint8_t *blocks; /* what is written next; begins with what stands before `end` in its block */
     uint64_t end;    /* of the last write, or where the next one begins */
 };
 
 void direct_release(struct direct *direct);
-/* Whether bytes can be written in this way. Zeros follow them up to `zeros_end`, and nobody else
- * writes to the file before that place meanwhile. */
+/* Returns true if these bytes can be written directly, and then sets O_DIRECT. Zeros must follow
+ * them up to `zeros_end`, and nobody else may write to the file before that offset meanwhile. */
 bool direct_begin(struct direct *direct, int fd, uint64_t offset, size_t len, uint64_t zeros_end);
-/* After direct_begin. False: errno tells why; with EINVAL the page cache remains. */
+/* Call it after direct_begin. If it returns false, errno tells why. After EINVAL the caller can
+ * still write through the page cache. */
 bool direct_write(struct direct *direct, int fd, uint64_t offset, const void *from, size_t len);
-/* Before the descriptor is used in another way. */
+/* Clears O_DIRECT. Call it before the descriptor is used in another way. */
 void direct_end(struct direct *direct, int fd);

@@ -1,4 +1,10 @@
-/* See flusher.h. The semaphore hands the job to the thread, and the state hands it back.
+/* The thread that flushes a bucket's log, one job at a time. All public functions are called in the
+ * event loop's thread, which polls for the job's end with flusher_take.
+ *
+ * A semaphore hands the job to the thread, and a post without a job ends the thread. The atomic
+ * `state` hands the job back. The thread wakes the loop only if the loop has changed RUNNING to
+ * AWAITED. No wakeup is lost: if that change comes too late, the loop sees ENDED in the same
+ * call.
  *
  * An eventfd wakes the loop. With uv_async_t, a loop that preempts the thread inside uv_async_send
  * spins and then yields its CPU until that call has returned (libuv before 1.45). */

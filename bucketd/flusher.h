@@ -26,9 +26,10 @@ struct flusher {
 };
 
 void flusher_init(struct flusher *flusher, uv_loop_t *loop, struct disk *disk);
-/* Without a job. The loop must run once more before the memory is freed. */
+/* No job may be running. The loop must run once more before the memory is freed. */
 void flusher_release(struct flusher *flusher);
-/* Without a job. */
+/* The previous job must have been taken. */
 void flusher_start(struct flusher *flusher, struct job *job);
-/* The job, if its work is done; else NULL. If it is `awaited`, its end then wakes the loop. */
+/* Returns the job if its work is done, or else NULL. If it is `awaited`, its end then wakes the
+ * loop. */
 struct job *flusher_take(struct flusher *flusher, bool awaited);

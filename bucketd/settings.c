@@ -1,4 +1,7 @@
-/* From keys and arguments to a bucket's settings (settings.h). */
+/* Computes a bucket's settings from the node's configuration and from the arguments that the
+ * supervisor gives its process. The node's budgets for caches and background I/O are divided evenly
+ * among `sharers` buckets. The read cache (`shelf`) is taken off the cache budget first. Features
+ * that store newer kinds of data are enabled only once the data directory's format allows them. */
 #include "bucketd/settings.h"
 
 #include "common/assert.h"
@@ -62,8 +65,9 @@ void settings_of_bucket(const struct config *c, const struct child_args *args, u
     ASSERT(expected == NULL); /* the configuration was checked */
 }
 
-/* A staged replica serves no reads, and the node's caches belong to the parents. It is born like a
- * bucket of a new cluster, whose nodes are those of the plan. */
+/* A staged replica is the copy of a child bucket that a split builds while its parent still serves.
+ * It serves no reads, and the node's caches belong to the parents. It bootstraps like a bucket of a
+ * new cluster, whose nodes are those of the split's plan. */
 void settings_stage(const struct msg_split_plan *plan, struct bucket_config *config)
 {
     const struct placement nodes = split_nodes(plan, config->bucket);

@@ -1,4 +1,5 @@
-/* A bucket's settings, from those of its node and from what the supervisor says. Pure. */
+/* Computes a bucket's settings from the node's configuration and from the arguments that the
+ * supervisor gives its process. It does no I/O. */
 #pragma once
 
 #include "bucketd/core/bucket.h"
@@ -6,10 +7,11 @@
 #include "proto/child_args.h"
 #include "proto/split.h"
 
-/* open_files: the limit of its process. */
+/* `open_files` is the process's limit of open files. */
 void settings_of_bucket(const struct config *c, const struct child_args *args, uint64_t open_files,
                         struct bucket_config *ret_config);
-/* Makes these settings, whose `bucket` is a child's number, those of its staged replica. */
+/* Adapts the settings for a staged replica, which is the copy of a child bucket that a split is
+ * building. `config->bucket` must be the child's number. */
 void settings_stage(const struct msg_split_plan *plan, struct bucket_config *config);
-/* The data directory has this format now. */
+/* Enables the features that the data directory's new format allows. */
 void settings_on_format(struct bucket *bucket, const struct config *c, uint64_t format);

@@ -1,5 +1,11 @@
-/* Joins a bucket with deletion/ and repair/reclaim.c: what a start must know of deletions, and when
- * their content is taken off the disk. */
+/* Connects a bucket with its deletions. A trim or an erasure hides events at once (deletion/), and
+ * compaction takes their content off the disk later, in passes called *rounds* (repair/reclaim.c).
+ *
+ * A start reads how far compaction has come, removes a half-written segment, and loads the
+ * deletions that still wait. Each turn (event-loop iteration) then retries a failed load, applies
+ * the retention policies, and advances compaction, which is told if the log awaits a repair. All of
+ * this is skipped until `deletions.possible` is set: by the data format, or by finding compaction's
+ * progress file. */
 #include "bucketd/core/bucket_internal.h"
 
 #define WITHIN_NS_DEFAULT   (RETENTION_DAY_MS * NS_PER_MS)
@@ -58,7 +64,8 @@ void deleting_open(struct bucket *bucket)
     expiry_init(&bucket->writer, env->ops->now_ns(env));
     if (!deletions->possible)
         return;
-    /* It may hold erased content. If it stays, the next round removes it. */
+    /* An interrupted rewrite of a segment may have left a file with erased content. If that can't
+     * be removed, the progress is forgotten, so that the next round removes it. */
     const enum err err = rewrite_remove(env->disk);
     if (err != ERR_OK) {
         log_warn(env->log, "deletion.leftover", "error=%s", err_name(err));
@@ -80,8 +87,9 @@ uint64_t deleting_turn(struct bucket *bucket, uint64_t now)
     return min_u64(next, reload_ns);
 }
 
-/* What feeds other replicas must not have more than the files. The caches need nothing here: they
- * serve only readers, and were dropped with each file. */
+/* Compaction has removed content below this entry, so the buffers from which Raft and repairs
+ * (`lender`) feed other replicas must drop it too. The caches need nothing here: they serve only
+ * readers, and were dropped with each file. */
 static void on_erased(void *ctx, uint64_t idx)
 {
     const struct bucket *bucket = ctx;

@@ -1,4 +1,13 @@
-/* Passes each message that a bucket gets to the part that handles it. */
+/* The entry points through which a bucket gets messages, each of which is passed to the module that
+ * handles it. A `link` is a connection to a netd, the process that serves clients.
+ *
+ * Reads take two steps. They first go to the *gate*, which delays a read until this replica is in
+ * sync and no prepared transaction concerns it. The gate then calls dispatch_read. To *follow* a
+ * partition is to subscribe to its live events.
+ *
+ * Messages of other replicas arrive at bucket_on_peer_message. They are dropped if this replica is
+ * being removed, or if Raft doesn't admit their sender. A `tick` is Raft's heartbeat, which repair
+ * and the eviction of retention settings read too. */
 #include "bucketd/core/bucket_internal.h"
 
 static void follow(struct bucket *bucket, uint32_t link, const struct msg_follow_req *req);

@@ -1,4 +1,16 @@
-/* Reads a parent's segments, and writes those of its children (division.h). */
+/* Divides the log of a stopped bucket (the parent) into the logs of the buckets that take over its
+ * partitions (the children), for `sierradb restore --buckets`. The parent is only read, once. For
+ * each of its segments:
+ *
+ * 1. The segment must continue the previous one, by index, term and hash chain. A missing or
+ *    corrupt entry gives ERR_CORRUPT.
+ * 2. Every child gets Raft's NOOP and CONFIG entries, the latter with its own bucket number. For
+ *    all other entries, split/share.h decides, and calls back add_short (an entry without events)
+ *    or add_transaction.
+ * 3. Each child that has got an entry seals a segment, which has the age of the parent's.
+ *
+ * At the end, a child whose highest position in the global order is below the parent's gets a BOUND
+ * entry, which makes it assign only higher ones. After an error the children are unusable. */
 #include "bucketd/core/division.h"
 
 #include <stdlib.h>
@@ -8,7 +20,7 @@
 #include "bucketd/core/split/share.h"
 #include "common/partition_map.h"
 
-/* adopt_log gives each disk an id of its own. */
+/* This id is a placeholder. The restore gives each disk an id of its own later (adopt_log). */
 #define DISK_ID_FOR_NOW 1U
 
 struct child {
@@ -103,7 +115,7 @@ static enum err divide_segment(struct division *division, uint64_t segment)
     const bool ends = segment + 1 == task->segments;
     for (uint32_t i = 0; err == ERR_OK && i < task->child_count; i++) {
         struct child *child = &division->children[i];
-        /* Its next event must come above those of its siblings, too. */
+        /* The child's next event must come above those of its siblings, too. */
         if (ends && state_of(child)->stamps.high < division->high)
             err = add_short(child, ENTRY_BOUND, division->last.term,
                             span_of(&division->high, sizeof division->high));
@@ -236,7 +248,7 @@ static enum err seal_segment(struct child *child)
     return err;
 }
 
-/* Behind its last entry. */
+/* Returns the state of the child's log after its last entry. */
 static const struct wal_state *state_of(const struct child *child)
 {
     return child->rewrite.file != NULL ? &child->rewrite.state : &child->next.state;

@@ -11,8 +11,8 @@
 struct division_child {
     struct disk *disk;        /* its directory, without a log */
     struct wal_config config; /* bucket_count is a multiple of the parent's */
-    uint64_t segments;        /* that were written; begins as 0 */
-    bool has_marks;           /* of erasures; begins as false */
+    uint64_t segments;        /* counts those that were written; begins as 0 */
+    bool has_marks;           /* it got marks of erasures; begins as false */
 };
 
 struct division_task {
@@ -23,12 +23,13 @@ struct division_task {
     struct division_child *children; /* all of the parent's, or some */
     uint32_t child_count;
     bool marks_erasures;
-    /* So many more bytes of the parent's files were read. May be NULL. */
+    /* Reports that so many more bytes of the parent's files were read. May be NULL. */
     void (*on_read)(void *ctx, uint64_t bytes);
     void *ctx;
 };
 
-/* Memory: a batch for each child, and a piece of the parent's log. Unless ERR_OK, the children are
- * unusable, and *ret_segment is the parent's at which it has stopped. ERR_CORRUPT: an entry is
- * corrupt or missing. ERR_INVALID: one belongs in no single child. ERR_FULL, ERR_IO. */
+/* Needs memory for a batch of each child, and a piece of the parent's log. After an error the
+ * children are unusable, and *ret_segment is the parent's segment at which it has stopped.
+ * ERR_CORRUPT: an entry is corrupt or missing. ERR_INVALID: an entry belongs in no single child.
+ * The disk may give ERR_FULL or ERR_IO. */
 enum err division_run(const struct division_task *task, uint64_t *ret_segment) MUST_CHECK;

@@ -1,10 +1,21 @@
-/* What the core adds to its environment: the lists of running and of failed jobs, `reached` in
- * replies, and the cluster's time. */
+/* Three services that a bucket's core builds on `struct env`, its interface to clocks, threads and
+ * links. They are the same in the real process and in the simulator.
+ *
+ * - Jobs, which are blocking work in other threads. Running jobs are listed, so that the bucket can
+ *   tell how long it has waited for the disk, and can free them when it ends. Failed jobs wait in a
+ *   second list for their retries.
+ * - Replies to a netd, the process that serves clients. They are preceded by `reached`, the
+ *   position of the last committed event, so that netd raises its clock before it passes a reply
+ *   on.
+ * - The cluster's time, which the clocks of a majority of the nodes have reached. It replaces this
+ *   machine's clock if the two differ by more than CLOCK_ERROR_MS_MAX.
+ *
+ * `core.reached` is NULL exactly while no bucket is attached, and jobs then aren't listed. */
 #include "bucketd/core/env.h"
 
 #include "bucketd/core/timed_disk.h"
 
-/* More than any message is delayed. */
+/* This is more than any message is delayed. */
 #define CLOCK_ERROR_MS_MAX 10000U
 
 static void on_done(struct job *job);
@@ -48,7 +59,7 @@ void env_start_job(struct env *env, struct job *job)
     env->ops->submit(env, job);
 }
 
-/* Its owner may free it, or submit it again. */
+/* The job is unlisted first, because its owner may free it or submit it again. */
 static void on_done(struct job *job)
 {
     LIST_REMOVE(job, listed);
@@ -56,7 +67,7 @@ static void on_done(struct job *job)
     job->done(job);
 }
 
-/* Without a bucket, nothing takes turns, so the job is given up. */
+/* Without a bucket, nothing calls env_resume_jobs, so the job is given up. */
 bool env_retry_job(struct env *env, struct job *job, enum err err)
 {
     if (env->core.reached == NULL) {
@@ -105,7 +116,8 @@ uint64_t env_jobs_awaited_ns(const struct env *env)
     return since_ns;
 }
 
-/* A merge has a low priority, so a busy machine may keep its reads waiting. */
+/* Tells whether the job's reads count towards detecting a hung disk. A merge's don't: it has a low
+ * priority, so a busy machine may keep its reads waiting. */
 static bool is_timed(const struct job *job)
 {
     return job->kind == JOB_READ || job->kind == JOB_CHECK || job->kind == JOB_BUILD;
@@ -138,8 +150,9 @@ bool env_jobs_use_index(const struct env *env, uint64_t segment)
 
 /* --- replies --- */
 
-/* Frames to other nodes get lost, so each one tells it. While it is 0 the netd may be of a version
- * that doesn't know the message. */
+/* A frame (all that a link gets in one turn) may be lost on its way to another node, so each one
+ * repeats `reached`. While that is 0, the netd may be of a version that doesn't know the
+ * message. */
 struct buf *env_reply_to(struct env *env, uint32_t link)
 {
     const struct env_core *core = &env->core;

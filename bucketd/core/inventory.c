@@ -1,5 +1,7 @@
-/* The inventory of the older segments, which is taken while the bucket serves, so that a start
- * doesn't grow with the store.
+/* Takes the inventory of the older segments: which files they have, and what their headers say. It
+ * is taken while the bucket serves, so that the time of a start doesn't grow with the store. A
+ * *summary* is a filter over the indexes of INDEX_SUMMARY_SEGMENTS segments, and *runs* are derived
+ * copies of segments, sorted by stream.
  *
  * 1. A start looks at the newest segments only. Those below `segments.unchecked` are assumed to
  * have their files.
@@ -48,8 +50,9 @@ void inventory_open(struct bucket *bucket)
         env_start_job(bucket->env, &job_new(bucket)->job);
 }
 
-/* After a restore, no segment has an index, and the first lookup would wait for them all. If the
- * start that builds them was interrupted, the one that it would have built last is missing. */
+/* After a restore, no segment has an index, and the first lookup would wait for them all. The start
+ * then takes the whole inventory itself. If a start that builds the indexes was interrupted, the
+ * one that it would have built last is missing, so only that one is tested. */
 static bool lacks_indexes(const struct bucket *bucket)
 {
     struct format_salt salt = bucket->salt;

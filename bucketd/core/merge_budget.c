@@ -1,4 +1,7 @@
-/* Joins a bucket's merges with the node: their share of its budget, and their lag. */
+/* Connects a bucket's background merges, of sorted runs and of lookup tables, with the supervisor.
+ * The supervisor divides the node's I/O budget for merges among the buckets that are merging, and
+ * tells each its share. The bucket reports its lag: the most urgent class of merges that has fallen
+ * behind, or MERGE_LAG_ROOM if one has while the merges of runs wait for disk space. */
 #include "bucketd/core/bucket_internal.h"
 
 bool bucket_is_merging(const struct bucket *bucket)

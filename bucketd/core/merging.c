@@ -1,5 +1,15 @@
-/* Joins a bucket with runs/ and tables/: when merges may run, and who needs the room that their
- * files take. */
+/* Connects a bucket with its three sets of derived files, each of which has a scheduler for its
+ * background merges: the sorted runs (copies of sealed segments, ordered by stream), and the lookup
+ * tables of event ids and of tags (`terms`). This file decides when merges may run, and which files
+ * give up their disk space (*room*) first.
+ *
+ * Nothing is merged while the log is corrupt, unchecked or out of room, or while the bucket stops
+ * or is removed. Runs also pause during a compaction (`reclaim`), because a merge could copy erased
+ * events back. Tables of tags are built only once a sealed segment may have tags. All files are
+ * checked after each pass of the scrubber.
+ *
+ * When the log needs room, the runs are dropped first, then the tables of tags, then those of
+ * ids. */
 #include "bucketd/core/bucket_internal.h"
 
 #define FILE_BYTES_DEFAULT  (256ULL << 20)
@@ -12,7 +22,7 @@ static uint64_t turn_terms(struct bucket *bucket, uint64_t now, bool may_merge);
 static bool has_sealed_tags(const struct segments *segments);
 static void on_room(void *ctx);
 
-/* The tables leave half as much room free as the runs do, so the runs go first. */
+/* Runs are dropped below twice as much free space as tables are, so the runs go first. */
 void merging_init(struct bucket *bucket)
 {
     const struct bucket_config *config = &bucket->config;

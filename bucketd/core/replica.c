@@ -1,4 +1,14 @@
-/* This node's replica of the bucket: what raft asks of the bucket, and tells it. */
+/* Connects a bucket with its Raft replica, mostly through Raft's callbacks:
+ *
+ * - Entries that a follower appends or truncates (`cut`) go to the indexes and other derived state.
+ * - A commit shows events to readers, and sends the replies that waited for it.
+ * - A deposed leader fails all waiting appends.
+ * - A *dismissed* replica has a log that can't be kept. It quarantines the log, and begins anew.
+ * - A *released* replica is no longer wanted on this node. It stops, and its files are removed once
+ *   its jobs have ended.
+ *
+ * netd answers reads from a shared-memory cache (`shelf`) without asking the bucket. So
+ * replica_show_level publishes there until when this replica is known to be in sync (*level*). */
 #include "bucketd/core/bucket_internal.h"
 
 #include <inttypes.h>
@@ -105,9 +115,8 @@ static void on_resumed(void *ctx)
     append_retry_waiting(&bucket->appends);
 }
 
-/* All that waits is answered now. Clients send it again, with the same event ids, to the new
- * leader.
- */
+/* All waiting appends are answered now. Clients send them again, with the same event ids, to the
+ * new leader. */
 static void on_deposed(void *ctx)
 {
     struct bucket *bucket = ctx;
@@ -116,7 +125,7 @@ static void on_deposed(void *ctx)
     answers_fail(&bucket->events.answers);
     append_fail_waiting(&bucket->appends);
     (void)gate_turn(&bucket->events.gate,
-                    bucket->env->ops->now_ns(bucket->env)); /* strong ones fail */
+                    bucket->env->ops->now_ns(bucket->env)); /* fails strong reads */
     order_forget(&bucket->events.order);
 }
 

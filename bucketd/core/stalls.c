@@ -1,11 +1,16 @@
-/* A disk is slow from its first slow wait on, until it has been quick for a while. An idle disk
- * proves nothing, so after a slow write that takes a flush. */
+/* Judges a replica's disk by how long the log, or a single read, has waited for it, so that Raft
+ * can move leadership away from a bad disk. It does no I/O. A time of 0 means that nothing waits.
+ *
+ * A wait is slow from `limit_ns` on, which is at least READ_SLOW_MS_MIN for a read. The disk is
+ * STALL_SLOW_DISK from its first slow wait on, until it has been quick for a while, and STALL_DISK
+ * while a wait exceeds DISK_STALLED_MS. An idle disk proves nothing, so after a slow wait of the
+ * log, recovery also needs a quick flush. */
 #include "bucketd/core/stalls.h"
 
 #include "bucketd/core/env.h"
 #include "common/limits.h"
 
-/* So many limits without a slow wait. */
+/* A disk has recovered after this many times `limit_ns` without a slow wait. */
 #define RECOVERY_LIMITS 5U
 
 void stalls_on_flush(struct stalls *stalls, uint64_t took_ns, uint64_t now_ns)

@@ -1,4 +1,5 @@
-/* Judges a replica's disk by how long the log, or a single read, has to wait for it. Pure. */
+/* Judges a replica's disk by how long the log, or a single read, has to wait for it, so that Raft
+ * can move leadership away from a slow or hung disk. It does no I/O. */
 #pragma once
 
 #include "proto/messages.h"
@@ -10,13 +11,13 @@ struct stalls {
     uint64_t limit_ns; /* a longer wait is slow; set by the owner */
     enum stall stall;  /* never STALL_SILENT */
     bool is_overdue;   /* the log's present wait is over the limit */
-    bool read_hangs;   /* so is that of a read */
+    bool read_hangs;   /* a read's present wait is over its limit */
     uint64_t slow_ns;  /* the last moment of a slow wait */
     bool needs_flush;  /* no flush has been quick since the log's last slow wait */
 };
 
 void stalls_on_flush(struct stalls *stalls, uint64_t took_ns, uint64_t now_ns);
-/* Since when the log has been waiting, and the oldest read; 0: it isn't. Returns the next wanted
- * time. */
+/* `awaited_ns` and `reading_ns` tell since when the log and the oldest read have been waiting, or
+ * are 0 if they aren't. Returns when to call it again. */
 uint64_t stalls_turn(struct stalls *stalls, uint64_t awaited_ns, uint64_t reading_ns,
                      uint64_t now_ns);

@@ -1,4 +1,8 @@
-/* Passes operations on to the disk, and notes when each read begins (timed_disk.h). */
+/* A wrapper of the real disk, through which the bucket's thread can see that a read in a job's
+ * thread hangs. It passes every operation on. While a read, a prefetch or the opening of an
+ * existing file lasts, its start time is in a slot of an atomic array, where 0 marks a free slot.
+ * The oldest of these times tells how long the disk has kept a single read waiting, whatever the
+ * length of the jobs' queue. */
 #include "bucketd/core/timed_disk.h"
 
 #include <stdatomic.h>
@@ -26,7 +30,8 @@ static struct disk *real(struct disk *disk)
     return ((struct timed_disk *)disk)->env->disk;
 }
 
-/* Returns its slot. If all are taken, enough other reads are timed. */
+/* Takes a slot for a read, and returns it. If all are taken, it returns TIMED_READS_MAX, and the
+ * read isn't timed: enough others are. */
 static uint32_t begin_read(struct disk *disk)
 {
     struct timed_disk *timed = (struct timed_disk *)disk;

@@ -4,7 +4,7 @@
 
 #include "bucketd/core/env.h"
 
-/* It passes everything on to env->disk. */
+/* The wrapper passes every operation on to env->disk. */
 void timed_disk_init(struct timed_disk *timed, struct env *env);
-/* When the oldest read that hasn't ended began; `now_ns` if there is none. */
+/* Returns when the oldest unfinished read began, or `now_ns` if there is none. */
 uint64_t timed_disk_reading_ns(const struct timed_disk *timed, uint64_t now_ns);

@@ -1,4 +1,7 @@
-/* A bucket's turn: what it does after the messages that came in, and before it waits again.
+/* A bucket's *turn*, which is one iteration of its event loop: what it does after the messages that
+ * came in, and before it waits again. The *upkeep* is the background work, such as compaction,
+ * scrubbing and merges. *Room* is disk space, and `copy` tells whether this replica is kept or is
+ * being removed from the node.
  *
  * A turn resumes the requests that waited, writes the entries that are due, replicates, does the
  * upkeep, flushes the log, and judges the disk. Each step returns the time at which it wants the
@@ -78,7 +81,8 @@ static uint64_t resume_requests(struct bucket *bucket)
     return next;
 }
 
-/* The entries that time calls for: records of ages, schedules that fire, and trims by age. */
+/* Writes the entries that time calls for: records of events' ages, schedules that fire, and trims
+ * by age. */
 static uint64_t write_when_due(struct bucket *bucket)
 {
     if (bucket->stopping) {
@@ -120,7 +124,8 @@ static uint64_t replicate(struct bucket *bucket)
     return next;
 }
 
-/* The work that no append waits for. A bucket that stops only ends its merges and its timers. */
+/* Does the work that no append waits for. A bucket that stops only ends its merges and its
+ * timers. */
 static uint64_t do_upkeep(struct bucket *bucket)
 {
     const uint64_t now = now_of(bucket), sealed = wal_durable(bucket->wal).segment;
@@ -190,8 +195,8 @@ static uint64_t look_for_room(struct bucket *bucket, uint64_t now)
     return bucket->space_retry_ns;
 }
 
-/* An idle log gets a witness, which says that the last flush was complete. It also says what is
- * committed, since the next start may not reach the other replicas. */
+/* An idle log gets a witness: an empty batch, which says that the last flush was complete. It also
+ * says what is committed, since the next start may not reach the other replicas. */
 static uint64_t write_witness(struct bucket *bucket, uint64_t now)
 {
     if (raft_is_damaged(bucket->raft) || bucket->idle)

@@ -1,6 +1,7 @@
-/* Where a position cuts a log: behind the last transaction that begins at or below it. A prepare
- * counts as a transaction. It lies below its commit record, and the other parts lie above that. So
- * logs that are cut at one position have all prepares of each commit record that they have. */
+/* Finds where a position in the global order cuts a log: after the last transaction that begins at
+ * or below it. The prepare of a two-phase commit counts as a transaction. Its position is below
+ * that of its commit record, and the transaction's other writes lie above that record. So logs that
+ * are cut at one position have all prepares of each commit record that they have. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
@@ -20,11 +21,12 @@ struct cut_point_search {
 struct cut_point {
     struct wal_point last; /* that transaction; idx 0: it isn't among these entries */
     uint64_t segment;      /* in which it stands */
-    /* The chains behind the first and the last entry that were looked at. */
+    /* The log's hash chain after the first and the last entry that were looked at. */
     uint64_t first_chain, last_chain;
 };
 
-/* Where a transaction begins, or a prepare's position. False: it is another kind of entry. */
+/* Finds the position of a transaction's first event, or of a prepare. Returns false for any other
+ * entry. */
 bool cut_point_position(const struct wal_entry *entry, uint64_t *ret_position);
 /* Reads from the newest segment back to the one with the cut. Events without a position are below
  * every position. ERR_CORRUPT: an entry on the way is corrupt or missing; ERR_IO. */

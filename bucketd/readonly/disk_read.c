@@ -1,4 +1,11 @@
-/* A read-only disk for the operator's commands. Operations that would change something fail. */
+/* A read-only `struct disk`, through which the operator's commands and archived run bucketd's file
+ * readers. It takes no lock, and every operation that would change something returns ERR_IO.
+ *
+ * A failed read is printed and remembered, so that disk_read_finish reports it even if a reader has
+ * skipped it as corruption. A shortage of descriptors or memory ends the process instead.
+ *
+ * A disk may be *frozen*, for a stable view of a running node: one file then reports a fixed size,
+ * and a later one appears to be missing. A disk may also map a single name to a file anywhere. */
 #include "bucketd/readonly/disk_read.h"
 
 #include <dirent.h>
@@ -13,7 +20,7 @@
 #include "common/buf.h"
 #include "common/resources.h"
 
-/* As for a check that couldn't be run: 1 means corruption to verify and dump. */
+/* The exit status of a check that couldn't be run. For `verify` and `dump`, 1 means corruption. */
 #define EXIT_NOT_RUN 2
 
 struct disk_read {
@@ -79,7 +86,8 @@ static enum err fail(struct disk *disk)
     return ERR_IO;
 }
 
-/* By errno. Readers take ERR_IO for a fault of the file. */
+/* Exits if errno shows a shortage of descriptors or memory. Readers would take ERR_IO for a fault
+ * of the file. */
 static void end_if_short(const char *what)
 {
     if (!resources_are_short(errno))
@@ -92,7 +100,7 @@ static void end_if_short(const char *what)
     _exit(EXIT_NOT_RUN);
 }
 
-/* The path in the file system; NULL: not on this disk. */
+/* Returns the path in the file system, or NULL if a disk with one file is asked for another. */
 static const char *full_path(struct disk *disk, const char *path, struct buf *text)
 {
     const struct disk_read *read = (struct disk_read *)disk;

@@ -6,15 +6,14 @@
 
 /* Paths are below `root` (borrowed, must outlive the disk). */
 struct disk *disk_read_open(const char *root);
-/* A disk that holds one file: whatever `name` (borrowed) is asked for, `file` (borrowed) is read.
- */
+/* Opens a disk that holds one file: a request for `name` reads `file`. Both are borrowed. */
 struct disk *disk_read_open_one(const char *name, const char *file);
-/* From now on `path` ends at `size`, and `later` isn't there, however a running node goes on (both
- * borrowed). */
+/* From now on `path` reports at most this size and `later` is missing, whatever a running node
+ * writes. Both strings are borrowed. */
 void disk_read_freeze(struct disk *disk, const char *path, uint64_t size, const char *later);
 void disk_read_close(struct disk *disk);
-/* Closes it after readers that skip corruption, and so skip an I/O error too. False: there was one,
- * and a message went to stderr. */
+/* Closes the disk after readers that skip corruption, and so skip an I/O error too. Returns false
+ * if there was such an error, and then prints a message to stderr. */
 bool disk_read_finish(struct disk *disk) MUST_CHECK;
-/* All of a file that one of these disks opened; the caller releases it. */
+/* Reads all of a file that one of these disks has opened. The caller releases the bytes. */
 enum err disk_read_whole(struct disk *disk, struct file *file, struct buf *ret_bytes) MUST_CHECK;

@@ -1,4 +1,8 @@
-/* Acknowledges events in the same transaction as appends (XACK in MULTI).
+/* Acknowledges a consumer group's events in the same transaction as appends (XACK in MULTI), on the
+ * bucket's leader. An event is *pending* from its delivery until it is acknowledged. A *place*
+ * names an event, and a *ticket* one delivery of it. The rules in groups/ check them, and put the
+ * resulting *changes* into a `decision`. With APPEND_PREPARES, the request is the first phase of a
+ * two-phase commit: it is only checked, and acks_settle makes the changes later.
  *
  * That the events are pending is a condition of the transaction. Their acknowledgement is stored in
  * the transaction's own entry, or in the ENTRY_SETTLED of its prepare. The appends and the

@@ -1,9 +1,11 @@
-/* Collects the decisions about consumer groups that are made in one go into one GROUP entry. Most
- * decisions have fewer bytes than an entry's head and the values that they can share.
+/* Collects a leader's decisions about consumer groups, each a list of encoded *changes*, into one
+ * GROUP entry of the log. Most decisions have fewer bytes than an entry's header and the values
+ * that they can share. So each change is decoded and added again, which leaves out repeated values.
+ * The caller writes the batch when it has made all decisions at hand.
  *
- * The log's room for the entry is secured before the first decision takes effect, so the write
- * can't fail. Nothing else may enter the log until the batch is written. Answers wait for that
- * entry. */
+ * The log's disk space (*room*) for the entry is secured before the first decision takes effect, so
+ * the write can't fail. Nothing else may enter the log until the batch is written. Answers wait for
+ * that entry. */
 #include "bucketd/core/consumers/consumers.h"
 
 #include "common/assert.h"

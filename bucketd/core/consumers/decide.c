@@ -1,4 +1,7 @@
-/* Decides a task (task.h), in these steps:
+/* Decides a *task*, which is a request about consumer groups, on the bucket's leader. The rules are
+ * pure: they produce a *decision*, which is a reply and a list of changes for the log, or *wishes*
+ * for events that must be read from the disk first. The `ledger` holds the groups, and its view
+ * `newest` includes uncommitted changes. The steps are:
  * 1. Checks that this replica leads, and has its groups.
  * 2. Asks the rules (bucketd/core/groups), with the events that the task has read so far.
  * 3. If the rules wish for further events and the task may still read, drops the decision. The task
@@ -70,7 +73,7 @@ enum err task_decide(struct group_task *task)
 }
 
 /* Forgets what the task has read for an earlier group of the same name, which may have had another
- * filter or other tags. */
+ * filter or ordering key. The token of the request that created a group tells the two apart. */
 static void meet_group(struct group_task *task, const struct group *group)
 {
     known_release(&task->known);
@@ -179,8 +182,8 @@ static enum err create(struct group_task *task, const struct groups *groups)
     return err;
 }
 
-/* Answers with the bucket's lineage (proto/lineage.h), and logs its first history if it has
- * none. */
+/* Answers with the bucket's lineage (proto/lineage.h), the list of its *histories*, by which a
+ * client can notice a restore. Logs the first history if there is none. */
 static enum err tell_lineage(const struct events *events, struct decision *decision)
 {
     const struct msg_group_req *req = decision->req;

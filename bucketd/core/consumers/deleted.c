@@ -1,4 +1,7 @@
-/* Acknowledges pending events that were deleted, so that no group waits for them for ever.
+/* Acknowledges pending (unacknowledged) events that were deleted, so that no consumer group waits
+ * for them for ever. It runs on the leader. A *stream's group* reads one stream, and an *ordered*
+ * group reads whole partitions. A *chain* is an ordered group's pending events with one ordering
+ * key, or all those of a stream's group. A *parked* event has used up its deliveries.
  *
  * A client's deletion acknowledges them in its own entry, as far as it can (write/deletes.c). For
  * the rest, the leader marks the chains (groups/chains.h) that may have such events as suspect, and

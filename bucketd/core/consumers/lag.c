@@ -1,4 +1,7 @@
-/* Counts the lag of groups with a filter, which get only some of the events that lie ahead of them.
+/* Counts, on the leader, the lag of consumer groups with a filter, which get only some of the
+ * events that lie ahead of them. A *part* is a group's state in one partition: `next` is the first
+ * sequence that it hasn't looked at, and `counted` events from there up to `counted_end` pass the
+ * filter. A count goes up to the partitions' committed ends (watermarks) at its beginning.
  *
  * The events are counted only when somebody asks for the lag, so idle groups cost appends nothing.
  * Each part remembers how far it is counted, in the leader's memory, and the next count goes on

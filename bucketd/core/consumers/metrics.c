@@ -1,5 +1,7 @@
-/* Reports on consumer groups. A group knows its pending events (groups/describe.c); this file adds
- * how many events it hasn't read, from the partitions' watermarks or the stream's length.
+/* Reports on a leader's consumer groups, for XINFO and the metrics. A group knows its pending
+ * (unacknowledged) events (groups/describe.c). This file adds how many events it hasn't read: for
+ * an ordered group, which reads whole partitions, from their committed ends (watermarks), and
+ * otherwise from its stream's length. A group is *full* if it is at a limit on pending events.
  *
  * The metrics take only a few groups, so they take those that most likely need attention: the full
  * ones first, and then by the age of the oldest pending event. */

@@ -1,4 +1,6 @@
-/* Finds where a group begins that is to get the events after a position.
+/* Finds the first events of a consumer group that is created at, or moved to, a position in the
+ * global order. The group has one *part* (cursor) for each of the bucket's partitions that it
+ * reads, or one for its stream. The result is a sequence, or a version, for each.
  *
  * Positions ascend within a partition and within a stream. For each part, a bisection therefore
  * finds the first event with a higher position, or else the part's end. `start` keeps the finished

@@ -1,8 +1,12 @@
-/* Takes requests about consumer groups from their arrival to their answer (task.h).
+/* Takes a bucket's requests about consumer groups from their arrival to their answer. Such a
+ * request is a *task*. A task keeps the events that it has read (`known`), but no decision: it is
+ * decided anew after each wait. A `link` is the connection to a netd, the process that serves
+ * clients. A request's `token` stays the same when netd sends it again.
  *
- * A new task waits for the next turn, so that the requests of one turn share an entry. `step` then
- * alternates between deciding (decide.c) and reading the events that the decision has wished for,
- * until the task is answered or must wait. Each task has at most one read under way.
+ * A new task waits for the next turn (event-loop iteration), so that the requests of one turn share
+ * a log entry. `step` then alternates between deciding (decide.c) and reading the events that the
+ * decision has wished for, until the task is answered or must wait. Each task has at most one read
+ * under way.
  *
  * Memory is bounded: there are at most TASKS_MAX tasks, and while too many bytes are held or
  * unsent, only the tasks that already hold large events go on reading. */

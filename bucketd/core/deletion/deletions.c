@@ -1,4 +1,7 @@
-/* Tracks each deletion through its three states (deletions.h):
+/* Tracks a bucket's deletions on every replica, in step with the log. A *trim* raises a stream's
+ * first version, and an *erasure* removes the content of events. A client's deletion is logged as
+ * an event of its partition's stream `$deletions` (it is *listed*), and an append may also trim its
+ * own stream. Each deletion has three states:
  * 1. Queued: the entry is in the log. Its events are in the set `queued`, and readers still see
  *    them.
  * 2. Committed: a trim has now taken effect, and an erasure moves to `waiting`, which hides its
@@ -6,8 +9,10 @@
  * 3. Carried out: a round of compaction has ended, and its erasures leave `waiting`.
  *
  * A set can't remove single records. A commit therefore only narrows the stream's range in
- * `queued`, and that set is rebuilt from the queue after a cut, when the queue is empty, or when it
- * has doubled. */
+ * `queued`, and that set is rebuilt from the queue after a truncation (`cut`), when the queue is
+ * empty, or when the set has doubled. `touched` collects the streams with committed deletions, so
+ * that a round (one pass of compaction) knows where to look. Recovery fills only that, because the
+ * committed deletions are read from `$deletions` afterwards (deletions_take). */
 #include "bucketd/core/deletion/deletions.h"
 
 #include "bucketd/core/log/decode.h"
@@ -205,7 +210,7 @@ static void apply(struct deletions *deletions, const struct queued *head, struct
     while (deletion_next(&list, &deletion)) {
         touch(deletions, head->partition, &deletion);
         deletions->rises += deletion.first > deletion.first_before;
-        /* An append updates the shelf with its own trim. */
+        /* An append that trims updates the shared read cache (`shelf`) by itself. */
         if (deletions->shelf != NULL && head->is_listed)
             shelf_hide(deletions->shelf, head->partition, deletion.stream);
         if (deletion_erases(&deletion))

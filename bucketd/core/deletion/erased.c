@@ -1,4 +1,8 @@
-/* Reads and writes segments/erased (erased.h; log/format.h has the layout).
+/* Reads and writes the file segments/erased, which records how far compaction has removed deleted
+ * content from this replica's disk. A start then loads only the later deletions. The file is a
+ * struct erased_header and a u64 for each of the bucket's partitions: the first version of its
+ * stream `$deletions` that may still wait. erased_read returns false only if the file is
+ * missing.
  *
  * The file is replaced atomically. Its checksum is salted with the cluster and the bucket, and its
  * header names the disk. A file from another log therefore reads as "nothing is carried out", which

@@ -1,5 +1,9 @@
 /* The file segments/erased, which records how far compaction has carried out deletions in this
- * replica's files. Without the file, all deletions are looked at again, which is harmless. */
+ * replica's files. Without the file, all deletions are looked at again, which is harmless.
+ *
+ * A *round* is one pass of compaction. *Cut* entries were truncated from the log, but their bytes
+ * stay in the segment until it is rewritten. A *slot* numbers a partition within the bucket, and
+ * `$deletions` is the stream in which a partition logs its deletions. */
 #pragma once
 
 #include "bucketd/core/log/log.h"

@@ -1,6 +1,11 @@
-/* Implements the set (erasures.h) as records that lie back to back, and a hash table of their
- * offsets. A record's key is its partition, stream and version; a stream's range has the version
- * WHOLE. Records are never removed singly: erasures_drop_older builds a new set.
+/* A set of events, named by partition, stream and version, in which a bucket keeps what is deleted.
+ * For each stream, it has any number of single versions, and at most one range, which additions
+ * widen. The members are records that lie back to back, and a hash table holds their offsets in
+ * units of UNIT bytes, plus 1. A record's key is its partition, stream and version; a stream's
+ * range has the version WHOLE.
+ *
+ * Records are never removed singly. Each is labelled with the *round* (pass of compaction) in which
+ * it was last added, and erasures_drop_older builds a new set from those of the current round.
  *
  * Lookups compare whole names, because a hash that two streams share must never erase the wrong
  * one. */

@@ -1,5 +1,7 @@
-/* A set of events, named by stream and version. For each stream, the set has any number of single
- * versions, and at most one range. */
+/* A set of events, named by partition, stream and version, in which a bucket keeps what is deleted.
+ * For each stream, the set has any number of single versions, and at most one range. Members are
+ * labelled with a *round*, one pass of compaction, so that those which a round has carried out can
+ * be dropped together. */
 #pragma once
 
 #include "bucketd/core/index/table.h"

@@ -1,7 +1,12 @@
-/* Keeps the last erasures (last_erasures.h) in bounded memory. New ones go into the set `newer`.
- * When that is full, it becomes `older`, and the former `older` is reduced to the highest watermark
- * of each partition. A lookup takes the maximum of all three, so forgetting never makes an answer
- * earlier. */
+/* Remembers when each stream and each partition key last had events erased, in bounded memory. A
+ * transaction's guard INTACT asks this, to fail if something was erased since the client's read.
+ * The time is the partition's *watermark*, its number of events, just after the erasure. It is
+ * stored as the end of the name's range in a `struct erasures`.
+ *
+ * New erasures go into the set `newer`. When that is full, it becomes `older`, and the former
+ * `older` is reduced to the highest watermark of each partition (`forgotten`). A lookup takes the
+ * maximum of all three, so forgetting never makes an answer earlier: a guard may fail needlessly,
+ * but never passes wrongly. */
 #include "bucketd/core/deletion/last_erasures.h"
 
 /* Enough for about 20,000 streams with their keys. */

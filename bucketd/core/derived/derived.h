@@ -1,5 +1,5 @@
 /* The one way from the log to the state that is derived from it: the index, the consumer groups,
- * the timers, the deletions, the holds and the count of events.
+ * the timers, the deletions, the locks of prepared transactions (holds) and the count of events.
  *
  * Recovery, followers and the leader all report here what happens to the log, so that replicas with
  * the same log have the same state. A new kind of derived state is added here, and nowhere else. */
@@ -37,12 +37,12 @@ enum err derived_open(struct derived *derived, const struct wal_recovery *recove
 
 /* The log has one more entry: found by recovery, or received from the leader. */
 void derived_on_entry(struct derived *derived, const struct wal_entry *entry);
-/* Leading: the same for the log's last entry, which was just written. */
+/* A leader calls this instead, for the entry that it has just written. */
 void derived_on_written(struct derived *derived);
 /* A shortcut for derived_on_written that spares decoding. Not for events that delete, trim or have
  * extensions, nor for placeholders. */
 void derived_on_tx(struct derived *derived, const struct derived_tx *tx);
-/* The entries from this one on are dead. Except in recovery, the log's tail still has them. */
+/* The entries from this one on are truncated. Except in recovery, the log's tail still has them. */
 void derived_on_cut(struct derived *derived, uint64_t from_idx);
 /* The entries up to this one are committed. Call it before readers see that entry. */
 void derived_on_commit(struct derived *derived, uint64_t idx);
@@ -51,7 +51,7 @@ void derived_on_roll(struct derived *derived, uint64_t new_segment);
 /* This replica doesn't lead any more. */
 void derived_on_deposed(struct derived *derived);
 
-/* False: derived_on_commit has nothing to do for the entries that the log has now. */
+/* Returns false if derived_on_commit has nothing to do for the entries that the log has now. */
 static inline bool derived_awaits_commit(const struct derived *derived)
 {
     return deletions_are_queued(derived->deletions) || !holds_none(derived->holds) ||

@@ -1,6 +1,6 @@
-/* Lets filtered scans skip empty ranges: the gaps of proto/gaps.h, in which no event passes the
- * filter. A range counts sequences in a partition, or positions in the whole bucket. For each chunk
- * of a scan:
+/* Lets filtered scans skip empty ranges: *gaps* (proto/gaps.h), in which an earlier scan has found
+ * that no event passes the filter. A range counts sequences in a partition, or positions in the
+ * whole bucket. For each chunk of a scan:
  *
  * 1. If the chunk begins inside a known gap, its source moves to the far end of that gap.
  * 2. The chunk is read.

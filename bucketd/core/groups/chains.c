@@ -1,4 +1,12 @@
-/* Maintains the leader's indexes (chains.h) as events become pending, change hands and leave.
+/* Maintains the leader's indexes over the pending (unacknowledged) events of consumer groups, as
+ * these come, change hands and leave. The indexes are in no log.
+ *
+ * A *part* is a group's state in one partition. An *ordered* group delivers events with the same
+ * *tag*, the hash of their partition key or stream, in order, and links them in a *chain*. A
+ * stream's group has one chain without links, by which deletions find it. A *token* names the
+ * request that delivered an event. A *parked* event has used up its deliveries. A part's *quiet
+ * prefix* is the pending events at its start that reads may skip. A *suspect* chain is queued for a
+ * check for deleted events, and a *sweep* is such a check's walk through it.
  *
  * Invariants, after every change:
  * - An ordered group has a chain for a tag exactly while an event with that tag is pending.

@@ -1,6 +1,10 @@
-/* The leader's indexes over pending events, which let a request look only at the events that it
- * concerns. The indexes follow from the groups, and are in no log. state.c keeps them up to
- * date. */
+/* The leader's indexes over the pending (unacknowledged) events of consumer groups, which let a
+ * request look only at the events that it concerns. The indexes follow from the groups, and are in
+ * no log. state.c keeps them up to date.
+ *
+ * A *part* is a group's state in one partition. An *ordered* group delivers events with the same
+ * *tag*, the hash of their partition key or stream, in order. A *token* names the request that
+ * delivered an event. A *parked* event has used up its deliveries. */
 #pragma once
 
 #include "bucketd/core/groups/tags.h"

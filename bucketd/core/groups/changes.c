@@ -1,4 +1,10 @@
-/* Encodes and decodes changes (changes.h has the format).
+/* Encodes and decodes *changes*, the form in which the log and snapshots store decisions about
+ * consumer groups. A change is a byte for its kind, followed by its fields, which are mostly
+ * varints. A *holding* says who has a pending event, by which request (`token`), after how many
+ * deliveries, and until when it is delayed. Changes of one kind to consecutive events are stored as
+ * one *run*:
+ *
+ *   kind | count u8 | distance from the end of the last run | a 4-byte tag for each, if TAGGED
  *
  * The writer and the reader each track the shared values: the group, the partition, the holding,
  * and the end of the last run. The writer emits a value only when it differs from the tracked one,
@@ -23,10 +29,11 @@ enum {
     IN_LOW_PARTITION = 128, /* A kind from here on is this value plus the partition. */
 };
 
-/* Ages are stored as holdings that no change uses, which every version reads and ignores. So they
- * need no newer data format. The first is a HELD_BY with these deliveries, for which a real holding
- * has FIRST_HELD_BY, and with the list's length as its token. Each age follows as a HELD_BY with
- * its seconds as the token, and its point as the deliveries. */
+/* The record of the events' ages, by which retention trims, travels among the changes too. Ages are
+ * stored as holdings that no change uses, which every version reads and ignores. So they need no
+ * newer data format. The first is a HELD_BY with these deliveries, for which a real holding has
+ * FIRST_HELD_BY, and with the list's length as its token. Each age follows as a HELD_BY with its
+ * seconds as the token, and its point as the deliveries. */
 #define AGES_DELIVERIES 1u
 
 #define KEEP_BYTES (64u << 10)

@@ -1,6 +1,12 @@
-/* The life of a decision (rules.h): its buffers, which are reused from one request to the next, and
- * its effects on the leader's memory. Those effects, renewed leases and what a read has learned,
- * are applied only once the decision is final, because a decision may be dropped and made again. */
+/* Manages a *decision*, which is what the rules of consumer groups make of one request: a reply,
+ * changes for the log, and wishes for events that must be read first. Its buffers are reused from
+ * one request to the next.
+ *
+ * A decision may be dropped and made again, so its effects on the leader's memory are applied only
+ * once it is final. decision_renew_leases restarts the leases of the `touched` events.
+ * decision_note_read stores what a read has learned: the *quiet* prefixes of pending events, which
+ * the next read may skip, and the events that were delivered without becoming pending (`unheld`),
+ * which leave the lag. */
 #include "bucketd/core/groups/rules.h"
 
 #define KEEP_BYTES (256u << 10)

@@ -1,5 +1,10 @@
-/* Reports on groups for clients and operators: the list of pending events, and the figures of a
- * group and its consumers. Nothing here changes a group.
+/* Reports on consumer groups for clients and operators: the list of pending (unacknowledged)
+ * events, and the figures of a group and its consumers. Nothing here changes a group.
+ *
+ * A *part* is a group's state in one partition. A *chain* is the pending events with one ordering
+ * key, which are delivered in order. A *parked* event has used up its deliveries. An event is
+ * *stalled* if an earlier one of its chain is parked or was never delivered, and *known* if it was
+ * delivered or has a delay.
  *
  * Each pending event counts in exactly one figure: as parked, as lag, or as pending. Lag has the
  * events that were never delivered. It also has the stalled ones, which no claim can get, although

@@ -1,6 +1,8 @@
-/* Builds, writes and reads a segment's file `groups` (file.h). The body is the changes that rebuild
- * the groups from nothing, followed by the saved timers. log/snapshot.h supplies the header and the
- * checksum. A load is all or nothing: after an error, the groups and the timers are empty. */
+/* Builds, writes and reads a sealed segment's file `groups`: a snapshot of the bucket's consumer
+ * groups and timers at the segment's end, which spares a start the replay of the log. The body is
+ * the changes, encoded as in the log, that rebuild the groups from nothing, followed by the saved
+ * timers. log/snapshot.h supplies the header and the checksum. A load is all or nothing: after an
+ * error, the groups and the timers are empty. */
 #include "bucketd/core/groups/file.h"
 
 #include "bucketd/core/log/segment.h"

@@ -1,5 +1,5 @@
 /* A list of pointers to structs that begin with a label, sorted by key and then by name. It holds a
- * bucket's groups or a group's consumers, and doesn't own them. Pure. */
+ * bucket's consumer groups or a group's consumers, and doesn't own them. */
 #pragma once
 
 #include "bucketd/core/groups/types.h"

@@ -1,9 +1,12 @@
-/* Keeps the ledger (ledger.h) in step with the log.
+/* Keeps the *ledger*, a replica's consumer groups and timers, in step with its log. Every replica
+ * has the view `committed`. A leader also has `newest`, which includes its uncommitted decisions,
+ * is built when first needed, and is dropped when it is deposed. So a truncation (`cut`) needs no
+ * undo in either. The timers have one view, with their own undo.
  *
  * An entry's changes wait in a queue until the entry is committed, and a cut removes them from the
- * queue. The end of a segment waits in the same queue, with the timers saved at the roll. When that
- * item comes out, `committed` has exactly the changes up to the segment's last entry, and is
- * written as the segment's snapshot.
+ * queue. The end of a segment waits in the same queue, with the timers as they were when it was
+ * sealed (the `roll`). When that item comes out, `committed` has exactly the changes up to the
+ * segment's last entry, and is written as the segment's snapshot.
  *
  * A start trusts a snapshot only if its last index and chain hash match the log. Otherwise it goes
  * back to an older snapshot, or to nothing, and replays the segments from there. If that fails too,

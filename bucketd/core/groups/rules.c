@@ -1,5 +1,11 @@
-/* The rules (rules.h) that deliver no events: creating, configuring, moving and destroying groups,
- * adding and removing consumers, and acknowledging or giving back events.
+/* The rules of consumer groups that deliver no events: creating, configuring, moving and destroying
+ * groups, adding and removing consumers, and acknowledging or giving back (XNACK) events. The
+ * leader calls one for each request, and logs the *changes* that it puts into the `decision`.
+ *
+ * A *part* is a group's state in one partition, and a *place* an event's partition and number. A
+ * pending event's *holding* says who has it, and by which request (`token`). The event is *known*
+ * once it was delivered or delayed, and *parked* when it has used up its deliveries. An *ordered*
+ * group links pending events with the same *tag*, the hash of their ordering key, in a *chain*.
  *
  * Each rule only adds changes to the decision, and counts them in the reply. The exception is
  * rules_sweep, which frees consumers that the log never knew.
@@ -239,8 +245,9 @@ static void finish(struct decision *decision, struct group_place place)
     decision->reply.count++;
 }
 
-/* Makes two passes, so that the lengths of all delays come before their ends (holding_is_length).
- * Neighbouring events then share their bytes. */
+/* Makes two passes, because a delay is logged as two holdings, the first with its length and the
+ * second with its end. The lengths of all delays come first. Neighbouring events then share their
+ * bytes. */
 void rules_give_back(struct decision *decision)
 {
     give_back(decision, true);

@@ -1,4 +1,8 @@
-/* Applies changes (changes.h) to the groups in memory, and finds groups, consumers and events.
+/* Applies the log's *changes* to a bucket's consumer groups in memory, and finds groups, consumers
+ * and events. A group has one *part* for each partition that it reads: a cursor `next`, and the
+ * *pending* events, which it has looked at and nobody has acknowledged. Changes name groups and
+ * consumers (*holders*) by small numbers. A consumer that has only asked (an *asker*) has no
+ * number, and only the leader knows it. A *parked* event has used up its deliveries.
  *
  * Every replica runs this code on the same changes, so the logged fields must depend on the changes
  * alone. `now_ns` only feeds the leader's fields.
@@ -292,7 +296,7 @@ static bool create(struct groups *groups, const struct change *change)
     return true;
 }
 
-/* New settings may free events, so the quiet prefixes are forgotten. */
+/* New settings may free events, so the quiet prefixes, which reads skip, are forgotten. */
 static bool configure(struct group *group, struct span packed)
 {
     struct rec_group_config config;

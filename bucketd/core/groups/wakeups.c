@@ -1,10 +1,13 @@
-/* Each group with waiting consumers has a wakeup (wakeups.h): a queue of the netds' links, and a
- * timer.
+/* Tells blocked consumers when their group has something to deliver, so that nobody polls. It runs
+ * on the leader. Consumers wait in their nodes' netds, the processes that serve clients. Each group
+ * with waiting consumers has a *wakeup*: a queue of those netds' links, and a timer. A woken netd
+ * reads again, or *passes*. If it does neither within PATIENCE_NS, twice as many others are woken.
+ * New events find their wakeups by stream, or through `clues`, an index of the groups' filters.
  *
  * Whatever concerns the group only updates the wakeup's fields and sets the timer to now. `look`
- * then runs once, at the end of the turn, however many events have arrived. It computes when a read
- * will next find something. If that is now, it wakes the links that have waited longest, and takes
- * them off the queue. Otherwise it sets the timer to that time.
+ * then runs once, at the end of the turn (event-loop iteration), however many events have arrived.
+ * It computes when a read will next find something. If that is now, it wakes the links that have
+ * waited longest, and takes them off the queue. Otherwise it sets the timer to that time.
  *
  * No event is missed, because a wakeup stays due while `news_idx` exceeds `seen_idx`, and only a
  * read that has left nothing more raises `seen_idx`. A wakeup in vain only costs an empty read. */

@@ -3,13 +3,15 @@
  * names, event ids and pending events. A hold follows its entries:
  *
  * 1. Its ENTRY_PREPARE adds it, with a copy of its keys and acks after its struct.
- * 2. Its ENTRY_SETTLED sets settled_idx, which takes it out of the view HOLDS_NEWEST.
- * 3. The commit of the first entry puts it into HOLDS_COMMITTED, and that of the second frees it.
+ * 2. Its ENTRY_SETTLED sets settled_idx, which takes it out of the view HOLDS_NEWEST, by which the
+ *    leader decides.
+ * 3. The commit of the first entry puts it into HOLDS_COMMITTED, by which reads go, and that of the
+ *    second frees it.
  * 4. A truncation undoes 2 and then 1, from the end.
  *
  * Invariants: `all` is sorted by idx, and `settled` by settled_idx, so commits work at the lists'
- * heads and truncations at their tails. `count`, `bytes` and `room` sum the holds without a
- * settled_idx. */
+ * heads and truncations at their tails. `count`, `bytes` and `room` (the disk space that settling
+ * needs) sum the holds without a settled_idx. A *part* is a key's events in a hold. */
 #include "bucketd/core/holds/holds.h"
 
 #include <stdlib.h>

@@ -1,4 +1,5 @@
-/* Builds a sealed segment's further indexes (segment_files.h) in the background.
+/* Builds a sealed segment's optional indexes in the background: the kinds in `segment_files` that
+ * have a `build` function, such as the index of event types.
  *
  * A file is wanted when its segment's index files are written, and when a read finds it missing.
  * The wanted files form a stack, from which one job at a time is started. A failure of the disk

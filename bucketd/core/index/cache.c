@@ -1,6 +1,11 @@
-/* The index cache (cache.h has its invariants). All pages are in one dense list, so that eviction
- * can pick one at random. Each page knows its place in the list, and the last page fills the gap of
- * a removed one. */
+/* The index cache: one memory budget for the pages that a bucket's lookups keep of its index files,
+ * runs and tables. It does no I/O. A file's owner has a *slot* (a pointer) for each page, which the
+ * cache clears when it evicts the page. Only index_cache_evict evicts, so a page is valid until its
+ * next call.
+ *
+ * Eviction picks pages at random. A picked page loses one of its counted uses, and goes if it has
+ * none. An order by age would fail a walk over more pages than fit. All pages are in one dense
+ * list, in which each knows its place, and the last page fills the gap of a removed one. */
 #include "bucketd/core/index/cache.h"
 
 #include <stdlib.h>

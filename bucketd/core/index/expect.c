@@ -1,5 +1,7 @@
-/* A hint for the CPU's caches, ahead of a term's lookup in many index files. It reads only pages
- * that are in memory. */
+/* Prefetches into the CPU's cache the line of a segment's Bloom filter that a lookup of a *term*
+ * (the hash of a tag or an event type) will test. A search calls it for many segments first, so
+ * that their cache misses overlap. It is only a hint: it never reads the disk, and does nothing
+ * unless the filter's page is in the index cache. */
 #include "bucketd/core/index/bloom.h"
 #include "bucketd/core/index/file.h"
 #include "bucketd/core/index/terms.h"
@@ -15,7 +17,8 @@ void index_expect_term(const struct index *index, uint64_t term)
         offset < file->layout.page_crcs ? file->pages[offset / INDEX_PAGE] : NULL;
     if (page == NULL)
         return;
-    /* A page isn't aligned, so a line of the filter lies in two of the CPU's. */
+    /* A cached page isn't aligned, so a line of the filter may span two of the CPU's cache
+     * lines. */
     __builtin_prefetch(page);
     __builtin_prefetch(page->bytes + offset % INDEX_PAGE);
     __builtin_prefetch(page->bytes + offset % INDEX_PAGE + BLOOM_LINE_BYTES - 1);

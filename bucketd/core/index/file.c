@@ -1,6 +1,17 @@
-/* One index file (file.h): its header, its pages, and the entries in them. Nothing in a file is
- * believed before its page's CRC was checked, and no count or offset is used before it was compared
- * with the section it points into. */
+/* Reads one index file of a sealed segment, and gives checked access to its entries. The file has a
+ * header page, data pages, and a table of their CRCs. Opening verifies the header and the table.
+ * Nothing else is believed before its page's CRC was checked, and no count or offset is used before
+ * it was compared with the section it points into.
+ *
+ * Pages are loaded on demand, in one of two ways. For the bucket's lookups, they lie in the shared
+ * index cache (`pages`), which may evict them. For jobs and tools, they lie side by side (`bytes`),
+ * and a bitmap says which are checked. A read that must wait for the disk fails like a corrupt
+ * page, but sets `waits`, by which the caller tells the two apart.
+ *
+ * An entry describes a stream, a partition or a *term* (the hash of a tag or an event type), and
+ * has a list of its events' *positions*, which here are offsets in the segment. A list of one
+ * position is stored in the entry itself. A `bucket` here is a range of entries in the file's hash
+ * fanout. */
 #include "bucketd/core/index/file.h"
 
 #include <stdio.h>
@@ -109,7 +120,8 @@ enum err index_file_init(struct index_file *file, enum index_kind kind, struct s
     return ERR_OK;
 }
 
-/* Checks the header's page and makes room for what it announces. salt NULL: as the header says. */
+/* Checks the header's page and makes room for what it announces. If `salt` is NULL, the file may
+ * belong to any segment. */
 static enum err take_header(struct index_file *file, const uint8_t *page, uint64_t size,
                             const struct format_salt *salt)
 {
@@ -288,7 +300,8 @@ static bool is_popular(const struct index_file *file)
     return cached >= file->layout.pages / POPULAR_SHARE;
 }
 
-/* `more` may be negative, modulo 2^64. */
+/* Counts memory that the file holds outside the cache's pages. `more` may be negative, modulo
+ * 2^64. */
 static void hold(struct index_file *file, uint64_t more)
 {
     file->held += more;

@@ -1,4 +1,5 @@
-/* Lists what a sealed segment's index.eidx knows of its event ids. */
+/* Lists the hashes of a sealed segment's event ids, with the events' offsets, from its index file
+ * index.eidx. The lookup tables of ids are built from these lists. */
 #pragma once
 
 #include "bucketd/core/env.h"

@@ -1,5 +1,10 @@
-/* The inventory of one sealed segment (inventory.h). It reads only the ends of its files. Damage
- * anywhere else is found by the lookup that meets it, or by the scrubber. */
+/* Takes the inventory of one sealed segment, at or soon after a start: the size and edition
+ * (version) of its data file, which index files exist, the counts in their headers, and whether
+ * they were built from this data (`origin`). The bucket uses it to rebuild missing indexes and to
+ * note missing data.
+ *
+ * It reads only the ends of the files. Corruption anywhere else is found by the lookup that meets
+ * it, or by the scrubber. */
 #include "bucketd/core/index/inventory.h"
 
 #include "bucketd/core/index/file.h"

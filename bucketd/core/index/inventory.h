@@ -1,5 +1,6 @@
-/* The inventory of a sealed segment: which files it has, and what their headers say. A start takes
- * the inventory of the newest segments, and a job that of all others. */
+/* The inventory of a sealed segment: which files it has, and what their headers say. The bucket
+ * uses it to rebuild missing indexes, and to note missing data. A start takes the inventory of the
+ * newest segments, and a job that of all others. */
 #pragma once
 
 #include "bucketd/core/index/index.h"
@@ -8,7 +9,7 @@ struct segment_inventory {
     enum err data_err; /* the result of opening data.evts */
     uint64_t data_bytes;
     bool has_edition;
-    uint64_t edition; /* the edition in the segment's header */
+    uint64_t edition; /* the version of the segment's file, from its header */
     bool has_index;   /* All three index files exist. */
     bool has_counts;  /* false if the header of the index is damaged */
     struct index_counts counts;

@@ -2,7 +2,11 @@
  *
  * A job writes the files, while lookups go on using the index in memory. Only when the files are
  * written does the segment switch to them, and free the memory. After a failure it keeps the index
- * in memory, and the job is retried, so no lookup ever lacks an index. */
+ * in memory, and the job is retried, so no lookup ever lacks an index.
+ *
+ * A newly sealed segment gets its job at once (seal_start). An index that was rebuilt may have to
+ * wait for a running job (seal_soon), and `segments->waiting` is then its segment's number plus 1.
+ * seal_at_once writes in the caller's thread. */
 #include "bucketd/core/index/catalog.h"
 
 #include <stdlib.h>
@@ -146,8 +150,8 @@ static void seal_resume(struct job *base)
 }
 
 /* Replaces the index in memory by its files, unless writing them has failed (err), or opening them
- * fails. Within a lookup's attempt, opening would return ERR_AGAIN, so it is left to their first
- * use. */
+ * fails. During a non-blocking lookup (an *attempt* of the pager), opening would return ERR_AGAIN,
+ * so it is left to their first use. */
 static enum err sealed(struct segments *segments, struct segment *segment, enum err err)
 {
     segments_forget_files(segments, segment->number);

@@ -1,6 +1,10 @@
-/* Computes terms, and looks them up in a segment's index (terms.h), whether that is in memory
- * (term_table.h) or in the file tag.tidx. Both forms give a term's positions by number, so one
- * galloping search, index_seek_term, serves both. */
+/* Computes *terms*, the 64-bit hashes by which events with tags are indexed, and looks them up in a
+ * segment's index. Such an event has a term for its type (`name`), and two for each tag: with and
+ * without its partition key. An event without tags has none. A term leads to ascending *positions*,
+ * which are offsets in the segment. Terms may collide, so a position is only a candidate.
+ *
+ * The index is in memory (term_table.h) or in the file tag.tidx. Both forms give a term's positions
+ * by number, so one galloping search, index_seek_term, serves both. */
 #include "bucketd/core/index/terms.h"
 
 #include <xxhash.h>
@@ -11,7 +15,8 @@
 #include "common/event_tags.h"
 #include "common/stream_name.h"
 
-/* A cluster whose id begins with these bytes has narrow terms (term_space_narrow). */
+/* A cluster whose id begins with these bytes has terms of only 8 bits, so that tests meet
+ * collisions often (term_space_narrow). */
 #define NARROW_MARK "8bitterm"
 #define NARROW_MASK (0xffULL << 56)
 /* A walk outside the index cache keeps the pages of so many terms in memory. */

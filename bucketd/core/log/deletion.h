@@ -1,4 +1,5 @@
-/* What a deletion does to one stream, as its event stores it (MORE_DELETES in event.h):
+/* The record of what a deletion does to one stream. The event that logs the deletion stores it
+ * (MORE_DELETES in event.h), with varints for numbers that have no width here:
  *
  *   stream's length u8 | stream | partition key | next | first before | by how much it rises |
  *   erased below | count | number of versions | versions, u64 each
@@ -20,7 +21,8 @@ struct deletion {
 };
 
 void deletion_write(struct buf *out, const struct deletion *deletion);
-/* Takes the next one off the list. False: there is none, or no deletion has such bytes. */
+/* Takes the next deletion off the list. Returns false at the list's end, or if the bytes are
+ * malformed. */
 bool deletion_next(struct span *list, struct deletion *ret_deletion);
 
 static inline size_t deletion_version_count(struct span versions)
@@ -38,7 +40,7 @@ static inline bool deletion_erases(const struct deletion *deletion)
     return deletion->erased_below > 0 || deletion->versions.len > 0;
 }
 
-/* Whether this version of its stream is trimmed or erased afterwards. */
+/* Tells whether this version of the stream is trimmed or erased after the deletion. */
 bool deletion_takes(const struct deletion *deletion, uint64_t version);
-/* The first such version from this one on; UINT64_MAX: there is none. */
+/* Returns the first such version from this one on, or UINT64_MAX if there is none. */
 uint64_t deletion_next_taken(const struct deletion *deletion, uint64_t version);

@@ -1,10 +1,15 @@
-/* The kinds of log entries and their properties, from entry_kinds.def. */
+/* The kinds of log entries and their properties, generated from the rows of entry_kinds.def:
+ *
+ *   name, label  name the kind in `sierradb dump --json`, and in its text
+ *   of_raft      Raft needs the entry to make progress, so a follower takes it even without room
+ *   is_data      a log that has such an entry doesn't count as unused
+ *   has_content  the entry holds users' bytes outside of events, which an erasure must reach */
 #pragma once
 
 #include <stdbool.h>
 
-/* One byte, as it is stored and sent. One from another node may have any value until it is decoded.
- */
+/* A kind is one byte, as it is stored and sent. A kind from another node may have any value until
+ * its entry is decoded. */
 enum __attribute__((packed)) entry_kind {
 #define ENTRY(kind, byte, ...) kind = (byte),
 #include "bucketd/core/log/entry_kinds.def"
@@ -17,7 +22,8 @@ struct entry_traits {
     bool of_raft, is_data, has_content;
 };
 
-/* Empty for a byte that is no entry's. Inline, so that a test of one property is a comparison. */
+/* Returns empty traits for a byte that is no kind. It is inline, so that a test of one property is
+ * a comparison. */
 static inline __attribute__((always_inline)) struct entry_traits entry_traits(unsigned byte)
 {
     switch (byte) {

@@ -1,10 +1,22 @@
-/* Writes and reads the bytes of ENTRY_PREPARE and ENTRY_SETTLED. */
+/* Encodes and decodes the two log entries of a two-phase commit. ENTRY_PREPARE holds a bucket's
+ * share of the transaction (`keys`) and its acknowledgements for consumer groups (`acks`).
+ * ENTRY_SETTLED has the outcome. Each record is `crc | length | kind | term | body`, with these
+ * bodies:
+ *
+ *   prepare  struct stored_prepare | allowance_ms | events_in_all | keys | acks
+ *   emptied  struct stored_prepare | allowance_ms | events_in_all | chain u64
+ *   settled  transaction id | committed u8 | changes of consumer groups
+ *
+ * Other numbers are varints, and `keys` and `acks` begin with their lengths. Compaction *empties* a
+ * settled prepare, to remove its content. The record then stores the value that the log's hash
+ * chain had after it, which can't be computed any more. The readers check bounds and ranges, but
+ * not the CRC. */
 #include "bucketd/core/log/prepare.h"
 
 #include "bucketd/core/log/event.h"
 #include "common/varint.h"
 
-/* What both forms of a prepare begin with. */
+/* Both forms of a prepare begin with this. */
 struct __attribute__((packed)) stored_prepare {
     uint8_t emptied;
     uint64_t position;
@@ -107,7 +119,8 @@ static void write_head(struct buf *out, const struct prepare *prepare, bool empt
     varint_append(out, prepare->events_in_all);
 }
 
-/* What stands behind the term; nothing, where the record isn't exactly one of this kind. */
+/* Returns a reader of the bytes after the term. It is empty unless `record` is exactly one record
+ * of this kind. */
 static struct varint_reader body_of(struct span record, enum entry_kind kind)
 {
     struct varint_reader at = {.at = record.ptr, .end = record.ptr + record.len};
@@ -122,7 +135,7 @@ static struct varint_reader body_of(struct span record, enum entry_kind kind)
 
 uint64_t prepare_settle_bound(const struct prepare *prepare)
 {
-    const uint64_t batches = 1024; /* their marks, the settled entry, a bound and a new term */
+    const uint64_t batches = 1024; /* batch headers, the settled entry, a bound and a new term */
     return prepare->keys.len + 2 * prepare->acks.len +
            (uint64_t)prepare->events_in_all * EVENT_BYTES_BOUND + batches;
 }

@@ -1,4 +1,5 @@
-/* The two entries of a transaction over several keys. Only prepare.c knows their bytes:
+/* The two log entries of a two-phase commit, which a transaction over several partition keys needs.
+ * Only prepare.c knows their bytes:
  *
  *   ENTRY_PREPARE  term | emptied u8 | position u64 | transaction id | commit event's id |
  *                  deadline u64 | allowance | events in all |
@@ -6,7 +7,8 @@
  *   ENTRY_SETTLED  term | transaction id | committed u8 | changes of consumer groups
  *
  * A prepare is open from its entry to the ENTRY_SETTLED with its transaction id. From then on its
- * content is dead, and compaction may empty it: it keeps the chain that was behind it. */
+ * content is dead, and compaction may empty it: the record then stores the value that the log's
+ * hash chain had after it. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
@@ -27,33 +29,35 @@ struct settled {
     struct span changes; /* of consumer groups; wal_entry_changes returns them too */
 };
 
-/* For wal_fits. */
+/* The most bytes that a prepare takes without its keys and acks, for wal_fits. */
 #define WAL_PREPARE_BYTES_BOUND 112U
 static inline uint64_t prepare_bound(const struct prepare *prepare)
 {
     return WAL_PREPARE_BYTES_BOUND + prepare->keys.len + prepare->acks.len;
 }
-/* What its parts and its settled entry add to the log at most, with the batches that they are in.
- */
+/* Returns the most bytes that settling this prepare adds to the log: its events, its settled entry,
+ * and the batches that they are in. */
 uint64_t prepare_settle_bound(const struct prepare *prepare);
 
 #define WAL_SETTLED_BOUND (WAL_GROUP_BOUND + sizeof(struct uuid) + 1U) /* and the changes */
 
-/* After wal_fits. They return the idx. *ret_entry is valid until the next append. */
+/* Call these after wal_fits. They return the entry's index. *ret_entry is valid until the next
+ * append. */
 uint64_t wal_append_prepare(struct wal *wal, const struct prepare *prepare,
                             struct wal_entry *ret_entry);
 uint64_t wal_append_settled(struct wal *wal, const struct settled *settled,
                             struct wal_entry *ret_entry);
 
-/* Append what stands behind the term, as batch_add_short and rewrite_add_short take it. */
+/* These append the bytes after the term, as batch_add_short and rewrite_add_short take them. */
 void prepare_write_body(struct buf *out, const struct prepare *prepare);
 void settled_write_body(struct buf *out, const struct settled *settled);
-/* Appends the whole record, but for its CRC, that is left of a prepare. chain: behind it. */
+/* Appends the whole record of an emptied prepare, with a CRC of 0. `chain` is the log's hash chain
+ * after the prepare. */
 void prepare_write_emptied(struct buf *out, const struct prepare *prepare, uint64_t term,
                            uint64_t chain);
 
-/* `record` is exactly one, such as wal_entry.bytes; the spans are views into it. Its CRC isn't
- * checked. False: it is of another kind, or malformed. ret_chain may be NULL, and gets 0 unless the
- * prepare is emptied. */
+/* `record` must be exactly one record, such as wal_entry.bytes, and the spans are views into it.
+ * Its CRC isn't checked. Both return false if it is of another kind, or malformed. ret_chain may be
+ * NULL, and gets 0 unless the prepare is emptied. */
 bool prepare_read(struct span record, struct prepare *ret_prepare, uint64_t *ret_chain) MUST_CHECK;
 bool settled_read(struct span record, struct settled *ret_settled) MUST_CHECK;

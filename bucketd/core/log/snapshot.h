@@ -22,14 +22,15 @@ struct snapshot_kind {
     uint64_t magic, bytes_max;
 };
 
-/* A file's bytes are made in an empty buffer, between these two. The header has the magic, and the
- * segment's last entry. salt: with the segment. */
+/* To make a file, call snapshot_begin on an empty buffer, append the body, and call snapshot_seal.
+ * The header must have the magic and the segment's last entry, and `salt` must name the segment. */
 void snapshot_begin(struct buf *out, const struct snapshot_header *header);
 void snapshot_seal(struct buf *out, const struct format_salt *salt);
 
-/* Takes a file whose checksum is right. False: its content isn't. */
+/* Loads a file whose checksum is right. Returns false if its content is malformed. */
 typedef bool snapshot_loader(void *ctx, const struct snapshot_header *header, struct span body);
-/* *ret_end has no term. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO. */
+/* Reads the file of salt->segment, and passes it to `load`. *ret_end gets the segment's last entry,
+ * without its term. The errors are ERR_NOTFOUND, ERR_CORRUPT and ERR_IO. */
 enum err snapshot_read(struct disk *disk, const struct format_salt *salt,
                        const struct snapshot_kind *kind, snapshot_loader *load, void *ctx,
                        struct wal_point *ret_end) MUST_CHECK;
@@ -47,8 +48,8 @@ struct snapshot_replay {
     const struct wal_point *before; /* what the segment must follow; NULL: anything */
 };
 
-/* Shows a segment's entries up to the first that is missing. ERR_CORRUPT: one is; ERR_INVALID: it
- * doesn't follow `before`; the errors of wal_scan_segment. */
+/* Delivers a segment's entries up to the first that is missing, and returns ERR_CORRUPT if one is.
+ * ERR_INVALID: the segment doesn't follow `before`. Other errors are those of wal_scan_segment. */
 enum err snapshot_replay(struct disk *disk, const struct wal_config *config, uint64_t segment,
                          const struct snapshot_replay *replay,
                          struct wal_scan_result *ret_result) MUST_CHECK;

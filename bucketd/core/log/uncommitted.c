@@ -1,4 +1,11 @@
-/* Items stand back to back: a struct frame, the head, the body. */
+/* A FIFO queue of items that belong to uncommitted log entries, ordered by entry index. Deletions
+ * and consumer groups queue the effects that wait for a commit, and timers their undo records. A
+ * commit takes items from the front, and a truncation of the log (`cut`) drops them from the back.
+ *
+ * Items lie back to back in one buffer: a struct frame, then two byte strings of the owner, `head`
+ * and `body`. Taking an item only advances the offset `taken`, so its views stay valid. The rest is
+ * moved to the front once more than half is taken, which keeps the amortised cost constant. An
+ * empty queue keeps at most KEEP_BYTES of memory. */
 #include "bucketd/core/log/uncommitted.h"
 
 #define KEEP_BYTES (1U << 20)

@@ -1,4 +1,6 @@
-/* What entries of the log will do once they are committed, in their order. */
+/* A FIFO queue of items that belong to uncommitted log entries, such as the effects that wait for
+ * their commit. Items are in the order of their entries. A commit takes them from the front, and a
+ * truncation of the log drops them from the back. */
 #pragma once
 
 #include "common/buf.h"
@@ -6,7 +8,7 @@
 /* Zeroed is empty. */
 struct uncommitted {
     struct buf bytes;
-    size_t taken; /* so many of them have left */
+    size_t taken; /* the items in so many of the first bytes were taken */
 };
 
 /* Head and body mean what their owner likes; neither is aligned. Those that are returned are views,
@@ -16,11 +18,11 @@ struct uncommitted_item {
     struct span head, body;
 };
 
-/* Leaves it empty. */
+/* Frees the memory, and leaves the queue empty. */
 void uncommitted_release(struct uncommitted *queue);
-/* Copies the item. Its idx isn't below that of any other. */
+/* Copies the item to the back. Its idx must not be below that of any other. */
 void uncommitted_push(struct uncommitted *queue, const struct uncommitted_item *item);
-/* The entries from this one on are gone. */
+/* Drops the items of the entries from this one on. */
 void uncommitted_cut(struct uncommitted *queue, uint64_t from_idx);
 /* Takes the oldest item, if it is committed. Call it until it is false: that frees their memory. */
 bool uncommitted_take(struct uncommitted *queue, uint64_t commit_idx,

@@ -1,8 +1,21 @@
-/* The scheduler of runs and tables (scheduler.h has its invariants). Each turn takes these steps:
+/* Schedules the background jobs on one set of derived files: a bucket's sorted runs, or its lookup
+ * tables of one kind. The files' owner plans and does each job, through `ops`. One job runs at a
+ * time, and the kinds have this priority:
+ *
+ *   erase   takes deleted content out of the files; a sweep always follows
+ *   sweep   removes the leftovers, which are the files that the owner doesn't list
+ *   merge   writes a piece of a new file, never while there are leftovers
+ *   check   reads the files, to find corruption
+ *
+ * All but the sweep are rate-limited. A failed sweep or merge is retried with backoff. The files
+ * can be rebuilt, so they give up their disk space (*room*) when the log needs it.
+ *
+ * Each turn (event-loop iteration) takes these steps:
  *   1. It drops all files if the disk is nearly full.
  *   2. It lets the owner end merges and forget dropped files.
  *   3. If no job runs, it starts the most urgent one that is due.
- *   4. If none is left, it tells the log that its room was made. */
+ *   4. If no job runs even then, and the log has asked for room, it tells the log that this was
+ *      made. */
 #include "bucketd/core/merges/scheduler.h"
 
 #include <inttypes.h>
@@ -98,7 +111,8 @@ void scheduler_drop_for_room(struct scheduler *scheduler)
               ops->removal_effect);
 }
 
-/* The log may have looked before the last sweep had ended. */
+/* The log may have found the disk full just before the last sweep ended. So such a sweep also
+ * counts as making room, and the log tries again. */
 bool scheduler_make_room(struct scheduler *scheduler)
 {
     const bool sweeps =

@@ -1,6 +1,9 @@
-/* The block cache (cache.h): a fixed number of frames, which a hash table with linear probing finds
- * by segment and block. When no frame is free, a clock hand evicts the next one without a recent
- * hit.
+/* The block cache, which keeps blocks of the log's segment files in memory, and does no I/O. It has
+ * a fixed number of frames, which a hash table with linear probing finds by segment and block. When
+ * no frame is free, a clock hand evicts the next one without a recent hit.
+ *
+ * A bitmap of *marks* follows each block's bytes. A mark says that the event beginning there needs
+ * no checksum test: it was verified, or this process wrote it (cache_extend).
  *
  * Invariants:
  * - A frame is in the table exactly while it has bytes, and the table is at most half full.
@@ -17,7 +20,7 @@
 struct frame {
     uint64_t segment;
     uint64_t block;
-    uint8_t *bytes; /* the block, followed by its marks; NULL if the frame is free */
+    uint8_t *bytes;     /* the block, followed by its marks; NULL if the frame is free */
     uint32_t known;     /* bytes known from the block's start */
     uint32_t next_free; /* links the free frames, up to NO_FRAME */
     bool referenced;    /* hit since the hand last passed */

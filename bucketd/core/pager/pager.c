@@ -1,4 +1,9 @@
-/* Runs attempts, collects their misses, and reads those in jobs (pager.h).
+/* The pager reads a bucket's files without blocking the bucket's thread. Work that may need the
+ * disk runs as an *attempt*, between pager_enter and pager_leave. In an attempt, a read returns
+ * what the kernel's page cache has, or else notes a *miss* and returns ERR_AGAIN. One job in
+ * another thread then reads all misses, and the work is attempted again with those ranges
+ * (*extents*) at hand. Outside of attempts, reads block. A *wait* is one piece of work's state
+ * across its attempts.
  *
  * A wait goes round this cycle until an attempt ends without a miss:
  *

@@ -1,11 +1,16 @@
-/* Logs of different births never mix. A log's birth is the chain of the entry with which its first
- * leader began: that entry names the disks, so it is different each time.
+/* Keeps replicas from mixing two logs of one bucket that were bootstrapped independently. A log's
+ * *birth* is its bootstrap id: the hash chain at LOG_BEGUN_IDX, the entry with which its first
+ * leader began. That entry names the disks, so the id is different each time. 0 means unknown.
  *
- * If all first holders of a bucket lose their disks, and hear of no other node, they found the
- * bucket anew, in a higher term. But in a cluster that has grown, other nodes may have the real
- * log. So a replica takes no message from a rival: a replica of another birth. A log that has grown
- * beyond the first holders goes on. One that hasn't stands still as soon as it meets such a rival.
- * Both may have acknowledged events, so neither is set aside: the operator decides.
+ * A log has *grown* if this replica or a voter is outside the bucket's initial nodes. If all
+ * initial nodes lose their disks, and hear of no other node, they bootstrap the bucket anew, in a
+ * higher term. But in a cluster that has scaled out, other nodes may have the real log. So a
+ * replica takes no message from a *rival*: a replica of another birth, where at least one of the
+ * two logs has grown.
+ *
+ * A log that has grown goes on. One that hasn't stops serving and voting (`anew`) as soon as a
+ * rival's heartbeat (`tick`) shows a committed birth. Both may have acknowledged events, so neither
+ * is quarantined: the operator decides.
  *
  * Where neither log has grown, the majority's is the right one (members_disown). */
 #include "bucketd/core/log/history.h"
@@ -35,8 +40,9 @@ void birth_read(struct raft *raft)
     history_release(&read);
 }
 
-/* The end of the first batch that calls that entry committed. No cut behind it concerns the entry,
- * so a start needn't go through the whole first segment. */
+/* Returns the end of the first batch whose header says that LOG_BEGUN_IDX is committed, or else the
+ * log's durable end. No later truncation concerns that entry, so a start needn't read the whole
+ * first segment. */
 static struct lsn find_committed(const struct raft *raft)
 {
     struct format_salt salt = wal_salt(&raft->config.wal, 0);
@@ -101,8 +107,8 @@ static void on_rival_tick(struct raft *raft, struct peer *peer, const struct msg
                       "help=\"see `sierradb cluster status`\"",
                       peer->node);
     } else if (!tick->leads && tick->health != HEALTH_WHOLE && tick->term > wal_term(raft->log)) {
-        /* It stands still. Nodes look for the leader of the highest term that they have heard of.
-         */
+        /* The rival has stopped. Nodes look for the leader of the highest term that they have heard
+         * of, so this replica adopts the rival's term. */
         (void)!raft_adopt_term(raft, tick->term);
     }
 }

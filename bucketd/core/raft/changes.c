@@ -1,13 +1,20 @@
-/* The leader changes the voters until they are the wanted nodes, on the disks that these have now.
- * Nothing is stored about a move but the CONFIG entries, so the next leader goes on where this one
- * ended.
+/* Raft's membership changes. The leader changes the voters, step by step, until they are the
+ * *wanted* nodes (the target placement), on the disks that these have now. A voter is a node
+ * together with a disk id, so a node with a new disk must be removed and added again. Nothing is
+ * stored about a move but the CONFIG entries, so the next leader goes on where this one ended.
  *
- * One CONFIG at a time, and only after an entry of the leader's own term is committed (Raft, 4.1,
- * as corrected by its author). It differs from the last one by one voter, so that their majorities
- * share a voter. The exception is the step from one voter to three (members_sendable_idx). */
+ * Each step is the first of these that applies:
+ *   1. Remove a voter that has lost its log, or has asked to leave.
+ *   2. Add a wanted node that has caught up as a learner (*newcomer*).
+ *   3. Remove an unwanted voter, once a learner is ready or all wanted nodes vote.
+ *
+ * Only one CONFIG is uncommitted at a time, and only after an entry of the leader's own term is
+ * committed (Raft, 4.1, as corrected by its author). It differs from the last one by one voter, so
+ * that their majorities share a voter. The exception is the step from one voter to three, which the
+ * leader sends only once it is durable on its own disk (members_sendable_idx). */
 #include "bucketd/core/raft/internal.h"
 
-/* Fewer voters survive no failure, so they are never made fewer just because one isn't wanted. */
+/* Fewer voters survive no failure, so step 3 never goes below this number. */
 #define VOTERS_MIN 3u
 
 static bool may_change(const struct raft *raft);
@@ -48,8 +55,9 @@ static bool may_change(const struct raft *raft)
     return settled && committed;
 }
 
-/* A voter that has lost its disk goes at once; one that asks to be let go, if it can be spared. The
- * second of two stays until a third one votes: else appends would be acknowledged on one disk. */
+/* A voter that has lost its disk, or has come back with less than it had (`old_copy`), goes at
+ * once. One that asks to leave goes if it can be spared. The second of two stays until a third one
+ * votes, if three are wanted: otherwise appends would be acknowledged on one disk. */
 static const struct peer *find_lost(const struct raft *raft, uint64_t now)
 {
     bool may_go = wal_voters(raft->log)->count > 2 || raft->wanted.count < VOTERS_MIN;
@@ -65,7 +73,7 @@ static const struct peer *find_lost(const struct raft *raft, uint64_t now)
     return NULL;
 }
 
-/* The wanted nodes that could vote from now on. */
+/* Lists the wanted learners that could vote from now on, and returns their number. */
 static uint32_t find_ready(struct raft *raft, uint64_t now,
                            const struct peer *ret_ready[static REPLICAS_MAX])
 {
@@ -79,8 +87,9 @@ static uint32_t find_ready(struct raft *raft, uint64_t now,
     return count;
 }
 
-/* It keeps its log, and has said so after the last moment at which it could be told to go: by an
- * earlier leader, or by this one. */
+/* Tells whether the peer keeps its log, and has said so after the last moment at which it could be
+ * told to go, by an earlier leader or by this one. `echoed` is the last of this replica's
+ * heartbeats (ticks) that the peer has confirmed. */
 static bool stays(const struct raft *raft, const struct peer *peer)
 {
     return is_kept(peer) && peer->term == wal_term(raft->log) && peer->echoed > peer->unwanted_tick;
@@ -122,7 +131,8 @@ static bool all_wanted_vote(struct raft *raft, uint64_t now)
     return true;
 }
 
-/* Silent voters go first, this one last: it hands over, and the next leader takes it out. */
+/* Silent voters go first, and the leader last: it transfers leadership, and the next leader removes
+ * it. */
 static void drop_unwanted(struct raft *raft, uint64_t now)
 {
     const struct peer *found = NULL;
@@ -138,7 +148,8 @@ static void drop_unwanted(struct raft *raft, uint64_t now)
         election_leave(raft, now);
 }
 
-/* What the peer told before this leader's time may be older than the configuration. */
+/* Tells whether the peer is alive, and has answered a heartbeat of this leadership. What it told
+ * before that may be older than the configuration. */
 static bool is_current(const struct raft *raft, const struct peer *peer, uint64_t now)
 {
     return peer->echoed > raft->leading.since_tick && peer->disk_id != 0 &&
@@ -150,7 +161,8 @@ static bool is_kept(const struct peer *peer)
     return !peer->old_copy && peer->health != HEALTH_GIVEN_UP;
 }
 
-/* Without this voter, enough of the others are alive and have all committed entries. */
+/* Tells whether the voters without this one have a quorum that is alive and has all committed
+ * entries. */
 static bool others_suffice(const struct raft *raft, uint32_t node, uint64_t now)
 {
     uint32_t count = members_self_is_voter(raft);
@@ -169,7 +181,7 @@ static void take_in(struct raft *raft, const struct peer *const *peers, uint32_t
     if (wal_fits(wal, WAL_CONFIG_BOUND, ROOM_MUST) != ERR_OK)
         return;
     pair_put_writer_first(raft, &voters);
-    /* The CONFIG's idx: it was never used for these nodes. */
+    /* A new voter's generation is the CONFIG's index, which was never used for these nodes. */
     uint32_t generation = (uint32_t)(wal_last_idx(wal) + 1);
     for (uint32_t i = 0; i < count; i++) {
         voters.list[voters.count++] = (struct wal_voter){

@@ -1,18 +1,24 @@
-/* A bucket that was made with two replicas. Both have every committed entry, so when one loses its
- * log, the other loses nothing by going on alone. It elects itself, and begins its term with a
- * CONFIG that names only itself. Every quorum of the two has its vote, so nobody else leads in that
- * term.
+/* Extends Raft for a bucket that was created with two replicas, so that it survives the loss of one
+ * disk. Both replicas have every committed entry, so when one loses its log, the other loses
+ * nothing by going on alone. It elects itself, and begins its term with a CONFIG entry that names
+ * only itself. Every quorum of the two has its vote, so nobody else leads in that term. This file
+ * detects the loss, and limits which entries a leader may send.
  *
- * That holds only if the two were still the voters when the log was lost. So a third voter gets the
- * CONFIG that names it only after both of them: it can't commit anything with one of the two while
- * the other still takes itself for one of a pair. */
+ * That is safe only if the two were still the voters when the log was lost. So a third voter gets
+ * the CONFIG that names it only after both of them: it can't commit anything with one of the two
+ * while the other still takes itself for one of a pair.
+ *
+ * A voter is a node together with a disk id, and peers report their disks in heartbeats (*ticks*).
+ * A voter that joins gets the index of that CONFIG as its `generation`. */
 #include "bucketd/core/raft/internal.h"
 
 static bool is_of_two(const struct raft *raft);
 static const struct peer *peer_of(const struct raft *raft, uint32_t node);
 static bool third_waits(const struct raft *raft, const struct peer *peer);
 
-/* Another disk that has entries proves nothing: it may be this log that is outdated. */
+/* Returns the partner if it has surely lost its log: its disk has come back with less than it had
+ * (`old_copy`), or it has another disk without a log. Another disk that has entries proves nothing,
+ * because it may be this log that is outdated. */
 const struct peer *pair_lost_partner(const struct raft *raft)
 {
     const struct wal *wal = raft->log;
@@ -66,8 +72,10 @@ uint64_t raft_sendable_idx(const struct raft *raft, uint32_t node)
                                             : wal_commit_idx(raft->log);
 }
 
-/* The voters are the CONFIG's writer, its partner, and the third. A partner that has lost its log
- * or can't append to it won't go on alone, and isn't waited for. */
+/* Tells whether this peer is a third voter that must wait until the partner has the CONFIG that
+ * adds it. The voters are in this order: the CONFIG's writer (pair_put_writer_first), its partner,
+ * and the third. A partner that has lost its log or can't append to it won't go on alone, and isn't
+ * waited for. */
 static bool third_waits(const struct raft *raft, const struct peer *peer)
 {
     const struct wal_voters *voters = wal_voters(raft->log);
@@ -89,7 +97,7 @@ static bool is_of_two(const struct raft *raft)
     return raft->config.wal.replica_count == 2;
 }
 
-/* NULL: it is this replica. */
+/* Returns NULL if the node isn't a peer, as for this replica itself. */
 static const struct peer *peer_of(const struct raft *raft, uint32_t node)
 {
     for (uint32_t i = 0; i < raft->peer_count; i++) {

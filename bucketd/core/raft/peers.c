@@ -1,6 +1,11 @@
-/* Which nodes a replica talks to: the voters of its log, the wanted nodes, and guests. A guest is
- * any other node that sends ticks: a leader that this log doesn't name yet, or a copy that is to
- * go. It is forgotten when it has been silent for long. */
+/* Keeps the table of the nodes that a Raft replica talks to: the voters of its log, the *wanted*
+ * nodes (the target placement, which netd sends), and *guests*. A guest is any other node that
+ * sends heartbeats (ticks): a leader that this log doesn't name yet, or a replica that is to be
+ * removed. It is forgotten when it has been silent for long. Messages of nodes outside the table
+ * are dropped.
+ *
+ * If the table is full, a voter, a wanted node or a leader evicts the guest that has been silent
+ * longest. */
 #include "bucketd/core/raft/internal.h"
 
 #include "common/assert.h"
@@ -76,7 +81,8 @@ static void add(struct raft *raft, uint32_t node)
     raft->moved_ns = raft->env->ops->now_ns(raft->env); /* ticks leave at their full rate */
 }
 
-/* There is one where all places are taken. */
+/* A full table has a guest, because ENV_PEERS_MAX exceeds the voters and the wanted nodes
+ * together. */
 static struct peer *quietest_guest(struct raft *raft)
 {
     struct peer *found = NULL;

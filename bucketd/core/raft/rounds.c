@@ -1,4 +1,5 @@
-/* Decides when the leader begins a round: one batch of entries that each replica syncs once.
+/* Decides when the Raft leader begins a round: one batch of entries that each replica syncs
+ * once.
  *
  * Cost follows rounds, not entries. Every node sends appends of its own, and each frame would
  * otherwise cost a sync on all replicas. So two rules let entries gather:
@@ -11,7 +12,8 @@
  */
 #include "bucketd/core/raft/internal.h"
 
-/* No wait is longer than this. */
+/* No wait is longer than WAIT_NS_MAX. Rule 1 waits at most QUEUED_TIMES the time in queues, plus
+ * the quickest round's time divided by LEAST_PART. */
 #define WAIT_NS_MAX  20000000U
 #define QUEUED_TIMES 3U
 #define LEAST_PART   16U

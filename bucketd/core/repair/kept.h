@@ -1,6 +1,7 @@
-/* The prepares that a round of compaction must leave whole, because no committed ENTRY_SETTLED had
- * ended them when their segments were sealed. The struct is a read-only view, so jobs may use
- * it. */
+/* The prepares of two-phase commits whose content a pass of compaction must keep, because no
+ * committed ENTRY_SETTLED had ended them when their segments were sealed. Compaction empties all
+ * other prepares, since they hold copies of events that may be erased. The struct is a read-only
+ * view, so jobs may use it. */
 #pragma once
 
 #include "common/buf.h"

@@ -1,4 +1,9 @@
-/* Purges a damaged segment (purge.h) in three passes:
+/* Takes erased content out of a corrupt segment that no other replica can repair (a *purge*), in
+ * background jobs. The file is copied batch by batch. Intact (*whole*) records are copied, or
+ * *emptied* if they are in the `plan` of deleted events. Damaged bytes are copied, and zeroed only
+ * where the old index says that they are a deleted event's content. So all else that could be read
+ * still can, and the corruption is reported as before. A *mark* is a batch's header. There are
+ * three passes:
  * 1. PURGE_LOCATES notes each stretch of bytes that is no whole record. The old index then tells
  *    which events lie in those stretches (unreadable.h).
  * 2. PURGE_LOOKS stops at the first byte that would change. If there is none, the purge is

@@ -1,16 +1,23 @@
-/* Schedules the rounds of compaction (reclaim.h), and drives each through its phases.
+/* Schedules and drives compaction (*reclaim*), which takes deleted content off this replica's disk.
+ * A *round* is one pass, and carries out all deletions that are committed when it begins. Erased
+ * content must go. Trimmed events go where that frees enough space, or where they may have tags and
+ * the round has erasures (`minds_tags`), since an erasure by tag can't find them any more.
  *
  * A new deletion makes a round due after half of `within_ns`, which leaves the other half for the
  * work. A round is due at once when the tables of deletions are half full.
  *
  *   LEAVE -> RUNS -> for each segment: PLAN [-> EMPTY -> RELEASE] -> NOTE
  *
- * Planning runs in the core's thread, in short steps. All other work on files runs in one job at a
- * time, paced by `bytes_per_s`. While a job runs, reclaim_turn leaves the round alone.
+ * LEAVE waits for the log to seal its newest segment. RUNS takes content out of the sorted runs,
+ * which are derived copies of segments. PLAN lists a segment's deleted events, EMPTY writes its new
+ * file, and RELEASE frees the old one. NOTE records the round in a file. Planning runs in the
+ * core's thread, in short steps. All other work on files runs in one job at a time, paced by
+ * `bytes_per_s`. While a job runs, reclaim_turn leaves the round alone.
  *
  * Invariants:
- * - A segment's new file takes its place only after the runs and the tables of terms have lost the
- *   same content. A trimmed event that left its segment first could never be found in them again.
+ * - A segment's new file takes its place only after the runs and the lookup tables of tags
+ *   (`terms`) have lost the same content. A trimmed event that left its segment first could never
+ *   be found in them again.
  * - A round is recorded only if no segment has failed. After a failure it still goes through the
  *   other segments, and the next round plans the whole log. */
 #include "bucketd/core/repair/reclaim.h"
@@ -31,7 +38,8 @@
 #define REST_NS     1000000U
 /* A round without erasures leaves the newest segment only if that is at least 1/LEFT_PART full. */
 #define LEFT_PART 16U
-/* A checkpoint comes after this many events of `$deletions`. */
+/* A *checkpoint* comes after this many events of `$deletions`, the stream that logs deletions. It
+ * is a round with only NOTE, which keeps short what a start must read of that stream. */
 #define CHECKPOINT_EVENTS 8192U
 
 static void begin_round(struct reclaim *reclaim);
@@ -164,10 +172,10 @@ static void begin_round(struct reclaim *reclaim)
     begin_scope(reclaim);
 }
 
-/* Chooses the first segment of the scope (scope.h). Trimmed events in the log's newest segment had
- * to wait, whenever they were trimmed. A round with trims therefore plans all segments since the
- * last such round. A round that minds tags needs all trims since the last round with erasures,
- * including those that rounds in between have left. */
+/* Chooses the first segment of the scope, which is the segments that the round must plan. Trimmed
+ * events in the log's newest segment had to wait, whenever they were trimmed. A round with trims
+ * therefore plans all segments since the last such round. A round that minds tags needs all trims
+ * since the last round with erasures, including those that rounds in between have left. */
 static void begin_scope(struct reclaim *reclaim)
 {
     struct deletions *deletions = reclaim->config.deletions;
@@ -283,7 +291,7 @@ static void step(struct reclaim *reclaim, uint64_t now)
 }
 
 /* Lists the prepares that must keep their content. The round's segments are sealed, so each of
- * their prepares either has a hold, or is settled for good. */
+ * their prepares either has a hold (it is still open), or is settled for good. */
 static void keep_open_prepares(struct reclaim *reclaim)
 {
     const struct holds *holds = reclaim->config.holds;

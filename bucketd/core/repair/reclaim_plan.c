@@ -1,4 +1,7 @@
-/* Plans one segment (reclaim_plan.h) by a walk over the streams in its index.
+/* Lists the deleted events of one segment (its *plan*) for a pass of compaction (a *round*), by a
+ * walk over the streams in the segment's index. It runs in the bucket's thread, in small steps. A
+ * random sample of the trimmed events lets the caller estimate what a rewrite would free. A round
+ * *minds tags* if it must remove all trimmed events of segments with tags.
  *
  * A stream's deleted events are a prefix of its versions, and single versions that were erased by
  * id. The prefix ends at the greater of the erased bound and the stream's first version after

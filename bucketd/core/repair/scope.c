@@ -1,8 +1,16 @@
-/* Finds the scope of a round (scope.h), one index lookup for each step, so that the core's thread
- * can rest between steps, and retry one after the pager's ERR_AGAIN.
+/* Finds the *scope* of a pass of compaction: the segments that may have deleted events, so that a
+ * pass's cost doesn't grow with the log. The scope has all segments from `from` on, and the earlier
+ * ones in `marks`. `touched` has the streams with deletions, and their deleted versions.
  *
- * list_stream is step 1, and follow_stream is step 2. Both change the scope only after their lookup
- * has succeeded. Any other failure zeroes the scope, which makes it the whole log. */
+ * 1. If the caller asks for it, as after a start, list_stream adds the streams that the newer
+ *    segments' indexes show as trimmed to `touched`.
+ * 2. follow_stream follows each of those streams back through the segments, as far as its oldest
+ *    deleted version, and marks the segments with deleted versions.
+ *
+ * Each call makes one index lookup, so that the bucket's thread can rest between them. The scope
+ * changes only after a lookup has succeeded, so one that must wait for the disk (ERR_AGAIN) is
+ * repeated. The scope is never too small: too many streams, a corrupt segment (`holed`) or any
+ * other failure zeroes it, which makes it the whole log. */
 #include "bucketd/core/repair/scope.h"
 
 #define NEWEST UINT64_MAX

@@ -1,5 +1,8 @@
-/* Rewrites one segment without its deleted content (segment_compaction.h). Everything here runs in
- * jobs.
+/* Rewrites one sealed segment without its deleted content, for compaction. Everything here runs in
+ * background jobs, a piece at a time. The caller's `plan` lists the deleted events. They are
+ * *emptied*: each keeps its header, and loses its content. So are the prepares of two-phase commits
+ * that are settled. Entries that were truncated from the log (*cuts*) are left out. `minds_cuts`
+ * makes those two a reason to rewrite, and `minds_tags` any newly trimmed event.
  *
  * 1. open_old decides from the footer and the plan: write at once, look first, or leave the file.
  * 2. A look reads the entries until one would lose content, and then begins to write from the
@@ -10,7 +13,8 @@
  * The log's hash chain doesn't change: an emptied event or prepare stores the chain value that it
  * had with its content. finish checks that the new file ends with the old file's chain.
  *
- * If the file turns out to be corrupt and is the only copy, a purge (purge.h) takes over. */
+ * If the file turns out to be corrupt and is the only copy, a *purge* (purge.h) takes over, which
+ * copies the corrupt bytes along. */
 #include "bucketd/core/repair/segment_compaction.h"
 
 #include "bucketd/core/log/event.h"

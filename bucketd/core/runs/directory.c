@@ -1,4 +1,10 @@
-/* Recovers the list of the runs from their directory, and removes all other files of runs.
+/* Recovers the list of a bucket's sorted runs from their directory, and removes all other files of
+ * runs (the *sweep*). A run is a derived copy of consecutive sealed segments, sorted by stream hash
+ * and split into files by ranges of hashes. It can be rebuilt, so dropping one is safe for reads.
+ *
+ * A run must not keep content that its segments have lost. Two fields of a file's header guard
+ * that. Its `stamp` shows whether it predates an erasure. Its `families` change when a segment is
+ * rewritten without regard to the runs, as by a repair.
  *
  * There is no manifest. A start takes these steps:
  *   1. It opens each file, and keeps those that provably belong to this log.
@@ -92,7 +98,8 @@ static void on_name(void *ctx, const char *name)
     run_add_file(last, file);
 }
 
-/* The chain proves that the log has the same events, however often its files were written anew. */
+/* The log's hash chain proves that the log has the same events, however often its files were
+ * written anew. */
 static bool fits(const struct found *found, const struct run_file *file)
 {
     const struct segments *segments = found->runs->segments;

@@ -1,9 +1,15 @@
-/* Rewrites the slots of streams with erased events, in place (erase.h). For each hash, it:
+/* Takes erased events out of the files of sorted runs, in place, in a background job. A run is a
+ * derived copy of segments, sorted by stream hash. Its file has a *slot* for each hash, with a
+ * *slice* for each stream, whose *items* are copies or addresses of its newest events. For each
+ * hash, it:
  *   1. reads the slot, and replaces each erased event's copy by one without content;
  *   2. drops all items of the slot if the result doesn't fit, so that readers use the segments;
  *   3. pads the slot to its old length with zeros, and writes it back.
  * A slot never moves, so the directory stays valid. A torn write fails the slot's checksum, and the
- * run is then rebuilt. */
+ * run is then rebuilt.
+ *
+ * When all erasures are done, run_erase_stamp writes a new *stamp* into the files' headers. A start
+ * drops a file with an older stamp, such as one that was put back from a copy of the directory. */
 #include "bucketd/core/runs/erase.h"
 
 #include "bucketd/core/log/event.h"
@@ -173,8 +179,8 @@ static enum err rewrite_slot(struct erasing *erasing, struct span slices, bool k
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* Empties the erased items, and leaves the slice unpacked. No chain is ever computed from a
- * copy. */
+/* Empties the erased items, and leaves the slice unpacked. An emptied copy gets 0 for its hash,
+ * because the log's hash chain is never computed from a copy. */
 static enum err empty_items(struct erasing *erasing, struct slice *slice)
 {
     struct buf *kept = &erasing->kept;

@@ -1,4 +1,6 @@
-/* Takes erased or trimmed content out of a run's file, in place. It runs in jobs. */
+/* Takes erased or trimmed content out of a sorted run's file, in place. A run is a derived copy of
+ * sealed segments, so compaction must reach it too. The functions that take a disk block, and run
+ * in jobs. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
@@ -18,7 +20,8 @@ bool run_erasures_take(struct run_erasures *batch, const struct format_salt *sal
                        const struct erasures *waiting, size_t *at);
 void run_erasures_clear(struct run_erasures *batch);
 
-/* Stamps all files with copies, durably. Call it when they have lost all erased content. */
+/* Stamps all files with copies, durably. Call it when they have lost all erased content. A start
+ * drops a file with an older stamp. */
 enum err run_erase_stamp(struct disk *disk, uint32_t stamp) MUST_CHECK;
 /* The result is durable. After an error the file must be removed, because its content is
  * unknown. */

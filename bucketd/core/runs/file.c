@@ -1,4 +1,9 @@
-/* Reads the header, the directory and the slots of a run's file (file.h).
+/* Reads one file of a sorted run, which is a derived copy of segments, sorted by stream hash. The
+ * file has a header, a *slot* for each hash, and a directory of the slots. A slot holds one *slice*
+ * for each stream with that hash: its state and its newest events. Header, directory pages and
+ * slots each have a CRC that is salted with the file's identity, and are verified before they are
+ * used. Lookups read single slots, and merges and checks read them in order, through a
+ * run_reader.
  *
  * The directory has two levels. The first hash of each page stays in memory, and is searched by
  * bisection. A page is searched by interpolation. Each page is validated when it is read: its

@@ -1,5 +1,7 @@
-/* Reads one file of a run (format.h), on any disk and in any thread. Nothing is believed before its
- * checksum is.
+/* Reads one file of a sorted run, on any disk and in any thread. A run is a derived copy of
+ * segments, sorted by stream hash. Its file has a *slot* for each hash, with a *slice* (a stream's
+ * state and newest events) for each stream, and a directory of the slots in pages. Nothing is
+ * believed before its checksum is verified.
  *
  * Errors: ERR_CORRUPT, and those of the disk. */
 #pragma once
@@ -40,7 +42,7 @@ static inline uint64_t run_file_bytes(const struct run_file *file)
 
 /* The header says whose file it is, which the caller must check. */
 enum err run_file_open(struct disk *disk, const char *path, struct run_file **ret_file) MUST_CHECK;
-/* None of its pages is in memory. */
+/* None of the file's pages may still be in the index cache. */
 void run_file_free(struct run_file *file);
 
 /* Finds the only page that can have this hash. Returns false if none can. */

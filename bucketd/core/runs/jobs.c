@@ -1,5 +1,15 @@
-/* Plans the jobs on a bucket's runs, does them, and applies their results (jobs.h). A job only
- * reads the list of the runs. Its result changes that list afterwards, in the bucket's thread. */
+/* Plans the background jobs on a bucket's sorted runs, does them, and applies their results. A run
+ * is a derived copy of sealed segments, sorted by stream hash. A scheduler (merges/scheduler.h)
+ * starts one job at a time:
+ *
+ *   erase   takes a batch of deleted events out of the runs, for a compaction
+ *   sweep   removes the files that are no longer listed
+ *   merge   writes a piece of a new run (an *output*), from runs and from new segments
+ *   check   reads a piece of a run, to find corruption
+ *
+ * A job only reads the list of the runs. Its result changes that list afterwards, in the bucket's
+ * thread. A run that is corrupt or outdated is first made *void*: lookups stop using runs at once,
+ * and give_way drops it, with all later runs, when no job runs. Merges then rebuild them. */
 #include "bucketd/core/runs/jobs.h"
 
 #include <inttypes.h>
@@ -10,8 +20,9 @@
 #define PIECE_BYTES       (256U << 10)
 #define CHECK_PIECE_BYTES (4U << 20)
 #define BATCH_ERASURES    256U
-/* Rebuilding the runs reads and writes their size. That never pays for a cost below this part of a
- * file. */
+/* A compaction drops the runs once trimming in place has cost more than rebuilding them, which
+ * reads and writes their size (REBUILD_COST). It allows a file's size divided by SMALL_PART on top,
+ * since a rebuild never pays for less. */
 #define REBUILD_COST 2U
 #define SMALL_PART   16U
 /* For each of its segments, a merge may hold this part of the index cache, within bounds. */
@@ -299,8 +310,8 @@ static enum err choose_merge(struct runs *runs)
     return is_ready ? ERR_OK : ERR_NOTFOUND;
 }
 
-/* A file begins well above the reserve, and the first one only if all runs will fit: otherwise they
- * would be built and removed in turn. */
+/* A file is begun only if the free disk space is well above the reserve, and the first one only if
+ * all runs will fit. Otherwise they would be built and removed in turn. */
 static bool has_room(const struct run_jobs *jobs)
 {
     const struct runs *runs = jobs->config.runs;

@@ -1,4 +1,6 @@
-/* The background work on a bucket's runs, which a scheduler starts (merges/scheduler.h):
+/* The background work on a bucket's sorted runs, which are derived copies of its sealed segments,
+ * ordered by stream. A *slice* is one stream's record in a run. A scheduler starts these jobs
+ * (merges/scheduler.h):
  *
  *   erase   rewrites the slices of a batch of deleted events
  *   merge   writes a piece of a file; policy.h chooses the merge

@@ -1,4 +1,8 @@
-/* A k-way merge by hash (merge.h). Each input delivers slices in ascending order of their hashes.
+/* Writes one file of a new sorted run, by a k-way merge of older runs and of sealed segments. It
+ * works in pieces, each of which is a background job. Each input delivers *slices*, in ascending
+ * order of their streams' hashes. A slice says that its input has the stream's versions in
+ * [begin, next), and has *items* (copies or addresses) for the newest `count` of them.
+ *
  * For the lowest hash of all inputs, the merge:
  *   1. takes that hash's slices from each input, the oldest input first;
  *   2. joins those of one stream. A slice's items are its newest versions without a gap, so older
@@ -121,8 +125,8 @@ enum err run_merge_piece(struct run_merge *merge, struct disk *disk, uint64_t by
     return run_writer_flush(&merge->writer);
 }
 
-/* If the next segment has lost its checkpoint, the chain stays 0. A start that can read the real
- * one drops the file. */
+/* If the next segment has lost its checkpoint, the header's hash chain, which ties the file to this
+ * log, stays 0. A start that can read the real one drops the file. */
 static enum err begin(struct run_merge *merge, struct disk *disk)
 {
     struct run_header *header = &merge->writer.header;

@@ -1,5 +1,6 @@
-/* The merge policy: which merge writes the next file. It is pure, and looks only at how many
- * segments each run covers (its width).
+/* Chooses which merge of a bucket's sorted runs writes the next file. A run is a derived copy of
+ * consecutive segments, as in an LSM tree, and a *load* is the read of one stream. The policy is
+ * pure, and looks only at how many segments each run covers (its width).
  *
  * Each run should be three times as wide as the next one (leveling), because a load pays for each
  * wide run with a read or two. Narrow runs are an exception. They hold few of a large store's

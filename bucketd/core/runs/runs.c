@@ -1,4 +1,11 @@
-/* Keeps the list of a bucket's runs, and finds a stream in them (runs.h has the invariants).
+/* Keeps the list of a bucket's sorted runs, and finds a stream in them. A run is a derived copy of
+ * consecutive sealed segments, sorted by stream hash and split into files by ranges of hashes. A
+ * file has a *slot* for each hash, with a *slice* for each stream: its state, and copies or
+ * addresses (*items*) of its newest events.
+ *
+ * The complete runs cover the segments from 0 on without a gap. An *output* is an unfinished merge,
+ * whose files replace its inputs' files for the hashes that it has reached. A corrupt or outdated
+ * run is made *void*: lookups then use the segments, until it and all later runs are dropped.
  *
  * A lookup walks from the newest covered segment to the oldest. At each step it takes the output
  * that ends there if that has the stream's hash already, or else the complete run. In that run:
@@ -67,7 +74,8 @@ static struct run *find_output(struct runs *runs, uint64_t to, uint32_t hash)
     return NULL;
 }
 
-/* While the log has holes, the segments' parts aren't numbered as the segments are. */
+/* Runs aren't used while corruption has split a segment (`holed`), because the catalog's indexes
+ * then differ from the segments' numbers. */
 void runs_begin_search(struct runs *runs, struct run_search *search, uint32_t partition,
                        struct span stream, bool may_use)
 {

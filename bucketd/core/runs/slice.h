@@ -1,5 +1,6 @@
-/* A slice is a run's record for one stream: the stream's state, and its newest events (items).
- * This module is pure, and only slice.c knows the bytes:
+/* A slice is one stream's record in a sorted run, which is a derived copy of segments. It has the
+ * stream's state, and copies or addresses of its newest events (items). A slot holds the slices of
+ * one hash. This module is pure, and only slice.c knows the bytes:
  *
  *   name's length u8 | name | partition * 2, + 1 with a key | first | begin | next - begin |
  *   count | length of the items | length as stored | partition key, unless nil | items

@@ -1,4 +1,7 @@
-/* Turns a segment into slices, one batch at a time (sorter.h). For each batch, it:
+/* Reads a sealed segment as an input of a merge into a sorted run, in a background job. It delivers
+ * a *slice* for each stream: the stream's state, and an *item* for each of its newest untrimmed
+ * events, which is a copy or an address. It works in batches of bounded memory. For each batch,
+ * it:
  *   1. lists the next streams of the segment's index, until their events would fill its memory;
  *   2. sorts those events by their offsets, and copies them in large sequential reads;
  *   3. hands out the streams in the index's order, which is that of their hashes.
@@ -92,7 +95,8 @@ void sorter_release(struct sorter *sorter)
 }
 
 /* A segment that has lost its data gets only addresses, so that later ones still get into runs.
- * Without the segment's header, readers find the addresses void, and ask its index. */
+ * Without the segment's header, the addresses get edition (file version) 0. Readers then find them
+ * stale, and ask its index. */
 static enum err fill(struct sorter *sorter, struct disk *disk)
 {
     struct segment_header header;

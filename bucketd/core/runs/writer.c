@@ -1,5 +1,9 @@
-/* Writes a file of a run under a temporary name (writer.h): the slots as they come, then the
- * directory, then the header. The file is synced before it is renamed, so a file that has a run's
+/* Writes one file of a sorted run, for a merge, which adds *slices* (one stream's state and newest
+ * events, its *items*) in the order of their hashes. The slices of one hash form a *slot*, which
+ * begins with a CRC. The file gets the slots as they come, then a directory of their hashes and
+ * offsets, then the header at offset 0.
+ *
+ * It is written under a temporary name, and synced before it is renamed, so a file that has a run's
  * name is always complete. */
 #include "bucketd/core/runs/writer.h"
 
@@ -45,7 +49,7 @@ enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct slice s
     const size_t slots = slot_count_of(writer);
     if (slots == 0 || BUF_ITEMS(struct run_entry, &writer->entries)[slots - 1].hash != hash)
         begin_slot(writer, hash);
-    /* A crowded slot has only the heads of further streams. */
+    /* In a crowded slot, further streams get their state but no items. */
     const bool is_crowded = writer->out.len - writer->slot_at > SLICE_BYTES_MAX;
     slice_keep(&slice, min_u64(SLICE_ITEMS_MAX, slice.next - slice.first),
                is_crowded ? 0 : SLICE_BYTES_MAX);

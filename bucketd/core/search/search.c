@@ -1,12 +1,16 @@
-/* Runs searches. Each reads backwards through the log, and keeps what it wants (search_filter.h).
+/* Runs searches through all events of a bucket (find_req), as for `sierradb find`. Each reads
+ * backwards through the log, and its `filter` keeps or counts the matches. A search's *place* is a
+ * number, segment << 32 | offset. A *name* is an event type, and `holed` means that the log has a
+ * corrupt stretch.
  *
  * Appends come first: all searches share one background reader, and take turns chunk by chunk. A
  * chunk stays within a segment, whose index of names may spare reading it. A search answers when
  * its result is full, the log ends, or ANSWER_NS has passed.
  *
- * An answer's cursor names an event, not an offset. Replicas have the same events in the same
- * order, though at other offsets, so the next request can go to any replica. Within a request, the
- * search stands at an offset, and fails if a compaction moves the events. */
+ * An answer's cursor names an event, not an offset: `partition`, and in `need` its sequence plus 1.
+ * Replicas have the same events in the same order, though at other offsets, so the next request can
+ * go to any replica. Within a request, the search stands at an offset, and fails if a compaction
+ * moves the events. */
 #include "bucketd/core/search/search.h"
 
 #include <stdlib.h>

@@ -1,4 +1,6 @@
-/* The table of ages (ages.h has the contract): an array of marks, sorted by point and by time
+/* The table of the ages of a bucket's events, by which retention trims. It does no I/O. Each *mark*
+ * states a fact: the log up to this *point* (a position, or else an entry's index) was committed by
+ * this time, on a monotonic clock. The marks are in an array that is sorted by point and by time
  * alike.
  *
  * One bisection therefore serves lookups by either. A new commit appends a mark. A merged fact

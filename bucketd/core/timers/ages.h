@@ -8,7 +8,7 @@
  * No fact can make an event older than it is. So facts of any replica and of any earlier process
  * can be merged, and the earliest time counts. Dropping a mark only makes events younger.
  *
- * Invariants, which age_table_check_invariants asserts:
+ * Invariants, of which age_table_check_invariants asserts the first:
  * - The points of the marks rise, and their times don't fall.
  * - A mark takes over the events of earlier ones only where none of them loses more than a 32nd of
  *   its age, or 50 ms. The number of marks therefore grows with the logarithm of the oldest age. */

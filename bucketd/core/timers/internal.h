@@ -1,4 +1,8 @@
-/* What table.c and retentions.c share. */
+/* What table.c and retentions.c share of a bucket's table of timers. The table has two sets, the
+ * waiting schedules and the retention settings of single streams, and finds a stream in either by a
+ * 128-bit hash. Changes apply before their entries are committed, so each set has an undo log for
+ * truncations. The setting of an empty stream may be *evicted* from memory into the log, and is
+ * loaded again when the stream gets an event (a *refill*). */
 #pragma once
 
 #include "bucketd/core/timers/table.h"
@@ -42,14 +46,15 @@ static inline void timer_set_log_undo(struct timer_set *set, uint64_t idx,
 }
 
 /* --- retentions.c --- */
-/* If the event's stream was empty, it may have an evicted setting. The three are called in this
- * order. */
+/* Notes that the event's stream, if it was empty, may have an evicted setting. For each event, this
+ * function and the next two are called in this order. */
 void retentions_on_refill(struct timer_table *table, uint64_t idx, const struct event_view *event);
 /* The stream in this slot has a new event. */
 void retentions_on_append(struct timer_table *table, uint64_t idx, struct timer_slot slot);
 /* Applies the event's trims, and its change of a setting. */
 void retentions_on_event(struct timer_table *table, uint64_t idx, const struct event_view *event);
-/* Puts the setting in `saved` into the slot, without an undo item. No bytes empty the slot. */
+/* Puts the setting in `saved` into the slot, without an undo item. If `saved` is empty, the slot is
+ * cleared. */
 void retentions_replace(struct timer_table *table, const struct timer_slot *slot,
                         struct span saved);
 void retentions_save(const struct timer_table *table, struct buf *out);

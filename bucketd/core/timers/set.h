@@ -1,4 +1,7 @@
-/* One kind of timers in the table (table.h), indexed by stream and by time. */
+/* One of the two sets in a bucket's table of timers: the waiting schedules, or the retention
+ * settings of single streams. A set finds a timer by its stream's 128-bit hash, and the earliest
+ * one in a heap. Its undo log has the values that uncommitted entries have replaced, in case they
+ * are truncated. */
 #pragma once
 
 #include "bucketd/core/log/uncommitted.h"

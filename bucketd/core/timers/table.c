@@ -1,5 +1,15 @@
-/* The table of timers and its schedules; table.h states the algorithm and its invariants. Snapshots
- * and undo logs hold a timer in the same saved form. */
+/* A bucket's table of timers, which has two sets: the schedules (events that wait to fire at a
+ * time), and the retention settings of streams (retentions.c). It does no I/O, and knows a stream
+ * by a 128-bit hash, its *slot*. A schedule waits exactly while its event is the last one of its
+ * stream and isn't deleted. So any later event ends it, including the one that the leader appends
+ * to fire it.
+ *
+ * 1. Every replica applies each entry as it is appended, committed or not.
+ * 2. Until the commit, an undo log keeps the replaced value, which a truncation (`cut`) restores.
+ * 3. A snapshot stores the table at a segment's end, with timers in the same form as the undo logs.
+ * 4. During a start, `defers_from` is set, and once the table has that many schedules, changes
+ *    queue in a backlog. While that isn't empty, all changes of schedules pass through it, so they
+ *    keep the log's order. */
 #include "bucketd/core/timers/internal.h"
 
 #include <stdlib.h>
@@ -215,7 +225,7 @@ static void apply(struct timer_table *table, const struct deferred_change *chang
     replace_schedule(table, &slot, span_of(stored, ends ? 0 : sizeof *stored));
 }
 
-/* Puts the schedule in `saved` into the slot. No bytes empty the slot. */
+/* Puts the schedule in `saved` into the slot. If `saved` is empty, the slot is cleared. */
 static void replace_schedule(struct timer_table *table, const struct timer_slot *slot,
                              struct span saved)
 {
