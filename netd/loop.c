@@ -1,4 +1,7 @@
-/* The real loop around netd's core (loop.h). */
+/* Runs netd's core, which does no I/O itself, in a libuv loop. A timer calls netd_tick. At the end
+ * of each loop iteration ("turn"), netd_end_turn sends what has accumulated, and says how long the
+ * loop may sleep. While the router delays a frame of appends to gather more, the loop spins instead
+ * of sleeping. Once a second, freed heap memory may be returned to the system. */
 #include "netd/loop.h"
 
 #include <malloc.h>
@@ -6,7 +9,7 @@
 
 #include "common/heap.h"
 
-/* How often the heap is looked at. */
+/* The time between two checks of the heap. */
 #define TRIM_MS 1000U
 
 static struct buf *supervisor_outbox(void *ctx);
@@ -53,8 +56,8 @@ static void on_tick(uv_timer_t *timer)
     give_back_memory(loop);
 }
 
-/* Resident, but not in use. The heap keeps what lies below anything that is still in use: most of
- * what a crowd of clients had that has left. */
+/* Returns the memory that is resident, but not in use. malloc keeps free memory that lies below
+ * anything still in use, such as most of what many clients had before they left. */
 static uint64_t spare_bytes(struct netd_env *env)
 {
     const struct mallinfo2 heap = mallinfo2();
@@ -62,6 +65,8 @@ static uint64_t spare_bytes(struct netd_env *env)
     return resident > used ? resident - used : 0;
 }
 
+/* Trims the heap once the spare memory has grown by HEAP_SPARE_BYTES. spare_min is the part that
+ * trimming couldn't return. */
 static void give_back_memory(struct netd_loop *loop)
 {
     const uint64_t spare = spare_bytes(&loop->env.env);
@@ -84,14 +89,14 @@ static void end_turn(void *ctx)
     child_flush(loop->child);
     if (router_is_gathering(loop->netd.services.router)) {
         uv_idle_start(&loop->awake, stay_awake);
-        sched_yield(); /* those who are waited for may need this processor */
+        sched_yield(); /* The awaited clients may need this CPU. */
     } else {
         uv_idle_stop(&loop->awake);
     }
 }
 
-/* While this is started, the loop looks for events, but doesn't sleep: its timers count
- * milliseconds. */
+/* An active idle handle makes libuv poll without sleeping. Its timers count milliseconds, which is
+ * too coarse for gathering. */
 static void stay_awake(uv_idle_t *awake)
 {
     (void)awake;

@@ -1,4 +1,11 @@
-/* Workers take the buckets in turn, for one step each, so that no bucket's backlog holds up
+/* Decides which bucket each of archived's worker threads serves next. It does no I/O. Each bucket
+ * that the node leads has a shipper, which plans its archiving in steps, such as one upload, and
+ * runs at most PLAN_SLOTS at once. A mailbox holds the "news" for it: the leader's term and commit
+ * index, the generation (the store's folder in the archive), and perhaps a cut, which is a point
+ * where a restore can end. Urgent work uploads new or lost entries; "upkeep" is the rest, such as
+ * merges.
+ *
+ * Workers take the buckets in turn, for one step each, so that no bucket's backlog holds up
  * another. Urgent work goes before upkeep. A bucket runs one step at a time, so that its log is
  * read from front to back, but a step that is slow lets a further one begin beside it.
  *
@@ -150,7 +157,8 @@ bool dispatch_leads(const struct dispatch *dispatch, uint32_t bucket, uint64_t t
     return state->leads && state->news.point.term == term && now_ms - state->news_ms < NEWS_MS_MAX;
 }
 
-/* A step may make work of either class possible. So may an urgent task that only judges objects. */
+/* Any finished step may make work of either class possible. An urgent task that ends in STEP_WAIT
+ * may still have judged objects, which upkeep waits for, so upkeep is always woken. */
 bool dispatch_finish(struct dispatch *dispatch, const struct dispatch_task *task,
                      const struct step *step, const struct shipper_report *report)
 {

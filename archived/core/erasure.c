@@ -1,5 +1,10 @@
-/* Proves that erased content has left the archive. Let E be the entry up to which all replicas have
- * compacted.
+/* Proves that erased content has left one bucket's archive. It is a part of the planner (plan.c),
+ * which proposes steps and gets their results, without I/O. An object holds a range of log entries,
+ * and is "clean up to" an entry if it has nothing that the entries up to there erase. A marker is
+ * an object that records such a finding for a whole listing. A generation is a store's folder in
+ * the archive. keeps_ms (archive.storage_keeps_ms) is how long the storage keeps deleted objects.
+ *
+ * Let E be the entry up to which all replicas have compacted.
  *
  * 1. upkeep.c replaces each object that has content which the entries up to E erase.
  * 2. The planner lists the objects. That listing must begin after E was known, and after all
@@ -18,11 +23,12 @@
  * 3. No erasure is confirmed while a listed object may have its content, whatever markers say. */
 #include "archived/core/internal.h"
 
-/* An operator removes what a retention check finds, and then waits for the next one. They are so
- * many times in_flight_ms_max apart. */
+/* An operator removes what a retention check finds, and then waits for the next one. So checks
+ * repeat after this multiple of in_flight_ms_max, the time for which a request without a reply may
+ * still take effect. */
 #define RETENTION_CHECK_PERIODS 5
-/* A scan pauses for one such period when it is blocked, and for each time that it has passed this
- * many delete markers. */
+/* A scan pauses for one period between retention checks when it is blocked, and for each time that
+ * it has passed this many delete markers. */
 #define DELETIONS_PER_PERIOD 1000
 
 static bool scan_step(struct plan *plan, struct step *step);
@@ -114,7 +120,8 @@ bool erasure_step(struct plan *plan, struct step *step)
     return scan_step(plan, step);
 }
 
-/* A scan shows nothing of an object that is deleted behind it, so all listed ones must be clean. */
+/* A scan shows nothing of an object that is deleted after the scan has passed its name, so all
+ * listed ones must be clean. */
 static bool scan_step(struct plan *plan, struct step *step)
 {
     struct version_proof *proof = &plan->versions;

@@ -1,6 +1,10 @@
 /* Tells this log's objects from those of another history: of another store on the same prefix, or
  * of a copy of this one that has gone its own way. Foreign objects are never deleted.
  *
+ * This is the first work of a leader's planner (plan.c), which writes nothing until all listed
+ * objects are judged. An object holds the entries in (after, last], and its name has the log's hash
+ * chain at both ends. STEP_LOCATE asks the caller for the local log's chain at an entry.
+ *
  * An object is of this log if its last chain is the one that the log has at that entry, or the one
  * with which a later object of this log begins. An object beyond the commit index is foreign once
  * the leader has confirmed, after the listing, that nothing further was committed.
@@ -93,8 +97,9 @@ uint64_t ownership_end(const struct plan *plan)
     return end;
 }
 
-/* The new object may be empty, and then takes its chain from one that ends at the same entry. If
- * only old keys have that chain, it repeats the entry instead. */
+/* Returns the `after` of a new object that continues from entry idx. That object may be empty, and
+ * then takes its chain from one that ends at the same entry. If only objects under old keys have
+ * that chain, it repeats the entry instead. */
 uint64_t ownership_continue_from(const struct plan *plan, uint64_t idx)
 {
     const struct listing *listing = &plan->listing;

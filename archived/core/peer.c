@@ -1,11 +1,15 @@
-/* Checks that the next node's objects can be read with this node's settings (peer.h).
+/* Checks that another node's archived objects can be read with this node's settings. If nodes have
+ * different keys or storages (is_split), each can read its own objects back, but no restore gets
+ * all buckets. This file only decides; a thread (ship/peer_reader.c) does the reads.
  *
  * Each node names its newest object, the sample, in its gossiped note, and the supervisor passes on
- * the next node's. This node reads that sample every PEER_INTERVALS.
+ * that of the next node in a ring. This node reads that sample at most once in PEER_INTERVALS
+ * upload intervals, with PEER_EIGHTHS eighths of a bucket's budget for reading back. The first
+ * FAILURES_QUIET failed requests in a row aren't reported.
  *
  * A sample may be merged before it is read. A missing one therefore proves another storage only if
- * a listing has no object that could have replaced it. An object that is corrupt or cold proves
- * that the storage is shared, and its leader repairs it. */
+ * a listing has no object that could have replaced it. An object that is corrupt or in cold storage
+ * proves that the storage is shared, and its leader repairs it. */
 #include "archived/core/peer.h"
 
 #include <inttypes.h>

@@ -1,8 +1,15 @@
-/* The order of the planner's work, and the shipping of new entries. Each step is derived anew from
- * the listing and the facts of the log. The first of these that has something to do goes next:
+/* The planner makes one bucket's archive agree with the log of its leader. It does no I/O: a worker
+ * takes a step from plan_next, carries it out, and reports through plan_on_*. An object holds the
+ * log entries in (after, last], perhaps none, and its name has the log's hash chain at both ends. A
+ * cut is a point where a restore can end: a position in the store's global order, which this bucket
+ * reaches between the entries first_idx and second_idx. To "ship" is to upload new entries.
+ *
+ * This file has the order of the planner's work, and the shipping of new entries. Each step is
+ * derived anew from the listing and the facts of the log. The first of these that has something to
+ * do goes next:
  *
  * 1. List the objects, once in a term, and judge whose they are (ownership.c).
- * 2. Ship the entries behind the archive's end, up to the cut at hand.
+ * 2. Ship the entries after the archive's end, up to the current cut.
  * 3. Fill a gap, or replace a damaged object (repair.c), from the log.
  * 4. List again, or read an object back (scrub.c), if that is due. Reads take turns with the rest.
  * 5. Delete, compare, merge and replace objects (upkeep.c).
@@ -58,7 +65,8 @@ void plan_on_rewritten(struct plan *plan, uint64_t after, uint64_t last)
     }
 }
 
-/* A replica that is unreachable tells nothing, but what it has erased stays erased. */
+/* erased_idx never falls: an unreachable replica reports nothing, but what it has erased stays
+ * erased. */
 void plan_on_log(struct plan *plan, const struct log_facts *facts)
 {
     const uint64_t erased_idx = plan->log.erased_idx;
@@ -211,9 +219,12 @@ bool plan_on_read(struct plan *plan, const struct step *step, struct reading *re
     struct object_name *name = &reading->name;
     ASSERT(plan->state == PLAN_JOINED && name->after <= name->last);
     ASSERT(step->key_id == plan->config.key_id);
-    if (plan->running[step->slot].is_outdated) /* Nobody knows which edition was read. */
+    /* Compaction may have changed the entries during the read. */
+    if (plan->running[step->slot].is_outdated)
         return false;
-    /* The prepare was settled before it was emptied, so the next cut has its parts. */
+    /* Compaction has emptied a transaction's prepare, and the entry that settles it lies beyond
+     * what the archive will have. It was settled before it was emptied, so the next cut includes
+     * that entry. */
     if (reading->lacks_parts) {
         plan->rewrites_wait = true;
         if (step->ships)
@@ -280,6 +291,8 @@ void plan_on_ended(struct plan *plan, const struct step *step, const struct step
     work_on_ended(plan, step, result, now_ms);
     if (step->kind == STEP_FETCH && result->err == ERR_IO)
         scrub_on_refused(plan, step, now_ms);
+    /* A failed upload may still arrive, so a proof of erasure needs a listing after that time.
+     * ERR_READ means that no request was sent. */
     if (step->kind != STEP_WRITE || result->err == ERR_OK || result->err == ERR_READ)
         return;
     plan->in_flight_until_ms = now_ms + (int64_t)plan->config.in_flight_ms_max;

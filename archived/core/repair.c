@@ -1,17 +1,21 @@
-/* Names what the archive has lost, and uploads it again from the log.
+/* Finds what one bucket's archive has lost, records it for the operator (plan->finding), and plans
+ * uploading it again from the log. It is a part of the planner (plan.c), and does no I/O. An object
+ * holds the entries in (after, last]. It is "covered" if intact objects of higher rank, which are
+ * later uploads, have all its entries, and "cold" if its storage class can't be read at once.
  *
  * A listing shows a loss if it has fewer entries than the last one had, or if a new leader finds a
- * gap. Such a listing is made twice, because one in pages may miss both a merged object and its
- * parts. plan.c then fills the gap, or ships the end again.
+ * gap. Such a listing is made twice, because one in pages may miss both a merged object and the
+ * objects that it replaces. plan.c then fills the gap, or ships the end again.
  *
  * An object that is listed, but that a restore can't use, is damaged. The listing tells that of
  * cold objects, and scrub.c of the others. Its entries are uploaded as an object of higher rank,
  * and upkeep.c deletes it like any that is covered.
  *
  * Invariants:
- * 1. A damaged object counts for nothing: not for the cut, and not as the cover of another.
- * 2. Entries that have gone cold are uploaded again at most once in COLD_LISTS listings, since the
- *    rule that has moved them will also move their new objects. */
+ * 1. A damaged object counts for nothing: not for the cut at which a restore can end, and not as
+ *    the cover of another.
+ * 2. Entries that have gone cold are uploaded again at most once in COLD_LISTS listing periods,
+ *    since the storage's lifecycle rule that has moved them will also move their new objects. */
 #include "archived/core/internal.h"
 
 #define COLD_LISTS 24
@@ -79,7 +83,7 @@ void repair_on_verdict(struct plan *plan, struct listed *object, enum damage dam
     set_damage(object, object->is_cold ? DAMAGE_COLD : damage);
 }
 
-/* Returns the highest number of a cold object that has the entry behind idx. One whose deletion is
+/* Returns the highest number of a cold object that has the entry after idx. One whose deletion is
  * refused or delayed is still there when its replacement has gone cold too. */
 static uint64_t highest_cold_number(const struct listing *listing, uint64_t idx)
 {
@@ -93,7 +97,8 @@ static uint64_t highest_cold_number(const struct listing *listing, uint64_t idx)
     return number;
 }
 
-/* An empty object needs no repair: the next round finds its cut missing, and ships it again. */
+/* An empty object needs no repair: the next round of shipping finds its cut missing, and ships it
+ * again. */
 bool repair_step(struct plan *plan, struct step *step)
 {
     const struct listing *listing = &plan->listing;

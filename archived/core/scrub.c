@@ -1,5 +1,7 @@
-/* Reads the bucket's objects back, because a storage says nothing when it loses or corrupts one.
- * Two readers take turns, each at its own pace:
+/* Plans reading one bucket's archived objects back, because a storage says nothing when it loses or
+ * corrupts one. It is a part of the planner (plan.c): it proposes STEP_FETCH, and hands the verdict
+ * to repair.c. An interval is the time between uploads. The budget, bytes_per_s, is divided evenly
+ * among the buckets. Two readers take turns, each at its own pace:
  *
  * 1. The probe reads one object every PROBE_INTERVALS: the newest that was stored before the last
  *    probe. So it notices a storage that corrupts uploads, and one that has been emptied.
@@ -11,8 +13,8 @@
  *
  * Invariants:
  * 1. The scrub writes nothing, and lists only to begin a pass or after an object was missing.
- * 2. A read of n bytes is followed by a pause in which its reader's share of the budget allows n.
- */
+ * 2. A read of n bytes is followed by a pause in which its reader's share of the budget allows
+ *    n. */
 #include "archived/core/internal.h"
 
 #define PROBE_INTERVALS 12U
@@ -42,6 +44,7 @@ static bool propose_fetch(struct step *step, const struct listed *object, enum s
 int64_t scrub_pause_ms(const struct scrub_config *config, unsigned eighths, uint64_t bytes,
                        uint64_t intervals_min)
 {
+    /* 8000 is 8 eighths times 1000 ms per second. */
     const uint64_t bytes_ms = bytes * 8000 * config->bucket_count / (eighths * config->bytes_per_s);
     return (int64_t)max_u64(bytes_ms, intervals_min * config->interval_ms);
 }

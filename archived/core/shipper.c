@@ -1,9 +1,13 @@
-/* Connects one bucket's plan (plan.c) with the rounds (rounds.c). For each piece of news, it:
+/* Connects one bucket's plan (plan.c), which decides what to upload and delete, with the rounds
+ * (rounds.c), which poll the node. It does no I/O. A round's "news" has the leader's term and
+ * commit index, how far erasures are compacted, and perhaps a cut: a point where a restore can end.
+ * For each piece of news, the shipper:
  *
- * 1. drops the listing if the generation has changed, because that is another folder;
+ * 1. drops the listing if the generation has changed, because each generation is another folder of
+ *    the archive;
  * 2. restarts the plan if the term or the generation is new;
  * 3. passes on the facts of the log, and the cut if there is one;
- * 4. shortens the backoff if a stop waits for this bucket.
+ * 4. shortens the backoff if a stopping node waits for this bucket.
  *
  * It keeps the last error of each kind of work, and reports that of the first kind that still
  * fails. A failed read of the log is reported only after READ_FAILURES_QUIET earlier failures.
@@ -18,7 +22,8 @@
 
 #define OBJECT_BYTES (16U << 20)
 #define MERGE_COUNT  100U
-/* Other times follow archive.interval_ms, up to what they are at its default. */
+/* The periods below are multiples of archive.interval_ms, but grow no further than at its default.
+ * There, listings are an hour apart, and a request may take effect for a minute. */
 #define INTERVAL_MS_MAX     5000U
 #define LIST_INTERVALS      720U
 #define IN_FLIGHT_INTERVALS 12U
@@ -26,7 +31,8 @@
 #define DAMAGE_SHOWN_MS 3600000U
 /* The longest pause of an upload that a stop waits for. */
 #define AWAITED_PAUSE_MS 200
-/* A segment may have been replaced since the bucket's report. These pauses outlast the next one. */
+/* A segment may have been replaced since the bucket's report. The pauses after this many failures
+ * last until the next report. */
 #define READ_FAILURES_QUIET 4U
 
 static bool begins_term(const struct bucket_shipper *shipper, const struct bucket_news *news);

@@ -1,13 +1,18 @@
-/* A restore ends at the lowest cut of all buckets, whoever leads them. So a stop goes like this:
+/* Decides how long a stopping node waits for the archive, so that a restore has the events that the
+ * node has acknowledged. The rounds (rounds.c), which poll the node, feed it facts; it does no I/O.
+ * A cut is a position in the store's global order up to which a bucket's events are archived. A
+ * restore ends at the lowest cut of all buckets, whoever leads them. So a stop goes like this:
  *
- * 1. It looks whether each bucket keeps a quorum without the stopping nodes. If not, the store ends
- *    with this stop, and the supervisor makes netd take no further commands.
+ * 1. It checks whether each bucket keeps a quorum without the stopping nodes. If not, the store
+ *    goes out of service with this stop (ends_store), and the supervisor makes netd take no further
+ *    commands.
  * 2. It takes a cut. That position is its target, and is gossiped. All leaders then take cuts at
  *    once, while this node still votes.
  * 3. It waits until the leaders report the target for all buckets.
  * 4. If the store ends, and the node's own logs have later events by then, it goes back to step 2.
  *
- * Where no cut is to be expected, it only ships the entries of the buckets that it leads.
+ * If an obstacle rules a cut out, such as a lost quorum, it only waits for the upload of the
+ * entries of the buckets that it leads.
  *
  * Invariant: the reported cut is one that the leaders have reported. The supervisor calls the stop
  * complete by that cut alone (archive_stop_is_complete), however the stop has ended. */
@@ -71,6 +76,7 @@ static void look_at_cluster(struct stop *stop, const struct stop_facts *facts)
         else if (!voters.leader_ships || shipped.state >= ARCHIVE_BLOCKED)
             status->obstacle = STOP_OBSTACLE_LEADER;
     }
+    /* The leaders have different storages or keys, so no restore gets all buckets. */
     if (archive_is_split(facts->cluster)) {
         status->cut = 0;
         status->obstacle = STOP_OBSTACLE_LEADER;
@@ -105,8 +111,8 @@ static struct voters count_voters(const struct msg_cluster_reply *cluster, uint3
     return voters;
 }
 
-/* Returns the bucket's cut by the last notes of all nodes, even of those that are gone. It stands
- * in when no leader reports. */
+/* Returns the bucket's cut by the last notes of all nodes, even of those that are gone. It is used
+ * when no leader reports. */
 static uint64_t last_known_position(const struct msg_cluster_reply *cluster, uint32_t bucket)
 {
     struct rec_report_node node;

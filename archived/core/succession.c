@@ -1,5 +1,11 @@
-/* A store's newest generation is in service, and has no successor that is. The choice begins there,
- * and goes back to the predecessor in two cases:
+/* Chooses the generation for a restore that names none. A generation is a store's folder in the
+ * archive. A split of the buckets continues the store in a new generation, the successor, which is
+ * uploaded while it is built ("staged"). It gets a cut, a position where a restore can end, only
+ * once it is in service. `cut` is the latest that all buckets have, and highest_cut that of any.
+ *
+ * A store's newest generation is in service, and has no successor that is. Unless the archive has
+ * exactly one such generation, nothing is chosen. The choice begins there and, without takes_all,
+ * goes back to the predecessor in two cases:
  *
  * 1. The predecessor reaches --until. It may have content that was compacted before the split.
  * 2. Only some buckets have a cut yet, and none is far ahead of the predecessor. A successor that

@@ -1,9 +1,14 @@
-/* The merge scheduler ("upkeep") keeps the objects few and small, and is the only code that deletes
- * one. The first of these that has something to do goes next:
+/* The merge scheduler ("upkeep") keeps one bucket's archived objects few and small, and is the only
+ * code that deletes one. It is a part of the planner (plan.c), and proposes steps without I/O. An
+ * object holds the log entries in (after, last], perhaps none. Its rank is mainly the order of
+ * writing, and its name may record a cut: a point where a restore can end. Compaction removes
+ * content from the log's entries, so an older object may have more than the log.
+ *
+ * The first of these that has something to do goes next:
  *
  * 1. Delete an object whose entries are all in objects of higher rank: its cover. It goes at once
- *    if both have the log's content. Otherwise it can undo a deletion, so it stays until its cover
- *    is undo_ms old.
+ *    if both have the log's content. Otherwise a restore can use it to undo a deletion of events,
+ *    so it stays until its cover is undo_ms old.
  * 2. Compare overlapping objects with the log, which tells step 1 whether they have its content.
  * 3. Merge a run of small adjacent objects: upload their entries as one object of the next level.
  * 4. Compare the objects whose entries compaction may have changed.
@@ -11,7 +16,8 @@
  * 6. Replace an object that has an old key, so that this key can be retired.
  *
  * Merges and replacements read the log, never the archive. They only add an object of higher rank,
- * and leave the deleting to step 1. Each step skips the objects that work.c keeps from it.
+ * and leave the deleting to step 1. Each step skips the objects that are in use by a running step,
+ * or in backoff (work.c).
  *
  * Invariants, which assert_deletable checks before each deletion:
  * 1. Only objects of this log are deleted, and only intact ones count as a cover.
@@ -19,13 +25,14 @@
  *    object with an entry survives even if deposed leaders delete by outdated listings.
  * 3. The object with the latest cut stays. An empty object takes over that cut first.
  *
- * A cover may lack the content of a prepare, while the entry that settles it is still to be
- * shipped. That entry was committed before the cover was stored. So an object with other content
- * also stays until the archive has all that was committed by then. */
+ * A cover may lack the content of a prepare of a two-phase commit, while the entry that settles it
+ * is still to be shipped. That entry was committed before the cover was stored. So an object with
+ * other content also stays until the archive has all that was committed by then. */
 #include "archived/core/internal.h"
 
 #define LEVEL_MAX 2U
-/* A run of small objects that can't grow any more is merged at this share of the usual count. */
+/* A run of small objects that can't grow any more is merged once it has the usual count divided by
+ * this. */
 #define CLOSED_RUN_SHARE 10U
 
 /* The conditions for an object to count towards a cover. */
@@ -165,7 +172,7 @@ static uint64_t cover_end(const struct listing *listing, const struct listed *ob
     return idx;
 }
 
-/* Returns the entry behind which no higher object has this one's entries. */
+/* Returns the entry after which no higher object has this one's entries. */
 static uint64_t uncovered_from(const struct listing *listing, size_t i)
 {
     const struct listed *object = listing_at(listing, i);

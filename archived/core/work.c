@@ -1,9 +1,12 @@
-/* Keeps work that fails or is slow from holding up the rest of its bucket.
+/* Keeps archiving work that fails or is slow from holding up the rest of its bucket. The planner
+ * (plan.c) calls work_step for each kind of work, such as uploading, listing or deleting. That
+ * starts the step which the kind proposes, unless it is in backoff or collides with a running step.
  *
  * Each kind of work has a backoff of its own. Deletions and rewrites consist of many pieces, of
- * which the storage or the disk may refuse only some. A piece that fails marks its objects, and the
- * other pieces go on after a short pause. The marked pieces are retried in turn, each at its usual
- * place in the order, ahead of any backlog behind it. Only these retries back off.
+ * which the storage or the disk may refuse only some. A piece that fails marks its objects with the
+ * time of the failure, and the other pieces go on after a short pause. The marked pieces are
+ * retried in turn, each at its usual place in the order, ahead of any backlog after it. Only these
+ * retries back off.
  *
  * Invariants of the steps that run side by side:
  * 1. Only deletions and rewrites run beside their own kind, and never for the same entries.
@@ -14,8 +17,8 @@
 
 #define PAUSES_PER_INTERVAL 5U
 #define PAUSE_INTERVALS_MAX 12U
-/* Upkeep that fails slowly takes at most one part in so many of a worker's time. It rests at most
- * list_ms, or a share that has hung for a day would hold erasures up for four more. */
+/* Upkeep that fails slowly takes at most 1 / SLOW_FAILURE_SHARE of a worker's time. It rests at
+ * most list_ms, or a network share that has hung for a day would hold erasures up for four more. */
 #define SLOW_FAILURE_SHARE 5
 
 static bool propose_retry(struct plan *plan, struct step *step, work_propose_fn *propose);
@@ -190,8 +193,8 @@ void work_on_ended(struct plan *plan, const struct step *step, const struct step
     }
 }
 
-/* Pauses double from a fifth of an interval to twelve of them, less up to half at random. What
- * needs an operator gets the longest at once. */
+/* Pauses double from a fifth of an interval to twelve of them, less up to half at random. ERR_IO
+ * needs an operator, and gets the longest at once. */
 static int64_t pause_ms(const struct plan *plan, const struct step *step,
                         const struct step_result *result, int64_t now_ms)
 {

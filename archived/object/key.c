@@ -1,4 +1,10 @@
-/* HKDF (RFC 5869) with SHA-256. One block of output is enough for each purpose. */
+/* Parses the archive's encryption keys, and derives all secrets from them by HKDF (RFC 5869) with
+ * SHA-256. One block of output is enough for each purpose.
+ *
+ * The text of a key, without white space and byte order mark, is extracted into one secret. That is
+ * expanded into the key's id, a secret for each object, and MACs of the hashes in object names,
+ * which would otherwise confirm a guess at the content. An id is odd, because 0 means no
+ * encryption. Old keys, which only decrypt, are linked through `next`. */
 #include "archived/object/key.h"
 
 #include <openssl/hmac.h>
@@ -22,7 +28,8 @@ static void expand(const struct archive_key *key, const char *purpose, struct sp
     buf_release(&info);
 }
 
-/* The same key must come of a file that an editor or PowerShell has saved again, also as UTF-16. */
+/* The same key must result from a file that an editor or PowerShell has saved again, also as
+ * UTF-16. strchr matches NUL too, so the zero bytes of UTF-16 are dropped. */
 bool archive_key_parse(struct span text, struct archive_key *ret_key)
 {
     static const char *const marks[] = {"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"};
@@ -50,7 +57,8 @@ bool archive_key_parse(struct span text, struct archive_key *ret_key)
     return is_long;
 }
 
-/* The zeros are those of UTF-16. */
+/* Whether the line is blank or a comment. The zero bytes of UTF-16 are skipped too, because strchr
+ * matches NUL. */
 static bool has_no_key(struct span line)
 {
     size_t at = 0;

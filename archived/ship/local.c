@@ -1,5 +1,15 @@
-/* Reads as for a replica that lags (bucketd/core/log/history.h), and follows compaction by the
- * segments' headers. */
+/* Reads a bucket's committed entries from its segment files while bucketd writes to them, and
+ * passes them to an object's writer. archived's workers call it for each step of the plan that
+ * needs entries. It uses the reader that serves lagging replicas (bucketd/core/log/history.h).
+ *
+ * Compaction replaces segment files. Each segment has a stamp, derived from its header, which
+ * changes then; local_look compares the stamps and tells the plan which entries were rewritten.
+ *
+ * local_read takes the entries in (step->after, step->last], as many as fit into bytes_max. If the
+ * step has a cut, a position in the global order where a restore can end, it goes on to the last
+ * entry at or below that position. Before an upload, it checks that each prepare of a two-phase
+ * commit that compaction has emptied is settled by step->settled_by_idx, and sets lacks_parts
+ * otherwise. */
 #include "archived/ship/local.h"
 
 #include "bucketd/core/log/prepare.h"
@@ -7,12 +17,12 @@
 #include "bucketd/readonly/cut_point.h"
 #include "bucketd/readonly/disk_read.h"
 
-/* One reading on its way. */
+/* The state of one call of local_read. */
 struct pass {
     struct local_log *log;
     struct history_read *cursor;
     struct local_reading *reading;
-    struct buf emptied; /* struct uuid: of the prepares that aren't settled yet */
+    struct buf emptied; /* struct uuid: the emptied prepares that aren't settled yet */
 };
 
 static struct local_segment read_segment(const struct local_log *log, uint64_t number,
@@ -39,7 +49,7 @@ static uint64_t end_of(const struct local_log *log, size_t number)
     return number + 1 < count_of(log) ? segment_at(log, number + 1)->after : UINT64_MAX;
 }
 
-/* The one that has the entry behind idx. */
+/* Returns the number of the segment that has the entry after idx. */
 static size_t find_segment(const struct local_log *log, uint64_t idx)
 {
     size_t number = count_of(log) - 1;
@@ -70,8 +80,8 @@ void local_close(struct local_log *log)
 
 /* --- Segments --- */
 
-/* The bucket writes behind the end with direct I/O, so cached pages there would only cost it time.
- */
+/* Sets the durable end of the log, and adds new segments. The bucket writes beyond that end with
+ * direct I/O, so cached pages there would only cost it time. */
 void local_set_end(struct local_log *log, struct lsn durable)
 {
     log->durable = durable;
@@ -96,7 +106,7 @@ void local_look(struct local_log *log, uint64_t after, uint64_t last, struct pla
         plan_on_rewritten(plan, known->after, end_of(log, number));
         *known = segment;
     }
-    /* A replica that was filled anew has other segments. */
+    /* A replica that was refilled from its leader may have fewer segments than before. */
     if (last == UINT64_MAX)
         log->segments.len = (log->durable.segment + 1) * sizeof(struct local_segment);
 }
@@ -147,6 +157,8 @@ uint64_t local_rewritten_idx(const struct local_log *log)
 enum err local_read(struct local_log *log, struct local_reading *reading)
 {
     const struct step *step = reading->step;
+    /* Shipping and other work each prefer their own cursor, because a seek reads much of a
+     * segment. */
     unsigned cursor = step->work == WORK_SHIP ? 0 : 1;
     while (log->is_reading[cursor])
         cursor = (cursor + 1) % PLAN_SLOTS;
@@ -171,7 +183,7 @@ enum err local_read(struct local_log *log, struct local_reading *reading)
     return err;
 }
 
-/* Some of the entries in (after, last], into cursor->entries. */
+/* Reads the first entries of (after, last] into cursor->entries. */
 static enum err read_some(struct pass *pass, uint64_t after, uint64_t last)
 {
     struct history_read *cursor = pass->cursor;
@@ -184,7 +196,7 @@ static enum err read_some(struct pass *pass, uint64_t after, uint64_t last)
     return cursor->err;
 }
 
-/* The views are of the cursor's buffer. */
+/* The result points into the cursor's buffer. */
 static struct wal_entry entry_at(const struct history_read *cursor, size_t at,
                                  struct entry_head *head)
 {
@@ -194,7 +206,8 @@ static struct wal_entry entry_at(const struct history_read *cursor, size_t at,
         .bytes = span_of(cursor->entries.ptr + at + sizeof *head, head->len - sizeof *head)};
 }
 
-/* The records move to the front of the buffer, without their heads. False: no more fit. */
+/* Passes the entries that were read to the writer, as one block. They move to the front of the
+ * buffer, without their headers. Returns false if not all of them fit. */
 static bool take_block(struct pass *pass, struct object_block block)
 {
     struct local_reading *reading = pass->reading;
@@ -222,7 +235,7 @@ static bool take_block(struct pass *pass, struct object_block block)
     return at == cursor->entries.len;
 }
 
-/* A block lies within one segment. */
+/* Takes entries up to `last`, or until the object is full. No block spans two segments. */
 static enum err take_up_to(struct pass *pass, uint64_t last)
 {
     struct local_reading *reading = pass->reading;
@@ -243,7 +256,7 @@ static enum err take_up_to(struct pass *pass, uint64_t last)
     return ERR_OK;
 }
 
-/* Shows `each` the entries behind those that were taken, until it returns false. */
+/* Shows `each` the entries after those that were taken, until it returns false. */
 static enum err look_ahead(struct pass *pass, uint64_t last,
                            bool (*each)(struct pass *, const struct wal_entry *, uint64_t *),
                            uint64_t *found)
@@ -268,7 +281,8 @@ static enum err look_ahead(struct pass *pass, uint64_t last,
     return ERR_OK;
 }
 
-/* A leader gives positions in ascending order. */
+/* Moves *end to each entry at or below the cut's position. A leader assigns positions in ascending
+ * order, so the first higher one ends the search. */
 static bool find_cut(struct pass *pass, const struct wal_entry *entry, uint64_t *end)
 {
     uint64_t position;
@@ -279,6 +293,7 @@ static bool find_cut(struct pass *pass, const struct wal_entry *entry, uint64_t 
     return position <= pass->reading->step->cut.position;
 }
 
+/* Drops the prepare that this entry settles, if any. Returns whether emptied prepares are left. */
 static bool find_settled(struct pass *pass, const struct wal_entry *entry, uint64_t *open)
 {
     struct uuid *ids = BUF_ITEMS(struct uuid, &pass->emptied);

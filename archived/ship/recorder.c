@@ -1,4 +1,7 @@
-/* The thread writes the record whenever it changes, which includes a new leadership. It repeats
+/* The thread that keeps the record of the cluster's members in the archive. The node that archives
+ * bucket 0 passes it to recorder_tell; an empty record means that this isn't the node's task now.
+ *
+ * The thread writes the record whenever it changes, which includes a new leadership. It repeats
  * that hourly, which repairs a lost or corrupt object, and after each interval while it fails.
  *
  * One lock guards the recorder. It isn't held during requests. */
@@ -20,7 +23,7 @@ struct recorder {
     pthread_mutex_t lock;
     pthread_cond_t changed;
     struct buf record;
-    uint64_t due_ms; /* of the next attempt; 0: the record has changed */
+    uint64_t due_ms; /* the time of the next attempt; 0: the record has changed */
     char error[STORAGE_ERROR_SIZE];
 };
 

@@ -1,5 +1,11 @@
-/* One lock guards the dispatch, and one each bucket. A thread that needs both takes the bucket's
- * first. */
+/* The threads that archive the buckets which this node leads. Each takes a task from the dispatch
+ * (archived/core/dispatch.c), reads the bucket's mailbox, carries out one step of its plan, such as
+ * an upload, and files a report. If the report has changed, it wakes the main thread through
+ * wake_fd. The threads never end, and share one rate limit for reading logs, archive.bytes_per_s.
+ *
+ * One lock guards the dispatch, and one each bucket. A thread that needs both takes the bucket's
+ * first. bucket_io_work releases the bucket's lock while it waits for the storage, so several steps
+ * of one bucket can overlap. */
 #include "archived/ship/workers.h"
 
 #include <sys/eventfd.h>
@@ -7,7 +13,7 @@
 
 #include "common/clock.h"
 
-#define KEEP_BYTES (1U << 20) /* of a worker's memory, between objects */
+#define KEEP_BYTES (1U << 20) /* the buffer that a worker keeps between objects */
 #define US_PER_S   1000000U
 
 struct guarded_bucket {
@@ -151,6 +157,7 @@ static void run_task(struct workers *workers, const struct dispatch_task *task,
     pthread_mutex_unlock(&bucket->lock);
 }
 
+/* Applies the rate limit: sleeps until all earlier reads are paid for, and books these bytes. */
 static void on_read(void *ctx, uint64_t bytes)
 {
     struct workers *workers = ctx;

@@ -1,4 +1,6 @@
-/* Parses credentials, and schedules their renewal (credentials.h).
+/* Parses the credentials for an S3 archive, and schedules their renewal. They come from a file, or
+ * are the temporary ones of a role. In a struct validity, renew_ms is when to fetch them again,
+ * end_ms when they expire, and failed_ms when a renewal last failed, or 0.
  *
  * The parser takes AWS's INI file as editors and shells of any system write it: with any line
  * ending, quotes, comments after a value, or `export`. A value must be printable ASCII, so none can
@@ -122,8 +124,8 @@ void secret_release(struct buf *secret)
 
 /* --- Validity --- */
 
-/* A provider may repeat the same credentials until shortly before their end. Halving the rest
- * keeps such tries few. */
+/* A provider may repeat the same credentials until shortly before their end. Renewing after half of
+ * the remaining time keeps such tries few. */
 struct validity validity_of_role(uint64_t now_ms, uint64_t lasts_ms)
 {
     const uint64_t serves_ms = lasts_ms - min_u64(lasts_ms / 2, RENEW_BEFORE_MS);

@@ -1,7 +1,12 @@
-/* Detects forks (forks.h has the two tests), and selects one history.
+/* Detects forks in an archive for the restore and its checks, and selects one history for `--end`.
+ * A bucket has a fork if two stores have written to its folder. An object holds the entries in
+ * (after, last], and its name has the log's hash chain at both boundaries, hidden under the
+ * object's key. There is a fork if two boundaries with the same entry and key have different chains
+ * (forks_show_in_names), or if the entries that are read miss a boundary's chain
+ * (boundaries_match).
  *
- * Selecting walks back from the tip. At first all objects of the bucket are foreign. Then, with the
- * tip as the current point:
+ * Selecting walks back from the tip, the end of the history. At first all objects of the bucket are
+ * foreign, so a restore would ignore them. Then, with the tip as the current point:
  *
  * 1. Each object that ends at the point, with its chain, is of this history.
  * 2. If none of these has entries, a store has merged them with later ones, or the key has changed
@@ -25,7 +30,7 @@
 struct boundary {
     uint64_t idx;
     uint64_t key_id;
-    uint64_t chain; /* It is hidden under that key. */
+    uint64_t chain; /* the hash chain, hidden under that key */
 };
 
 struct selection {
@@ -64,7 +69,7 @@ static bool is_same(struct boundary a, struct boundary b)
     return a.idx == b.idx && a.key_id == b.key_id && a.chain == b.chain;
 }
 
-/* The names prove that these two lie on different histories. */
+/* Whether the names prove that the two boundaries lie on different histories. */
 static bool contradict(struct boundary a, struct boundary b)
 {
     return a.idx == b.idx && a.key_id == b.key_id && a.chain != b.chain;

@@ -1,12 +1,19 @@
-/* Chooses the object that each entry comes from. The log is a row of pieces: a piece is a range of
- * entries for which one object has the highest rank. For each piece:
+/* Rebuilds one bucket's log on the local disk from its archived objects, for a restore. A journal
+ * records where the entries came from, so an interrupted run resumes. An object holds a range of
+ * entries; where objects overlap, rank decides, which is mainly the order of writing. The result is
+ * ERR_CORRUPT if no intact object has the next entry, and ERR_EXISTS if the objects are of two
+ * histories. With ERR_OK and ERR_CORRUPT, the log is sealed and intact up to its end.
+ *
+ * The log is a row of pieces: a piece is a range of entries for which one object has the highest
+ * rank. For each piece:
  *
  * 1. Its entries come from that object, which the fetcher has downloaded ahead.
  * 2. If the object is missing, a leader has probably merged it. The bucket is listed again, and the
  *    pieces are chosen anew. The log still ends where the first listing did.
  * 3. If it stays missing, or can't be read, the other objects with these entries are tried in the
  *    order of their rank. They are older, and may have content that has been erased since.
- * 4. If an entry was emptied, another object may still have its content: see choose_content.
+ * 4. If compaction has emptied an entry, another object may still have its content: see
+ *    choose_content.
  *
  * Invariants: the journal has a record for an entry before the log has the entry. The queue has the
  * objects of the pieces from the log's end up to ahead_idx, in order. */
@@ -32,7 +39,7 @@ struct work {
     struct log_writer writer;
     bool may_list;        /* A missing object leads to step 2, not to step 3. */
     bool has_disk_failed; /* The last error is of the local disk, not of an object. */
-    /* These hold for one piece. */
+    /* The lists below are cleared after each piece. */
     struct buf copies;     /* struct object_reader: the other objects that step 4 has opened */
     struct buf unreadable; /* struct object_name */
 };
@@ -201,15 +208,17 @@ static enum err list_again(struct work *work)
 
 /* --- Step 3 --- */
 
-/* The error concerns one object, not the storage as a whole, the disk, or the bucket's history. */
+/* Whether the error concerns one object, not the storage as a whole, the disk, or the bucket's
+ * history. */
 static bool may_try_another(const struct work *work, enum err err)
 {
     return !work->has_disk_failed && (err == ERR_CORRUPT || err == ERR_COLD || err == ERR_IO ||
                                       (err == ERR_NOTFOUND && !work->may_list));
 }
 
-/* err: why the chosen object failed. If no copy helps, the result is the error that an operator can
- * correct, such as a cold object. Only if there is none, the entries count as lost. */
+/* Takes the rest of a piece from other objects. `err` is why the chosen one failed. If no copy
+ * helps, the result is the error that an operator can correct, such as a cold object. Only if there
+ * is none, the entries count as lost. */
 static enum err take_copies(struct work *work, const struct object_name *chosen, uint64_t last,
                             enum err err)
 {
@@ -264,7 +273,7 @@ static const struct listed *find_copy(const struct work *work, uint64_t idx)
     return best;
 }
 
-/* The object has this entry, and hasn't failed yet. */
+/* Whether the object has this entry, and hasn't failed yet. */
 static bool is_candidate(const struct work *work, const struct listed *object, uint64_t idx)
 {
     for (size_t i = 0; i < BUF_COUNT(struct object_name, &work->unreadable); i++) {

@@ -1,4 +1,9 @@
-/* Accounts for the memory of incomplete commands (arrivals.h has the rules).
+/* Bounds the memory that all clients together hold in incomplete commands, in transactions before
+ * their EXEC, and in watched streams. An "arrival" is one client's share, and is large above
+ * ARRIVAL_SMALL_BYTES. Small ones always go on. Once the total reaches ARRIVALS_BYTES_MAX,
+ * arrivals_admit refuses to read from large ones, except for one "privileged" client, until
+ * arrivals_next resumes them in order. arrivals_silent finds a client that holds memory and sends
+ * nothing while others wait. Watches can't be taken back, so they have a lower limit.
  *
  * Invariants:
  * - `bytes` is the sum of all clients' held bytes and watched bytes.
@@ -68,6 +73,7 @@ struct arrival *arrivals_next(struct arrivals *arrivals, uint64_t now_ms)
         return NULL;
     if (arrivals_are_full(arrivals))
         arrivals->privileged = next;
+    /* A client that resumes is charged in advance, so that not all waiting ones resume at once. */
     arrivals_hold(arrivals, next, next->bytes + ARRIVAL_STEP_BYTES, now_ms);
     return next;
 }

@@ -1,6 +1,7 @@
-/* Keeps a connection's channels (channels.h) in one buffer, in the order of subscription. Each
- * entry is a byte for its kind, a byte for its length, and its text. There are at most CHANNELS_MAX
- * entries, so lookups are linear. No entry is there twice. */
+/* Keeps the Pub/Sub channels and glob patterns that a connection has subscribed to, for the
+ * emulation of Redis Sentinel. They lie in one buffer, in the order of subscription. Each entry is
+ * a byte for its kind, a byte for its length, and its text. There are at most CHANNELS_MAX entries,
+ * so lookups are linear. No entry is there twice. */
 #include "netd/clients/channels.h"
 
 #include <string.h>

@@ -1,9 +1,11 @@
-/* One client's socket (sockets.h): polls it, reads from it, and closes it.
+/* Polls one client's socket in netd's libuv loop, reads from it, and closes it. Events and input go
+ * to the core's struct client, which does no I/O itself.
  *
- * If the node has a certificate, a connection is first opened (opening.h), and nothing is parsed
- * before. Each readable event then makes one read into the client's input. Closing takes two steps:
- * the socket closes at once, and the client is freed in libuv's callback, after the turn that may
- * still use it. */
+ * If the node has a certificate, a connection is first "opened" (opening.c): its first byte tells
+ * whether it speaks TLS, and any handshake is completed. Nothing is parsed before. Each readable
+ * event then makes one read into the client's input. Closing takes two steps: the socket closes at
+ * once, and the client is freed in libuv's callback, after the loop iteration that may still use
+ * it. */
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
@@ -111,6 +113,8 @@ static bool open_up(struct client *client)
     }
     connection_of(client)->is_open = true;
     client->is_encrypted = connection_of(client)->tls != NULL;
+    /* The connection is plain although network.tls_only is set. It counts as unauthenticated (a
+     * "stranger"), with the limits of those. */
     if (client->wants_tls) {
         client->authenticated = false;
         if (!client->stranger.counted)

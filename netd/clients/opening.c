@@ -1,11 +1,13 @@
-/* Opens a connection to a node that has a certificate (opening.h).
+/* Finds out whether a new client speaks TLS, on a node that has a certificate, and runs the
+ * handshake. connection.c calls opening_go_on whenever the socket is readable, until it returns
+ * ERR_OK (commands may follow) or ERR_PROTOCOL (close the connection) instead of ERR_AGAIN.
  *
  * 1. The first byte is peeked at. Unless it begins a TLS handshake, the connection is plain, and
  *    network.tls_only decides whether its commands will be refused.
  * 2. The handshake goes on whenever the socket is readable, up to a limit on its bytes.
  *
- * A turn takes at most HANDSHAKES_MAX steps of handshakes. Each takes half a millisecond of the
- * loop, which also carries the replicas' heartbeats. */
+ * An iteration of the event loop ("turn") takes at most HANDSHAKES_MAX steps of handshakes. Each
+ * takes half a millisecond of the loop, which also carries the replicas' heartbeats. */
 #include "netd/clients/opening.h"
 
 #include <errno.h>
@@ -53,7 +55,8 @@ static enum err look_at_first_byte(struct client *client)
 }
 
 /* The poll reports a postponed handshake again in the next turn. Time that the client spends
- * waiting for this node doesn't count towards its time to log in. */
+ * waiting for this node doesn't count towards its time to log in, which strangers_renew
+ * restarts. */
 static enum err shake_hands(struct client *client)
 {
     struct connection *connection = connection_of(client);

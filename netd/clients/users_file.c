@@ -1,8 +1,9 @@
-/* Reads and parses network.users_file (users_file.h).
+/* Reads and parses network.users_file, for netd and for --check-config. ERR_AGAIN means that
+ * opening the file may work later, and ERR_CONFIG that it is unusable.
  *
- * The file must be regular, of bounded size, and closed to others, and all of that is checked on
- * the open descriptor. A file whose size changes during the read is refused as being written. The
- * text has passwords, so its buffer is wiped. */
+ * The file must be regular, of bounded size, and not open to other users, and all of that is
+ * checked on the open descriptor. A file whose size changes during the read is refused as being
+ * written. The text has passwords, so its buffer is wiped. */
 #include "netd/clients/users_file.h"
 
 #include <errno.h>
@@ -34,7 +35,8 @@ enum err users_file_read(const struct config *config, struct opener *opener,
     return users != NULL ? ERR_OK : ERR_CONFIG;
 }
 
-/* The rule for its mode is that of network.password_file. */
+/* As for network.password_file, the mode may let the group read, but not write, and gives others
+ * nothing (the mask 027). */
 static bool read_text(int fd, struct stat *ret_status, struct buf *text, struct buf *error)
 {
     if (fstat(fd, ret_status) != 0) {

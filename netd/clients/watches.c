@@ -1,9 +1,11 @@
-/* Keeps a connection's watched streams in a hash table, and in a list in the order of their first
- * WATCH.
+/* Keeps the streams that a connection has named in WATCH, each with its state at that time, for a
+ * later EXEC. They lie in a hash table, and in a list in the order of their first WATCH. Their
+ * memory is charged to `arrivals`, the budget that all clients share.
  *
- * A failed WATCH may have named any number of streams, and may have failed for lack of memory. Only
- * a Bloom filter of bounded size therefore remembers its names. The filter never forgets a name,
- * but may rarely report one that wasn't missed. */
+ * The streams of a failed WATCH are noted as "missed". Such a WATCH may have named any number of
+ * streams, and may have failed for lack of memory. Only a Bloom filter of bounded size therefore
+ * remembers its names. The filter never forgets a name, but may rarely report one that wasn't
+ * missed. */
 #include "netd/clients/watches.h"
 
 #include <stdlib.h>
@@ -14,7 +16,8 @@
 /* An entry's further cost: its pointers in the list and the index, which both grow by doubling, and
  * malloc's header. */
 #define ENTRY_OVERHEAD_BYTES 48U
-/* One name in 2,000 is mistaken for a missed one, up to WATCHED_MAX of them one in 400. */
+/* The Bloom filter mistakes one name in 2,000 for a missed one. With WATCHED_MAX names, where its
+ * size is capped, that is one in 400. */
 #define MISSED_BYTES_PER_NAME 2U
 #define MISSED_BYTES_MIN      256U
 #define MISSED_BYTES_MAX      ARRIVAL_SMALL_BYTES
@@ -56,7 +59,7 @@ void watches_add(struct watches *watches, struct arrivals *arrivals, const struc
 {
     struct entry *entry = find(watches, &stream->key, stream->name);
     if (entry != NULL) {
-        /* Pipelined WATCH commands may end in any order. */
+        /* Pipelined WATCH commands may end in any order. The older state counts. */
         struct watched *known = &entry->stream;
         if (stream->length < known->length || (stream->length == known->length && !stream->gone)) {
             known->length = stream->length;

@@ -1,4 +1,5 @@
-/* The real clocks, random bytes and memory (posix.h). */
+/* Implements struct netd_env, through which netd's core gets clocks, random bytes and its memory
+ * use, with libuv and Linux. The simulators have their own implementation. */
 #include "netd/env/posix.h"
 
 #include <errno.h>
@@ -38,6 +39,8 @@ static void fill_random(struct netd_env *env, void *to, size_t len)
     }
 }
 
+/* Returns the resident memory without shared pages, or 0 if it is unknown. The second and third
+ * fields of statm count these pages. */
 static uint64_t memory_bytes(struct netd_env *env)
 {
     (void)env;

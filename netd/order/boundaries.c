@@ -1,11 +1,14 @@
-/* Finds where a page of events can end without splitting a transaction (boundaries.h). Transactions
- * may interleave, so each one spans an interval of rows, from its first to its last.
+/* Finds where a page of a read in the global order can end without splitting a transaction. Each
+ * row is one event, and says how many events its transaction has in all. Transactions may
+ * interleave, so each one spans an interval of rows, from its first to its last.
  *
  * 1. The rows are sorted by transaction id, which gives each interval's end.
  * 2. A sweep over the rows keeps the farthest end among the intervals that have begun. The page may
  *    end after a row exactly if that end is reached there.
  *
- * The result is the last such place within `wanted` rows, or else the first one after them. */
+ * The result is the last such place within `wanted` rows, or else the first one after them. With
+ * awaits_rest, a transaction that lacks events extends beyond the last row, so the result may be
+ * 0. */
 #include "netd/order/boundaries.h"
 
 #include <stdlib.h>

@@ -1,5 +1,8 @@
-/* A two-way merge, by position, of a filtered read and the deletion log (deletions.h). Each of the
- * two readers has a *next position*: that of its next event, or else how far it has looked.
+/* Merges the deletion log, the streams `$deletions`, into a filtered forward read of the global
+ * order, so that the reader learns of deletions among its events. It is a two-way merge by
+ * position. Each of the two readers has a *next position*: that of its next event, or else how far
+ * it has looked. A peek gives ORDER_READY with an event, or says that it waits, has failed or has
+ * ended.
  *
  * A peek returns the step of the reader whose next position is lower. If that reader has to wait,
  * so does the merge, because it may still find an earlier event. So positions ascend, and no
@@ -7,7 +10,8 @@
  * itself are dropped, so none comes twice.
  *
  * A record's metadata is JSON that the leader wrote, with one object for each stream. take_record
- * copies only the objects of the wanted category, and skips a record that has none. */
+ * copies only the objects of the wanted category, and skips a record that has none. It drops the
+ * payload, which says who deleted. */
 #include "netd/order/deletions.h"
 
 #include <stdlib.h>
@@ -38,6 +42,7 @@ struct deletion_merge *deletion_merge_new(struct order_reader *events, struct or
     merge->filter = new_filter();
     if (key_is_category(key)) {
         json_text_quote_any(key->name, &merge->category);
+        /* The category is compared in its JSON escaping, without the two quotes. */
         buf_consume(&merge->category, 1);
         merge->category.len--;
     }
@@ -89,7 +94,8 @@ uint64_t deletion_merge_from(const struct deletion_merge *merge)
     return max_u64(merge->popped, min_u64(reader_from(merge->events), reader_from(&merge->log)));
 }
 
-/* The filter names the records' types, because buckets can skip by types what has none of them. */
+/* The filter names the records' types, because buckets can skip data that has none of these
+ * types. */
 static struct filter *new_filter(void)
 {
     static const char types[][8] = {DELETION_NAME_ERASED, DELETION_NAME_DELETED,

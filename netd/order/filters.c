@@ -1,6 +1,6 @@
-/* Builds the two filters of an ordered read (filters.h): one from its key, such as $ce-order, and
- * one from the client's options. One filter can't say "this category and that pattern", so an event
- * must pass both.
+/* Builds the two filters of a read in the global order: one from its key, such as the category
+ * $ce-order, and one from `words`, the client's packed MATCH, EVENT and TAGS options. One filter
+ * can't say "this category and that pattern", so an event must pass both.
  *
  * Buckets apply the first filter, and netd the second, so their order affects only speed. The first
  * is the one that the buckets' index of tags can serve, or else the key's. If only one is needed,

@@ -1,8 +1,11 @@
-/* Lets filtered readers of the live hub sleep through the events that they don't want
- * (idle_readers.h). Their filters are in an index of *clues* (proto/clues.h), which finds the
- * filters that may match an event. So a new event costs one lookup, however many readers sleep.
+/* Lets filtered readers of the global order sleep through the events that they don't want. The
+ * caller is the live hub (live.c), which merges all buckets' new events by position. The readers'
+ * filters are in an index of *clues* (proto/clues.h), which finds the filters that may match an
+ * event. So a new event costs one lookup, however many readers sleep. To wake a reader is to move
+ * its waiter to the caller's list.
  *
- * The hub has merged all events below `next`. Later ones have arrived up to `newest`.
+ * The hub has merged all events below `next`. Later ones have arrived up to `newest`. No event that
+ * a reader may want has arrived above its `news`.
  * 1. A reader falls asleep only if no unmerged event may be for it: reader->news is below `next`.
  * 2. Each arriving event that may be for it raises reader->news, and wakes it.
  * 3. A reader that wakes moves its range up to `next` at once. By 1 and 2, it skips only events

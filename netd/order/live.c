@@ -1,4 +1,5 @@
-/* The live hub (live.h): it merges the new events of all buckets by position, once for all readers.
+/* The live hub merges the new events of all buckets by position, their place in the global order,
+ * once for all readers of this netd. It subscribes to every bucket while it has readers.
  *
  * 1. Each bucket pushes its committed events in order, and they wait in that bucket's queue.
  * 2. A bucket is *covered* up to its last event. It is covered further by a *promise* of its leader
@@ -142,6 +143,8 @@ void live_detach(struct live *live)
     live->stop_at_ms = live->base->now_ms + LINGER_MS;
 }
 
+/* A reader that hasn't kept up gets nothing from before the last deletion, which may have erased
+ * those events. */
 uint64_t live_first(const struct live *live, bool has_kept_up)
 {
     return has_kept_up ? live->first : max_u64(live->first, live->deleted);
@@ -347,6 +350,7 @@ void live_run(struct live *live)
     run_round(live);
 }
 
+/* Returns when the next round is due: 0 means that none is needed, and 1 at once. */
 uint64_t live_due_ms(const struct live *live)
 {
     if (live->readers == 0 || live->round.target != 0 || live->newest < live->next)

@@ -1,4 +1,5 @@
-/* A k-way merge of all buckets' logs by position (merged_scan.h). Each bucket is a *source*, with a
+/* Reads a range of the global order from stored events, by a k-way merge of all buckets' logs by
+ * position. Any replica may serve a bucket's events, in chunks. Each bucket is a *source*, with a
  * chunk that is being merged, and perhaps the next one at hand or requested.
  *
  * A heap orders the sources by their next event. A source without an event stays in the heap, under
@@ -12,7 +13,11 @@
  *
  * The invariant is that an event is returned only from the top of the heap, so no bucket has an
  * earlier one, or can ever store one. A reverse scan mirrors this, and also needs a promise for its
- * starting position. */
+ * starting position.
+ *
+ * merged_scan_peek never blocks: it returns ORDER_PENDING, and the scan's waiter is woken later. A
+ * promise says that the bucket has no event in (last, closed]. Between two pages of a client, a
+ * scan may be paused with the chunks that it holds. */
 #include "netd/order/merged_scan.h"
 
 #include <stdlib.h>
@@ -40,7 +45,7 @@
 
 enum source_state {
     SOURCE_MORE,   /* The bucket can be asked for the next chunk. */
-    SOURCE_LATER,  /* The same, but it has promised to have nothing before cursor.from. */
+    SOURCE_LATER,  /* The same, but a promise rules out events before cursor.from. */
     SOURCE_ASKED,  /* A chunk is requested. */
     SOURCE_OPEN,   /* The replica's log ends within the range, so it needs a promise. */
     SOURCE_FAILED, /* scan->failure says why. */

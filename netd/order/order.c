@@ -1,7 +1,9 @@
-/* Drives the modules of the global order (order.h). None of them calls its users back directly.
- * They move a waiter to the list base.ready instead, and order_run wakes those, in turn with the
- * live hub's merges, until neither has anything left to do. So a user may do anything when it is
- * woken, even free itself.
+/* Drives the modules with which netd reads the events of all buckets in the order of their
+ * positions: scans of the logs, the live hub that merges new events, the leaders' promises about
+ * the ends of their logs, and the slots ("places") that limit concurrent merges. None of them calls
+ * its users back directly. They move a waiter to the list base.ready instead, and order_run wakes
+ * those, in turn with the live hub's merges, until neither has anything left to do. So a user may
+ * do anything when it is woken, even free itself.
  *
  * The file also keeps up to ORDER_PAUSED_MAX scans between a client's pages. A paused scan is only
  * a cache: it is reused if it would give the same events as a new one, and a tick frees it once it

@@ -1,17 +1,22 @@
-/* A semaphore for ordered reads, with a FIFO queue and an adaptive number of slots (places.h). A
- * read is AWAITED, and then either TAKEN or REFUSED. At each tick:
+/* Limits how many reads in the global order merge the buckets' logs at a time, because each needs
+ * memory and several requests to every bucket. It is a semaphore with a FIFO queue and an adaptive
+ * number of slots ("places"). A read is AWAITED, and then either TAKEN or REFUSED; in both cases
+ * its waiter is woken. At each tick:
  *
  * 1. If the router has a queue of reads, the slots shrink to 3/4 of those in use, and count as
- *    *scarce* for a while. If it has credit to spare, they grow by one, up to PLACES_MAX.
+ *    *scarce* for a while. If its flow control would allow more reads, they grow by one, up to
+ *    PLACES_MAX.
  * 2. A read that has held its slot for too long loses it, but goes on.
- * 3. A read that has waited too long is refused, by the policy of routing/impatience.h.
+ * 3. A read that has waited too long is refused, by the policy for load shedding
+ *    (routing/impatience.c).
  *
  * There is always at least one slot, and step 2 frees each, so no read waits for ever. Slots affect
  * only when a read runs, never what it returns. */
 #include "netd/order/places.h"
 
 #define PLACES_MAX 32U
-/* Step 2 takes a slot after the first time, or after the second while slots are scarce. */
+/* Step 2 takes a slot back after TAKEN_MS_MAX, or after SCARCE_TAKEN_MS_MAX while slots are
+ * scarce. */
 #define TAKEN_MS_MAX        100U
 #define SCARCE_TAKEN_MS_MAX 1000U
 #define SCARCE_MS           2000U

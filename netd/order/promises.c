@@ -1,5 +1,7 @@
-/* Collects the leaders' promises about the ends of their logs (promises.h). It sends close_req in
- * two ways:
+/* Collects the leaders' promises about the ends of their logs. A reader of the global order may
+ * deliver an event only when no bucket can store one at an earlier position. A promise says that
+ * its bucket has no event in (last, closed], and never will. A function that lacks one returns
+ * ORDER_PENDING, and wakes its waiter later. The file sends close_req in two ways:
  *
  * 1. To *close* a position in one bucket: the leader promises to store nothing at or below it. One
  *    request per bucket is in flight, for the highest position that any bucket has reached. If
@@ -102,8 +104,10 @@ void promises_learn(struct promises *promises, uint32_t bucket, uint64_t reached
     keep(promises, bucket, (struct promise){.closed = reached, .last = reached});
 }
 
-/* A page may end just below the event with which the next one begins, so that position isn't in the
- * gap. */
+/* Returns `position` if the store may have reached it, or else the store's last position before it.
+ * Only a single node knows a start_gap; positions that a rollback of its directory has dropped lie
+ * there. A page may end just below the event with which the next one begins, so that position isn't
+ * in the gap. */
 uint64_t promises_last_reached(const struct promises *promises, uint64_t position)
 {
     const struct start_gap *gap = &promises->gap;

@@ -1,5 +1,7 @@
-/* A reader of the global order (reader.h). Its whole state is range.from, the next position. Each
- * peek chooses where the next event comes from:
+/* Reads the events of all buckets in the order of their positions, for a range or a subscription. A
+ * reader that *follows* waits for new events. The live hub (live.c) merges those once for all
+ * readers, and keeps the latest few MiB. A reader's whole state is range.from, the next position.
+ * Each peek chooses where the next event comes from:
  *
  * 1. From the live hub, if the reader follows new events and the hub still has that position.
  * 2. Otherwise from a scan of the buckets' logs. A follower's scan ends just below the hub's first

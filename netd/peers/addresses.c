@@ -1,12 +1,15 @@
-/* The addresses that a dial tries, and whom it expects there.
+/* Chooses the addresses at which netd tries to reach another node, and which node the TLS handshake
+ * expects there. A *dial* is the outgoing connection to one node, or to a *seed*: an entry of
+ * network.peers whose node isn't known. Hints are addresses that a callback supplies. dial.c makes
+ * the connections.
  *
  * One round of tries covers the addresses of the node's name, then those that were learned, then
  * hints. A learned address is one that the node has announced, that its hello came from, or at
- * which it has answered the question "who is there?". No address is trusted: a connection counts
- * only after the handshake has proved the node.
+ * which it has answered the question "who is there?" (PEER_WHO). No address is trusted: a
+ * connection counts only after the handshake has proved the node.
  *
  * If the node at an address refuses the handshake, it is asked who it is, because it may be another
- * node of this cluster. Older programs refuse that question too. They are dialled as one of the
+ * node of this cluster. Older releases refuse that question too. They are dialled as one of the
  * missing nodes, a different one in each round. */
 #include "netd/peers/wire_internal.h"
 
@@ -22,7 +25,7 @@ void peer_wire_heard_at(struct peer_wire *wire, uint32_t node, const char *addre
     socklen_t len;
     if (!address_parse(address, &heard, &len))
         return;
-    /* The newest comes first, and the oldest makes room. */
+    /* The newest address comes first, and the oldest is dropped if the list is full. */
     unsigned at = find(dial->heard, dial->heard_count, &heard);
     if (at == PEER_HEARD_MAX)
         at--;
@@ -32,6 +35,7 @@ void peer_wire_heard_at(struct peer_wire *wire, uint32_t node, const char *addre
     dial->heard[0] = heard;
 }
 
+/* address_next is one past the address in use, here and below. */
 bool peer_wire_by_heard(const struct peer_wire *wire, uint32_t node)
 {
     const struct dial *dial = &wire->dials[node];
@@ -110,7 +114,7 @@ static void add_address(struct dial *dial, const struct sockaddr_storage *addres
         dial->addresses[dial->address_count++] = *address;
 }
 
-/* A connection to some node leads there, so nobody needs to ask who that is. */
+/* Whether a connection to some node uses this address, so that nobody needs to ask who is there. */
 static bool is_in_use(const struct peer_wire *wire, const struct sockaddr_storage *address)
 {
     char text[ADDRESS_TEXT_LEN];

@@ -1,6 +1,9 @@
-/* The listener's side of join.h, for a node that isn't a member yet. It serves one connection at a
- * time, each for a bounded time. Every join_req gets the same join_reply, and a node that dials for
- * a session gets nothing. */
+/* While an empty node waits to join a cluster, a thread answers on its cluster port that it is
+ * empty too. So `sierradb archive restore` can tell a member that has lost its data from one that
+ * can't be reached. If the port can't be bound, the node stays silent.
+ *
+ * The thread serves one TLS connection at a time, each for a bounded time. Every join_req gets the
+ * same join_reply, and a node that dials for a session gets nothing. */
 #include "netd/peers/waiting.h"
 
 #include <poll.h>

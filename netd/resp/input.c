@@ -1,8 +1,11 @@
-/* A buffer that is filled behind and used up in front. */
+/* The buffer for a connection's input: reads append at its end, and the parser consumes it from
+ * `start`. input_room returns space for at least `want` more bytes. After a large request,
+ * input_shrink gives the memory back, down to INPUT_KEEP_BYTES, once at most a quarter is
+ * needed. */
 #include "netd/resp/input.h"
 
-/* Bytes are moved to the front only where at least as many were used up since: moving costs no more
- * than reading did. */
+/* The unread bytes are moved to the front only if at least as many have been consumed, so moving
+ * costs no more than reading did. */
 uint8_t *input_room(struct input *input, size_t want, size_t *ret_len)
 {
     struct buf *bytes = &input->bytes;

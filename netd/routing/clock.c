@@ -1,4 +1,6 @@
-/* The clock from which netd proposes positions (clock.h), and the cluster's time.
+/* The hybrid logical clock from which netd proposes positions, and the cluster's time. A position
+ * is an event's place in the global order, and is about the nanoseconds since 1970. Each bucket
+ * uses only its own set of numbers, its *lane*, so no two buckets share a position.
  *
  * The *time* is the latest moment that the wall clocks of a majority of the nodes have reached, so
  * a minority of wrong clocks can't move it:
@@ -62,6 +64,9 @@ void node_clock_hear(struct node_clock *clock, uint32_t node, uint64_t wall_ns,
     clock->stale = true;
 }
 
+/* A node's last sample counts even after its session has ended. If that is far ahead, it is
+ * replaced by the cluster's time, or it would make a majority with the next clock that goes
+ * wrong. */
 void node_clock_on_silence(struct node_clock *clock, uint32_t node, struct clock_reading now)
 {
     if (node_clock_skew_ns(clock, node, now) > (int64_t)delay_ns_max(clock))

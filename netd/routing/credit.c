@@ -1,6 +1,8 @@
-/* Flow control for reads from other nodes (credit.h). Each read has a *price*, the expected size of
- * its reply, which is owed until the reply comes. A read may be sent while the owed bytes stay
- * within a limit. The limit adapts like a TCP congestion window:
+/* Flow control for the reads that the router sends to one bucket's replicas on other nodes.
+ * Everything else on a link waits behind a large reply, so further reads wait in netd instead. Each
+ * read has a *price*, the expected size of its reply, which is owed until the reply comes. A read
+ * may be sent while the owed bytes stay within a limit. The limit adapts like a TCP congestion
+ * window:
  *
  * 1. A quick reply that came while the limit was binding raises it by that read's price.
  * 2. A slow reply lowers it by the reply's size.
@@ -13,7 +15,7 @@
 #include "netd/routing/times.h"
 
 #define LIMIT_BYTES_MIN SCAN_CHUNK_BYTES
-/* The growth of the limit stays well below what the other node queues for one bucket. */
+/* The growth of the limit stays well below the most that the other node queues for one bucket. */
 #define LIMIT_BYTES_MAX (PEER_QUEUE_BYTES / 2)
 /* The lowest prices. However small the last replies were, the next ones may be large. */
 #define GET_BYTES_MIN  (1U << 10)

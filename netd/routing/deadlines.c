@@ -1,4 +1,7 @@
-/* Ends the router's calls that have waited too long. It runs at each tick, for each bucket:
+/* Ends the router's calls that have waited too long. A call is a request to a bucket, and a route
+ * has one bucket's lists of them: `appends`, `reads` and `urgent` are queued, `frame` and `reading`
+ * in flight, `line` waits at the leader for locked keys, and `fresh` for the leader's watermark. At
+ * each tick, for each route:
  *
  * 1. route_expire fails the calls whose deadline has passed, whether queued or in flight.
  *    route_fail reports "outcome unknown" for a write that may be stored.
@@ -94,8 +97,9 @@ void route_shed(struct route *route)
         drop_unwanted(route);
 }
 
-/* Refuses the appends whose clients have given up, and lone ones that have waited longer than
- * clients do. A connection's appends all go at once, so that its pipeline gets no hole. */
+/* Refuses the appends whose clients have given up, and those outside a pipeline that have waited
+ * longer than clients do. A connection's appends all go at once, so that its pipeline gets no
+ * gap. */
 static void drop_unwanted(struct route *route)
 {
     for (struct call *call = begin_walk(route, &route->appends); call != NULL;

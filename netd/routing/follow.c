@@ -6,7 +6,10 @@
  * ended, and on_bucket_up makes them subscribe again, and read what they have missed.
  *
  * At most one replica is followed at a time, and the router drops the tails of all others. Every
- * reply to a follow_req comes from the followed replica. */
+ * reply to a follow_req comes from the followed replica.
+ *
+ * A route is the router's state for one bucket, and a target is one of its replicas. FOLLOW_BUCKET
+ * stands for a subscription to the whole bucket instead of one partition. */
 #include "common/partition_map.h"
 #include "netd/routing/internal.h"
 

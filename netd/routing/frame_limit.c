@@ -1,4 +1,6 @@
-/* Chooses the limit of frames of appends in flight, by measuring (frame_limit.h). It is either
+/* Chooses how many frames of appends the router may have in flight to all buckets together. A frame
+ * is a batch of appends to one leader, and costs a sync. A low limit makes frames larger; a high
+ * one wins where the disk syncs several files at once. So the limit is measured. It is either
  * FRAME_LIMIT_LOW, or one frame for each CPU: the *high* limit.
  *
  * 1. Time is cut into windows of 50 ms. Each window's mean latency of appends follows from Little's

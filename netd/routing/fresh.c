@@ -1,4 +1,5 @@
-/* Makes reads from any replica as fresh as their callers ask (fresh.h). A *watermark* is the number
+/* Makes reads from any replica as fresh as their callers ask. It is a part of the router, whose
+ * route is its state for one bucket, and whose target is one replica. A *watermark* is the number
  * of a partition's committed events. A read carries one as its `need`, and a replica answers only
  * when it has reached that.
  *

@@ -1,5 +1,6 @@
-/* Delays a frame of appends for up to 0.1 ms, so that the clients who were just answered can join
- * it and share its sync (gather.h).
+/* Delays a frame, the router's next batch of appends to a leader, for up to 0.1 ms, so that the
+ * clients who were just answered can join it and share its sync. The router uses this only if all
+ * appends go to one bucket, and asks gather_waits at the end of each event-loop iteration.
  *
  * 1. When a frame is answered, as many appends are expected as it had, plus those already queued.
  * 2. The next frame leaves once that many are queued, or GATHER_NS_MAX has passed.
@@ -15,8 +16,8 @@
 /* No frame waits for more appends than this. With more clients, some are read while others are
  * synced, and waiting gains nothing. */
 #define EXPECTED_MAX 8u
-/* Clients that are far away, or think, cost a wait once in this many frames. It must be one less
- * than a power of two. */
+/* Distant or slow clients cost a wait once in this many frames. The number must be one less than a
+ * power of two. */
 #define AT_ONCE_MAX 255u
 
 static void judge(struct gather *gather, bool in_time);

@@ -1,10 +1,13 @@
-/* Sends `caughtup` once all of a subscription's sources have reached the ends that they had at its
- * start (caught_up.h).
+/* Implements the option CAUGHTUP of subscriptions to streams and partitions: it pushes `caughtup`
+ * once all of a subscription's sources have reached the ends that they had at its start. A source
+ * is one stream or partition, and its position here is a version or a sequence. A watermark is a
+ * partition's number of committed events.
  *
  * A source goes from REPLAY_UNKNOWN through REPLAY_READING to REPLAY_DONE, and
  * subscription->replaying counts the sources that aren't done. A source is done when its next
  * position reaches its end. It is also done when a replica that has all events up to the source's
- * watermark has no more, as after a deletion. The notice is sent once, after all owed positions. */
+ * watermark has no more, as after a deletion. The notice is sent once, after the `position` pushes
+ * with which filtered sources report skipped events. */
 #include "netd/subscriptions/caught_up.h"
 
 static void finish_replay(struct source *source);
@@ -40,7 +43,8 @@ bool caught_up_end_chunk(struct source *source, const struct msg_events_reply *c
     return !source_is_replaying(source) || chunk->more;
 }
 
-/* The search begins at the source whose turn it is, because the sources before that one finish
+/* Whether some source can go on towards its end. While one can, the finished ones read no history.
+ * The search begins at the source whose turn it is, because the sources before that one finish
  * first. */
 bool caught_up_has_priority(const struct subscription *subscription)
 {

@@ -1,4 +1,7 @@
-/* Feeds a subscription from a reader in the global order (ordered.h).
+/* Feeds a subscription to an ordered key, such as $all, from a reader of all buckets' events in the
+ * order of their positions. The window is the number of pushed events that the subscriber may leave
+ * unacknowledged. LATEST starts after the stored events, and CAUGHTUP asks for a notice when they
+ * have all been pushed.
  *
  * 1. With LATEST or CAUGHTUP, the source first asks for the end of the store.
  * 2. With CAUGHTUP, it reads up to that end, and then sends the notice.
@@ -135,7 +138,7 @@ static uint32_t on_reminder(void *ctx)
     return 1;
 }
 
-/* LATEST begins behind the end of the store. With CAUGHTUP, the first range ends there. */
+/* LATEST begins after the end of the store. With CAUGHTUP, the first range ends there. */
 static void find_start(struct ordered_source *source)
 {
     struct subscription *subscription = source->subscription;

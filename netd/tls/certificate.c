@@ -1,5 +1,6 @@
 /* Loads the node's certificate and key, and accepts them only if they can be served:
- * 1. Both files are read, within a size limit. The key's file must be closed to others.
+ * 1. Both files are read, within a size limit. The key's file may be readable by its group, but
+ *    gives others nothing.
  * 2. Their text is tidied, because OpenSSL skips some PEM blocks that editors and `cat` produce.
  * 3. The key picks the node's own certificate from the file, in whatever order that is.
  * 4. The rest is sorted into a chain, and both are printed again as clean PEM.
@@ -22,7 +23,7 @@
 #include "common/lines.h"
 
 #define FILE_BYTES_MAX (256u << 10)
-/* What OpenSSL asks of a server's key by default: RSA with 2048 bits has 112. */
+/* The strength that OpenSSL demands of a server's key by default. RSA with 2048 bits has 112. */
 #define SECURITY_BITS_MIN 112
 
 static enum err refuse(struct buf *error, const char *key, const char *format, ...)
@@ -168,7 +169,8 @@ static enum err read_text(struct opener *opener, enum opener_file which, const c
 static void tidy(struct buf *text)
 {
     struct buf tidied = {0};
-    buf_reserve(&tidied, 2 * text->len + 2); /* it never moves, and leaves no copy of a key */
+    /* The buffer never moves, and so leaves no copy of a key. */
+    buf_reserve(&tidied, 2 * text->len + 2);
     for (struct span rest = buf_span(text); rest.len > 0;) {
         struct span line = lines_take(&rest);
         while (line.len > 0 && (line.ptr[0] == ' ' || line.ptr[0] == '\t'))
@@ -276,7 +278,7 @@ static void sort_chain(struct certificate *certificate)
     }
 }
 
-/* The console's library reads the texts, and must come to the same result. */
+/* Step 4. The web console's TLS library reads these texts, and must come to the same result. */
 static void print_anew(struct certificate *certificate)
 {
     BIO *chain = BIO_new(BIO_s_mem()), *key = BIO_new(BIO_s_secmem());
@@ -300,7 +302,7 @@ static void take_text(BIO *writer, struct buf *text)
     buf_append_zeros(text, 1);
 }
 
-/* OpenSSL would ask for one at the terminal. */
+/* Without this callback, OpenSSL would ask for a passphrase at the terminal. */
 static int no_passphrase(char *to, int size, int writes, void *ctx)
 {
     (void)to;
@@ -310,7 +312,7 @@ static int no_passphrase(char *to, int size, int writes, void *ctx)
     return -1;
 }
 
-/* The system's settings of OpenSSL say what is too weak: a signature with SHA-1, for one. */
+/* Step 5. The system's OpenSSL settings say what is too weak, such as a signature with SHA-1. */
 static enum err try_to_serve(const struct config *config, const struct certificate *certificate,
                              struct buf *error)
 {

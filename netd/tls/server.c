@@ -1,4 +1,12 @@
-/* What OpenSSL is told, and what its answers mean. */
+/* Serves TLS 1.2 and 1.3 to clients, with OpenSSL on non-blocking sockets, and without session
+ * resumption.
+ *
+ * Once a second, tls_server_tick checks the certificate's files, and loads them if they have
+ * changed. If that fails, the last certificate stays in use. Open connections keep theirs.
+ *
+ * tls_read and tls_write return like recv and send: errno is EAGAIN if the socket must be awaited,
+ * and EPROTO if the connection is lost. Reading goes on even while the socket is full; see "The
+ * backlog" below. */
 #include "netd/tls/server.h"
 
 #include <errno.h>
@@ -9,9 +17,11 @@
 #include "common/assert.h"
 
 #define LOOK_MS 1000u
-/* Of a connection's backlog: the rest of a record, and replies to thousands of key updates. */
+/* The limit of a connection's backlog. It fits the rest of a record, and replies to thousands of
+ * key updates. */
 #define BACKLOG_BYTES_MAX (128u << 10)
-/* For TLS 1.2: with forward secrecy and authenticated encryption, as all of TLS 1.3 are. */
+/* The ciphers for TLS 1.2. They have forward secrecy and authenticated encryption, as all of TLS
+ * 1.3 do. */
 #define CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20"
 
 static void load(struct tls_server *server, const struct config *config, const struct log *log);
@@ -89,7 +99,7 @@ static void load(struct tls_server *server, const struct config *config, const s
     buf_release(&error);
 }
 
-/* NULL: OpenSSL's first error says why. */
+/* Returns NULL on failure, and OpenSSL's first error says why. */
 static SSL_CTX *new_context(const struct certificate *certificate)
 {
     ERR_clear_error();
@@ -128,7 +138,7 @@ static int choose_groups(SSL *tls, int *alert, void *ctx)
     (void)ctx;
     if (SSL_client_hello_get0_ext(tls, TLSEXT_TYPE_supported_groups, &list, &len) != 1)
         return SSL_CLIENT_HELLO_SUCCESS;
-    for (size_t at = 2; at + 1 < len; at += 2) /* behind the list's length */
+    for (size_t at = 2; at + 1 < len; at += 2) /* The first two bytes are the list's length. */
         if (list[at] == 0 && (list[at + 1] == P_256 || list[at + 1] == X25519))
             return SSL_CLIENT_HELLO_SUCCESS;
     if (SSL_set1_groups_list(tls, "P-384") == 1)
@@ -201,7 +211,8 @@ ssize_t tls_write(SSL *tls, const void *from, size_t len)
  * reads would wait for ever. So when the socket is full, OpenSSL finishes its record into memory,
  * and writes there until all of that is sent. --- */
 
-/* Bytes of the caller's that are in the backlog: tls_write reports them when that is sent. */
+/* Notes how many of the caller's bytes are in the backlog. tls_write reports them as written once
+ * the backlog is sent. */
 static void set_owed(SSL *tls, size_t bytes)
 {
     /* NOLINTNEXTLINE(performance-no-int-to-ptr): the one word that a connection has for us */
@@ -213,7 +224,8 @@ static bool has_backlog(const SSL *tls)
     return SSL_get_wbio(tls) != SSL_get_rbio(tls);
 }
 
-/* True: the call with this result found the socket full, and must be repeated. */
+/* Returns true if the call with this result found the socket full. Output then goes to a new
+ * backlog, and the call must be repeated. */
 static bool begin_backlog(SSL *tls, int result)
 {
     if (result == 1 || SSL_get_error(tls, result) != SSL_ERROR_WANT_WRITE)
@@ -224,7 +236,8 @@ static bool begin_backlog(SSL *tls, int result)
     return true;
 }
 
-/* False: errno is EAGAIN or EPROTO. */
+/* Sends the backlog, and then makes OpenSSL write to the socket again. If it returns false, errno
+ * is EAGAIN or EPROTO. */
 static bool send_backlog(SSL *tls)
 {
     BIO *backlog = SSL_get_wbio(tls), *socket = SSL_get_rbio(tls);
@@ -242,8 +255,10 @@ static bool send_backlog(SSL *tls)
     return true;
 }
 
-/* A handshake that has to wait for the socket is the end, and so is writing that first has to read:
- * only a client that sends half a message gets there. To wait for it would keep the loop busy. */
+/* Turns an OpenSSL failure into errno and -1, or into 0 at the end of the input. Only `waits_for`
+ * gives EAGAIN. A handshake that has to wait for a full socket ends the connection, and so does a
+ * write that first has to read: only a client that sends half a message gets there, and waiting for
+ * it would keep the loop busy. */
 static ssize_t failed(SSL *tls, int result, int waits_for)
 {
     int why = SSL_get_error(tls, result);

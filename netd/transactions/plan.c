@@ -1,4 +1,6 @@
-/* Plans a two-phase commit over several partition keys (plan.h):
+/* Plans a two-phase commit over several partition keys: what is sent to which bucket, and in which
+ * order. transaction.c carries the plan out. Each key may have events, guards on its streams, and
+ * conditions. The transaction may also acknowledge events for consumer groups.
  *
  * 1. The keys are sorted by bucket, and then by value. Every transaction takes its locks in this
  *    one order, so transactions can't deadlock.
@@ -9,7 +11,10 @@
  * 4. If the last prepare would have only the commit key, it is left out. The commit's append makes
  *    the same checks.
  *
- * The plan owns copies of all records, so the request's memory may go after plan_init. */
+ * The plan owns copies of all records, so the request's memory may go after plan_init.
+ *
+ * A leader searches for duplicates of the events only above a position, drawn_after, that its
+ * bucket had reached before their ids were first sent. */
 #include "netd/transactions/plan.h"
 
 #include <stdlib.h>

@@ -1,6 +1,9 @@
-/* The wait before each attempt of a two-phase commit (start.h), during which it holds no lock:
+/* Runs the wait before each attempt of a two-phase commit, during which the transaction holds no
+ * lock. Without it, a transaction would hold its keys in some buckets while it waited for another.
+ * The allowance is the time that the attempt may take.
  *
- * 1. The transaction waits for admission at the keys that it will prepare (admission.h).
+ * 1. The transaction waits for admission at the keys that it will prepare: admission.c limits how
+ *    many compete for each key.
  * 2. Each of its buckets that may be unable to take appends is *probed*, with a request that only a
  *    confirmed leader answers. If it lost its admission meanwhile, it returns to step 1.
  * 3. on_end lets the attempt begin. If a probe has failed, or the wait was too long, on_refusal is
@@ -67,8 +70,8 @@ static void on_admitted(struct pass *pass)
         start->on_end(job);
 }
 
-/* A bucket with a corrupt log isn't refused here, because it says so again when it gets its
- * part. */
+/* A bucket with a corrupt log isn't refused here, because it says so again when it gets its share
+ * of the transaction. */
 static void on_probed(struct coordinator_job *job, uint32_t index, const struct msg *reply)
 {
     (void)index;

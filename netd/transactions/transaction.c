@@ -1,6 +1,9 @@
 /* Runs one transaction over several partition keys, by two-phase commit. A *part* is one key's
  * events, and a *hold* is a prepared bucket's lock on its keys. Each attempt ("try") has a random
- * id, and a deadline, which is a position about a second ahead.
+ * id, and a deadline, which is a position about a second ahead; positions order all events, and
+ * follow the time. The plan (plan.c) orders the buckets, and picks one key with events as the
+ * *commit key*. Each stage is a round of calls (job.c), and job->maybe says that an earlier copy of
+ * a call had no reply.
  *
  * 1. Prepare: one bucket after the other checks its keys, logs their parts, and holds them.
  * 2. Commit: the commit key's part is appended. This entry is the commit record, and its leader
@@ -277,7 +280,7 @@ static void on_outcome(struct coordinator_job *job, uint32_t index, const struct
         tx->failure.error = ERR_OK;
         learn(tx, reply->u.outcome_reply.position);
     } else {
-        learn(tx, tx->deadline); /* The leader has closed the deadline. */
+        learn(tx, tx->deadline); /* The leader stores nothing up to the deadline any more. */
     }
 }
 

@@ -1,18 +1,21 @@
-/* Which commands stand in for which, and the words of the warning. */
+/* Warns of ACL rules that deny a command, but leave another allowed that does the same. Rules
+ * written for Redis do that: `+@stream -xadd` can still EAPPEND. The rules keep their meaning. Each
+ * enabled user with access to keys gets at most one line for each activity in the table below. A
+ * command that a rule allows by its name is taken as intended. */
 #include "netd/users/equivalent_commands.h"
 
 #define NAMES_MAX 6u
 
-/* No pointers: a core has no data that the loader writes to. */
+/* The table has no pointers, because a core may have no data that the loader writes to. */
 static const struct equivalent_commands {
     char doing[24];
-    char denied[NAMES_MAX][12]; /* if all of these are, */
-    char others[NAMES_MAX][12]; /* these should be, too */
-    bool by_name;               /* only if a rule names one of the denied */
+    char denied[NAMES_MAX][12]; /* If all of these are denied, */
+    char others[NAMES_MAX][12]; /* these should be denied too. */
+    bool by_name;               /* The set counts only if a rule names a denied command. */
 } all_sets[] = {
     {"append", {"xadd"}, {"eappend", "emappend"}, true},
     {"append", {"eappend"}, {"xadd", "emappend"}, true},
-    /* Also by category: in Redis, +@pubsub reads no stream. */
+    /* This set also counts if no rule names them: in Redis, +@pubsub reads no stream. */
     {"read events",
      {"xrange", "xrevrange", "xread"},
      {"eget", "escan", "epscan", "efind", "esub", "epsub"},
@@ -65,7 +68,7 @@ static bool is_denied(const struct user *user, const struct acts *acts,
     return named || !set->by_name;
 }
 
-/* A bit for each of set->others that only a category allows. */
+/* Returns a bit for each of set->others that only a category allows. */
 static unsigned find_open(const struct user *user, const struct acts *acts,
                           const struct equivalent_commands *set)
 {

@@ -1,9 +1,12 @@
-/* The lists, as words with a space behind each. */
+/* Knows the names of commands and categories that ACL files of Redis and Valkey may have. user.c
+ * accepts a rule with such a name without effect if SierraDB lacks it, and refuses any other name
+ * as a typo. A module's command, such as json.get, is known by the part before its dot. Case is
+ * ignored. Each list is a string of words, with a space after each. */
 #include "netd/users/redis_names.h"
 
 #include <strings.h>
 
-/* Subcommands are listed for the commands that SierraDB has, too. */
+/* Subcommands are listed only for the commands that SierraDB has too. */
 static const char commands[] =
     "acl acl|cat acl|deluser acl|dryrun acl|genpass acl|getuser acl|help acl|list acl|load "
     "acl|log acl|save acl|setuser acl|users acl|whoami append asking auth bgrewriteaof bgsave "

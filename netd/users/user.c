@@ -1,4 +1,14 @@
-/* A user's passwords and rights. */
+/* Builds one user from the words of a Redis ACL rule, and decides what it may do. user_apply takes
+ * the words from left to right, so a later one overrides an earlier one. A user doesn't change once
+ * it is in use, and is reference-counted.
+ *
+ * An "act" is a command or a subcommand. `acts` has a bit for each one that is allowed, and `named`
+ * for each whose last rule named it, instead of a category. Key patterns give read or write
+ * permission.
+ *
+ * Passwords are kept only as SHA-256, and compared in constant time. A login's "mark" is 64 bits of
+ * its password's hash, never 0. After the users have changed, user_keeps tells by it whether a
+ * connection may go on: its user must have lost neither that password nor any permission. */
 #include "netd/users/user.h"
 
 #include <ctype.h>
@@ -97,14 +107,15 @@ bool user_apply(struct user *user, const struct acts *acts, struct span word, st
     default:
         break;
     }
-    /* Without the word: it may be a password without its > */
+    /* The error leaves out the word, which may be a password without its `>`. */
     buf_printf(error, "a word that isn't on, off, reset, >password, #hash, nopass, resetpass, "
                       "~pattern, %%R~pattern, %%W~pattern, allkeys, resetkeys, +command, -command, "
                       "+@category, -@category, allcommands or nocommands");
     return false;
 }
 
-/* +command|sub or +@category, be there one or not: an error may show it. */
+/* Whether the word has the form +command|sub or +@category, known or not. An error may show such a
+ * word. */
 static bool names_acts(struct span word)
 {
     size_t at = word.len > 1 && word.ptr[1] == '@' ? 2 : 1;
@@ -114,13 +125,13 @@ static bool names_acts(struct span word)
     return true;
 }
 
-/* Some of its names have other characters, too. */
+/* Whether Redis knows the command. Some of its names have characters that names_acts refuses. */
 static bool is_of_redis(struct span word)
 {
     return is(word, "+select|0") || redis_has_command(span_of(word.ptr + 1, word.len - 1));
 }
 
-/* Those that stand alone. */
+/* Applies a keyword without an argument. Returns false if the word is none. */
 static bool apply_word(struct user *user, const struct acts *acts, struct span word)
 {
     if (is(word, "on") || is(word, "off")) {
@@ -148,7 +159,8 @@ static bool apply_word(struct user *user, const struct acts *acts, struct span w
     return true;
 }
 
-/* There are no channels here, no selectors, and one database. */
+/* Whether the word is about channels, selectors, databases or payloads, for which SierraDB has no
+ * permissions. */
 static bool is_ignored(struct span word)
 {
     return word.ptr[0] == '&' || is(word, "allchannels") || is(word, "resetchannels") ||
@@ -173,7 +185,7 @@ static bool change_passwords(struct user *user, struct span word, struct buf *er
                                       : remove_password(user, hash, error);
 }
 
-/* PowerShell prints capitals. */
+/* Upper case is accepted, because PowerShell prints hashes so. */
 static bool parse_hash(struct span hex, uint8_t ret_hash[static PASSWORD_HASH_LEN])
 {
     bool valid = hex.len == 2 * (size_t)PASSWORD_HASH_LEN;
@@ -225,7 +237,8 @@ static void forget_passwords(struct user *user)
     user->nopass = false;
 }
 
-/* ~pattern, or the rights before it: %R~pattern. The same pattern given twice adds up. */
+/* Adds ~pattern, which allows reading and writing, or %R~pattern, %W~pattern or %RW~pattern. The
+ * permissions of a repeated pattern add up. */
 static bool add_pattern(struct user *user, struct span word, struct buf *error)
 {
     unsigned rights = word.ptr[0] == '~' ? KEY_READ | KEY_WRITE : 0;
@@ -282,7 +295,7 @@ static void allow_all(struct user *user, const struct acts *acts, bool allowed)
     buf_printf(&user->rules, "%c@all", allowed ? '+' : '-');
 }
 
-/* +command, +command|sub, +@category, or with a minus. */
+/* Applies +command, +command|sub or +@category, or the same with a minus. */
 static bool change_commands(struct user *user, const struct acts *acts, struct span word,
                             struct buf *error)
 {
@@ -315,7 +328,7 @@ static bool change_category(struct user *user, const struct acts *acts, struct s
     return category != 0 || redis_has_category(name);
 }
 
-/* What only Redis has is taken without effect. */
+/* A command that only Redis has is accepted without effect. */
 static bool change_command(struct user *user, const struct acts *acts, struct span name,
                            bool allowed)
 {
@@ -352,8 +365,10 @@ void user_finish(struct user *user, const struct acts *acts)
         user->may_all &= user_may(user, i);
 }
 
-/* --- what they decide --- */
+/* --- logins and permissions --- */
 
+/* `user` may be NULL. A hash is compared even then, so that the time doesn't reveal an unknown
+ * name. */
 bool user_logs_in(const struct user *user, struct span password, uint64_t *ret_mark)
 {
     static const uint8_t nobody[PASSWORD_HASH_LEN];
@@ -381,7 +396,7 @@ static bool has_password(const struct user *user, uint64_t mark)
     return user->nopass;
 }
 
-/* Only the same pattern counts, not another one that holds it. */
+/* Whether `now` keeps all access to keys. Only an identical pattern counts, not a wider one. */
 static bool keeps_keys(const struct user *before, const struct user *now)
 {
     if (now->all_keys || before->all_keys)
@@ -420,7 +435,8 @@ bool user_equal(const struct user *a, const struct user *b)
     return keeps_rights(a, b) && keeps_rights(b, a);
 }
 
-/* fits: takes one of the user's patterns, and the text. */
+/* Whether one pattern has all these permissions, and fits the text. `fits` gets the pattern
+ * first. */
 static bool may(const struct user *user, struct span text, unsigned rights,
                 bool (*fits)(struct span, struct span))
 {

@@ -1,4 +1,9 @@
-/* The file of users. */
+/* Parses the text of network.users_file, which has Redis's ACL syntax: one line `user NAME RULE...`
+ * for each user, and comment lines that begin with #. user.c applies the rules. Any error, also a
+ * repeated name, refuses the whole text. The users are sorted by name, for bisection.
+ *
+ * If no line defines `default`, it is added with all permissions. It is enabled only if
+ * default_password isn't empty, and then has that password. */
 #include "netd/users/users.h"
 
 #include <stdlib.h>
@@ -89,7 +94,7 @@ static bool is_space(uint8_t c)
     return c == ' ' || c == '\t';
 }
 
-/* Empty at the end of the line. */
+/* Takes the next word from the line. Returns an empty one at its end. */
 static struct span next_word(struct span *line)
 {
     size_t from = 0, to;
@@ -139,7 +144,7 @@ static bool parse_line(struct users *users, struct span line, const struct acts 
     return true;
 }
 
-/* Names stand in logs and in the lines of CLIENT LIST. */
+/* Names are restricted, because they appear in logs and in the lines of CLIENT LIST. */
 static bool is_name(struct span name, struct buf *error)
 {
     bool valid = name.len > 0 && name.len <= USER_NAME_LEN_MAX;
@@ -160,7 +165,7 @@ static bool is_name(struct span name, struct buf *error)
 
 static void add(struct users *users, struct user *user)
 {
-    /* Doubled at each power of two. */
+    /* The list doubles whenever its count is a power of two. */
     if ((users->count & (users->count - 1)) == 0) {
         size_t cap = users->count == 0 ? 1 : 2 * (size_t)users->count;
         struct user **list = (struct user **)realloc((void *)users->list, cap * sizeof *list);

@@ -1,5 +1,6 @@
-/* Refuses a restore from backups that have diverged (divergence.h). Each pair of backups gets two
- * tests:
+/* Refuses a restore from several backups that have diverged. Two restores of one backup keep its
+ * cluster id, terms and indexes, and then go separate ways, so their backups must not be mixed. A
+ * `source` is a backup, and a `choice` its log of one bucket. Each pair of backups gets two tests:
  *
  * 1. For each bucket that both have, their hash chains must be equal at the last entry that both
  *    know to be committed. The chain covers all earlier entries, so one comparison is enough.
@@ -56,6 +57,8 @@ static bool check_pair(const struct source *one, const struct source *other)
     return true;
 }
 
+/* Whether this is a complete backup of a single node. `listed` means that the node has a cluster's
+ * list of members. */
 static bool is_whole_store(const struct source *source)
 {
     return source->meta->node_count == 1 && !source->meta->listed &&

@@ -1,7 +1,7 @@
-/* `restore --buckets`: divides each bucket of a backup into several (divide.h). Partitions never
- * split: each moves as a whole to one of its bucket's *children*, so events keep their versions and
- * sequences. The new number of buckets must be a power of two, from the old number up to that of
- * the partitions.
+/* `restore --buckets`: divides each bucket of a backup into several. Partitions never split: each
+ * moves as a whole to one of its bucket's *children*, so events keep their versions and sequences.
+ * The new number of buckets must be a power of two, from the old number up to that of the
+ * partitions.
  *
  * bucketd/core/division.h does the division itself: it reads the parent's log once, and writes each
  * entry to the child that it belongs to. This file opens the children's directories. If there are
@@ -97,6 +97,7 @@ static bool write_children(const struct divide *divide, uint32_t first, uint32_t
     const bool written = opened == count && run(divide, children, count);
     for (uint32_t i = 0; i < opened; i++) {
         segments[children[i].config.bucket] = children[i].segments;
+        /* A child with marks of its parent's erasures needs the data format that has them. */
         if (children[i].has_marks)
             meta_raise_format(divide->meta, DATA_FORMAT_RECEIPTS);
         disk_posix_close(children[i].disk);

@@ -1,11 +1,18 @@
-/* Finds the changes that `XGROUP` has made in the logs of a backup, and matches them across logs,
- * so that `restore --until` keeps each in all buckets or in none (lifetimes.h has the rules).
+/* Keeps `restore --until` from leaving a change of a consumer group in only some of its buckets.
+ * The restore cuts all logs at one position, but the entries of groups have none. So those after a
+ * log's last restored transaction are *undated*, and would be dropped. `XGROUP` changes a group on
+ * a key like `$all` in all buckets at once. This file finds such changes, and matches them across
+ * logs:
  *
  * 1. Each log is read once. Every such change is an *edge*, and is numbered within its *series*:
  *    the edges of one kind for one group.
  * 2. A transaction at or below the cut *dates* the edges before it. The series remembers the
  *    highest number that any log has dated. Only the undated edges are kept in memory.
  * 3. Afterwards an undated edge is kept if another log has dated its number.
+ *
+ * A wrong match could keep an acknowledgement of work that isn't restored. So a series of settings
+ * or of moves matches only if it is equally long in all logs. And a *weak* edge, one that a bucket
+ * may have made without XGROUP, keeps no acknowledgement by itself.
  *
  * A log entry holds the changes of several requests without a separator, so two commands are known
  * only by their *shape*:
@@ -39,7 +46,7 @@ enum edge_kind {
     EDGE_DROP_CONSUMER,
 };
 
-/* How the edges of a kind are matched: see the rules in lifetimes.h. */
+/* Each kind's subcommand, and whether its series must be equally long in all logs. */
 static const struct {
     const char *command;
     bool needs_equal_lengths;

@@ -1,13 +1,17 @@
-/* Finds the events that a corrupt log lacks, and looks for them elsewhere (lost_events.h). It only
- * reads the log.
+/* Finds the events that a corrupt log lacks, and looks for them elsewhere, for `restore
+ * --accept-loss`. It only reads the bucket's files. A sequence is an event's number in its
+ * partition, and has no gaps. A checkpoint, at the start of each segment, has every partition's
+ * next sequence. A sorted run is a copy of sealed segments, with each stream's events together as a
+ * "slice". A trim moves a stream's first version.
  *
  * 1. A walk over the intact entries and checkpoints follows each partition's sequences. Every
  *    sequence that is skipped is a lost event, whose position lies below the next known one.
  * 2. A *stray*, an intact record within a corrupt batch, recovers the event with its sequence.
  * 3. A copy in a sorted run does too, and replaces a stray, which may have been truncated.
- * 4. The segments' index files give the stream and version of the others. A record that contradicts
- *    them was truncated from the log, and is forgotten.
- * 5. Limits on positions are passed back, so that positions can ascend in each partition.
+ * 4. The segments' index files give the stream and version of the others. A found record that
+ *    contradicts them was truncated from the log, and is forgotten.
+ * 5. An event without a record has only an upper limit as its `position`. These limits are passed
+ *    back to earlier events, so that positions can ascend in each partition.
  *
  * Only checksummed data is used. The list is exact up to the last intact checkpoint. After that, a
  * partition's last events can be lost without a trace. */

@@ -1,12 +1,14 @@
-/* Filters the changes of consumer groups for a log that is rewritten around lost entries
- * (lost_groups.h). It keeps the groups' state as the new log has it, and passes on only what
- * applies to that state.
+/* Filters the changes of consumer groups for a log that `restore --accept-loss` rewrites around
+ * lost entries. Such a gap may hide deliveries, and a group that went on after it would skip events
+ * that nobody has acknowledged. The filter keeps the groups' state as the new log has it, and
+ * passes on only what applies to that state.
  *
  * 1. Before the first gap, every change passes.
  * 2. A gap *holds* all existing groups. Their deliveries and moves are dropped from then on, but
  *    acknowledgements, settings and destructions still pass. A group that is created later isn't
  *    held.
- * 3. An intact snapshot ends this: all groups are destroyed, and created again from it.
+ * 3. An intact snapshot of the groups, from the end of a segment, ends this: all groups are
+ *    destroyed, and created again from it.
  *
  * So after a gap a group never gets ahead of its true state. It may deliver an event twice, but
  * skips none. */

@@ -1,4 +1,5 @@
-/* Describes a stopped node from its files (offline.h).
+/* Describes a stopped node from its files, for `backup --offline`. The result is its settings, and
+ * a *point* for each bucket, which says how much of its log the backup takes.
  *
  * 1. A shared lock on the node's lock file proves that no node runs, and keeps one from starting.
  * 2. meta.json gives the settings. If it is missing or corrupt, the first intact segment header
@@ -61,8 +62,8 @@ bool offline_open(const char *dir, struct meta **ret_meta, bool *ret_guessed,
     return true;
 }
 
-/* Takes a shared lock on the file that a node locks, because the directory may be mounted
- * read-only. */
+/* Takes a lock on the file that a node locks. It is a shared one, because the directory may be
+ * mounted read-only. The descriptor stays open, so the lock lasts until the process ends. */
 static bool lock_out(const char *dir)
 {
     char path[4096];

@@ -1,6 +1,8 @@
-/* Finds the transactions that a restore has left with only some of their events (partial.h). A
- * transaction over several keys has a *part* for each key, and every event states how many events
- * all parts have together.
+/* Finds the transactions that a restore has left with only some of their events, and lists them in
+ * a warning. That happens if a log was truncated, or the logs are of different times. A transaction
+ * over several keys has a *part* for each key, and every event states how many events all parts
+ * have together. One part is the commit record; the others are logged in a prepare first, from
+ * which a node can complete them.
  *
  * 1. The first pass reads the ends of the logs. A transaction is a *suspect* if it has a part
  *    beyond the position that all logs share, or an abort there.

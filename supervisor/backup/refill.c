@@ -1,6 +1,8 @@
 /* Copies the intact entries of a corrupt log into a new one, and fills each gap with the events
- * that were lost in it (refill.h). A lost event is either *recovered*, with its record and
- * position, or becomes a *placeholder*.
+ * that were lost in it, for `restore --accept-loss`. lost_events.c has listed those, and
+ * refill_log.c writes the entries. A lost event is either *recovered*, with its record and its
+ * position in the global order, or becomes a *placeholder*, which keeps its sequence and reads as
+ * erased. If its stream is unknown, it goes to a new stream `$lost-XXXXXXXX`.
  *
  * The new log must be sorted by position, but a placeholder's position is unknown. It only has a
  * limit: the next known position in its partition. So at each gap:
@@ -11,7 +13,8 @@
  *
  * The lost events once had positions below their limits, so this order, earliest deadline first,
  * always finds positions for them. At the end, each partition must have all its sequences. NOOP
- * entries make up for lost ones, so that no entry's idx falls. */
+ * entries make up for lost ones, so that no entry gets a lower idx than it had, because receipts of
+ * erasures name it. */
 #include "supervisor/backup/refill.h"
 
 #include <inttypes.h>
@@ -93,6 +96,7 @@ static enum err on_segment(void *ctx, const struct segment_header *header,
     enum err err = refill_log_seal(log, header->begun_ms != 0 ? header->begun_ms : log->last_ms);
     if (err == ERR_OK && follows_gap)
         err = fill_next_gap(refill);
+    /* The old log had no open prepare here, so the settlements of those still open were lost. */
     if (err == ERR_OK && refill->gaps > 0 && checkpoint->open_prepares == 0)
         err = refill_log_settle(log, false);
     if (err == ERR_OK && log->groups.awaits_snapshot)
@@ -121,6 +125,7 @@ static enum err finish(struct refill *refill)
     }
     if (err == ERR_OK)
         err = refill_log_settle(log, true);
+    /* A bound keeps later positions above all that the old log knew. */
     if (err == ERR_OK && refill_log_state(log)->stamps.high < lost->high)
         err = refill_log_add_short(log, ENTRY_BOUND, span_of(&lost->high, sizeof lost->high));
     if (err == ERR_OK)

@@ -1,12 +1,14 @@
-/* Writes the entries of a log that is rebuilt around lost ones (refill_log.h). An entry may refer
- * to earlier ones that are lost, so each is adapted to what the new log has. The result keeps the
- * rules that `sierradb verify` checks:
+/* Writes the entries of a log that `restore --accept-loss` rebuilds around lost ones; refill.c
+ * passes them in order. An entry may refer to earlier ones that are lost, so each is adapted to
+ * what the new log has. The result keeps the rules that `sierradb verify` checks:
  *
  * 1. Each stream's versions have no gaps, and each event and deletion states where its stream began
- *    before it. A lost trim takes effect at the next entry that knows of it (follow_trims).
- * 2. Positions ascend, and lie in the bucket's lane unless a bound allows others (take_position).
+ *    before it. A lost trim, which moves that beginning, takes effect at the next entry that knows
+ *    of it (follow_trims).
+ * 2. Positions ascend, and lie in the bucket's lane (its own set of positions), unless an
+ *    ENTRY_BOUND allows others (take_position).
  * 3. Terms ascend, and each begins with an entry without events (enter_term).
- * 4. Each settlement has its prepare (add_settled).
+ * 4. Each settlement of a two-phase commit has its prepare (add_settled).
  * 5. Each change of a consumer group fits the groups' state (lost_groups.h).
  *
  * An entry that can't be made to fit gives ERR_INVALID. Events are encoded anew, but their
@@ -290,8 +292,8 @@ static enum err take_position(struct refill_log *log, uint64_t position)
 /* --- events --- */
 
 /* Every event tells where its stream began before it, and so does a deletion. If a trim is lost,
- * the next of these makes it. A deletion can't trim more than its stream has by then. Returns false
- * if the version doesn't follow. */
+ * the next of these repeats it. A deletion can't trim more than its stream has by then. Returns
+ * false if the version doesn't follow. */
 static bool follow_trims(struct refill_log *log, struct event_view *event)
 {
     bool is_known;

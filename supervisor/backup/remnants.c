@@ -1,7 +1,9 @@
-/* Walks over all that is intact of a corrupt log, in its order (remnants.h). For each segment:
+/* Walks over all that is intact of a corrupt log, in its order, and passes it to a visitor, for
+ * `restore --accept-loss`. A segment begins with a checkpoint, the log's state there, and its
+ * entries are written in checksummed batches. For each segment:
  *
  * 1. A first pass, the same as in recovery, notes the *live* entries, which are intact and weren't
- *    truncated, and the offsets of the corrupt places.
+ *    truncated by Raft (on_cut), and the offsets of the corrupt places.
  * 2. The live entries are visited. An entry whose idx isn't the next one follows a gap.
  * 3. If there is a corrupt place between two of them, those bytes are searched at every offset for
  *    *strays*: single intact records within a corrupt batch. A segment whose checkpoint is lost is

@@ -1,12 +1,14 @@
-/* Opens a backup for `sierradb restore`, and ranks the logs that several backups have of one bucket
- * (source.h). Opening reads only meta.json and backup.json, after verifying their checksums.
+/* Opens a backup for `sierradb restore`, and ranks the logs that several backups have of one
+ * bucket. A `source` is a backup, and a `choice` its log of one bucket. Opening reads only
+ * meta.json and backup.json, after verifying their checksums. A backup that was just unpacked from
+ * an archive has none.
  *
  * Of two logs, the better one is decided by the first of these that tells them apart:
  * 1. It has committed entries that the other lacks.
  * 2. Its last entry has the higher term, and then the higher index. This is Raft's election rule: a
  *    longer log may end with entries that a later leader has replaced.
  * 3. It is intact, and the other is corrupt.
- * 4. Its backup is a cut at a higher position.
+ * 4. Its backup is a consistent cut at a higher position in the global order.
  *
  * So the chosen log has every entry that any of the backups knows to be committed. */
 #include "supervisor/backup/source.h"

@@ -1,5 +1,5 @@
-/* Guards the directory that a restore fills (target.h), so that a restore never destroys data and
- * may be killed at any moment:
+/* Guards the directory that a restore fills, so that a restore never destroys data and may be
+ * killed at any moment:
  *
  * 1. target_take locks the directory, and refuses it unless it is empty. Hidden files and
  *    lost+found don't count.
@@ -7,8 +7,9 @@
  * 3. target_publish renames `buckets` into place, and then meta.json, and syncs each rename.
  *
  * Without meta.json the directory isn't a node's yet. If DIR/restoring exists then, the next
- * restore knows `buckets` for the remains of an interrupted one, and removes it. Once meta.json is
- * there, every restore refuses the directory. */
+ * restore knows `buckets` for the remains of an interrupted one, and removes it. It keeps only that
+ * restore's download of an archive. Once meta.json is there, every restore refuses the
+ * directory. */
 #include "supervisor/backup/target.h"
 
 #include <dirent.h>

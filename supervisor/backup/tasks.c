@@ -1,6 +1,10 @@
-/* Runs sierradb-archived as a child for one task (tasks.h), and waits for it. The task travels with
- * the child's configuration. The child writes to the same terminal, and ends if this process does.
- * A result comes back in a memory file. */
+/* Lets the command line use the archive: it runs sierradb-archived, which alone can reach the
+ * storage, as a child for one task, and waits for its exit status. The task travels with the
+ * child's configuration. The child writes to the same terminal, and ends if this process does. A
+ * result comes back in a memory file.
+ *
+ * The file also parses an archive's address, URL or URL/GENERATION. A generation is one store's
+ * folder in the archive. */
 #include "supervisor/backup/tasks.h"
 
 #include <dirent.h>

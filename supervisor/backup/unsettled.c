@@ -1,8 +1,10 @@
-/* Settles the prepares that a cut leaves open, but whose events compaction has removed from them
- * (unsettled.h). The restored node couldn't commit those. Their events still exist beyond the cut,
- * as ordinary entries: the transaction's *parts*.
+/* Settles the prepares of two-phase commits that a restore's cut leaves open, but whose events
+ * compaction has removed from them ("emptied"). The restored node couldn't commit those. Their
+ * events still exist beyond the cut, as ordinary entries: the transaction's *parts*. `behind`
+ * collects these entries. The commit record is the part with the event commit_event, whose id tells
+ * its bucket.
  *
- * 1. Before the cut, each log is read. An emptied prepare without a settlement up to the cut is
+ * 1. Each log is read before it is cut. An emptied prepare without a settlement up to the cut is
  *    noted, and so are its parts and its settlement beyond the cut.
  * 2. After all logs are cut, each noted transaction's commit record is looked for in the log that
  *    decides it.
@@ -252,8 +254,8 @@ static bool commits(const struct unsettled_prepare *prepare)
 static enum err write_entries(struct writing *writing, uint64_t *ret_lost)
 {
     const struct unsettled *unsettled = writing->unsettled;
-    /* The parts may be those of a divided bucket, with positions outside this one's lane. This
-     * bound allows that (division.h). */
+    /* The parts may be those of a divided bucket, with positions outside this one's lane, its own
+     * set of positions. This bound allows that (division.h). */
     const uint64_t mark = POSITION_OLD_END;
     enum err err = rewrite_add_short(&writing->rewrite, ENTRY_BOUND,
                                      writing->rewrite.state.last_term, span_of(&mark, sizeof mark));

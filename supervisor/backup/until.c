@@ -1,5 +1,8 @@
 /* `restore --until`: cuts all logs at one position, so that the restored store is a prefix of the
- * global order (until.h). An archive is cut in the same way, at its last consistent cut.
+ * global order. A position is about an event's nanoseconds since 1970. An archive is cut in the
+ * same way, at its last consistent cut. A `source` is a backup, and a `choice` its log of one
+ * bucket. restore.c calls until_add_log, until_cut, until_decide and until_settle in this order,
+ * each for all logs.
  *
  * 1. Every backup that is used must reach the position. Otherwise nothing is restored.
  * 2. Each log ends with its last transaction or prepare that begins at or below the position.
@@ -7,7 +10,8 @@
  *    another log shows that they came before the cut (lifetimes.h).
  * 4. The segment with the end is rewritten up to there, and later segments are removed.
  * 5. A transaction over several keys may have its commit record before the cut, and other events
- *    beyond it. The node completes it from its prepares, or else unsettled.h does so here.
+ *    beyond it. The node completes it from its prepares. If compaction has emptied those,
+ *    unsettled.c does so here.
  *
  * The cut also undoes later erasures and changes of groups. Each of them is listed for the
  * operator, erasures with the command that repeats them. */

@@ -1,4 +1,7 @@
-/* Checks and prints the files of lookup tables (table_files.h).
+/* Checks a bucket's lookup tables for `sierradb verify`, and prints one for `sierradb dump`. A
+ * table maps hashes of event ids or tags to offsets, across several segments. Verifying calls
+ * on_wrong for each table that is corrupt or outdated, unless a running node has removed it
+ * meanwhile.
  *
  * A table with right checksums may still lack a key. So `verify` adds up the hashes of each
  * segment's entries, and compares that with what the segment's index gives now. */
@@ -38,7 +41,8 @@ void table_files_verify(struct disk *disk,
 {
     struct verifying verifying = {disk, on_wrong, ctx};
     const enum err err = disk->ops->list(disk, TABLES_DIR, verify_name, &verifying);
-    (void)err; /* the check of the runs reports it, since they have the same directory */
+    /* The check of the sorted runs reports this error, since they share the directory. */
+    (void)err;
 }
 
 static void verify_name(void *ctx, const char *name)
@@ -78,7 +82,8 @@ static enum err check_entries(struct disk *disk, const struct table_file *file)
         for (uint32_t i = 0; i < page->count; i++)
             sums[page->entries[i].segment] += hash_of(&page->entries[i]);
     }
-    /* A start removes the table of another log. */
+    /* The hash chain tells whether the table is of this log. If not, the next start removes it, so
+     * it isn't compared. */
     uint64_t chain = 0;
     const bool is_of_log =
         wal_peek_chain(disk, header->id.to, &chain) == ERR_OK && chain == header->chain;
@@ -90,8 +95,10 @@ static enum err check_entries(struct disk *disk, const struct table_file *file)
     return err;
 }
 
-/* A corrupt index is reported with its segment. That of another edition has other offsets. If it
- * has fewer terms, compaction would have removed the table first: ERR_CHANGED. */
+/* Compares the table's i-th segment with its index. A corrupt index is skipped, because it is
+ * reported with its segment. If the segment was rewritten (another "edition"), its offsets differ,
+ * so only its number of terms (hashes of tags and types) counts. If that has fallen, compaction
+ * should have removed the table first, and ERR_CHANGED says that it is outdated. */
 static enum err compare_with_index(struct disk *disk, const struct table_file *file, uint32_t i,
                                    uint64_t sum)
 {

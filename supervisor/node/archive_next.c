@@ -1,15 +1,20 @@
-/* During a split, a second archived uploads the children that this node divides into the plan's
- * next generation, and the switch waits until it has nearly caught up. So the first cut of the
- * children follows the switch within seconds (archived/core/succession.h).
+/* A split divides the store's buckets (parents) into more (children). Staged bucketd processes
+ * build the children beside the running ones, until the cluster switches to them. A child's first
+ * node is its "divider". During a split, a second archived uploads the children that this node
+ * divides into the plan's next generation, a new folder of the archive, and the switch waits until
+ * it has nearly caught up. So the children's first cut, a point where a restore can end, follows
+ * the switch within seconds (archived/core/succession.h).
  *
  * Invariants:
- * 1. The process starts only once the parents have a recovery point. That proves that the prefix
- *    is this store's, and that the children will get cuts.
- * 2. It has ended before DIR/next is removed, and erasures wait for that removal. */
+ * 1. The process starts only once the parents have a recovery point. That proves that the prefix is
+ *    this store's, and that the children will get cuts.
+ * 2. It has ended before the children's directory, DIR/next, is removed, and erasures wait for that
+ *    removal. */
 #include "supervisor/node/internal.h"
 
 #define LAG_MS_MAX 5000U
-/* The rest of an upload may take so long at archive.bytes_per_s. */
+/* The switch waits while the rest of the upload would take longer than this at
+ * archive.bytes_per_s. */
 #define REST_S_MAX 3U
 
 static bool is_divider(const struct node *node, unsigned number);
@@ -36,8 +41,9 @@ void archive_next_turn(struct node *node)
     }
 }
 
-/* These uploads take no cuts, so the counters at hand are recent enough. A request may
- * be left over from the process of an earlier plan. */
+/* Answers the second archived's request with the dividers' commit points. These uploads take no
+ * cuts, so the last counters of the processes are recent enough. A request may be left over from
+ * the process of an earlier plan. */
 void archive_next_answer(struct node *node, const struct msg_archive_req *request,
                          struct buf *answer)
 {
@@ -88,8 +94,9 @@ static bool is_divider(const struct node *node, unsigned number)
            split_nodes(&node->meta->split.plan, staged->index).nodes[0] == node->meta->node_index;
 }
 
-/* A divider may copy much faster than its log is uploaded, so only counters from after the end of
- * the copying tell how much is left. */
+/* Whether the upload of this child is at most LAG_MS_MAX behind. Adds its remaining bytes to
+ * *rest_bytes. A divider may copy much faster than its log is uploaded, so only counters from after
+ * the end of the copying tell how much is left. */
 static bool is_near(const struct node *node, unsigned number, uint64_t *rest_bytes)
 {
     const struct child_stats *stats = &node->children[number].stats;

@@ -1,5 +1,8 @@
-/* The end of a node: archived completes the archive, the processes stop, and the supervisor exits
- * or starts again.
+/* Stops or reloads a node, in the supervisor. A stop first gives archived half of
+ * supervisor.stop_timeout_ms to complete the archive (stop_due_ms). Then the processes and the
+ * helpers (archived, webd) stop, and the supervisor exits. life_turn advances this in each
+ * iteration of the event loop. A repeated life_stop kills the processes, and a stop during a reload
+ * cancels the new start.
  *
  * A reload waits for nothing: it kills the processes, which is as safe as any crash, and executes
  * the program again in the same process. The ports for clients stay open throughout (ports.h). */
@@ -32,7 +35,7 @@ void life_stop(struct node *node, uint64_t now_ms)
         node->stop_due_ms = now_ms + (node->config->supervisor.stop_timeout_ms / 2);
         return;
     }
-    if (node->stop_due_ms != 0) /* the first of the two stops is still to be made */
+    if (node->stop_due_ms != 0) /* The first request hasn't reached the processes yet. */
         supervisor_stop(&node->supervisor, now_ms);
     node->stop_due_ms = 0;
     if (!is_reloading)
@@ -67,7 +70,8 @@ void life_hold_signals(bool holds)
 }
 
 /* The process id stays, so a container or a service manager goes on watching this node. If another
- * version was installed meanwhile, that one starts: its processes are all that is left to find. */
+ * version was installed meanwhile, that one starts: only its programs are left for the child
+ * processes. */
 static _Noreturn void start_again(struct node *node, uint64_t now_ms)
 {
     log_info(&node->log, "node.starting_again", "program=\"%s\" stop_ms=%lu", node->launch.program,

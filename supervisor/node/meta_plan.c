@@ -1,5 +1,8 @@
-/* Converts a split's plan between its message and meta.json. A plan from the file passes the same
- * checks as one from another process. */
+/* Converts the plan of a split between its message and the object "split" in meta.json. A split
+ * divides the store's buckets (`parents`) into more (`children`), and continues it in the next
+ * generation; `nodes` lists each child's replicas. A plan from the file passes the same checks as
+ * one from another process, or gives ERR_CORRUPT. A plan that doesn't belong to the directory's
+ * generation is dropped. */
 #include "supervisor/node/meta_plan.h"
 
 #include <ctype.h>
@@ -55,8 +58,8 @@ json_t *meta_plan_json(const struct msg_split_plan *plan)
         json_array_append_new(children, list);
     }
     char reason[SPLIT_REASON_LEN_MAX + 1] = "";
-    for (size_t i = 0; i < plan->reason.len;
-         i++) /* another node may have cut it within a character */
+    /* Only ASCII is kept, because another node may have cut the text within a character. */
+    for (size_t i = 0; i < plan->reason.len; i++)
         reason[i] = isprint(plan->reason.ptr[i]) ? (char)plan->reason.ptr[i] : '?';
     json_t *json = json_pack(
         PLAN_JSON, "number", (json_int_t)plan->number, "phase", split_phase_name(plan->phase),

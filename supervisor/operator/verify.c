@@ -1,4 +1,10 @@
-/* Reads a whole data directory, and prints what it found. It changes nothing. */
+/* `sierradb verify [DIR]` reads a whole data directory or backup, and prints what it found, as a
+ * table or as JSON. It changes nothing, and may run beside a node.
+ *
+ * It reads meta.json, checks a backup's SHA256SUMS, and lets verify_bucket check each bucket's
+ * files. If there are problems, it says what each bucket would do after a start. The exit status is
+ * 0 if all is well, 1 for problems, and 2 if the check couldn't be made, also because a split has
+ * switched to more buckets meanwhile. */
 #include "supervisor/operator/verify.h"
 
 #include <dirent.h>
@@ -29,7 +35,7 @@ struct verify {
     bool json;
     const char *dir;
     struct meta *meta;
-    char *refused; /* why no node would start on it; NULL: it would */
+    char *refused; /* why no node would start on the directory, or NULL */
     struct verify_bucket *buckets;
     size_t buckets_count;
     uint64_t bytes;
@@ -118,7 +124,7 @@ static bool read_meta(struct verify *verify)
     return err == ERR_OK;
 }
 
-/* Only a backup has them. */
+/* Checks the files against SHA256SUMS, which only a backup has. */
 static void check_sums(struct verify *verify)
 {
     struct buf sums = {0}, wrong = {0};
@@ -133,7 +139,7 @@ static void check_sums(struct verify *verify)
     buf_release(&wrong);
 }
 
-/* Those that have a directory, or had a log; other nodes hold the rest. */
+/* Finds the buckets that have a directory, or have had a log. Other nodes hold the rest. */
 static bool find_buckets(struct verify *verify)
 {
     const struct meta *meta = verify->meta;
@@ -265,7 +271,7 @@ static void fill_row(const struct verify_bucket *bucket, char row[COLUMNS][TABLE
                  c == INDEXES && bucket->indexes_missing > 0 ? " (some missing)" : "");
 }
 
-/* It is no damage of the bucket any more. */
+/* Mentions quarantined logs. They don't count as problems of the bucket any more. */
 static void print_set_aside(const struct verify_bucket *bucket)
 {
     struct aside aside = aside_find(bucket->dir);
@@ -286,7 +292,7 @@ static void print_effects(const struct verify *verify)
     }
 }
 
-/* What the bucket does with what it has when a node is started on it. */
+/* Returns what the bucket will do when a node starts on these files. */
 static const char *effect_of(const struct verify_bucket *bucket)
 {
     if (bucket->problems == 0)

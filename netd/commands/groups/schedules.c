@@ -1,5 +1,8 @@
-/* ESCHEDULES: merges the earliest schedules of all buckets. A leader knows a schedule only by its
- * place in the log, so the client reads the event itself. */
+/* ESCHEDULES [COUNT n] lists the scheduled events that are due first. It asks each bucket's leader
+ * for its earliest n, merges them by due time, and replies with at most n triples of due time,
+ * partition and sequence. A leader knows a schedule only by its place in the log, so the client
+ * reads the event itself. The request goes out as an operation on the key `$all`, by the machinery
+ * of consumer groups (work.c). */
 #include <stdlib.h>
 
 #include "netd/commands/groups/work.h"
