@@ -1,4 +1,12 @@
-"""ECOMMIT, reads with STATE, tickets and EERASE (docs/reference/commits.md)."""
+"""Tests ECOMMIT, which stores events atomically if its guards hold, and the reads that supply those guards.
+
+The guards are EXPECT (a stream's version), UNLESS (no event matches a query), INTACT (nothing was erased since a read
+with STATE returned this token) and ACK (a ticket, which names one delivery by a consumer group, is still valid). A
+resent REQUEST id gets the first reply. A COMMAND id that is already stored gets the outcome "repeat". EERASE,
+permissions and malformed requests are tested too. docs/reference/commits.md has the contract.
+
+`request` builds the command, with a random REQUEST id by default. `commit` sends it, and returns the new versions,
+"repeat", or the error's code. `name` is an unused stream, and `other{name}` has the partition key of `name`."""
 
 import itertools
 import json
@@ -29,6 +37,7 @@ def node(start, tmp_path_factory):
 
 @pytest.fixture(params=["one key", "two keys"])
 def other(request, client, name):
+    """A second stream: with the partition key of `name`, or in another bucket, which needs a two-phase commit."""
     if request.param == "one key":
         return f"other{{{name}}}"
     return in_each_bucket(client, name)[client.ok("ELEADER", name)["bucket"] - 1]
@@ -191,7 +200,7 @@ def test_a_ticket_holds_only_for_its_delivery(client, name, other, kind):
     [[stale, *rest]] = deliver(client, key)
     assert rest == [1, [name.encode(), 0, position]]
     assert client.ok("XNACK", key, "g", "SILENT", "IDS", 1, stale) == 1
-    for is_delivered in False, True:  # again to the same consumer, with the same count
+    for is_delivered in False, True:  # the second delivery has the same consumer and the same count
         assert commit(client, ("ACK", key, "g", stale)) == "WRONGVER guard 0 ticket"
         assert commit(client, ("ACK", key, "g", stale), event(other)) == "WRONGVER guard 0 ticket"
         assert client.pipeline([("XACK", key, "g", stale), ("XNACK", key, "g", "FATAL", "IDS", 1, stale),

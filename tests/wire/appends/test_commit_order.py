@@ -1,4 +1,9 @@
-"""An ECOMMIT keeps its place among the commands of its connection, however many steps it takes."""
+"""Tests that an ECOMMIT takes effect before the commands pipelined after it, however many steps it takes.
+
+A commit over several partition keys has two phases: the other buckets prepare and lock their keys, and then the
+deciding bucket stores the commit record. `request` builds an ECOMMIT, and `outcome` gives a reply's new versions. The
+node has 4 buckets, and partition N lies in bucket N % 4. `held_transfer` keeps the stream SOURCE, in bucket 0, locked
+for the length of its block."""
 
 import os
 import signal
@@ -63,7 +68,8 @@ def test_commits_that_share_a_key_keep_their_order(client, pair):
 
 
 def test_an_acknowledgement_comes_before_a_later_deletion(client, name):
-    """Without an event, the ACK follows the checks. A deletion would acknowledge the event, too."""
+    """A commit without events sends its ACK only after the checks. An XDEL that overtook it would acknowledge the event
+    first."""
     commit(client, event(name))
     client.ok("XGROUP", "CREATE", name, "g", 0)
     ack = "ACK", name, "g", deliver(client, name)[0][0]

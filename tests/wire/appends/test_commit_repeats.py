@@ -1,4 +1,9 @@
-"""An idempotency key stands for one append, whatever else a second request with that key says."""
+"""Tests that an idempotency key stands for one append, whatever else a second request with that key says.
+
+The key is the `id` of an ECOMMIT. A repeat with the same events gets the first reply, even if its guards differ or
+would fail. A request with other events on any of the same streams gets EXISTS, and stores nothing; only the event that
+records a COMMAND is exempt. `commit` returns the new versions or the error's code. The "numbers" in the tests' names
+are the events' places in their request."""
 
 import itertools
 
@@ -10,6 +15,7 @@ from support.ids import default_key, partition_of, stream_in_partition
 
 @pytest.fixture
 def streams(client, name):
+    """One unused stream in each of the four buckets, in the buckets' order."""
     return in_each_bucket(client, name)
 
 
@@ -27,7 +33,7 @@ def lengths(client, streams):
 
 
 def guards_on(client, stream):
-    """Each kind of guard, as one that holds and as one that fails."""
+    """Returns passing and failing guards of each kind for the stream, which gets one event and a consumer group."""
     commit(client, event(stream, "TAGS", "taken"))
     client.ok("XGROUP", "CREATE", stream, "g", 0)
     ticket = deliver(client, stream)[0][0]

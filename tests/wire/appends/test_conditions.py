@@ -1,5 +1,10 @@
-"""EUNLESS: conditions of transactions (docs/guides/tags.md). tests/cluster/scenarios_conditions.py has them under
-faults."""
+"""Tests EUNLESS, which makes EXEC return null and store nothing if an event of a partition key matches a query.
+
+With AFTER, only events above that position in the global order count. A bucket's leader searches a bounded amount of
+data for a match. A condition that needs more is "far", and is decided by a separate read. A "token" is the idempotency
+key after IDMP. The node has 4 buckets, and partition N lies in bucket N % 4.
+
+docs/guides/tags.md has the contract. tests/cluster/scenarios_conditions.py tests conditions under faults."""
 
 import concurrent.futures
 import itertools
@@ -22,7 +27,9 @@ from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict
 
 NUMBERS = itertools.count()
+# The bucket that stores the commit record of the transaction that a test pauses.
 DECIDING = 3
+# The first data format with tags and conditions.
 TAGS_FORMAT = 12
 # The partitions of a condition's key, and of the key that is written.
 LAYOUTS = {"one key": (1,), "one partition": (1, 1), "one bucket": (1, 5), "before": (0, 2), "behind": (2, 0)}
@@ -32,7 +39,7 @@ Command = tuple[object, ...]
 
 
 def new_key(partition: int = 1) -> str:
-    """A hash tag in braces, which is also the name of a stream with that key."""
+    """Returns an unused hash tag in braces, whose key lies in this partition. It also serves as a stream's name."""
     return f"{{{ids.stream_in_partition(f'unless{next(NUMBERS)}', partition)}}}"
 
 
@@ -45,16 +52,17 @@ def unless(key: str, *query: object) -> Command:
 
 
 def position(client: Client, key: str) -> int:
+    """Returns the position up to which a query has seen the key's events, for use with AFTER."""
     return int(as_dict(client.ok("EQUERY", key, "TAGS", "nobody"))["position"])
 
 
 def fill(client: Client, key: str) -> None:
-    """More than a leader searches."""
+    """Appends 1.2 MB to the key, which is more than a leader searches for a condition."""
     client.ok("EMAPPEND", ids.default_key(key[1:-1]), *[f"filler{key}", "E", "PAYLOAD", "." * 8000] * 150)
 
 
 def counted(node: Node) -> list[float]:
-    """Conditions that held, failed, and needed a read."""
+    """Returns how many conditions have held, failed, and needed a read."""
     now = metrics_of(node)
     return [*(now[f'conditions_total{{outcome="{it}"}}'] for it in ("held", "failed")), now["condition_reads_total"]]
 
@@ -73,7 +81,7 @@ def either(node: Node, request: pytest.FixtureRequest) -> Iterator[Client]:
 
 @pytest.fixture(params=LAYOUTS.values(), ids=LAYOUTS.keys())
 def keys(request: pytest.FixtureRequest) -> tuple[str, str]:
-    """That of the condition, and the one that is written."""
+    """The partition key of the condition, and the one that is written."""
     made = [new_key(partition) for partition in request.param]
     return made[0], made[-1]
 
@@ -350,7 +358,7 @@ def test_what_cannot_be_read_is_an_error(start: Callable[..., Node]) -> None:
 
 @pytest.mark.parametrize("writes", [False, True], ids=["a condition", "a part"])
 def test_a_prepare_holds_its_key(node: Node, client: Client, *, writes: bool) -> None:
-    """A later claim waits, and is refused only if the prepared transaction has the name."""
+    """A later claim waits for the prepared transaction's lock, and fails only if that transaction stores the tag."""
     key, free, last = new_key(0), new_key(0), new_key(DECIDING)
     secret = f"secret-{next(NUMBERS)}"
     first = [unless(key, "TAGS", "a", "OR", "TAGS", secret), add(last), *([add(key, "a")] if writes else [])]
@@ -362,7 +370,8 @@ def test_a_prepare_holds_its_key(node: Node, client: Client, *, writes: bool) ->
                 sender.send_raw(encode_multi(*commands))
                 assert [sender.reply() for _ in commands] + [sender.reply()] == [b"OK"] + [b"QUEUED"] * len(commands)
                 client.pipeline([add(free)])
-                client.pipeline([add(free)])  # behind the request in the bucket's log
+                # this append follows the request in the bucket's log, so the request has arrived
+                client.pipeline([add(free)])
             assert waiter.silent(0.001)
         finally:
             os.kill(paused, signal.SIGCONT)
@@ -384,7 +393,7 @@ def test_after_null_each_replica_shows_the_match(tmp_path: Path, next_port: Call
             made = [new_key(partition) for partition in layout]
             key, target = made[0], made[-1]
             writer.ok(*add(key))
-            decider.ok("XRANGE", key, "-", "+")  # it is in the cache from now on
+            decider.ok("XRANGE", key, "-", "+")  # puts the stream into this node's read cache
             writer.ok(*add(key, "a"))
             replies = decider.pipeline([("MULTI",), unless(key, "TAGS", "a"), add(target), ("EXEC",), ("XLEN", key)])
             assert replies[-2:] == [None, 2]

@@ -1,4 +1,7 @@
-"""Each way to append or to read counts in the metrics that are named for it."""
+"""Tests that each way to append or to read is counted by the right metrics, and by no others.
+
+The steps of WAYS run in order on one node. It starts with one event in the stream `first`, and a consumer group `g`
+that hasn't read it yet."""
 
 import re
 
@@ -7,7 +10,7 @@ from support.groups import Group
 from support.node import wait_for
 
 APPEND = "XADD {} * event_name Placed tags a"
-# Commands; and by how much these grow: append_seconds_count, read_seconds_count, events_read_total.
+# Each entry of WAYS has commands, and the amounts by which they raise the three metrics in NAMES.
 NAMES = ["append_seconds_count", "read_seconds_count", "events_read_total"]
 WAYS = [
     (["MULTI", APPEND.format("a"), "EXEC"], [1, 0, 0]),

@@ -1,4 +1,8 @@
-"""Tags as a part of events: how they are given, limited, stored, returned and erased."""
+"""Tests how an event's tags, a comma-separated list of labels, are given, limited, stored, returned and erased.
+
+Every read returns the list exactly as it was given, as the event's last field. Tests of erasure use "marks": texts such
+as `<mark 7>`, whose numbers `on_disk` finds in the node's files. `start_old` starts a store of version 0.2.0, which has
+data format 1, and whose events have no positions in the global order."""
 
 import json
 from collections.abc import Callable
@@ -15,6 +19,7 @@ from support.ordered import start_old
 from support.resp import EVENT_KEYS, Client, Error, as_dict
 
 TAGS = "student:7,course:1,größe 4,course:1".encode()
+# The first data format with tags.
 TAGS_FORMAT = 12
 SMALL = {"segment.size_bytes": 128 << 10}
 ERASING = SMALL | {"deletion.streams": "*", "deletion.within_ms": 1000}
@@ -27,23 +32,23 @@ def xadd(stream: str, tags: object, *fields: object) -> tuple[object, ...]:
 
 
 def execute(client: Client, commands: list[tuple[object, ...]]) -> Any:
-    """EXEC's reply."""
+    """Runs the commands as a transaction, and returns EXEC's reply."""
     return client.pipeline([("MULTI",), *commands, ("EXEC",)])[-1]
 
 
 def tags_of(client: Client, stream: str) -> list[bytes]:
-    """Of each event of the stream."""
+    """Returns the tags of each event of the stream."""
     page = as_dict(client.ok("ESCAN", stream, "-", "+", "COUNT", 10_000, "FIELDS", 1, "tags"))
     return [tags for (tags,) in page["events"]]
 
 
 def flat(event: list[Any]) -> list[Any]:
-    """A map's names and values in turn, as RESP2 has them."""
+    """Returns a map's names and values in turn, as RESP2 sends them."""
     return [item for pair in event for item in pair] if isinstance(event[0], tuple) else event
 
 
 def dumped(node: Node, *options: str) -> str:
-    """What `dump` prints of all logs."""
+    """Returns what `sierradb dump` prints for all of the node's segments."""
     paths = sorted(Path(node.dir).glob("buckets/*/segments/*/data.evts"))
     return "".join(node.cli("dump", *options, str(path), check=False).stdout for path in paths)
 
@@ -217,7 +222,7 @@ def test_the_first_tag_raises_the_format_and_turns_positions_on(start: Start) ->
 
 @pytest.mark.slow
 def test_without_tags_the_bytes_are_the_same(start: Start) -> None:
-    """An empty text costs nothing, and tags cost their text and its length."""
+    """An empty list of tags takes no space. Any other takes its text, and one byte for this short length."""
     node = start({"bucket.count": 1})
     with node.client() as client:
         execute(client, [("EAPPEND", "s", "E", "TIMESTAMP", 1_700_000_000_000, *tags)
@@ -229,7 +234,7 @@ def test_without_tags_the_bytes_are_the_same(start: Start) -> None:
 
 
 def store_marks(client: Client, count: int) -> dict[str, list[bytes]]:
-    """Alone and in transactions over several keys, in several segments. Returns each stream's tags."""
+    """Appends events tagged with marks, singly and in transactions over several keys. Returns each stream's tags."""
     stored: dict[str, list[bytes]] = {}
     for first in range(0, count, 4):
         appends = []

@@ -1,5 +1,9 @@
-"""A transaction is never stored without a guard that its client asked for, whichever error or retry comes between; and
-a connection that goes back to its pool carries no guard into another client's transaction."""
+"""Tests that a transaction is never stored without a guard (WATCH or EUNLESS) that its client asked for.
+
+After a failed WATCH, EXEC returns null if it was pipelined with that WATCH, or appends to one of its streams. After a
+failed EXEC, the watches still guard a repeat of the same transaction. Any other transaction is free of them, because a
+pooled connection may have passed to another client. The last tests bound the memory of watches, and check the warnings
+for valid commands that guard nothing."""
 
 import contextlib
 import os
@@ -12,7 +16,7 @@ from support.ids import stream_in_partition
 from support.node import process_rss, wait_for
 
 TOO_MANY = [f"filler-{number}" for number in range(10_000)]
-# What makes a WATCH of the streams before it fail.
+# Further arguments that make a WATCH fail, for the user `some`.
 FAULTS = {"ordered key": ["$all"], "long name": ["x" * 300], "too many": TOO_MANY,
           "partition key": ["PARTITION_KEY", str(uuid.uuid4())], "permission": ["secret"]}
 USERS = """user default on nopass ~* +@all
@@ -33,7 +37,7 @@ def node(start, tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def hasty(start):
-    """Its requests time out soon."""
+    """A node whose requests time out after one second."""
     with start({"bucket.count": 2, "network.request_timeout_ms": 1000}) as made:
         yield made
 
@@ -43,10 +47,12 @@ def add(stream, note="stale"):
 
 
 def unit(*commands):
+    """Returns the commands between MULTI and EXEC."""
     return [("MULTI",), *commands, ("EXEC",)]
 
 
 def store(client, *commands):
+    """Pipelines the commands as a transaction, and returns EXEC's reply."""
     return client.pipeline(unit(*commands))[-1]
 
 
@@ -55,7 +61,7 @@ def fails(reply):
 
 
 def settled(client, *commands):
-    """On a node whose requests time out soon, a busy machine may need several attempts."""
+    """Repeats the commands until the last reply is no error, and returns it. On a busy machine, `hasty` times out."""
     return wait_for("a success", lambda: not fails(reply := client.pipeline(commands)[-1]) and [reply])[0]
 
 
@@ -142,7 +148,8 @@ def test_a_denied_multi(client, name):
 
 @pytest.fixture
 def failed(node, client, names):
-    """An EXEC has failed whose watched stream changes afterwards. Returns its command, which would succeed by now."""
+    """Lets an EXEC fail, and then changes its watched stream. Returns its command, which would now succeed
+    unguarded."""
     watched, written = names(), names()
     second = ("XADD", written, "1-1", "by", "stale")
     client.ok("WATCH", watched)
@@ -176,7 +183,8 @@ def test_repeats_after_timeouts(hasty, name, appends):
     with hasty.client() as client, hasty.client() as other:
         settled(client, ("WATCH", limit))
         settled(other, ("XADD", limit, "IDMP", "p", "k", "*", "by", "other"))
-        hasty.wait_child_replaced(1, hasty.kill_child(1))  # its read cache goes with it
+        # the restart drops the bucket's read cache, which could answer while it is paused
+        hasty.wait_child_replaced(1, hasty.kill_child(1))
         with paused(hasty, 1):
             replies = client.pipeline(commands * 2)
             assert fails(replies[2]) and fails(replies[5])
@@ -215,7 +223,7 @@ def test_all_watches_share_a_bound(start, memory_counts):
 # --- Valid, but no guard ---
 
 KEY = str(uuid.uuid4())
-# Words of the warning: the mistake, and something like it that is none.
+# Each key is a part of a warning in the log. Its value has the mistake, and a similar request that is correct.
 MISTAKES = {
     "that condition can't see": (
         unit(("EUNLESS", "{course}", "TAGS", "a"), ("EAPPEND", "student", "E", "TAGS", "a")),

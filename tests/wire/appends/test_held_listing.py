@@ -1,4 +1,8 @@
-"""`sierradb transactions`, and an old hold in the node's status."""
+"""Tests how an operator sees and aborts a stuck transaction, with `sierradb transactions` and `status`.
+
+A "hold" is the lock that a prepared transaction has on its partition keys. `held_transfer` first commits one transfer
+from SOURCE (bucket 0) to TARGET (bucket 1). It then pauses bucket 1, which decides the outcome, and begins a second
+transfer. So bucket 0 holds SOURCE until the block ends."""
 
 import json
 import uuid

@@ -1,6 +1,10 @@
-"""An open prepare outlasts rolls, lost files, repairs and leaders. A settled one leaves no erased content behind.
+"""Tests that an open prepare survives new segments, lost files, repairs and changes of leader, and that a settled one
+leaves no erased content on disk.
 
-A transaction stays open while the process of its commit key's bucket stands still."""
+In a transaction over two buckets, bucket HELD logs its events as a "prepare" and locks ("holds") their keys. Bucket
+DECIDING stores the commit record, so the transaction stays open while that bucket's process is paused. A sealed
+segment's file `holds` lists the open prepares, and can be rebuilt from the log. Payloads are "marks" such as `<mark
+1>`, whose numbers `on_disk` finds in the files."""
 
 import itertools
 import os
@@ -32,7 +36,7 @@ def transaction(*commands):
 
 
 def streams_of(client, bucket, count):
-    """Each gets one event, which tells its partition."""
+    """Returns `count` new streams of the bucket. Each has one event, whose reply told its partition."""
     names = (f"stream-{bucket}-{number}" for number in itertools.count())
     found = (name for name in names if as_dict(client.ok("EAPPEND", name, "Begun"))["partition_id"] % 4 == bucket)
     return list(itertools.islice(found, count))
@@ -47,6 +51,7 @@ def holds(client):
 
 
 def roll(client, stream):
+    """Appends 320 KB, so that the stream's bucket begins at least two new segments."""
     send(client, [("XADD", stream, "*", "event_name", "Filler", "payload", "." * 16_000)] * 20)
 
 
@@ -76,8 +81,10 @@ def lose_files(node):
 
 
 def make_leader(cluster, wanted):
-    """Replicas stand for election in a fixed order, so the two others would take turns for ever. A leader that is
-    paused until its successor has written has too short a log to win."""
+    """Pauses leaders of bucket HELD until node `wanted` leads it.
+
+    Replicas stand for election in a fixed order, so the two others would take turns for ever. A leader that is paused
+    until its successor has written has too short a log to win."""
     paused = {}
 
     def replace_paused():
@@ -99,7 +106,9 @@ def make_leader(cluster, wanted):
 
 
 class Transfer:
-    """Mark 1 goes to `first`, by a prepare; mark 2 to `second`, as the commit."""
+    """A transaction that prepares mark 1 for the stream `first`, and commits with mark 2 on `second`.
+
+    An earlier transaction has stored mark 0 in `second`, and in `other`, which is in the bucket of `first`."""
 
     def __init__(self, nodes):
         self.nodes, self.client = nodes, nodes[0].client()
@@ -109,7 +118,7 @@ class Transfer:
 
     @contextmanager
     def open(self):
-        """The prepare stands in a sealed segment, some way behind the newest."""
+        """Keeps the transaction open during the block, with its prepare in a sealed segment."""
         stopped = [node.kill_child(DECIDING, signal.SIGSTOP) for node in self.nodes]
         try:
             with self.nodes[0].client() as writer:
@@ -129,7 +138,7 @@ class Transfer:
         return len(wait_for("the hold is listed", lambda: holds(self.client))) == 1
 
     def end(self):
-        """Returns whether it is stored; then it is whole."""
+        """Waits for the outcome, asserts that it is atomic, and returns whether the transaction was stored."""
         wait_for("no hold is left", lambda: as_dict(self.client.ok("ETRANSACTIONS")) ==
                  {"total": 0, "unreachable": [], "transactions": []})
         found = marks(self.client, self.first), marks(self.client, self.second)

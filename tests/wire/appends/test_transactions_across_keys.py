@@ -1,5 +1,8 @@
-"""MULTI and EXEC over several partition keys (docs/guides/transactions.md). test_transactions_held.py stops them
-halfway."""
+"""Tests that MULTI and EXEC over several partition keys are atomic, and honour WATCH, idempotency keys and XACK.
+
+Such a transaction is a two-phase commit. A "part" is its events of one key, a "hold" is its lock on a key, and a
+"token" is the idempotency key after IDMP. The entry id `N-1` is a stream's version N. test_transactions_held.py pauses
+such transactions halfway, and docs/guides/transactions.md has the contract."""
 
 import concurrent.futures
 import random
@@ -14,6 +17,7 @@ from support.cluster import start_older
 from support.groups import Group
 from support.resp import as_dict, scan
 
+# The partitions of three streams with different keys. Partition N lies in bucket N % 4.
 LAYOUTS = {"one partition": (3, 3, 3), "one bucket": (3, 7, 11), "three buckets": (2, 0, 1)}
 
 

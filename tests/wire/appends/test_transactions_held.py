@@ -1,4 +1,8 @@
-"""What waits for a transaction that has prepared one bucket while the deciding one stands still, and what doesn't."""
+"""Tests which requests wait for a transaction that is stuck between its two phases, and how an operator settles it.
+
+Bucket 0 has prepared its "part" of the transaction, and locks ("holds") that part's partition key. Bucket DECIDING must
+store the commit record, but its process is paused. Reads and writes of the locked key wait. Other keys don't, nor do
+"feeds": subscriptions, consumer groups and scans of a partition."""
 
 import os
 import signal
@@ -18,25 +22,28 @@ PREPARED = b"only in the prepare"
 
 
 class Halfway:
-    """A transaction that holds `held` in bucket 0, and waits to commit with `last`."""
+    """A transaction that has locked the stream `held` in bucket 0, and waits to commit with `last` in DECIDING.
+
+    Both streams have one event already, and get a second if it commits. `free` is another key in bucket 0."""
 
     def __init__(self, node):
         self.node, self.clients = node, []
         self.held, self.free, self.last = streams_in(0, 0, DECIDING)
         self.writer, self.other = self.client(), self.client()
         transaction(self.writer, xadd(self.held), xadd(self.last))
-        self.other.ok("XRANGE", self.held, "-", "+")  # it is in the cache from now on
+        self.other.ok("XRANGE", self.held, "-", "+")  # puts the stream into the read cache
         self.pid = node.kill_child(DECIDING, signal.SIGSTOP)
         self.writer.send_raw(encode_multi((*xadd(self.held), "payload", PREPARED), xadd(self.last)))
         assert [self.writer.reply() for _ in range(3)] == [b"OK", b"QUEUED", b"QUEUED"]
-        self.other.ok(*xadd(self.free))  # behind the prepare in the bucket's log
+        self.other.ok(*xadd(self.free))  # follows the prepare in the bucket's log, so the lock exists now
 
     def client(self):
         self.clients.append(self.node.client())
         return self.clients[-1]
 
     def waiting(self, *commands):
-        """Connections that have sent one command each, which its bucket has passed over."""
+        """Sends each command on a new connection, asserts that later appends overtake it, and returns the
+        connections."""
         clients = [self.client() for _ in commands]
         for client, command in zip(clients, commands):
             client.send(*command)
@@ -159,7 +166,7 @@ def test_the_operator_settles_what_cannot_be_read(start, outcome, length):
 
 @pytest.mark.slow
 def test_the_operator_cannot_contradict_the_commit_record(start):
-    """It waits for bucket 2, so its commit was never sent. Its many bytes keep its hold from becoming overdue."""
+    """The transaction waits for bucket 2, so its commit was never sent. Its size keeps the lock from being overdue."""
     node = start({"append.max_transaction_bytes": 64 << 20})
     first, second, last = streams_in(0, 2, DECIDING)
     with node.client() as writer, node.client() as operator:
@@ -176,7 +183,7 @@ def test_the_operator_cannot_contradict_the_commit_record(start):
 
 @pytest.mark.slow
 def test_the_operator_gives_up_a_corrupt_part(start):
-    """In a sealed segment: corruption in the active one makes the bucket read-only."""
+    """The corrupt prepare lies in a sealed segment, because corruption in the active one makes the bucket read-only."""
     node = start({"segment.size_bytes": 131072})
     halfway = Halfway(node)
     for _ in range(12):

@@ -1,4 +1,12 @@
-"""The archive in a directory: what is shipped, what a restore gives, and what an operator sees."""
+"""Tests the archive, a node's continuous backup, in a directory: uploads, restores, and what an operator sees.
+
+The process `archived` uploads each bucket's log as "objects", files named by their range of log entries, and merges
+small ones into objects of a higher level. The "cut" is the position in the global order up to which all buckets are
+archived. A "generation" is one history of the store, in a folder of its own: the first is `initial`, and each restore
+begins another.
+
+Nodes have 4 buckets, and upload every 50 ms. `fill_archive(node, rounds, count)` appends `count` events per round,
+waits after each round until they are archived, and returns them in order."""
 
 import json
 import random
@@ -79,7 +87,7 @@ def test_verify_and_list_tell_the_cut_and_change_nothing(archived: Archived) -> 
 
 
 def middle(url: Path, bucket: int) -> Path:
-    """An object with events, before others with events."""
+    """Returns the bucket's first object with events. Later objects have events too, so its loss leaves a gap."""
     return next(path for path in objects(url, bucket) if name_of(path).size > 1000)
 
 
@@ -115,6 +123,7 @@ def test_damage_is_named_and_never_restored_silently(start: Start, archived: Arc
     node, said = restore(start, copy, "--truncate", 1)
     assert "warning: bucket 1 is" in said and "incomplete" in said
     with node.start().client() as client:
+        # The events of bucket 1 have the third quarter of each block of 4096 positions.
         assert read_all(client) == [event for event in archived.stored if event.position % 4096 // 1024 != 2]
 
 
@@ -160,7 +169,7 @@ def test_groups_schedules_and_transactions_come_back(start: Start, tmp_path: Pat
         client.ok("XADD", "jobs", "*", "event_name", "Job")
         group = Group(client, "jobs").create()
         first, second = group.ids()
-        group.ack(first)  # behind the last event
+        group.ack(first)  # the acknowledgement follows the last event in the log
         stored = read_all(client)
     wait_archived(node)
     node.kill()
@@ -297,7 +306,8 @@ def test_two_stores_on_one_prefix_keep_both_histories(start: Start, tmp_path: Pa
     code, said = refused_restore(nodes[0], tmp_path, url)
     assert code == 1 and "--end CHAIN" in said
     first_ends = histories[1][len(shared)].position
-    chains: dict[bool, list[str]] = {False: [], True: []}  # by whether it is the later history
+    # the hashes that name the logs' ends, by whether they are of the later history
+    chains: dict[bool, list[str]] = {False: [], True: []}
     # Where the two stores' objects end at different entries, only reading them shows the fork.
     while "--end CHAIN" in said:
         assert "disk.error" not in said and len(chains[True]) < 4, said

@@ -1,4 +1,7 @@
-"""What the archive's commands say about refusals and deadlines is true. All servers are mocks on loopback."""
+"""Tests that the archive's error messages name the real cause when S3 or a provider of credentials refuses or is slow.
+
+The archive is a node's continuous backup. All servers are mocks on loopback. `server` acts as S3 for a local folder,
+and a test replaces its `behaviour` to change the replies. IMDS is EC2's instance metadata service."""
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +22,7 @@ def server(tmp_path):
 
 @pytest.fixture
 def list_with(start, server):
-    """Runs `archive list` with these further settings, and returns what it says."""
+    """Returns a function that runs `archive list` with further `archive.*` settings, and returns its stderr."""
 
     def run(**settings):
         config = server.config() | {"archive.url": URL} | {f"archive.{key}": value for key, value in settings.items()}

@@ -1,4 +1,9 @@
-"""Erasure and retention reach the archive, and `gone` is never said too early."""
+"""Tests that erasures and trims reach the archive (the continuous backup), and aren't reported as done too early.
+
+`sierradb deletions` shows an erasure as `waits` until its content has left the disks and the archive, and then as
+`gone`. Each payload has a numbered "mark", which the tests search for in the node's files (`on_disk`) and in the
+archive's objects (`marks_in`). `marks.kept()` has the numbers that weren't erased. The archive keeps erased content for
+`archive.undo_ms`. A "generation" is one history in the archive; each restore begins a new one."""
 
 import json
 import os
@@ -21,12 +26,13 @@ HOUR_MS = 3600000
 
 
 def wait_gone(node: Node, url: Path, erased: set[int]) -> None:
-    """Whenever it says `gone`, no object may have a mark."""
+    """Waits until all erasures are reported as `gone`, and asserts that no object has an erased mark by then."""
     wait_for("gone", lambda: {row["on_disk"] for row in deletions(node)} == {"gone"}, every=0.05)
     assert not marks_in(url) & erased
 
 
 def marked(start: Start, url: Path, **more: Any) -> tuple[Node, Marks]:
+    """Starts a node with 2000 archived events. The event with mark N is in the stream PEOPLE[N % 8]."""
     node, marks = start(archiving(url, **more) | QUICK_ERASURE), Marks(PEOPLE, 2000)
     with node.client() as client:
         marks.store(client)
@@ -130,6 +136,7 @@ def test_retention_shrinks_the_archive(start: Start, tmp_path: Path) -> None:
 
 
 def size_of(url: Path) -> int:
+    """Returns the bytes of all objects. It starts over if the node deletes one meanwhile."""
     while True:
         try:
             return sum(path.stat().st_size for path in objects(url))

@@ -1,4 +1,8 @@
-"""What status, metrics and the log say about whether the archive can be restored. tests/crash/breakages has more."""
+"""Tests that a node notices when its archive (the continuous backup) can't be restored, says so, and repairs it.
+
+The node "scrubs" the archive by reading its objects back, and uploads again what is corrupt, missing or in cold
+storage. The tests harm the archive, and watch the status, the metrics and the log. A "generation" is the folder of one
+history of the store; the first is `initial`. tests/crash/breakages has more such cases."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -57,7 +61,7 @@ def test_a_corrupt_object_is_named_and_replaced(start: Start, tmp_path: Path) ->
 
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_removed_generation_is_named_and_uploaded_again(start: Start, tmp_path: Path, restarts: bool) -> None:
-    """The probe finds it, long before the next scrub."""
+    """The node's frequent probe of the storage finds the loss, long before the next scrub."""
     node = start(QUICK | {"archive.url": tmp_path / "archive", "archive.scrub_interval_ms": 86400000})
     fill(node)
     if restarts:
@@ -134,4 +138,4 @@ def test_nodes_notice_that_they_differ(tmp_path: Path, next_port: Callable[[], i
         for node in cluster.nodes:
             wait_for("no backup", lambda node=node: gauge(node, "archive_unrestorable") == 1, every=0.2)
             assert gauge(node, "last_backup_timestamp_seconds") == 0
-        cluster.start()  # nothing is wrong
+        cluster.start()  # on a running cluster, this only waits until its status says that nothing is wrong

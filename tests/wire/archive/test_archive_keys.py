@@ -1,4 +1,9 @@
-"""The rotation of the archive's key, on one prefix."""
+"""Tests the rotation of the key that encrypts the archive, a node's continuous backup, without changing its URL.
+
+`archive.key_file` has the key for new objects, and `archive.old_keys_file` has further keys for reading. After a
+restart with a new key, the node replaces the objects of the old one. Each object's name has its key's id. The node must
+report a key that leaves its file while objects need it. A "generation" is one history in the archive: the first is
+`initial`, and each restore begins another."""
 
 import os
 import shutil
@@ -37,7 +42,7 @@ def test_a_key_is_rotated_and_retired(start, tmp_path):
     assert f"{old_id:08x}" not in node.cli("archive", "list").stdout
     node.stop()
 
-    # As if only the new entries had been uploaded with the new key.
+    # `mixed` becomes an archive in which only the new entries were uploaded with the new key.
     for bucket in range(4):
         end = max(name_of(path).last for path in objects(mixed, bucket))
         for path in objects(url, bucket):
@@ -78,7 +83,7 @@ def test_key_files_that_no_longer_open_the_archive_are_named(start, tmp_path):
     key.unlink()
     wait_archive_error(node, "No such file or directory; a restore and the next start need that file")
     key.write_text(ARCHIVE_KEY)
-    others.write_text("")  # No object has the key that leaves.
+    others.write_text("")  # No object uses the key that is removed here.
     wait_no_error(node)
 
 

@@ -1,4 +1,8 @@
-"""`archive restore` starts no second store beside members that still run, and brings back a cluster that has grown."""
+"""Tests that `archive restore` starts no second store beside running members, and restores a cluster that has grown.
+
+The archive, the cluster's continuous backup, keeps a list of the members and their addresses in GENERATION/members. A
+generation is one history of the store: the first is `initial`, and each restore begins another. A restore contacts the
+listed members. It refuses if one still runs with its data, or if one is silent and isn't named with `--lost`."""
 
 import json
 import os
@@ -28,7 +32,7 @@ def refusal(node, *args):
 
 
 def wait_voters(nodes):
-    """Each bucket has three voters, as every node sees it."""
+    """Waits until every node reports a healthy cluster in which exactly this many nodes are alive."""
 
     def is_whole(node):
         done = node.cli("cluster", "status", "--wait", "--timeout", "0", "-d", node.dir, check=False)
@@ -43,7 +47,7 @@ def lists_in(url):
 
 
 def wait_recorded(url, node):
-    """In an archive that isn't encrypted."""
+    """Waits until the archive has a single list of members, with the node's address. The list must be unencrypted."""
     address = node.config["network.cluster_address"].encode()
 
     def is_recorded():
@@ -56,6 +60,7 @@ def wait_recorded(url, node):
 
 
 def start_empty(*nodes):
+    """Restarts the nodes without their data and logs, and waits until each waits for a restore or to join."""
     for node in nodes:
         node.kill()
         shutil.rmtree(node.dir)
@@ -78,7 +83,7 @@ def url(tmp_path):
 
 @pytest.fixture
 def make(start, next_port, url):
-    """Configures a node, without starting it."""
+    """Returns a function that configures a node, without starting it."""
 
     def make_node(more=None):
         config = {"archive.url": url, "archive.interval_ms": 100, "bucket.count": 2, "cluster.secret": SECRET}
@@ -88,7 +93,8 @@ def make(start, next_port, url):
 
 
 def grow(make, nodes, count, more=None):
-    """The new nodes know only the last of the present ones. The store gets one event."""
+    """Appends one event, and adds nodes until there are `count`. The new nodes know only the last of the present
+    ones."""
     seed = nodes[-1]
     with seed.wait_ready().client() as client:
         client.ok("XADD", "order-17", "*", "event_name", "Placed")
@@ -103,7 +109,7 @@ def grow(make, nodes, count, more=None):
 
 @pytest.fixture
 def three(make, url):
-    """They have grown from one, and are idle."""
+    """An idle cluster of three nodes that has grown from one. The stream order-17 has one event."""
     nodes = grow(make, [make().start()], 3)
     wait_recorded(url, nodes[2])
     return nodes
@@ -150,7 +156,7 @@ def test_members_that_run_refuse_a_restore(three, url, tmp_path):
     first.config |= {"cluster.secret": SECRET, "archive.url": ""}
     assert "still runs with its data" in refusal(first.start(), backup)
 
-    # A copy under another secret is no member, and says what it is.
+    # A node with another secret is no member. It may restore the backup, and is told that it is a separate store.
     first.kill()
     first.config["cluster.secret"] = SECRET[::-1]
     assert "a separate store from the cluster of the nodes 0,1,2" in restore(first.start(), backup).stdout
@@ -189,7 +195,7 @@ def test_silent_members_must_be_named_and_are_then_missed(three):
     status = first.cli("cluster", "status", "-d", first.dir, check=False).stdout
     assert "nothing is wrong" not in status and len(report(first)["nodes"]) == 3
 
-    # The old data stays out, and empty nodes come in.
+    # A member with its old data is refused, but empty nodes rejoin.
     third.start(wait=False)
     wait_for("the refusal", lambda: "one of them was restored" in third.log_text(), every=0.1)
     for node in second, third:

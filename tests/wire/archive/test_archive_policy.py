@@ -1,4 +1,7 @@
-"""The policies of docs/operate/s3.md, as MinIO enforces them on sessions of its STS."""
+"""Tests that the IAM policy printed in docs/operate/s3.md suffices for archiving, and read-only access for a restore.
+
+A local MinIO enforces the policy on a session from its STS. `erase_some` archives events in a versioned bucket, and
+erases some. The node must then get as far as listing the old versions that keep the erasure from completing."""
 
 import json
 import re
@@ -19,6 +22,7 @@ URL = "s3://my-bucket/shop"
 
 
 def write_session(server, policy, path):
+    """Asks STS for temporary credentials limited to this policy, writes them to `path`, and returns the path."""
     form = urllib.parse.urlencode({"Action": "AssumeRole", "Version": "2011-06-15", "Policy": json.dumps(policy)})
     headers = {"Content-Type": "application/x-www-form-urlencoded"}
     request = AWSRequest("POST", f"http://127.0.0.1:{server.port}/", headers, form.encode())

@@ -1,4 +1,11 @@
-"""A restore of an archive is patient, resumes, takes any intact copy, and says what it leaves out."""
+"""Tests that a restore from the archive retries, resumes, uses any intact copy, and says what it leaves out.
+
+The archive is a node's continuous backup. It has each bucket's log as "objects", named by their range of entries. Its
+"cut" is the position in the global order up to which all buckets are complete. A restore downloads into DIR/restoring,
+and a later attempt continues from there.
+
+`source` has 1200 events in 4 buckets, archived in 12 rounds. `server` is a mock of S3 with a copy of that archive, and
+a test replaces its `behaviour` to inject faults."""
 
 import json
 import os
@@ -33,7 +40,7 @@ class Source(NamedTuple):
 
 
 class Target:
-    """A directory that is restored from a server of its own copy of an archive."""
+    """A data directory to restore into, from the mock's copy of the archive."""
 
     def __init__(self, start: Start, server: FolderServer) -> None:
         self.server, self.node = server, start(server.config(), wait=None)
@@ -46,13 +53,14 @@ class Target:
         return done.stdout + done.stderr
 
     def fail_at(self, paths: list[Path], *options: object) -> str:
-        """A restore that is refused these objects."""
+        """Runs a restore that fails because these objects are refused, and returns its output."""
         refuse(self.server, paths, refusal(403, "AccessDenied"))
         said = self.restore(*options, check=False)
         self.server.behaviour = self.server.answer
         return said
 
     def fetched(self, bucket: int) -> list[str]:
+        """Returns the names of the bucket's objects that the last restore downloaded."""
         return sorted({Path(key).name for key, _ in self.server.downloads if f"/{bucket:05}/" in key})
 
     def events(self) -> list[Stored]:
@@ -71,7 +79,7 @@ def with_entries(folder: Path, bucket: int) -> list[Path]:
 
 
 def late_objects(folder: Path) -> list[Path]:
-    """One of each bucket, with some after it."""
+    """Returns the fourth object from the end of each bucket, among those with entries."""
     return [with_entries(folder, bucket)[-4] for bucket in range(4)]
 
 
@@ -131,7 +139,7 @@ def test_errors_are_outlasted_and_announced(server: FolderServer, target: Target
 
 @pytest.mark.parametrize("command", ["restore", "verify"])
 def test_objects_are_fetched_ahead(server: FolderServer, target: Target, command: str) -> None:
-    """None of these objects of one bucket is sent before all are asked for."""
+    """The mock sends none of five objects of one bucket until all five are requested."""
     names = {path.name for path in with_entries(server.folder, 1)[:5]}
     all_asked = threading.Barrier(len(names), timeout=DEADLINE_S)
 
@@ -165,7 +173,7 @@ def test_a_failed_restore_starts_no_store_and_resumes(source: Source, server: Fo
         target.node.start()
     said = target.restore()
     assert "resuming" in said and "downloaded again" not in said
-    assert len(target.fetched(0)) == 1  # It tells the store's settings.
+    assert len(target.fetched(0)) == 1  # Every restore reads one object for the store's settings.
     assert [target.fetched(bucket) for bucket in (1, 2, 3)] == [[], [], names_from(server.folder, 3, late[3])]
     assert target.events() == source.stored
 
@@ -288,14 +296,14 @@ def test_a_lost_node_keeps_the_download_across_a_restart(start: Start, source: S
     node.stop()
     assert not incoming.exists() and not Path(node.dir, ".restored").exists()
 
-    shutil.rmtree(server.folder)  # So the other node begins a store, beside which no download may stay.
+    shutil.rmtree(server.folder)  # Without an archive, the other node begins a new store, and must drop its download.
     other.start()
     assert not Path(other.dir, incoming.name).exists()
 
 
 def test_a_failed_hand_over_keeps_the_download(start: Start, source: Source, server: FolderServer,
                                                next_port: Callable[[], int]) -> None:
-    """The other node is lost during the download. The logs were then made those of node 1 already."""
+    """The other node is killed during the download. By the time that is noticed, the logs are rewritten for node 1."""
     addresses = [f"127.0.0.1:{next_port()}" for _ in range(2)]
     config = server.config() | {"archive.url": URL, "network.peers": ",".join(addresses), "cluster.secret": "s" * 32}
     other, node = (start(config | {"node.index": index, "network.cluster_address": address}, wait=False)
@@ -326,7 +334,9 @@ def test_a_failed_hand_over_keeps_the_download(start: Start, source: Source, ser
 
 
 class Erased(NamedTuple):
-    """An archive in which newer objects lack what older ones still have."""
+    """An archive whose `newer` objects lack an erased payload that the `older` ones still have.
+
+    `position` is a cut from before the erasure."""
 
     marks: Marks
     position: int
@@ -335,7 +345,7 @@ class Erased(NamedTuple):
 
 
 def has_mark(path: Path, mark: int) -> bool:
-    """A running node deletes an empty object as soon as it has a later cut."""
+    """A missing object has no mark: a running node deletes an empty object as soon as it has a later cut."""
     try:
         return mark in marks_of(path.read_bytes())
     except FileNotFoundError:
@@ -343,6 +353,8 @@ def has_mark(path: Path, mark: int) -> bool:
 
 
 def erase(start: Start, folder: Path, before: Callable[[], object] = lambda: None) -> Erased:
+    """Replaces the archive with one of 400 events with numbered payloads ("marks"), calls `before`, and erases mark
+    9."""
     shutil.rmtree(folder)
     node, marks = start(QUICK | ERASING | {"archive.url": folder}), Marks([f"person-{n}" for n in range(8)], 400)
     with node.client() as client:

@@ -1,4 +1,8 @@
-"""Roles, renewed credentials, a proxy and deadlines, against mocks on loopback."""
+"""Tests how the archive (the continuous backup to S3) gets and renews credentials, uses a proxy, and meets deadlines.
+
+All servers are mocks on loopback. `storage` is an S3 that checks each signature, and `server` is its HTTP front.
+`provider` issues temporary credentials as STS, a container's agent or EC2's metadata service would, and lists them in
+`issued`. Secrets contain "hush", so that a test can check that no output shows them."""
 
 import contextlib
 import subprocess
@@ -41,7 +45,7 @@ def config(server):
 
 
 def mount(tmp_path, token):
-    """As Kubernetes does: the token's whole directory is replaced."""
+    """Publishes a token as Kubernetes does, by replacing its whole directory. Returns the token's path."""
     (tmp_path / token).mkdir()
     (tmp_path / token / "token").write_text(token + "\n")
     (tmp_path / "next").symlink_to(token)
@@ -50,6 +54,7 @@ def mount(tmp_path, token):
 
 
 def start_with_role(start, config, provider, kind, tmp_path, **options):
+    """Returns a node that uses this kind of provider, and a function that runs commands in the same environment."""
     path = mount(tmp_path, provider.token)
     variables = {
         "web_identity": [f"AWS_ROLE_ARN={cloud.ROLE_ARN}", f"AWS_WEB_IDENTITY_TOKEN_FILE={path}"],
@@ -113,7 +118,7 @@ def test_old_credentials_serve_while_the_provider_fails(start, config, storage, 
     token = provider.token
 
     def is_warned():
-        """The warning ends with the credentials, so a slow machine may need another try."""
+        """The warning is shown only until the credentials expire, so a slow machine may need another try."""
         provider.token, count = token, len(provider.issued)
         wait_for("a renewal without a refusal", lambda: append_some(node) or len(provider.issued) > count, every=0.2)
         provider.token = "hush-identity-that-the-node-lacks"

@@ -1,4 +1,9 @@
-"""The archive on real S3 servers, behind a proxy that counts and disturbs."""
+"""Tests the archive, a node's continuous backup, on real local S3 servers, behind a proxy that injects faults.
+
+The tests cover paged listings, outages, credentials, TLS, corruption and erasure. The proxy also counts requests by
+kind, and its behaviour `page` cuts listings into pages of three keys. `fill_archive(node, rounds, count)` appends
+events, waits until they are archived, and returns them. Tests of erasure search the objects for numbered "marks" in the
+payloads. An erasure is "gone" once no object, and no old version of one, has its content."""
 
 import queue
 import re
@@ -57,7 +62,7 @@ def restored(start: Start, config: dict[str, Any]) -> list[Any]:
 
 
 def wait_recovered(node: Node) -> float:
-    """Until there is no error, and the lag has nothing of the time before now. Returns it in seconds."""
+    """Waits until the archive has no error, and all that was stored before this call. Returns the lag in seconds."""
     begin = time.monotonic()
 
     def recovered() -> dict[str, Any] | None:
@@ -196,7 +201,7 @@ def test_a_damaged_object_is_named(start: Start, server: Server, config: dict[st
 
 
 def versions_of(server: Server, bucket: str) -> dict[str, bool]:
-    """The target of each version of an object, and whether it is the latest."""
+    """Maps the request target of each object version to whether it is the latest. The `clean` markers are left out."""
     versions = re.findall("<Version>(.*?)</Version>", server.ok("GET", f"/{bucket}?versions=").decode())
     fields = [dict(re.findall("<(Key|VersionId|IsLatest)>(.*?)<", version)) for version in versions]
     return {

@@ -1,4 +1,8 @@
-"""The signature of each kind of request to S3, as botocore computes it. This needs no real server."""
+"""Tests that each kind of request from the archive (the continuous backup) to S3 has a correct SigV4 signature.
+
+`cloud.Storage` is a mock of S3. It computes each signature again with botocore, and collects the mismatches in
+`wrongly_signed`. The second test erases events, because only that makes the node ask for versioning and old
+versions."""
 
 import pytest
 from shared.archive_erasure import PEOPLE, QUICK_ERASURE

@@ -1,4 +1,7 @@
-"""A stop leaves an archive whose plain restore has all acknowledged events, or it says that it doesn't."""
+"""Tests that a stopping node either completes its archive (the continuous backup), or warns that it couldn't.
+
+Complete means that a restore without options has all acknowledged events. Such a restore ends at the last "cut", a
+position up to which all buckets are uploaded. The process `archived` does the uploads."""
 
 import contextlib
 import json
@@ -18,7 +21,7 @@ from support.resp import Closed
 pytestmark = pytest.mark.slow
 URL = "s3://backups/shop"
 WARNING = "a restore from the archive may lack the last events"
-# Only stops and new leaders take cuts, and stops have all the time that they need.
+# With these settings, only stops and new leaders take cuts, and a stop has all the time that it needs.
 AT_STOPS = {"archive.interval_ms": 3600000, "supervisor.stop_timeout_ms": 240000}
 IMPATIENT = {"supervisor.stop_timeout_ms": 4000}
 
@@ -59,7 +62,7 @@ def started(start, config):
 
 
 def stop(node, by="command"):
-    """Returns the warning in the log, which the command must print too; empty if there is none."""
+    """Stops the node, and returns the log's warning, or "" if there is none. The command must print it too."""
     said = node.cli("stop", "--json", "-d", node.dir) if by == "command" else node.process.terminate()
     assert node.process.wait() == 0
     node.process = None
@@ -73,7 +76,7 @@ def stop(node, by="command"):
 
 @contextlib.contextmanager
 def writing(nodes):
-    """Each writer goes on until its node is gone. Yields the acknowledged events."""
+    """Runs a writer on each node until that node is gone. Yields the list of acknowledged events."""
     stored = []
 
     def write(node):

@@ -1,4 +1,9 @@
-"""A deletion or a merge that fails or hangs holds up nothing else in its bucket."""
+"""Tests that a deletion or merge in the archive that fails or hangs holds up nothing else in its bucket.
+
+The archive is the continuous backup. It uploads the log as small objects of level 0, merges many of them into one of a
+higher level, and deletes the inputs. An object's name begins with `after`, the log index before its first entry. The
+mock of S3 blocks only the deletion or the merged upload of the objects that begin the log. The test appends until a
+later range is merged, and its inputs are deleted."""
 
 import pytest
 from support import cloud, s3

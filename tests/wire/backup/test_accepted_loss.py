@@ -1,4 +1,11 @@
-"""A single node that has lost events: what still works, and `restore --accept-loss`, after which everything does."""
+"""Tests a single node that has lost parts of a log: what still works, and the recovery by `restore --accept-loss`.
+
+That option refills the holes in the named buckets. It recovers events from the sorted runs (copies of sealed segments,
+ordered by stream) where it can. Each other lost event becomes an `$erased` placeholder, so that sequences have no gaps.
+Afterwards every command must work again.
+
+`store` is built once, with at least 7 segments in bucket 0. Each test harms a copy, `victim`. Payloads have a numbered
+"mark", by which a test knows which events it has harmed. An event's "place" is (partition, sequence)."""
 
 import json
 import random
@@ -38,7 +45,7 @@ def stream(prefix, partition):
 
 
 def events_of(node, partitions=PARTITIONS):
-    """(partition, sequence) -> event"""
+    """Returns all events by (partition, sequence)."""
     found = {}
     with node.client() as client:
         for partition in range(partitions):
@@ -58,7 +65,7 @@ def mark_of(event):
 
 
 def is_deleted(event):
-    """Runs and compaction leave trimmed events out, each in its own time."""
+    """Whether the event was erased or trimmed. Runs and compaction drop trimmed events, each in its own time."""
     return event["event_name"] == b"$erased" or event["stream_id"].startswith(
         (b"capped", b"gone")
     )
@@ -68,16 +75,16 @@ def is_deleted(event):
 class Store:
     node: Node
     events: dict
-    lengths: dict  # of the streams
-    unacknowledged: set  # ids of the stream JOBS
-    deleted: set  # marks
+    lengths: dict  # each stream's length
+    unacknowledged: set  # entry ids of JOBS that were delivered but not acknowledged
+    deleted: set  # marks of the erased events
 
 
 JOBS = stream("jobs", 0)
 
 
 def write_round(client, number, payload, group, store):
-    """Each round has every kind of entry, and a stream that ends in it."""
+    """Writes every kind of log entry, and a short stream that gets no events in later rounds."""
     short, other = stream(f"short{number}", 2 * (number % 4)), stream("other", 1)
     long = stream("long", 2 * (number % 3))
     for reply in client.pipeline(
@@ -197,7 +204,7 @@ def victim(store, start):
 
 
 def overwrite(path, begin, end, filler=bytes):
-    """Returns the marks of the events that this may have harmed."""
+    """Overwrites a range of the file, and returns the marks of the events that this may have harmed."""
     data = Path(path).read_bytes()
     end = min(end, len(data))
     Path(path).write_bytes(data[:begin] + filler(end - begin) + data[end:])
@@ -209,6 +216,10 @@ def overwrite(path, begin, end, filler=bytes):
 
 
 def harm(path, how):
+    """Harms a segment, and returns the marks that may be affected.
+
+    "corrupt" zeroes 3000 bytes amid its entries, "front" zeroes its header and first entries, "cut" truncates it to
+    half, and "missing" removes it."""
     size = Path(path).stat().st_size
     used = len(Path(path).read_bytes().rstrip(b"\0"))
     if how in ("corrupt", "front"):
@@ -225,7 +236,7 @@ def harm(path, how):
 
 
 def forget(node, path, kept):
-    """Removes the derived files that aren't kept."""
+    """Removes the segment's index files unless `kept` has "index", and the bucket's runs unless it has "runs"."""
     if "index" not in kept:
         for derived in Path(path).parent.iterdir():
             if derived.name != "data.evts":
@@ -235,7 +246,7 @@ def forget(node, path, kept):
 
 
 def rescue(node, start, folder, *options, config=ERASING):
-    """The manual's two commands. Returns the new node, not started, and the warnings."""
+    """Runs the manual's offline backup and restore. Returns the new node, not started, and the restore's warnings."""
     node.cli(
         "backup", str(folder), "-d", node.dir, "--offline", "--rate", "0", check=False
     )
@@ -248,7 +259,8 @@ def rescue(node, start, folder, *options, config=ERASING):
 
 
 def compare(store, now, harmed):
-    """Returns the places of the lost events. Only harmed ones are, and all others are exactly as they were."""
+    """Returns the places of the lost events. Asserts that only harmed ones are lost, and that the others are
+    unchanged."""
     assert now.keys() == store.events.keys()
     lost = {
         place
@@ -265,7 +277,7 @@ def compare(store, now, harmed):
         ):
             renumbered = (
                 {"metadata": None} if event["stream_id"] == b"$deletions" else {}
-            )  # by a division
+            )  # a restore into more buckets renumbers the metadata of deletions
             assert now[place] | renumbered == event | renumbered
         else:
             assert is_deleted(event)
@@ -357,7 +369,7 @@ def test_all_that_is_intact_works_again(
 @pytest.mark.slow
 @pytest.mark.parametrize("kept", ["index", ""])
 def test_the_first_segment_may_be_lost(store, victim, start, tmp_path, kept):
-    """It has the creation of the group, which the next snapshot still knows."""
+    """The first segment has the group's creation, but the next segment's snapshot knows the group too."""
     path = victim.segments()[0][0]
     harmed = harm(path, "missing")
     forget(victim, path, kept)

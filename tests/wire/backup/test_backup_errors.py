@@ -1,5 +1,7 @@
-"""One system call after the other fails with EIO. A command then reports an error or does all of its work: it never
-takes a file that it can't read for one that isn't there."""
+"""Tests that `backup` and `restore` never mistake a file that they can't read for one that isn't there.
+
+strace first lists a command's system calls of some kinds. The command then runs once for each of those calls, with that
+call failing with EIO. Every run must either report an error and exit with 1, or do all of its work."""
 
 import json
 import re
@@ -22,7 +24,9 @@ LOOKUPS = "?access,faccessat"  # some architectures have only the second
 
 @pytest.fixture(scope="module")
 def node(start):
-    """Stopped, with three segments in bucket 0 and one in bucket 1. They have all that a restore searches for."""
+    """A stopped node with three segments in bucket 0 and one in bucket 1.
+
+    Its logs have all that a restore searches for: a consumer group, a transaction and a stream with MAXAGE."""
     node = start(CONFIG)
     with node.client() as client:
         client.ok("XGROUP", "CREATE", "$all", "workers", 0)
@@ -65,15 +69,17 @@ def count_events(folder):
 
 
 def traced(node, words, trace, *options):
-    environment = node.environment() | {"ASAN_OPTIONS": "detect_leaks=0"}  # its search for leaks traces, too
+    environment = node.environment() | {"ASAN_OPTIONS": "detect_leaks=0"}  # the leak checker uses ptrace too
     program = ["setpriv", "--pdeathsig", "KILL", node.binary]  # a timeout kills only strace
     return subprocess.run(["strace", "-y", "-o", trace, *options, *program, *words], env=environment,
                           capture_output=True, text=True, check=False, timeout=DEADLINE_S)
 
 
 def failing_runs(node, calls, words, folder, prepare=Path.mkdir, status=0, only=""):
-    """Runs the command once for each such call on the test's files, with a new `folder`. Yields (call, result).
-    status: that of a run in which nothing fails. only: a part of the files' paths."""
+    """Runs the command once for each of its `calls` on the test's files, failing that call. Yields (call, result).
+
+    `prepare` makes `folder` anew for each run. `status` is the exit status of a run in which nothing fails. Only calls
+    whose line in the trace contains `only` are made to fail."""
     trace = folder.with_name("trace")
 
     def run(*options):
@@ -133,7 +139,7 @@ def test_a_restore_fails_or_is_complete(node, backup, tmp_path, calls):
 
 @pytest.mark.slow
 def test_a_restore_skips_no_log_that_it_cannot_read(node, backup, tmp_path):
-    """It searches them for groups, transactions, timers and the highest position."""
+    """A restore searches the logs for groups, transactions, timers and the highest position."""
     folder = tmp_path / "data"
     end = int(json.loads((backup / "backup.json").read_text())["position"])
     words = ["restore", backup, "-d", folder, "--until", str(end - 1)]
@@ -169,7 +175,7 @@ def test_a_restore_mixes_no_histories_that_it_cannot_compare(start, node, backup
             client.ok("EAPPEND", ids.stream_in_partition("later", 0, 2), "Stored")
         copy.stop()
         backups.append(back_up(node, copy.dir, tmp_path / "backups"))
-    # If the logs of both buckets differed, the second comparison would make up for the first.
+    # The second backup is reduced to bucket 0. Otherwise bucket 1's comparison would make up for a failed one.
     facts = json.loads((backups[1] / "backup.json").read_text())
     (backups[1] / "backup.json").write_text(json.dumps(facts | {"buckets": facts["buckets"][:1]}))
     write_sums(backups[1])
@@ -180,7 +186,7 @@ def test_a_restore_mixes_no_histories_that_it_cannot_compare(start, node, backup
 
 @pytest.mark.slow
 def test_a_restore_from_an_archive_fails_or_is_complete(start, node, backup, tmp_path):
-    """Another process downloads, with several threads. So calls are chosen by their file, not by their number."""
+    """Another process downloads, with several threads. So the failing calls are chosen by their file, not by number."""
     folder, archive, trace = tmp_path / "data", tmp_path / "archive", tmp_path / "trace"
     archiving = start(CONFIG | QUICK | {"archive.url": archive}, wait=None)
     node.cli("restore", str(backup), "-d", archiving.dir)
@@ -218,7 +224,7 @@ def test_a_restore_takes_no_unreadable_directory_for_empty(node, backup, tmp_pat
 
 
 def test_a_start_keeps_the_restored_data(start, node, backup, tmp_path):
-    """The store has other numbers than the node, which ends each start after it has taken the data."""
+    """The node's partition count differs from the store's, so each start exits after it has moved the data in."""
     folder, restored = tmp_path / "data", tmp_path / "restored"
     node.cli("restore", str(backup), "-d", str(restored))
 

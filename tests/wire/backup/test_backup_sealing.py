@@ -1,4 +1,8 @@
-"""A backup reads the open segment while the bucket seals it, which makes the file shorter."""
+"""Tests a backup that copies the active segment while the bucket seals it, which makes the file shorter.
+
+strace stops the backup at its stat calls, and `looks` selects the call. Meanwhile the test appends until the segment is
+sealed, and then resumes the backup. The backup must succeed, and restore the event from before. The "point" is the
+place in the log at which the backup has decided to end."""
 
 import os
 import signal
@@ -22,7 +26,7 @@ def test_sealed_after_so_many_looks_at_its_size(start: Callable[..., Node], tmp_
         log = tmp_path / "calls"
         stop = ["strace", "-o", log, "-P", segment, "-e", f"inject=%%stat:signal=STOP:when={looks}"]
         words = [*stop, node.binary, "backup", tmp_path / "to", "-d", node.dir]
-        environment = node.environment() | {"ASAN_OPTIONS": "detect_leaks=0"}  # its search for leaks traces, too
+        environment = node.environment() | {"ASAN_OPTIONS": "detect_leaks=0"}  # the leak checker uses ptrace too
         with subprocess.Popen(words, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as backup:
             wait_for("it stands", lambda: backup.poll() is not None or (log.exists() and "stopped" in log.read_text()))
             while len(node.segments()[0]) == 1:
@@ -42,7 +46,8 @@ def test_sealed_after_so_many_looks_at_its_size(start: Callable[..., Node], tmp_
 def test_nothing_behind_the_point_is_copied_if_a_later_segment_is_sealed(
     start: Callable[..., Node], tmp_path: Path, looks: int
 ) -> None:
-    """The backup stops at each look: first at the folder, when it has its point, then at the next segment."""
+    """The backup stops at each stat: first of the folder, once it has chosen its point, and then of the next
+    segment."""
     with start(CONFIG) as node, node.client() as client:
         client.ok("EAPPEND", "before", "Stored", "PAYLOAD", "x" * 1000)
         [[first]] = node.segments().values()

@@ -1,5 +1,10 @@
-"""The ways out in docs/operate/backup.md, "Disasters": whatever survives gets back into service, and what may be
-missing is said."""
+"""Tests the recoveries in docs/operate/backup.md, "Disasters": whatever survives gets back into service, and the
+commands say what may be missing.
+
+The first half harms the files of a single node. The second half destroys nodes of a cluster. Most tests then back up
+what is left, and restore it. A backup that may lack events exits with 1, and has "incomplete" in its name. `restore
+--truncate N` cuts bucket N's log before its first loss. Every store has two buckets, and KEYS has a partition key for
+each."""
 
 import json
 import os
@@ -31,13 +36,13 @@ def backup(node, target, *more):
 
 
 def restore(start, config, *words):
-    """The node, not started yet, and what the command said."""
+    """Returns the restored node, not started yet, and the finished command."""
     node = start(config, wait=None)
     return node, run(node, "restore", *words, "-d", node.dir)
 
 
 def serve(node):
-    """Also with a bucket that answers no read."""
+    """Starts the node and waits until it is ready. Unlike `start`, this works if a bucket answers no read."""
     node.start(wait=False)
     wait_for(
         "a ready node",
@@ -56,6 +61,7 @@ def mark(version):
 
 
 def readable(node, event_ids):
+    """Returns the indexes of the ids that EGET finds."""
     with node.client() as client:
         replies = [client.cmd("EGET", event_id) for event_id in event_ids]
     return [version for version, reply in enumerate(replies) if isinstance(reply, Map)]
@@ -74,7 +80,7 @@ def flip(path, at):
 
 
 def spoil_event(path):
-    """The second one of the segment; returns its version."""
+    """Corrupts the segment's second event, and returns its version."""
     version = versions_in(path)[1]
     flip(path, Path(path).read_bytes().index(mark(version)))
     return version
@@ -85,7 +91,9 @@ def spoil_event(path):
 
 @pytest.fixture(scope="module")
 def stored(start):
-    """A stopped node with a group and some segments of one stream in bucket 0, and the events' ids."""
+    """A stopped node, and the ids of the 50 events of its stream `s`, which fill at least 4 segments of bucket 0.
+
+    Bucket 1 has one event, in the stream `other`. The consumer group `billing` reads `$all`."""
     node = start(SINGLE | {"segment.compression": False})
     with node.client() as client:
         append(client, "other", 1)
@@ -98,7 +106,7 @@ def stored(start):
 
 @pytest.fixture
 def single(stored, start):
-    """A copy of it, not started."""
+    """A copy of the `stored` node, not started."""
     node = start(SINGLE, wait=None)
     shutil.copytree(stored[0].dir, node.dir, ignore=shutil.ignore_patterns("run"))
     return node
@@ -168,7 +176,7 @@ def test_a_corrupt_newest_segment_is_kept_until_the_operator_truncates_it(stored
 
 
 def harm(node, how):
-    """Returns the versions that it destroys."""
+    """Harms a segment of bucket 0, and returns the versions that this destroys."""
     segments = node.segments()[0]
     path = segments[{"first missing": 0, "newest missing": -1, "last sealed": -2}.get(how, 1)]
     lost = versions_in(path) if "missing" in how else []
@@ -219,7 +227,7 @@ def test_a_block_that_the_disk_cannot_read_is_left_out(single, tmp_path):
     segment = single.segments()[0][1]
     fail = ["strace", "-o", "/dev/null", "-P", segment, "-e", "inject=pread64:error=EIO:when=2..3"]
     words = [*fail, single.binary, "backup", tmp_path, "-d", single.dir, "--offline"]
-    environment = single.environment() | {"ASAN_OPTIONS": "detect_leaks=0"}  # its search for leaks traces, too
+    environment = single.environment() | {"ASAN_OPTIONS": "detect_leaks=0"}  # the leak checker uses ptrace too
     done = subprocess.run(words, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 1 and "segment 1 is corrupt" in done.stderr, done
     data = Path(segment).read_bytes()
@@ -305,7 +313,7 @@ def settle(node):
 
 
 def store(node, version):
-    """In both buckets; the event's version makes a retry harmless."""
+    """Appends this version to the stream `s` in both buckets. The expected version makes a retry harmless."""
 
     def is_stored(bucket):
         with node.client() as client:
@@ -371,11 +379,11 @@ def test_each_of_two_replicas_may_lose_its_disk(cluster, count):
 @pytest.mark.slow
 @pytest.mark.parametrize(("count", "factor", "left"), [(2, 2, 1), (3, 3, 1), (4, 4, 2), (5, 5, 2)])
 def test_the_survivors_of_a_lost_quorum_have_every_acknowledged_event(cluster, start, tmp_path, count, factor, left):
-    """One of them lags, if there are two; a follower may not know yet that the last event was acknowledged."""
+    """Of two survivors, one lags. A follower may not know yet that the last event was acknowledged."""
     nodes = cluster(count, factor)
     store(nodes[0], 0)
     survivor, *others = nodes
-    # So many stop that every quorum has the survivor.
+    # Only a bare quorum keeps running, so the survivor must store the next event.
     stopped = others[: count - (count // 2 + 1)]
     for node in stopped:
         node.stop()

@@ -1,4 +1,12 @@
-"""A backup is one consistent cut of `$all`, and `restore --until` goes back to a position or a time."""
+"""Tests that a backup is a consistent cut, and that `restore --until` returns to an earlier position or time.
+
+Every event has a position in the global order, which the key `$all` reads. A cut has exactly the events up to one
+position, in all buckets. A position is milliseconds * PER_MS plus a counter, and FLOOR is the lowest that is made so.
+Of each 4096 positions, the buckets 0, 2, 1 and 3 own one quarter each, their "lane". A "bound" is a log entry which
+promises that its bucket stores no further event up to a position.
+
+`append` and `under_load` give the stored events as tuples that sort by position. `start_old` starts a store of version
+0.2.0, whose events have no positions."""
 
 import datetime
 import json
@@ -18,7 +26,9 @@ from support.resp import as_dict
 
 
 def assert_cut(made: dict[str, Any], stored: list[Stored]) -> None:
-    """Each log of a backup is a beginning of its bucket's, so the number of its events tells which they are."""
+    """Asserts that the backup has exactly the events up to its position.
+
+    Each log in a backup is a prefix of its bucket's log, so the number of its events identifies them."""
     wanted = [event for event in stored if event.position <= int(made["position"])]
     assert wanted[-1].position == int(made["position"])
     by_lane = [sum(event.position % 4096 // 1024 == lane for event in wanted) for lane in (0, 2, 1, 3)]
@@ -29,11 +39,11 @@ def assert_cut(made: dict[str, Any], stored: list[Stored]) -> None:
 
 @pytest.fixture(scope="module")
 def saved(start: Start, tmp_path_factory: pytest.TempPathFactory) -> tuple[Node, list[Stored], str]:
-    """A node with several segments in each bucket, its events, and a backup of all of them."""
+    """A node with several segments in each bucket, its 1500 events, and the path of a backup of them all."""
     node = start(SMALL_SEGMENTS)
     with node.client() as client:
         stored = append(client, order_events(1500), "x" * 1000)
-        client.ok("EPOSITION")  # which writes bounds
+        client.ok("EPOSITION")  # this writes bounds
     assert all(len(paths) > 1 for paths in node.segments().values())
     made = backup(node, tmp_path_factory.mktemp("backups"))
     assert made["position"] == str(stored[-1].position)
@@ -169,7 +179,7 @@ def test_each_restored_log_begins_above_all_that_was_read(start: Start, saved: A
     node, stored, path = saved
     lines = [line for file in Path(path).rglob("data.evts") for line in dump_file(node, file)]
     high = max(int(line["position"]) for line in lines if "position" in line)
-    assert high > stored[-1].position  # a bound
+    assert high > stored[-1].position  # the highest position is a bound's
     for args in (), ("--until", stored[10].position):
         restored, bounds = restore(start, path, *args)[0], set()
         for bucket, paths in restored.segments().items():
@@ -225,7 +235,7 @@ def test_groups_are_as_they_were_at_the_cut(start: Start, tmp_path: Path) -> Non
 
 @pytest.mark.slow
 def test_a_group_is_restored_in_all_buckets_or_in_none(start: Start, tmp_path: Path) -> None:
-    """Only one bucket has an event between these changes of groups and the cut."""
+    """Only one bucket has an event between the changes of groups and the cut, so the others can't date the changes."""
     node = start(SMALL_SEGMENTS)
     with node.client() as client:
         Group(client, "$all", "retired").create()

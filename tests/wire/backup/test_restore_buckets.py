@@ -1,4 +1,8 @@
-"""`restore --buckets`: a backup becomes a store with more buckets, and clients can't tell it from the old one."""
+"""Tests `restore --buckets`, which divides a backup into more buckets. Clients must not notice any difference.
+
+Most tests restore `saved`: the backup of a cluster with 4 buckets and 32 partitions, whose logs span several Raft terms
+and have transactions and consumer groups. The fixture also records the old cluster's replies to a broad set of reads,
+and the new store must give the same. Tests of erasure search the files for numbered "marks" in payloads."""
 
 import json
 import os
@@ -30,7 +34,7 @@ pytestmark = pytest.mark.slow
 
 
 def divided(start: Start, count: int, *args: object, config: dict[str, Any] = SMALL_SEGMENTS) -> Node:
-    """It is intact, and doesn't run yet."""
+    """Restores into `count` buckets and verifies the result. Returns the node, not started yet."""
     node, said = restore(start, *args, "--buckets", count, config=config | {"bucket.count": count})
     assert f"(bucket.count {count}," in said and f"Set it to {count}" in said
     assert sorted(os.listdir(node.dir)) == ["buckets", "meta.json"]
@@ -50,7 +54,7 @@ def assert_answers(node: Node, answers: list[Answer]) -> None:
 
 
 def but_entry(answer: Any) -> Any:
-    """The index of a deletion in its log is all that changes."""
+    """Removes the log indexes of deletions from a reply, because they are all that a division changes."""
     return json.loads(re.sub(r'\{\\"entry\\":\d+', "", json.dumps(answer)))
 
 
@@ -60,22 +64,24 @@ def log_bytes(folder: object) -> int:
 
 @dataclass
 class Shop:
-    """What a cluster held at its backup."""
+    """A cluster's backup, and the state that clients saw at that time."""
 
     backup: str
     answers: list[Answer]
     ordered: list[Stored]
-    appends: list[tuple[tuple[object, ...], Any]]  # with idempotency keys, and their replies
+    appends: list[tuple[tuple[object, ...], Any]]  # appends with idempotency keys, and their replies
     unacknowledged: dict[str, list[str]]  # ids, by the key of each group
 
 
 def work(client: Client, turn: int) -> Iterator[tuple[tuple[object, ...], Any]]:
-    """Events and transactions; each group acknowledges some events, and leaves others pending."""
+    """Writes events and transactions. Each group acknowledges some events, and leaves others pending.
+
+    Yields the appends that have idempotency keys, with their replies."""
     append(client, shop(150) + [("order-3", "Sent")] * 20, "x" * 600)
     for number in range(20):
         words = "EAPPEND", f"cart-{number}", "Paid", "IDEMPOTENCY_KEY", f"{turn}-{number}"
         yield words, client.ok(*words)
-    # Its positions are more than a lane of 16 buckets holds.
+    # With 16 buckets, each owns runs of only 256 consecutive positions. The first transaction needs more.
     client.pipeline([("MULTI",), *[("EAPPEND", "orders-1", "Sent")] * (300 if turn == 0 else 3), ("EXEC",)])
     for key in GROUP_KEYS:
         group = Group(client, key)
@@ -90,7 +96,7 @@ def work(client: Client, turn: int) -> Iterator[tuple[tuple[object, ...], Any]]:
 
 
 def unacknowledged(client: Client, key: str) -> list[str]:
-    """Uses the group up."""
+    """Returns the ids that the group hasn't acknowledged, and acknowledges them all to find out."""
     group = Group(client, key)
     held = [one.id for one in group.pending()]
     assert not held or group.ack(*held) == len(held)
@@ -140,7 +146,7 @@ def assert_goes_on(node: Node, saved: Shop) -> None:
 
 
 def test_a_count_that_cannot_be_is_refused_before_a_file_is_made(start: Start, saved: Shop, tmp_path: Path) -> None:
-    """R1"""
+    """The count must be a power of two, from the backup's number of buckets to its number of partitions."""
     node = start(wait=None)
     for count in 0, 2, 12, 64, 1 << 32 | 16:
         code, said = refused_restore(node, tmp_path, saved.backup, "--buckets", count)
@@ -155,7 +161,7 @@ def test_a_count_that_cannot_be_is_refused_before_a_file_is_made(start: Start, s
 
 
 def test_clients_find_all_as_it_was_and_go_on(start: Start, saved: Shop, tmp_path: Path) -> None:
-    """R1 to R3; then the result is divided again."""
+    """Reads, retried appends and groups behave as before. The result can be divided again."""
     node = divided(start, 16, saved.backup)
     with pytest.raises(StartError, match="bucket.count"):
         Node(node.dir, node.port, SMALL_SEGMENTS)
@@ -174,7 +180,7 @@ def test_clients_find_all_as_it_was_and_go_on(start: Start, saved: Shop, tmp_pat
 def test_it_grows_to_three_nodes_that_do_without_the_first(
     start: Start, saved: Shop, next_port: Callable[[], int]
 ) -> None:
-    """R5"""
+    """The divided store can grow into a cluster, whose new replicas have everything."""
     address = f"127.0.0.1:{next_port()}"
     first = divided(start, 16, saved.backup, config=SMALL_SEGMENTS | {"network.cluster_address": address}).start()
     first.cli("cluster", "add", "-d", first.dir)
@@ -215,7 +221,7 @@ def fixture_large(start: Start, tmp_path_factory: pytest.TempPathFactory) -> tup
 
 
 def test_segments_keep_their_age_and_take_little_more_space(start: Start, large: tuple[Node, str]) -> None:
-    """R2"""
+    """Each new segment has the creation time of the old one that it comes from."""
     old, path = large
     node = divided(start, 16, path, config=old.config)
     ratio = log_bytes(node.dir) / log_bytes(path)
@@ -250,7 +256,7 @@ def test_memory_does_not_grow_with_the_data(start: Start, tmp_path: Path, memory
 
 
 def test_erasures_are_carried_out_and_told_as_gone(start: Start, tmp_path: Path) -> None:
-    """R4"""
+    """Compacted erasures stay erased, and pending ones are completed after the division."""
     eager, marks = ERASABLE | {"deletion.within_ms": 1000}, Marks([f"person-{number}" for number in range(40)], 2000)
     old = start(eager)
     with old.client() as client:
@@ -366,7 +372,7 @@ def test_no_node_starts_on_an_interrupted_restore(start: Start, large: tuple[Nod
     old, path = large
     node = start(old.config | {"bucket.count": 16}, wait=None)
     words = [node.binary, "restore", path, "--buckets", "16", "-d", node.dir]
-    # A limit for the size of files ends it within its first segments, on any machine.
+    # A limit on file sizes kills the restore within its first segments, however fast the machine is.
     killed = subprocess.run(["prlimit", "--fsize=100000", "--core=0", *words], env=node.environment(), check=False)
     assert killed.returncode == -signal.SIGXFSZ and list(Path(node.dir).rglob("data.evts"))
     with pytest.raises(StartError, match="restore"):

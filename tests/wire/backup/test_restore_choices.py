@@ -1,4 +1,7 @@
-"""`restore` says what it has understood, and takes only backups that belong together."""
+"""Tests that `restore` reports how it has understood `--until`, and refuses backups of different histories.
+
+`--until` takes a time, or a position in the global order, which is milliseconds * PER_MS plus a counter. A store's
+history forks when two restored copies of it both get new events."""
 
 import datetime
 import hashlib
@@ -31,7 +34,9 @@ def utc(ms):
 
 @pytest.fixture(scope="module")
 def idle(start, tmp_path_factory):
-    """A node, the position of its event, a time after its last write, and a later backup."""
+    """Returns a node, the position of its append, a time after its last write, and a later backup.
+
+    The backup has two events: that append, and the record of its deletion."""
     node = start(CONFIG)
     with node.client() as client:
         [stored] = append(client, [(KEYED, "Registered")])

@@ -1,4 +1,10 @@
-"""`restore --until` keeps a change of a consumer group in all its buckets, or names the group."""
+"""Tests that `restore --until` keeps a change of a consumer group in all buckets, or else warns about that group.
+
+A group on a category has state in every bucket. Its changes are logged in each, but have no position in the global
+order. So a bucket without a later event can't tell whether a change precedes the cut, the position given to `--until`.
+The restore must match such a change with the same one in a bucket that can tell.
+
+Each test starts with the group `g` on KEY, and 200 unread events in all buckets."""
 
 import json
 from collections.abc import Callable
@@ -28,7 +34,8 @@ def configure_back_and_forth(group: Group) -> None:
 
 def replay(group: Group) -> None:
     group.drain()
-    append(group.client, ((f"other-{number}", "Noted") for number in range(40)))  # so that all buckets keep the acks
+    # later events date the acknowledgements in all buckets
+    append(group.client, ((f"other-{number}", "Noted") for number in range(40)))
     xgroup(group, "SETID", 0)
 
 
@@ -49,7 +56,7 @@ def create_again(group: Group) -> None:
     group.create("$", "MAXDELIVERIES", 3)
 
 
-# Each is done to a group of that name, before an event that only one bucket gets.
+# Changes of the group. Each is followed by an event that only one bucket gets, and whose position is the cut.
 BEFORE: dict[str, Callable[[Group], object]] = {
     "configured": configure_back_and_forth,
     "replayed": replay,
@@ -62,16 +69,18 @@ BEFORE: dict[str, Callable[[Group], object]] = {
 
 
 def state_of(client: Client) -> Any:
-    """Reading shows where each bucket's part of the group stands."""
+    """Returns the group's settings, consumers, pending events and number of unread events, which it reads to count."""
     group = Group(client, KEY)
     return group.config(), group.consumers(), group.pending(), len(group.read_all("last"))
 
 
 def mark(client: Client) -> int:
+    """Appends an event outside the group's key, and returns its position."""
     return int(as_dict(client.ok("EAPPEND", "other", "Good"))["position"])
 
 
 def restored(start: Start, node: Node, source: str, until: int) -> tuple[Node, str]:
+    """Appends one more event, and restores a backup or the archive up to `until`. Returns the node and stderr."""
     with node.client() as client:
         client.ok("EAPPEND", "other", "Mistake")
     if source == "archive":
@@ -121,7 +130,7 @@ def test_the_same_change_after_the_cut_is_undone_and_named(start: Start, node: N
 
 
 def test_a_doubtful_match_keeps_no_later_acknowledgement(start: Start, node: Node) -> None:
-    """The first removal finds the consumer in one bucket only, so the others' first one is the second."""
+    """The first DELCONSUMER finds the consumer in one bucket only, so the other buckets log only the second one."""
     with node.client() as client:
         group = Group(client, KEY)
         first = group.read("ann", "COUNT", 1)[0][1]

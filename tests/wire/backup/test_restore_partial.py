@@ -1,4 +1,8 @@
-"""`restore` lists the transactions over several keys of which it restores only a part."""
+"""Tests that `restore` lists the transactions over several buckets of which it can restore only some events.
+
+In such a transaction, one bucket stores the commit record. Each other bucket first logs its events in a "prepare", and
+stores them after the commit. The tests corrupt or remove a log, and restore with `--truncate`, which drops that log
+from the loss on. The list must equal the incomplete transactions that clients then find."""
 
 import collections
 import json
@@ -23,7 +27,8 @@ def transfer(client, streams, number):
 
 
 def corrupt(node, bucket, text, occurrence):
-    """A prepare has the payloads too, so a payload may be in the log twice."""
+    """Corrupts one occurrence of the text in the bucket's log. A prepared payload occurs twice, first in the
+    prepare."""
     found = [(path, match.start()) for path in sorted(Path(node.dir).glob(f"buckets/{bucket:05}/segments/*/data.evts"))
              for match in re.finditer(text.encode(), path.read_bytes())]
     path, offset = found[occurrence]
@@ -33,7 +38,7 @@ def corrupt(node, bucket, text, occurrence):
 
 
 def listed(said):
-    """The restored events of each transaction, by its id."""
+    """Parses the restore's warnings. Returns the (stream, version) of each listed transaction's events, by its id."""
     found, events = {}, None
     for line in said.splitlines():
         if head := HEAD.fullmatch(line):
@@ -44,7 +49,7 @@ def listed(said):
 
 
 def partial(node, size):
-    """The same, as clients find them when the node has settled its prepares."""
+    """Returns the transactions with fewer than `size` events as `listed` does, but as the running node shows them."""
     found = collections.defaultdict(set)
     with node.client() as client:
         wait_for("all prepares are settled", lambda: client.ok("ETRANSACTIONS")["total"] == 0, every=0.05)
@@ -55,9 +60,9 @@ def partial(node, size):
 
 
 @pytest.mark.parametrize(("bucket", "occurrence", "options", "count"), [
-    (0, 0, (), 10),  # From a prepare on.
+    (0, 0, (), 10),  # The log is cut at the prepare of transfer 20, of 30.
     (0, 1, (), 9),  # That prepare is left, so the node completes its transaction.
-    (3, 0, (), 10),  # From a commit record on.
+    (3, 0, (), 10),  # The log is cut at the commit record.
     (1, 1, ("--buckets", 8), 9),
 ])
 def test_a_truncated_bucket(start, tmp_path, bucket, occurrence, options, count):

@@ -1,4 +1,9 @@
-"""After `restore --buckets`, EERASED confirms a receipt when its content is gone, and never earlier."""
+"""Tests that after `restore --buckets`, EERASED confirms an erasure's receipt when its content is gone, never earlier.
+
+EERASE returns a receipt, a number that derives from the erasure's index in the log. EERASED returns the receipt up to
+which all erased content has left the disks. A restore into more buckets renumbers the log's entries, yet old receipts
+must stay valid, and new ones must be higher. A PATIENT node doesn't compact during a test, and an EAGER one does so
+within a second. 400 earlier appends give a receipt a higher index than the divided logs have."""
 
 import json
 from pathlib import Path

@@ -1,5 +1,7 @@
-"""A replica's log may hold entries that a later leader has truncated. A node that is restored from it is single, and
-must still know that they are dead."""
+"""Tests that log entries which Raft has truncated stay dead in a single node that is restored from that replica.
+
+A leader writes an event that never reaches its followers, and the next leader overrules it. The event's bytes remain in
+the old leader's segment, and so in its backup. The restored node must neither show it nor count its version."""
 
 from pathlib import Path
 

@@ -1,5 +1,8 @@
-"""A data directory that goes back without `restore`, as with a disk's snapshot, refuses the checkpoints of what it has
-lost, and no other (docs/reference/commits.md)."""
+"""Tests that a data directory which is rolled back without `restore`, as by a disk snapshot, refuses stale checkpoints.
+
+A checkpoint, `POSITION@...`, is what a reader of the global order stores to resume with AFTER. If the store has lost
+the events that it covers, the read must fail with RESTORED and the last position that is still valid. All other
+checkpoints must be accepted, also after restarts. docs/reference/commits.md has the contract."""
 
 import shutil
 
@@ -20,14 +23,14 @@ def position(checkpoint):
 
 
 def advance(node):
-    """Appends to one bucket, so the others are idle. Returns the checkpoint after that."""
+    """Appends to one bucket, so the others stay idle. Returns the checkpoint after that event."""
     with node.client() as client:
         commit(client, event(in_each_bucket(client, "s")[2]))
     return read(node, 0, "COUNT", 1000)["checkpoint"]
 
 
 def verdict(node, checkpoint, *options):
-    """None, or the position with which it is refused."""
+    """Returns None if the checkpoint is accepted, and otherwise the position in the RESTORED error."""
     reply = read(node, checkpoint, *options)
     assert not isinstance(reply, Error) or reply.code == "RESTORED", reply
     return int(reply.split()[1]) if isinstance(reply, Error) else None

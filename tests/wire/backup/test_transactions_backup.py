@@ -1,6 +1,11 @@
-"""Backups and `restore --until` hold a transaction over several keys whole, or not at all.
+"""Tests that backups and `restore --until` contain a transaction over several keys completely, or not at all.
 
-TEST_CUTS says how many backups and positions each test tries."""
+A transaction's first event in the global order is its commit record. Its other events are logged as "prepares", which
+lock ("hold") their keys, and get later positions when they are stored. So a cut, the position at which a backup or
+restore ends, can fall inside a transaction. The restored node must then complete it from the prepares, even if an
+erasure's compaction has "emptied" them.
+
+The environment variable TEST_CUTS says how many backups or positions each test tries."""
 
 import itertools
 import json
@@ -47,7 +52,7 @@ class Event(NamedTuple):
 
 
 def transact(client, streams, *more):
-    """One event for each of the streams. Returns them in the order of all events."""
+    """Appends one event to each stream in one transaction. Returns the events in the global order."""
     payloads = [f"<mark {next(MARKS)}>".ljust(300, ".").encode() for _ in streams]
     appends = [("EAPPEND", stream, "Moved", "PAYLOAD", text) for stream, text in zip(streams, payloads, strict=True)]
     reply = client.pipeline([("MULTI",), *appends, *more, ("EXEC",)])[-1]
@@ -59,13 +64,15 @@ def transact(client, streams, *more):
 
 
 def accounts(rng):
-    """A stream may come twice, and a transaction may have a single key."""
+    """Returns the streams of a random transaction. A stream may occur twice, and there may be only one."""
     return [f"account-{rng.randrange(60)}" for _ in range(rng.choice((1, 2, 2, 3, 6, 12)))]
 
 
 @contextmanager
 def load(node, pause_s=0.005, allowed=lambda: math.inf):
-    """The list has all transactions afterwards. The writers pause while it is as long as is allowed."""
+    """Runs four writers during the block, and yields the list of their transactions.
+
+    The writers pause while that list has `allowed()` entries."""
     stored, done = [], threading.Event()
 
     def write(seed):
@@ -110,7 +117,10 @@ def read_events(client):
 
 
 def assert_whole(node, stored, until, erased):
-    """The node has the transactions that begin at or below the position. Only later parts may have moved."""
+    """Asserts that the node has exactly the transactions that begin at or below `until`.
+
+    Only their events above `until` may have other positions than before. `erased` tells which may lack their
+    payload."""
     wanted = sorted(event for events in stored if events[0].position <= until for event in events)
     with node.client() as client:
         wait_settled(client)
@@ -128,7 +138,7 @@ def assert_whole(node, stored, until, erased):
 
 
 def assert_cuts(start, stored, cuts, erased=lambda event: False):
-    """cuts: a position, and the arguments of `restore` for it. Every third store is divided."""
+    """Restores and checks each cut: a position, and the arguments for `restore`. Every third gets DIVIDED buckets."""
     for at in range(0, len(cuts), AT_ONCE):
         nodes = []
         for number, (until, args) in enumerate(cuts[at : at + AT_ONCE], at):
@@ -143,7 +153,7 @@ def assert_cuts(start, stored, cuts, erased=lambda event: False):
 
 
 def critical(stored, path):
-    """Positions just before a commit, at it, and among the other parts."""
+    """Returns cuts at a commit record, just before it, and among the transaction's other events."""
     rng = random.Random(len(stored))
     chosen = rng.choices([events for events in stored if len({event.stream for event in events}) > 1], k=CUTS)
     picks = (lambda events: events[0].position, lambda events: events[0].position - 1,

@@ -1,5 +1,7 @@
-"""Names of streams are clients' text, and the completions for bash and zsh offer them as text: somebody types the
-beginning of a name, Tab and Enter in a real shell, and the command gets this name."""
+"""Tests that the completions for bash and zsh treat stream names, which any client may choose, as plain text.
+
+The tests type the beginning of a name, Tab and Enter into a real shell. The command must get exactly that name.
+`shell.enter` returns the output, which shows each of the command's arguments as `<argument>`."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -10,7 +12,7 @@ from support.command_line import WITH_SIERRADB
 from support.node import Node
 from support.shell import Shell
 
-# (what is typed, the name): a shell reads something else than itself from most of these.
+# Pairs of (what is typed, the stream's name). Most of the names have characters that a shell would interpret.
 NAMES = [("t-\\$\\(", "t-$(touch made)"), ("t-\\`", "t-`touch made`"), ("t-\\$H", "t-$HOME"), ("t-17\\ ", "t-17 b"),
          ("t-i", "t-it's"), ('t-\\"', 't-"q"'), ("t-a\\;", "t-a;touch made"), ("t-\\*", "t-*"), ("t-\\[", "t-[a]"),
          ("t-a\\\\", "t-a\\b"), ("t-\\(", "t-(a)"), ("t-Z", "t-Zürich"), ("t-e", "t-e\x1b[2Jx"), ("t-a=", "t-a=b@c"),
@@ -19,7 +21,8 @@ NAMES = [("t-\\$\\(", "t-$(touch made)"), ("t-\\`", "t-`touch made`"), ("t-\\$H"
 
 @pytest.fixture(params=["bash", "zsh"])
 def shell(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Shell]:
-    """The completions give up on a slow node. Here they wait, because a busy machine must not fail a test."""
+    """The completions give up on a slow node. A fake `timeout` makes them wait, so that a busy machine fails no
+    test."""
     tools = tmp_path / "tools"
     tools.mkdir()
     (tools / "timeout").write_text('#!/bin/sh\nshift\nexec "$@"\n')
@@ -31,7 +34,7 @@ def shell(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Shell]:
 
 @pytest.mark.slow
 def test_names_are_offered_as_text(start: Callable[..., Node], shell: Shell, tmp_path: Path) -> None:
-    """Nothing in them runs, and each is one word for the shell."""
+    """The shell runs nothing from a name, and passes each name as one argument."""
     node = start({"bucket.count": 2})
     with node.client() as client:
         for _, name in NAMES:
@@ -45,7 +48,7 @@ def test_names_are_offered_as_text(start: Callable[..., Node], shell: Shell, tmp
 
 @pytest.mark.slow
 def test_one_name_among_thousands_is_found(start: Callable[..., Node], shell: Shell) -> None:
-    """More than one page of SCAN has."""
+    """There are more streams than one page of SCAN returns."""
     node = start({"bucket.count": 2})
     with node.client() as client:
         for number in range(25000):

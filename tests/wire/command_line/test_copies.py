@@ -1,4 +1,8 @@
-"""A copy or an import keeps what readers rely on: sequences, versions, types and tags."""
+"""Tests that a copy by `sierradb tail --json` and `sierradb append` keeps sequences, versions, event types and tags.
+
+Each deletion is recorded as an event in its partition's deletion log, `$deletions-N`, and so takes a sequence number. A
+copy doesn't repeat the deletion. It stores an empty `$erased` placeholder instead, so that later events keep their
+sequences. `export` returns all of a node's events as the lines that `append` reads."""
 
 import pytest
 from support.command_line import export, json_lines, sierradb
@@ -9,7 +13,9 @@ ERASING = {"deletion.streams": "*", "bucket.count": 1}
 
 @pytest.fixture
 def pair(start, tmp_path):
-    """A source with deletions in the middle and at the end of partitions, and an empty store."""
+    """Returns a source and an empty store. The source has 7 events in 5 streams, and 5 recorded deletions.
+
+    The deletions lie in the middle and at the end of partitions."""
     users = tmp_path / "users"
     users.touch(0o600)
     users.write_text("user default on nopass ~* +@all\nuser shop on >secret ~*{shop} ~*-1 +@all\n")
@@ -27,7 +33,7 @@ def pair(start, tmp_path):
 
 
 def places(node):
-    """Where each event is, in the global order."""
+    """Returns each event's id, partition, sequence, stream and version, in the global order."""
     fields = ["event_id", "partition_id", "partition_sequence", "stream_id", "stream_version"]
     with node.client() as client:
         return as_dict(client.ok("ESCAN", "$all", "-", "+", "COUNT", 10_000, "FIELDS", len(fields), *fields))["events"]

@@ -1,4 +1,8 @@
-"""A copy can be brought up to date and erased in, whatever its source has erased or trimmed meanwhile."""
+"""Tests that a copy by export and `sierradb append` can be updated, whatever its source has erased or trimmed since.
+
+An export shows an erased event as `$erased`, which must count as a repeat of the event that the copy already has. The
+copy deletes nothing by itself: the operator runs the `repeat` commands that `sierradb deletions` lists. Then both
+stores must have the same content, also on disk, where the tests search for numbered "marks" in payloads."""
 
 import shlex
 
@@ -9,7 +13,7 @@ from support.commits import commit, event
 from support.node import wait_for
 
 CONFIG = {"deletion.streams": "*", "segment.compression": False, "deletion.within_ms": 1000, "bucket.count": 1}
-# Each works on a stream of its own, which has four events before, and gets a fifth afterwards.
+# Each list of commands runs on a stream of its own, which has four events before, and gets a fifth afterwards.
 DELETIONS = [
     [("XDEL", "1-1", "3-1")],
     [("DEL",)],
@@ -38,7 +42,7 @@ def append(node, lines):
 
 
 def add(client, version):
-    """The oldest event of each stream records a command, and all have tags and metadata."""
+    """Appends this version to each stream. All events have tags and metadata, and version 0 records a COMMAND."""
     for n, stream in enumerate(STREAMS):
         command = [("COMMAND", stream, "register")] * (version == 0)
         commit(client, *command, event(stream, "TAGS", "t", "METADATA", "m", payload=f"<mark {10 * n + version}>"))
@@ -65,7 +69,7 @@ def repeat_listed(source, copy):
 
 
 def repeat_commands(_, copy):
-    """An application's own EERASE is bounded, so it may simply send that to the copy, too."""
+    """Sends the original EERASE commands to the copy. That is safe, because they name the versions that they erase."""
     with copy.client() as client:
         for stream, steps in STREAMS.items():
             for command, *rest in steps:

@@ -1,4 +1,4 @@
-"""Commands on a node find it without --dir: in ./data, or where an installed package keeps it."""
+"""Tests that commands find a node without --dir: in ./data, or in /var/lib/sierradb, where a package keeps it."""
 
 import os
 import subprocess
@@ -12,7 +12,9 @@ NAMESPACE = "unshare", "--user", "--map-root-user", "--mount"
 
 
 def operate(node: Node, folder: Path, *args: str, installed: str = "") -> str:
-    """What `sierradb ARGS` says in this folder; installed: the data directory that /var/lib/sierradb is."""
+    """Runs `sierradb ARGS` in this folder, and returns its output.
+
+    `installed` is a directory named sierradb, which a private mount makes appear as /var/lib/sierradb."""
     command = [node.binary, *args]
     if installed:
         script = 'mount --bind "$0" /var/lib && exec "$@"'
@@ -37,11 +39,11 @@ def test_in_the_current_folder(start, tmp_path: Path) -> None:
 def test_where_a_package_keeps_it(next_port, tmp_path: Path) -> None:
     with Node(tmp_path / "sierradb", next_port()) as node:
         here = tmp_path / "here"
-        (here / "data").mkdir(parents=True)  # somebody else's
+        (here / "data").mkdir(parents=True)  # a directory without a node's data
         for args in ("status",), ("run", "PING"), ("verify",), ("backup", "copies"):
             said = operate(node, here, *args, installed=node.dir)
             assert "no node runs" not in said and "missing" not in said, (args, said)
         assert "data in /var/lib/sierradb" not in operate(node, here, "status", "-d", "data", installed=node.dir)
-        # What makes a node doesn't look there.
+        # A command that creates a store uses ./data, never the package's directory.
         said = operate(node, here, "restore", str(next((here / "copies").glob("2*"))), installed=node.dir)
         assert f"{here}/data: restored" in said, said

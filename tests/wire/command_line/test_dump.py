@@ -1,4 +1,7 @@
-"""Lines of `sierradb dump` that few files have. A layout that names a missing value would abort the program."""
+"""Tests the rarer lines of `sierradb dump`, which prints a node's data files as text or JSON.
+
+Each kind of line has a template, and one that names a missing value would abort the program. A "prepare" is the log
+entry by which a bucket locks ("holds") keys for a transaction over several partition keys."""
 
 import json
 import re

@@ -1,4 +1,7 @@
-"""What `sierradb tail` prints and `sierradb append` reads: events of any client, and lines of any program."""
+"""Tests the lines that `sierradb tail` prints and `sierradb append` reads, for any client's events and any input.
+
+An XADD without `event_name` has "fields of its own": it is stored with the event type `$entry`, and a line shows its
+field-value pairs. `operate` runs a command on the node, with `lines` as JSON on its standard input."""
 
 import json
 import os
@@ -26,7 +29,7 @@ def stored(client: resp.Client, stream: str) -> list[tuple[bytes, bytes]]:
 
 
 def test_fields_of_their_own_are_shown(node: Node, client: resp.Client, name: str) -> None:
-    """The commonest XADD there is, as text, as JSON and on a terminal."""
+    """An XADD as Redis's users write it is shown as text, as JSON and on a terminal."""
     client.ok("XADD", name, "*", *FIELDS)
     client.ok("XADD", name, "*", "tag", "a", "tag", "b")
     show = ("tail", name, "--from", "start", "--no-follow")
@@ -53,7 +56,7 @@ def test_tail_begins_with_the_last_events(node: Node, client: resp.Client, name:
 
 
 def test_fields_of_their_own_are_read(node: Node, client: resp.Client, name: str) -> None:
-    """Also those that somebody writes by hand: with numbers, and without the name that the store gives them."""
+    """A hand-written line works too: it may have numbers as values, and needs no event type."""
     client.ok("XADD", name, "*", *FIELDS)
     line = json.loads(operate(node, "tail", name, "--from", "start", "--no-follow", "--json").stdout)
     lines = [{**line, "stream": f"{name}-copy"}, {"fields": {"type": "OrderPaid", "total": 12.5, "paid": True}}]
@@ -74,7 +77,7 @@ def test_wrong_fields_are_refused(node: Node, client: resp.Client, name: str, li
 
 @pytest.mark.slow
 def test_all_that_is_stored_can_be_copied(start: Callable[..., Node]) -> None:
-    """Empty names, large numbers, controls, what is no text: twice, and nothing is doubled or changed."""
+    """Empty event types, huge numbers, control characters and binary data are copied exactly, and only once."""
     source, target = start({"bucket.count": 1}), start({"bucket.count": 1})
     payloads = [b"", b'{"n":18446744073709551616}', b'{"a\\u0000":1e400}', b'["\\ud83d"]', b'{"a":"\xc2\x9b2J"}',
                 b"\xff", b'{"a":1,}', b"{\r}", b"[" * 3000 + b"]" * 3000, b'{"a":1}\r\n']
@@ -92,7 +95,7 @@ def test_all_that_is_stored_can_be_copied(start: Callable[..., Node]) -> None:
 
 
 def test_ids_of_other_stores(node: Node, client: resp.Client, name: str) -> None:
-    """Any id makes a line safe to send again; the same id with another content is refused."""
+    """Any id makes a line safe to send again. The same id with other content is refused."""
     lines = [{"id": str(uuid.uuid4()), "name": "A", "version": 0}, {"id": 4711, "name": "B", "version": 1},
              {"id": "1526919030474-0", "name": "C"}, {"id": f"{name}/3", "name": "D"}]
     for _ in range(2):
@@ -117,7 +120,7 @@ def test_other_encodings_are_named(node: Node, name: str) -> None:
 
 
 def test_errors_give_no_orders(node: Node, name: str) -> None:
-    """A refusal names the stream, and anybody may have named it."""
+    """An error names the stream, whose name any client may have chosen. So its control characters are escaped."""
     stream = f"{name}\x1b[2J\x9b"
     done = operate(node, "append", lines=[{"stream": stream, "name": "A", "version": 7}], check=False)
     assert f"{name}\\x1b[2J\\xc2\\x9b" in done.stderr and "\x1b" not in done.stderr
@@ -126,7 +129,7 @@ def test_errors_give_no_orders(node: Node, name: str) -> None:
 
 
 def test_files_for_people_are_named(node: Node, name: str) -> None:
-    """An array, or an event in several lines: the message says how to make lines of it."""
+    """For a JSON array, or an event over several lines, the error says how to convert the file with jq."""
     for text, filter_of_jq in (('[\n{"name":"A"}\n]\n', "'.[]'"), ('[{"name":"A"}]\n', "'.[]'"),
                                ('{\n"name":"A"\n}\n', "'.'")):
         done = operate(node, "append", name, lines=[text], check=False)
@@ -135,8 +138,9 @@ def test_files_for_people_are_named(node: Node, name: str) -> None:
 
 @pytest.mark.slow
 def test_long_imports_show_their_progress(node: Node, client: resp.Client, name: str, tmp_path: Path) -> None:
-    """On a terminal, as a share of the file; the result stands alone at the end. It begins after a second, so the node
-    pauses for a second."""
+    """A terminal shows the share of the file that is done, and at the end only the result.
+
+    Progress appears after a second, so the test pauses netd for that long."""
     file = tmp_path / "events.ndjson"
     line = '{"name":"Counted","payload":"' + "x" * 200 + '"}\n'
     file.write_text(line * 60_000)

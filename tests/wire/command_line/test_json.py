@@ -1,4 +1,7 @@
-"""--json of metrics, append, restart, stop, backup, restore and dump: docs/reference/command-line.md, "For scripts"."""
+"""Tests the --json output of metrics, append, restart, stop, backup, restore and dump.
+
+Each line must be valid JSON without raw control characters, even for a stream named ODD. docs/reference/command-line.md
+describes the fields under "For scripts"."""
 
 import json
 import subprocess
@@ -26,7 +29,8 @@ def of_type(lines: list[Any], name: str) -> list[Any]:
 
 @pytest.fixture(scope="module")
 def shop(start: Callable[..., Node]) -> Iterator[Node]:
-    """Its first segment is sealed."""
+    """A node whose first segment is sealed. That segment has an event of the stream ODD, and its delivery to a
+    group."""
     with start({"bucket.count": 1, "segment.size_bytes": 131072, "segment.compression": False}) as node:
         with node.client() as client:
             client.ok("EAPPEND", ODD, "Made", "PAYLOAD", b"\xff\x00", "METADATA", "a\0b")

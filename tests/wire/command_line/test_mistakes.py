@@ -1,4 +1,4 @@
-"""What people get wrong at first: each command says what it has met, and what to do."""
+"""Tests that commands explain a beginner's mistakes with directories: they say what they found, and what to do."""
 
 import os
 import shutil
@@ -15,7 +15,7 @@ NOBODY = 65534
 
 @pytest.fixture(scope="module", name="places")
 def fixture_places(start, tmp_path_factory) -> tuple[Node, Path]:
-    """A running node, and a folder with what isn't one."""
+    """A running node, and a folder with a plain file, a directory of unrelated files, and a directory of backups."""
     node = start({"bucket.count": 1, "partition.count": 1})
     with node.client() as client:
         client.ok("EAPPEND", "s", "E", "PAYLOAD", os.urandom(2_000_000))
@@ -67,7 +67,7 @@ def test_targets_that_are_none(places: tuple[Node, Path]) -> None:
     for target in "file", "file/deeper":
         assert said(node, folder, "-d", node.dir, "backup", target) == (
             "sierradb: file: can't create directory: File exists\n")
-    # As from a variable that isn't set.
+    # An unset shell variable gives such an empty argument.
     assert "expected a directory for backups" in said(node, folder, "-d", node.dir, "backup", "", status=2)
 
 

@@ -1,4 +1,4 @@
-"""Long work shows on a terminal how far it has come, and nothing elsewhere."""
+"""Tests that backup, restore and verify show a progress line on a terminal, and print none into a pipe."""
 
 import glob
 import os
@@ -26,7 +26,7 @@ def fixture_stored(start) -> Node:
 
 
 def on_terminal(node: Node, *args: str, speed: int = 0) -> str:
-    """What `sierradb ARGS` prints on a terminal; speed: so many times faster its clock runs."""
+    """Returns what `sierradb ARGS` prints on a terminal. With `speed`, its clock runs that many times faster."""
     env = node.environment()
     if speed > 0:
         env |= {"LD_PRELOAD": glob.glob(clock.LIBRARY)[0], "FAKETIME": f"+0 x{speed}"}
@@ -37,7 +37,7 @@ def on_terminal(node: Node, *args: str, speed: int = 0) -> str:
         while True:
             try:
                 printed += os.read(ours, 65536)
-            except OSError:  # the last one has closed it
+            except OSError:  # no process has the terminal open any more
                 break
         assert process.wait(DEADLINE_S) == 0, printed
     os.close(ours)
@@ -45,7 +45,8 @@ def on_terminal(node: Node, *args: str, speed: int = 0) -> str:
 
 
 def shares(printed: str, work: str) -> list[int]:
-    """What was shown of this work, one after another; the line is gone at the end."""
+    """Returns the percentages shown for this work. Asserts that they never fall, and that the line is erased at
+    last."""
     shown = [int(share) for name, share in LINE.findall(printed) if name == work]
     assert shown == sorted(shown) and all(share <= 100 for share in shown), printed
     assert not shown or LINE.search(printed.rpartition("\x1b[A\r\x1b[K")[2]) is None, printed

@@ -1,4 +1,6 @@
-"""`sierradb run`, `tail` and `append` on a node of another machine: --connect with a user, a password and TLS."""
+"""Tests `sierradb run`, `tail` and `append` over TCP: --connect with a user, a password and TLS.
+
+`run_remote` runs a command in `folder`, which has no node, but has the certificates and password files."""
 
 import os
 import pty
@@ -15,7 +17,7 @@ PASSWORD = "spoken-only-to-the-node"
 
 
 def make_certificate(folder: Path, name: str) -> Path:
-    """A certificate for localhost that is its own CA; beside it its key."""
+    """Makes a self-signed certificate for localhost, and its key in NAME.key. Returns the certificate's path."""
     path = folder / f"{name}.crt"
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
                     "-subj", "/CN=sierradb", "-addext", "subjectAltName=DNS:localhost", "-addext",
@@ -115,7 +117,7 @@ def test_the_terminal_is_asked_for_a_password(folder, node):
     wait_for("the reply", lambda: appears(b"PONG"))
     assert PASSWORD.encode() not in shown
     assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
-    os.close(terminal)  # only now: whoever still runs at a closed terminal is ended by a signal
+    os.close(terminal)  # not earlier: closing the terminal would kill the command with SIGHUP
 
 
 def test_tail_goes_on_after_a_lost_connection(folder, node):

@@ -1,4 +1,6 @@
-"""`sierradb status`, `cluster status` and `deletions` with --connect, and ESTATUS behind them."""
+"""Tests `sierradb status`, `cluster status` and `deletions` with --connect, and the command ESTATUS behind them.
+
+netd, the process that serves clients, gets the report for ESTATUS from the node's supervisor process."""
 
 import json
 import os
@@ -85,7 +87,7 @@ def test_permissions(start: Callable[..., Node], tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_many_wait_for_a_supervisor_that_stands_still(start: Callable[..., Node]) -> None:
-    """They are more than it serves at once, and some leave meanwhile."""
+    """More clients wait than the supervisor serves at once, and a third of them disconnect meanwhile."""
     node = start({"bucket.count": 1})
     cluster_id = uuid.UUID(node.status()["cluster_id"]).bytes  # both reports have it
     clients = [node.client() for _ in range(100)]

@@ -1,4 +1,6 @@
-"""`sierradb streams`, `events` and `find`, and --json of the other commands: docs/reference/command-line.md."""
+"""Tests `sierradb streams`, `events` and `find`, the --json of `run` and `config show`, and tables on narrow terminals.
+
+docs/reference/command-line.md describes these commands."""
 
 import json
 import time
@@ -14,7 +16,9 @@ LONG = "customer-" + "0123456789" * 6
 
 @pytest.fixture(scope="module")
 def shop(start: Callable[..., Node]) -> Node:
-    """Orders 0 to 29 were placed 30 to 1 hours ago; order-9 is paid."""
+    """A node on which order-0 to order-29 were placed an hour apart, from 29.5 hours to half an hour ago.
+
+    Orders 9, 19 and 29 are for tea, and order-9 is paid now. The stream LONG has one event from 2023."""
     node, now = start(), int(time.time() * 1000)
     with node.client() as client:
         client.ok("EAPPEND", LONG, "Came\x1b[2J", "TIMESTAMP", 1700000000000, "PAYLOAD", b"\xff tea")

@@ -1,4 +1,7 @@
-"""Tags on the command line: docs/reference/command-line.md."""
+"""Tests tags on the command line: the filter --tag of `tail` and `find`, and tags in the lines of `append`.
+
+In `shop`, event N of 120 has the payload N, and a tag `by:D` for each of 2, 3 and 5 that divides N. So the expected
+results are multiples. docs/reference/command-line.md describes the options."""
 
 import json
 from collections.abc import Callable

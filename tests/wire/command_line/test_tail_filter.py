@@ -1,4 +1,7 @@
-"""`sierradb tail 'cart-*' --event Paid`: patterns of streams and names of events, which the server compares."""
+"""Tests the filters of `sierradb tail`, as in `tail 'cart-*' --event Paid`: stream patterns and event types.
+
+The server applies the filters, so a filtered subscription also pushes its position. That lets `tail` resume after a
+lost connection without a gap. The last tests use a scripted server, for those pushes and for older nodes."""
 
 import json
 import os
@@ -24,7 +27,7 @@ EVENTS = ("ItemAdded", "Paid", "Seen")
 
 @pytest.fixture(scope="module")
 def shop(start: Callable[..., Node]) -> Node:
-    """Its own streams only: what matches a pattern is known."""
+    """A node of its own with 600 events, so that all matches of a pattern are known. Event N has the payload N."""
     node = start()
     with node.client() as client:
         for i in range(600):
@@ -36,12 +39,13 @@ def shop(start: Callable[..., Node]) -> Node:
 
 
 def stored(pattern: str, *events: str) -> list[int]:
+    """Returns the numbers of the events in `shop` that match the pattern and, if any are given, the event types."""
     return [i for i in range(600) if fnmatchcase(f"{('cart', 'order')[i % 2]}-{i % 14}", pattern)
             and (not events or EVENTS[i % 3] in events)]
 
 
 def numbers(node: Node, *args: str) -> list[int]:
-    """What stands in the payloads of all that is printed."""
+    """Runs `tail`, and returns the payloads that it prints."""
     return [json.loads(line)["payload"] for line in operate(node, "tail", *args, "--json").stdout.splitlines()]
 
 
@@ -59,7 +63,7 @@ def test_only_what_is_wanted(shop: Node, args: tuple[str, ...], wanted: list[int
         assert [int(number) for number in numbers(shop, *args, "-n", str(last), "--no-follow")] == wanted[-last:]
 
 
-# (what somebody types, the streams that it means): all others of these stay out.
+# Pairs of (the argument, the streams that it selects). It must select none of the other streams in this list.
 NAMES = [("t-sensor\\[3]", {"t-sensor[3]"}), ("t-sensor[3]", {"t-sensor3"}), ("t-a\\*b", {"t-a*b"}),
          ("t-a*b", {"t-a*b", "t-aXb"}), ("t-DOMAIN\\ann", {"t-DOMAIN\\ann"}), ("t-Zür*", {"t-Zürich \U0001f600"}),
          ("t-it's \"*\"", {'t-it\'s "quoted"'}), ("t-two\nlines*", {"t-two\nlines", "t-two\nlines\\"}),
@@ -68,7 +72,7 @@ NAMES = [("t-sensor\\[3]", {"t-sensor[3]"}), ("t-sensor[3]", {"t-sensor3"}), ("t
 
 @pytest.mark.slow
 def test_names_with_all_kinds_of_characters(node: Node, client: Client) -> None:
-    """A backslash before a character of patterns makes it an ordinary one."""
+    """A backslash makes a pattern's special character an ordinary one."""
     streams = sorted(set().union(*(wanted for _, wanted in NAMES)))
     for stream in streams:
         client.ok("EAPPEND", stream, "Odd Name \U0001f600\n'")
@@ -76,7 +80,7 @@ def test_names_with_all_kinds_of_characters(node: Node, client: Client) -> None:
         for start in ("--from", "start"), ("-n", "50"):
             done = operate(node, "tail", typed, "--event", "Odd Name \U0001f600\n'", *start, "--no-follow", "--json")
             assert {json.loads(line)["stream"] for line in done.stdout.splitlines()} == wanted, typed
-    # With a pattern beside it, a name is still a name.
+    # A name stays a literal name when another argument is a pattern.
     done = operate(node, "tail", "t-sensor\\[3]", "t-DOMAIN\\ann", "t-Z*", "--from", "start", "--no-follow", "--json")
     assert {json.loads(line)["stream"] for line in done.stdout.splitlines()} == {
         "t-sensor[3]", "t-DOMAIN\\ann", "t-Zürich \U0001f600"}
@@ -84,7 +88,7 @@ def test_names_with_all_kinds_of_characters(node: Node, client: Client) -> None:
 
 @pytest.mark.slow
 def test_a_name_that_is_a_pattern_of_others(node: Node, client: Client, name: str) -> None:
-    """As a completion offers it."""
+    """A shell's completion offers such a name without a backslash, so `tail` says how to write it."""
     client.ok("EAPPEND", f"{name}[3]", "E")
     done = operate(node, "tail", f"{name}[3]", "--from", "start", "--no-follow")
     assert done.stdout == ""
@@ -96,7 +100,7 @@ def test_a_name_that_is_a_pattern_of_others(node: Node, client: Client, name: st
 
 
 def test_streams_that_share_a_name(node: Node, client: Client, name: str) -> None:
-    """Only their partition keys differ."""
+    """The two streams differ only in their partition keys."""
     other = (ids.partition_of(ids.default_key(name)) + 1) % 32  # within one partition, a name has one key
     streams = [name, f"{{{ids.key_for_partition(other)}}}{name}"]
     for stream in streams:
@@ -110,7 +114,7 @@ def test_streams_that_share_a_name(node: Node, client: Client, name: str) -> Non
 @pytest.mark.parametrize("by_pattern", [True, pytest.param(False, marks=pytest.mark.slow)])
 @pytest.mark.slow
 def test_what_comes(node: Node, client: Client, name: str, by_pattern: bool) -> None:
-    """Also after a lost connection: each event that is wanted, once."""
+    """Each matching live event is printed once, also after a lost connection."""
     streams = [f"{name}-{i}" for i in range(4)]
 
     def append(first: int, client: Client) -> None:
@@ -142,7 +146,7 @@ def test_who_sees_nothing_is_told_what_comes(node: Node) -> None:
 
 
 def test_from_latest_a_subscriber_learns_where_it_began(client: Client, name: str) -> None:
-    """Before anything comes: else what is stored while the connection is lost would be lost, too."""
+    """The position comes before any event. Otherwise a client that reconnects would miss what was stored meanwhile."""
     for _ in range(3):
         client.ok("EAPPEND", name, "Paid")
     ends = {partition: 0 if (last := client.cmd("EPSEQ", partition)) is None else last + 1 for partition in range(32)}
@@ -159,7 +163,7 @@ def test_from_latest_a_subscriber_learns_where_it_began(client: Client, name: st
 
 @pytest.mark.slow
 def test_users_see_what_they_may(start: Callable[..., Node], tmp_path: Path) -> None:
-    """Who may only read some streams may follow them by a pattern, too, and goes on after a lost connection."""
+    """A user who may read only some streams can follow them by a pattern, also after a lost connection."""
     shop = Users(start, tmp_path, f"user shop on {digest('secret')} %R~cart-* +@all\n")
     (tmp_path / "password").write_text("secret")
     (tmp_path / "password").chmod(0o600)
@@ -188,7 +192,10 @@ SUBSCRIBED = b"$4\r\nsome\r\n>3\r\n$9\r\nsubscribe\r\n$4\r\nsome\r\n:1\r\n"
 
 
 class Server:
-    """Answers commands by their names, and remembers them. None: it closes the connection."""
+    """A mock node that records its commands, and answers each by its name.
+
+    A name has a list of replies that are used in turn, and the last one repeats. A reply is a list of byte strings, in
+    which None closes the connection."""
 
     def __init__(self, port: int, answers: dict[bytes, list[bytes | None]]) -> None:
         self.answers, self.commands = answers, []
@@ -234,7 +241,7 @@ def server(next_port: Callable[[], int]) -> Iterator[Callable[..., tuple[Server,
 
 
 def test_it_goes_on_behind_what_was_passed_over(server: Callable[..., tuple[Server, list[str]]]) -> None:
-    """The server tells how far it is, where a filter lets nothing through."""
+    """When a filter lets nothing through, the server pushes its position, and `tail` resumes from there."""
     position = b">4\r\n$8\r\nposition\r\n$4\r\nsome\r\n:1\r\n:70000\r\n"
     mock, address = server({b"HELLO": [[HELLO]], b"EPSEQ": [[b":9\r\n"], [b"_\r\n"]],
                             b"EPSUB": [[SUBSCRIBED, position, None], [b"-ERR enough\r\n"]]})

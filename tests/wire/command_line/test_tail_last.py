@@ -1,5 +1,5 @@
-"""`sierradb tail -n N`: the last events of all that is followed, by time, and then what comes, without a gap or a
-repeat."""
+"""Tests `sierradb tail -n N`: it prints the last N events of its streams, merged by timestamp, and then the live
+events, without a gap or a repeat."""
 
 import json
 import os
@@ -18,7 +18,7 @@ from support.timing import DEADLINE_S
 
 
 def versions(lines: list[str]) -> dict[str, list[int]]:
-    """Of each stream, in the order of the lines."""
+    """Returns each stream's versions, in the order of the lines."""
     found = defaultdict(list)
     for line in lines:
         event = json.loads(line)
@@ -28,7 +28,7 @@ def versions(lines: list[str]) -> dict[str, list[int]]:
 
 @pytest.mark.slow
 def test_several_streams_by_time(node: Node, client: Client, name: str) -> None:
-    """More events than one page of a search has."""
+    """There are more events than `tail` fetches in one page."""
     chance, total = random.Random(1), 4000
     streams = [f"{name}-{letter}" for letter in "abc"]
     for i in range(total):
@@ -42,7 +42,7 @@ def test_several_streams_by_time(node: Node, client: Client, name: str) -> None:
 
 @pytest.mark.slow
 def test_a_stream_stays_in_its_order(node: Node, client: Client, name: str) -> None:
-    """Whatever times its events were given."""
+    """A stream's events are printed by version, whatever timestamps they were given."""
     for i, timestamp in enumerate((50, 10, 40, 20, 30)):
         client.ok("EAPPEND", name, "Odd", "PAYLOAD", i, "TIMESTAMP", timestamp)
         client.ok("EAPPEND", f"{name}-b", "Even", "PAYLOAD", i, "TIMESTAMP", 10 * i)
@@ -56,7 +56,7 @@ def test_a_stream_stays_in_its_order(node: Node, client: Client, name: str) -> N
 
 @pytest.mark.slow
 def test_what_comes_follows_at_once(node: Node, name: str) -> None:
-    """Events are stored all the time, and netd is killed once; each stream's versions go on without a gap."""
+    """Events are appended all the time, and netd is killed once. Each stream's versions must have no gap."""
     streams, stop = [f"{name}-{i}" for i in range(5)], threading.Event()
     stored: list[int] = []
 
@@ -82,7 +82,7 @@ def test_what_comes_follows_at_once(node: Node, name: str) -> None:
 
 
 def test_on_a_terminal_ten_come_first(node: Node, client: Client, name: str) -> None:
-    """What a program reads begins with what comes."""
+    """Without -n, a terminal gets the last ten events, and a pipe gets only new ones."""
     for i in range(15):
         client.ok("EAPPEND", f"{name}-{i % 2}", "E", "PAYLOAD", f"number-{i}", "TIMESTAMP", 1_000_000 + i)
     for streams, first in ((f"{name}-0", f"{name}-1"), 5), ((f"{name}-0",), 0):
@@ -105,7 +105,7 @@ def test_who_sees_nothing_is_told_what_comes(node: Node, name: str) -> None:
 
 
 def test_it_ends_with_its_reader(node: Node, client: Client, name: str) -> None:
-    """Also where no event comes that it could write."""
+    """`tail` exits when its pipe is closed, even if it has no further event to write."""
     for _ in range(3):
         client.ok("EAPPEND", name, "E")
     with subprocess.Popen([BINARY, "-d", node.dir, "tail", name, "-n", "2"], stdout=subprocess.PIPE, env=ENV) as tail:

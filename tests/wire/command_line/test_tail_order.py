@@ -1,4 +1,8 @@
-"""`sierradb tail` in the global order, with --after and --since; exports and imports that keep it."""
+"""Tests that `sierradb tail` prints events in the global order, starts at --after or --since, and exports that order.
+
+An event's position is its place in that order: the milliseconds at which it was stored * 10**6, plus a counter. Event N
+has the payload N, and `shop` has 1500 of them. `start_old` starts a store of version 0.2.0, in which positions are off
+until a command such as EPOSITION turns them on."""
 
 import json
 import signal
@@ -19,7 +23,7 @@ EXPORT = ("--all", "--from", "start")
 
 
 def append(client: Client, numbers: range) -> list[int]:
-    """The timestamps run against the order, and the streams are in all buckets. Returns the positions."""
+    """Appends these events across all buckets, with timestamps that run backwards. Returns their positions."""
     replies = client.pipeline([("EAPPEND", f"{('cart', 'order')[i % 2]}-{i % 50}", ("Added", "Paid")[i % 3 == 0],
                                 "PAYLOAD", i, "TIMESTAMP", 9_000_000 - i) for i in numbers])
     return [int(as_dict(reply)["position"]) for reply in replies]
@@ -105,7 +109,7 @@ def test_it_resumes_after_a_lost_connection(start: Callable[..., Node], selectio
 
 @pytest.mark.slow
 def test_an_import_keeps_the_order(start: Callable[..., Node]) -> None:
-    """100,000 lines, and then their export with positions into a store with other buckets."""
+    """The test imports 100,000 lines, and then imports their export into a store with more buckets."""
     first, second = start(), start({"bucket.count": 8})
     operate(first, "append", lines=[{"stream": f"s-{i * 7919 % 1000}", "name": "E", "payload": str(i)}
                                     for i in range(100_000)])
@@ -117,7 +121,7 @@ def test_an_import_keeps_the_order(start: Callable[..., Node]) -> None:
 
 @pytest.mark.slow
 def test_an_upgraded_store(start: Callable[..., Node]) -> None:
-    """Looking at it doesn't turn positions on. Once they are, the events from before come first."""
+    """`tail` doesn't turn positions on. Once they are on, the older events come first."""
     node = start_old(start)
     before, data_format = sorted(line["id"] for line in lines(node, *EXPORT)), node.data_format()
     assert len(lines(node, "*", "-n", "3")) == 3
@@ -139,7 +143,7 @@ def test_an_upgraded_store(start: Callable[..., Node]) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("rules", ["%R~$partition-* +@all", "~* +@all -escan", "~* +@all -esub"])
 def test_users_who_may_not_read_the_order(start: Callable[..., Node], tmp_path: Path, rules: str) -> None:
-    """They get the events by partition, each once."""
+    """Such users get the events partition by partition, each once, and can't use --after."""
     users = Users(start, tmp_path, f"user shop on {digest('secret')} {rules}\n")
     (tmp_path / "password").write_text("secret")
     (tmp_path / "password").chmod(0o600)

@@ -1,4 +1,4 @@
-"""What the operator's commands print fits the terminal; `top` ends at q and leaves the terminal as it was."""
+"""Tests that the commands' output fits a terminal's width, and that `top` exits at q and restores the terminal."""
 
 import os
 import re
@@ -18,7 +18,7 @@ def test_lines_fit(node: Node, columns: int) -> None:
                 ("--help-config",), *helps:
         terminal = Terminal(node, *args, columns=columns)
         assert terminal.wait() == 0, args
-        # How a command is called stands in one line.
+        # A usage line is never wrapped, so it may be longer.
         long = [line for line in terminal.read().splitlines() if len(line) > columns and "[--" not in line]
         assert long == [], args
         terminal.close()
@@ -49,7 +49,7 @@ def test_top_cuts_no_line(node: Node) -> None:
 def test_top_ends_at_q(node: Node) -> None:
     terminal = Terminal(node, "top", rows=9)
     wait_for("the first table", lambda: "lines more)" in terminal.read())
-    # Another key only brings the next table at once.
+    # Any other key refreshes the table at once.
     os.write(terminal.fd, b"x")
     wait_for("the next table", lambda: terminal.read().count("PROCESS") > 1)
     os.write(terminal.fd, b"q")

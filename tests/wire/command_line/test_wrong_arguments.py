@@ -1,4 +1,8 @@
-"""The command line, given each kind of key, number, time and path, does what was meant or says that it can't."""
+"""Tests that the command line, given the wrong kind of key, number, time or path, does what was meant or explains.
+
+The "ordered keys" are virtual streams in the global order: `$all`, `$ce-CATEGORY`, `$et-TYPE` and `$tag-TAG`. A
+position in that order is milliseconds * PER_MS plus a counter, so it is easily confused with a time such as MS.
+`{UUID}name` is a stream with an explicit partition key. `start_old` starts a store without positions."""
 
 import json
 import shlex
@@ -16,6 +20,7 @@ BERLIN = {"TZ": "CET-1"}
 
 @pytest.fixture(scope="module")
 def shop(start, tmp_path_factory):
+    """A node with seven events: these six, and the record of the XDEL in a deletion log."""
     users = tmp_path_factory.mktemp("users") / "users"
     users.touch(0o600)
     users.write_text("user default on nopass ~* +@all\nuser orders on >secret %R~$ce-order +@all\n")
@@ -155,7 +160,7 @@ def test_a_path_in_the_configuration_is_checked_unless_it_exists(shop, tmp_path)
 
 @pytest.mark.slow
 def test_local_names_with_a_colon(node, tmp_path):
-    (tmp_path / "s3:" / "company").mkdir(parents=True)  # as an older version has left it
+    (tmp_path / "s3:" / "company").mkdir(parents=True)  # an older version created such a folder from a URL
     assert "a URL" in refusal(node, "backup", "s3://company", cwd=tmp_path)
     for path in "./s3://company", "backup-2026-12-24T18:30":
         assert sierradb(node, "backup", path, cwd=tmp_path).returncode == 0

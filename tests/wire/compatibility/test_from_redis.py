@@ -1,4 +1,6 @@
-"""What people who come from Redis try first: it works, or the answer says what to do instead."""
+"""Tests what users of Redis try first: it works, or the error says what to do instead.
+
+The main difference is the entry id. Redis puts a time into it, whereas here `N-1` is the stream's version N."""
 
 import socket
 import time
@@ -55,7 +57,7 @@ def test_a_timestamp_in_another_unit(client: Client, name: str, factor: int, uni
 
 
 def test_localhost(node: Node) -> None:
-    """::1 for many programs, and some try nothing else. Such a client is on this machine as any other."""
+    """Many programs resolve localhost to ::1, and some try nothing else. Such a client counts as local too."""
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
     except OSError as problem:
@@ -66,7 +68,7 @@ def test_localhost(node: Node) -> None:
 
 
 def test_a_copied_event_keeps_its_time(client: Client, name: str) -> None:
-    """0.1.0 stored seconds as they came: `sierradb append` must take what `sierradb tail --json` prints."""
+    """Version 0.1.0 stored timestamps in seconds unchecked. With an EVENT_ID they are accepted, so exports import."""
     key = "8b62c311-ce91-54c0-8d8d-1f88b4d14704"
     words = ["TIMESTAMP", 1700000000, "EVENT_ID", "01a20883-a8af-7f59-8d8d-098f9fce3164"]
     assert client.ok("EAPPEND", name, "E", "PARTITION_KEY", key, *words)["timestamp"] == 1700000000
@@ -74,7 +76,7 @@ def test_a_copied_event_keeps_its_time(client: Client, name: str) -> None:
 
 
 def test_a_login_where_none_is_needed(node: Node, client: Client) -> None:
-    """As in Redis, where the user default has no password: each one is right."""
+    """As in Redis, any password is right for the user `default` while that user has none."""
     assert client.ok("AUTH", "default", "x") == b"OK"
     assert error(client, "AUTH", "x").startswith(
         "ERR AUTH <password> called without any password configured for the default user.")

@@ -1,4 +1,8 @@
-"""What users of the original SierraDB bring along works, or they are told what to change."""
+"""Tests that the settings and data of the original SierraDB either work here, or get a message on what to change.
+
+The original is the earlier, separate implementation whose commands this one supports. It has TOML files, variables
+named SIERRA_*, and its own data format, which must be refused and left untouched. In the tests' names, "it" and "their"
+refer to the original."""
 
 import subprocess
 from pathlib import Path
@@ -19,14 +23,14 @@ TOML = {
 
 
 def run(folder, *words, **environment):
-    """In that folder, which is also the user's home."""
+    """Runs `sierradb` with the folder as its working directory and home. Returns the exit status and stderr."""
     done = subprocess.run([Path(build_dir(), "supervisor", "sierradb"), *words], cwd=folder, text=True, check=False,
                           env={"HOME": str(folder), **environment}, capture_output=True, timeout=DEADLINE_S)
     return done.returncode, done.stderr
 
 
 def make_data(folder, magic=b"EVTS", with_meta=True):
-    """Versions before 0.3 wrote no meta.json."""
+    """Fakes a data directory of the original. Its versions before 0.3 wrote no meta.json."""
     segment = folder / "buckets" / "00002" / "segments" / "0000000000"
     segment.mkdir(parents=True)
     if magic is not None:

@@ -1,5 +1,7 @@
-"""What libraries send that Debian and PyPI don't have, as it was recorded from small programs in their
-languages. A refusal in the greeting is one that the library takes: the connection goes on."""
+"""Replays what Redis libraries for C#, Go and Java send, because Debian and PyPI don't have those libraries.
+
+The commands were recorded from small programs. A greeting's line that begins with "refused: " must get an error, which
+that library tolerates. The connection must then serve appends, a transaction and reads."""
 
 import pytest
 from support import resp

@@ -1,11 +1,13 @@
-"""Replies that differ from those of Redis, as docs/reference/redis.md lists them. Programs may rely on them."""
+"""Pins the replies that differ from those of Redis, as docs/reference/redis.md lists them. Programs may rely on them.
+
+`queue` is a consumer group on a stream with three unread events, whose ids are 0-1, 1-1 and 2-1."""
 
 import pytest
 from support.groups import Group
 from support.resp import as_dict
 
 pytestmark = pytest.mark.slow
-# go-redis up to 9.18 fails on a field that it doesn't know.
+# The fields of XINFO STREAM in Redis. go-redis up to 9.18 fails on any field that it doesn't know.
 OF_REDIS = {"length", "radix-tree-keys", "radix-tree-nodes", "last-generated-id", "max-deleted-entry-id",
             "entries-added", "recorded-first-entry-id", "groups", "first-entry", "last-entry"}
 
@@ -45,6 +47,7 @@ def test_only_a_retention_adds_fields_to_xinfo_stream(client, queue):
 
 
 def test_a_connector_that_acknowledges_later_gets_one_reply_per_partition_key(client, name):
+    """A group on a `$` key keeps each partition key (or stream) in order, so it waits for earlier acknowledgements."""
     streams = [f"{name}-{number}{{{name}}}" for number in range(2)]
     client.pipeline([("XADD", stream, "*", "event_name", name) for stream in streams for _ in range(4)])
 

@@ -57,7 +57,7 @@ def test_the_word_size(client):
 
 
 def test_a_uuid_as_a_hash_tag(client, name):
-    """Of 33 partition keys, two share a partition."""
+    """`{UUID}name` sets the partition key. Two of 33 keys share one of the 32 partitions, where a name has one key."""
     replies = [client.cmd("XADD", f"{{{uuid.uuid4()}}}{name}", "*", "a", "b") for _ in range(33)]
     refusals = [reply.text for reply in replies if isinstance(reply, Error)]
     assert refusals and all(text.endswith("as in name{UUID}") for text in refusals)

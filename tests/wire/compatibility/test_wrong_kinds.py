@@ -1,4 +1,8 @@
-"""A command that gets another kind of number or key than it expects does what was meant, or says that it can't."""
+"""Tests that a command which gets the wrong kind of number or key does what was meant, or explains the mistake.
+
+Three kinds of numbers are easily confused. Versions and sequences count from 0. Times are Unix times in various units.
+A position in the global order is milliseconds * PER_MS plus a counter, and its id is `MS-COUNTER`. The server tells
+them apart by their size. Keys that begin with `$` are virtual streams, such as `$all` or `$ce-CATEGORY`."""
 
 import pytest
 from support.ordered import PER_MS, append, id_of, of_event, read_all, start_old
@@ -46,13 +50,14 @@ def test_the_id_that_the_error_names_reads_from_that_time(client, name):
 
 
 def test_positions_of_old_events_stay_valid(start):
+    """Events of version 0.2.0 get small positions, from 2**40 on, which can look like times in milliseconds."""
     node = start_old(start)
     with node.client() as client:
         old = read_all(client)
         middle = old[len(old) // 2]
         for position in middle.position, id_of(middle.position):
             assert of_event(as_dict(as_dict(client.ok("ESCAN", "$all", position, "+"))["events"][0])) == middle
-        # In a partition with ten million events, with the checkpoints around it.
+        # `far` is the position of an old event in a partition with ten million events. Checkpoints lie around it.
         far = (1 << 40) + (10_649_000 << 16)
         for position in far - 1, far, far + 3, far + 4:
             assert as_dict(client.ok("ESCAN", "$all", position, "+"))["events"] == []

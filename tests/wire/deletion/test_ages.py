@@ -1,4 +1,9 @@
-"""Retention by age on real nodes whose clocks move: through downtime, restores, growth and a failover."""
+"""Tests retention by age across downtime, a wrong clock, a restore, new replicas and a failover.
+
+An event ages only while its node runs, so downtime or a jump of the wall clock never deletes early. The metric
+retention_delay_seconds says how late trims may be as a result. `clocks.advance` lets time pass for the nodes, and
+`clocks.jump` moves only their wall clock. Both streams keep events for 30 days: `own-1` by its own MAXAGE, and
+`ruled-1` by `deletion.rules`."""
 
 import os
 
@@ -36,7 +41,7 @@ def wait_lengths(node, wanted):
 
 
 def wait_delay(node, days):
-    """A leader reports the delay when it has looked at its events, and has left them."""
+    """Waits for the metric. A leader reports it only after it has checked its events, and has decided to keep them."""
     wait_for(f"a delay of {days} days", lambda: round(node.total("retention_delay_seconds") / DAY_S) == days, every=0.1)
 
 

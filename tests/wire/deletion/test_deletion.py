@@ -1,4 +1,11 @@
-"""XDEL, DEL, XTRIM, XADD's MAXLEN and rules: who may delete, and what everybody reads afterwards."""
+"""Tests XDEL, DEL, XTRIM, XADD's MAXLEN and `deletion.rules`: who may delete, and what readers see afterwards.
+
+XDEL erases an event's content, but keeps its header as an event of the type `$erased`. A trim removes a stream's oldest
+events. DEL erases all of them. Versions are never reused. Each deletion command is recorded as an event in its
+partition's log `$deletions-N`. An erasure "waits" until compaction has removed it from all disks, and is then "gone".
+
+`filled_stream` makes a stream `open-N` with six events by default. Version V has the id `V-1`, the type Made, and the
+payload `secret-V`."""
 
 import json
 import select
@@ -29,7 +36,7 @@ ERASED = b"$erased"
 
 @pytest.fixture(scope="module")
 def store(start: Callable[..., Node], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    """Its erasures wait for half a day."""
+    """A node on which clients may delete in `person-*` and `open-*`. Its erasures wait half a day for compaction."""
     users = tmp_path_factory.mktemp("users") / "users.acl"
     users.write_text(USERS)
     users.chmod(0o600)
@@ -148,7 +155,7 @@ def test_xadd_trims(db: Client) -> None:
 
 def test_a_rule_keeps_the_newest_events(db: Client) -> None:
     stream = f"last-{next(STREAM_NUMBERS)}"
-    # Rules begin when the data directory has the format for them: a moment after the start.
+    # The rules take effect once the data format supports them, which is a moment after the start.
     wait_for("the rule counts", lambda: db.ok("EAPPEND", stream, "Made") and versions(db, stream)[0] > 0)
     last = int(db.ok("XADD", stream, "*", "a", "b").partition(b"-")[0])
     assert versions(db, stream) == [last - 2, last - 1, last]
@@ -313,7 +320,7 @@ def test_a_stream_of_one_event_is_never_empty(store: Node) -> None:
 
 @pytest.mark.slow
 def test_long_replies_keep_their_length(store: Node) -> None:
-    """They are longer than what netd and the sockets hold, so most of their events are read after the trim."""
+    """The replies exceed what netd and the sockets buffer, so most of their events are read after the second trim."""
     stream, count, first = f"open-{next(STREAM_NUMBERS)}", 6000, 5900
     reads = [("XRANGE", stream, "-", "+"), ("XREVRANGE", stream, "+", 1), ("XREAD", "STREAMS", stream, 0)]
     clients = [store.client(rcvbuf=4096) for _ in reads]
@@ -336,7 +343,7 @@ def test_long_replies_keep_their_length(store: Node) -> None:
 
 @pytest.mark.parametrize("appends", [True, False])
 def test_watch(store: Node, db: Client, appends: bool) -> None:
-    """With an append the bucket compares, else netd."""
+    """If the transaction has an append, the bucket checks the watch. Otherwise netd does."""
     def is_changed_by(stream: str, *commands: str) -> bool:
         db.ok("WATCH", stream)
         for command in commands:
@@ -464,7 +471,7 @@ def test_tail_streams_and_append(store: Node) -> None:
 
 
 def test_tail_ends_when_its_stream_is_deleted(store: Node) -> None:
-    """It can't print more than a pipe holds, so it is far from the end then."""
+    """`tail` blocks once its pipe is full, so it is far from the stream's end when the DEL comes."""
     with store.client() as db:
         stream = f"open-{next(STREAM_NUMBERS)}"
         db.pipeline([("XADD", stream, "*", "a", "x" * 200)] * 3000)

@@ -1,4 +1,7 @@
-"""What keeps a mistake from deleting the wrong events, or from hiding that nothing was deleted."""
+"""Tests the safeguards that keep a mistake from deleting the wrong events, or from hiding that nothing was deleted.
+
+An entry id here is `VERSION-1`, not a time as in Redis, so a time as MINID would empty a stream. Likewise, `DEL stream
+PARTITION_KEY uuid` would delete three streams. `filled_stream(db, n)` makes a stream with n events."""
 
 import itertools
 import json
@@ -143,7 +146,7 @@ def test_three_streams_that_look_like_an_option_can_be_asked_for_in_another_orde
 
 @pytest.mark.slow
 def test_deletions_are_listed_around_a_corrupt_record(start):
-    """A sorted run would have an intact copy of it."""
+    """Sorted runs are turned off, because one would have an intact copy of the record."""
     node = start({**SMALL, "deletion.streams": "person-*", "deletion.within_ms": 200, "segment.compression": False,
                   "runs.content": "none"})
     people = [f"person-{i}" for i in range(8)]

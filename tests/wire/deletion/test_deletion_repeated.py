@@ -1,4 +1,8 @@
-"""What `sierradb deletions` and `restore --until` list erases the same content again on a restored node."""
+"""Tests that the commands which `sierradb deletions` and `restore --until` list repeat the erasures on a restored node.
+
+A restore of an earlier state brings erased content back, so the operator pastes that list into redis-cli. The test does
+so for every kind of erasure, on streams whose names need quoting. Each payload has a numbered "mark", by which the test
+finds it in replies and in the node's files."""
 
 import shutil
 import subprocess
@@ -13,7 +17,7 @@ KEY = b"{0f5e9f2c-1111-4222-8333-444455556666}"
 NAMES = [b"plain", KEY + b"keyed", b"a{tag}", b"two words", b"a;b", b"\"it's\"\\", "Zoë".encode(), b"tab\t\n\x1b",
          "\u0085".encode(), KEY + b"and; more"]
 EVENTS = 6
-# Each works on a stream of its own with each name. The last two events of each come after the backup.
+# Each list of commands runs on one stream for each of NAMES. A stream's last two events follow the first backup.
 ERASURES = [
     [("XDEL", "1-1", "3-1")],
     [("DEL",)],
@@ -38,7 +42,9 @@ def readable(client):
 
 @pytest.fixture(scope="module")
 def erased(start, tmp_path_factory):
-    """The node, the position before its erasures, backups from before and after them, and the marks that are left."""
+    """Returns the node, a position before its erasures, a backup from before and one from after, and the marks left.
+
+    Those marks are only the ones that the first backup has."""
     node = start(CONFIG)
 
     def backup():

@@ -1,4 +1,9 @@
-"""deletion.in_subscriptions: false, for subscribers that can't take the events of $deletions."""
+"""Tests `deletion.in_subscriptions: false`, which hides the records of deletions from clients that can't parse them.
+
+Each deletion is recorded as an event of the stream `$deletions`, here of the type Trimmed. With this setting, a
+subscription without a filter skips those events. A skipped event must take no place in the WINDOW, the number of pushes
+that may be unacknowledged. "The original" is the earlier SierraDB in Rust, whose client library works with this
+server."""
 
 import pytest
 from support.node import wait_for
@@ -14,7 +19,7 @@ def node(start):
 
 
 def write(client, name):
-    """Events of the type `name`, with more deletions between them than a window holds."""
+    """Appends two events of the type `name`, with more deletions between them than a window holds."""
     for _ in range(WINDOW + 1):
         client.ok("EAPPEND", f"person-{name}", "Registered")
     client.ok("EAPPEND", name, name)
@@ -24,7 +29,9 @@ def write(client, name):
 
 
 def types_until(subscriber, name, count):
-    """Up to so many of that type. Only full windows are acknowledged: a skipped event in one would stall it."""
+    """Returns the pushed event types until `count` are `name`.
+
+    Only full windows are acknowledged, so a skipped event that took a place in one would stall the subscription."""
     types = []
     while types.count(name.encode()) < count:
         frame = subscriber.read()

@@ -1,5 +1,8 @@
-"""Streams that MAXAGE has emptied keep their settings, but neither timers nor memory: on every replica, and beside
-version 0.4.0."""
+"""Tests that a stream which MAXAGE has emptied keeps its retention setting, but needs neither a timer nor memory.
+
+A bucket evicts such settings from memory, and must find them again when a stream is read or refilled. That must hold on
+every replica, after restarts, and together with version 0.4.0, which keeps a timer for each. All STREAMS get MAXAGE 1
+and MAXLEN 2. Then REMOVED lose their setting, and CHANGED get only MAXLEN 1."""
 
 from pathlib import Path
 
@@ -41,6 +44,7 @@ def check_settings(node):
 
 
 def refill(node):
+    """Appends three events to each sampled stream. Those that still have MAXAGE 1 become empty again."""
     with node.client() as client:
         client.pipeline(("XADD", stream, "*", "a", "b") for stream in SAMPLE * 3)
         wanted = [3 if stream in REMOVED else 1 if stream in CHANGED else 0 for stream in SAMPLE]

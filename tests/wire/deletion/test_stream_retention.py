@@ -1,4 +1,8 @@
-"""XCFGSET, and which groups hold back what ACKED would remove."""
+"""Tests XCFGSET, which gives one stream a retention by length or age, and the option ACKED of trims and erasures.
+
+With ACKED, an event is removed only when every consumer group that may deliver it has acknowledged it. That includes
+groups on virtual keys such as `$all`. XDELEX replies for each id with 1 (erased), 2 (a group still needs it) or -1 (no
+such event). The id `N-1` is version N. Only streams named `stream*`, as `name` is, may be deleted in."""
 
 import json
 

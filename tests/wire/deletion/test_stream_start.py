@@ -1,4 +1,7 @@
-"""The `start` of a read with STATE: a stream that has been empty is `deleted` only if all its events were erased."""
+"""Tests the field `start` of `ESCAN ... STATE`, which tells a reader why a stream's oldest events are missing.
+
+Once a stream has been empty, it is "deleted" if all its events were erased, and otherwise "trimmed". That stays so
+after new appends, compaction and restarts. TRIMS and ERASURES are the ways to empty a stream of two events."""
 
 import pytest
 from support import marks
@@ -38,7 +41,9 @@ def start_of(client, stream):
 
 
 def empty(client, stream, steps):
-    """An erasure's compaction takes trimmed events along if they have tags."""
+    """Appends two events, and empties the stream by these steps.
+
+    The marked event has a tag, because an erasure's compaction then also removes it if it was only trimmed."""
     assert commit(client, event(stream, "TAGS", "t", payload="<mark 1>"), event(stream)) == [0, 1]
     for command, *rest in steps:
         client.ok(command, stream, *rest)
@@ -79,7 +84,7 @@ def test_any_name_is_found_in_the_deletion_log(client, name, pattern):
 
 
 def test_the_deletions_of_other_streams_do_not_count(client, name):
-    """More of them follow than one chunk has, each with the same versions."""
+    """More deletions follow than the server reads in one chunk, and each names the same versions."""
     tag = f"{{{name}}}"
     empty(client, f"{tag}deleted", ERASURES["DEL"])
     empty(client, f"{tag}1", TRIMS["MAXLEN"])

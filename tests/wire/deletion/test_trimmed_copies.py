@@ -1,4 +1,9 @@
-"""A trimmed event that no read finds any more can't be erased. So no file may have it then."""
+"""Tests that once no read finds a trimmed event, no copy of it stays behind, because nobody could erase it any more.
+
+A trimmed event can still be found by its tag until compaction removes it from the log. It must then also leave the
+sorted runs (copies of sealed segments, ordered by stream), and the archive with its bucket's next erasure. Each of 300
+sessions has one event, with its number as a tag and as a "mark" in its payload, which `on_disk` finds in files. All
+other events have the mark KEPT."""
 
 from pathlib import Path
 
@@ -18,7 +23,7 @@ def note(stream, mark):
 
 
 def fill(client):
-    """The sessions take a tenth of the log: trimming them merges no run anew."""
+    """The sessions take only a tenth of the log, so that trimming them doesn't itself cause a new merge of the runs."""
     send(client, [note(f"session-{mark}", mark) for mark in range(300)])
     send(client, [note(f"order-{number}", KEPT) for number in range(3000)])
 

@@ -1,6 +1,9 @@
-"""The documents' examples that append, through a proxy that loses the first reply to each append. They must leave the
-same events as without it. A program must also print the same, if need be when it is run again; a command that a person
-types shows its error."""
+"""Runs the manual's examples that append through a proxy which loses the first reply to each append.
+
+The examples must leave the same events as without losses, which shows that their retries are idempotent. A program must
+also print its documented output, if need be in a later run. A command that a person types may show its error.
+`doc_tables.snippets` returns a page's code blocks, and `Page` runs ("plays") them with port 9090 mapped to the
+proxy."""
 
 import copy
 import json
@@ -19,19 +22,19 @@ from support.timing import DEADLINE_S
 
 APPEND = re.compile(r"xadd|em?append|ecommit", re.IGNORECASE)
 LOSSES_MAX = 12  # in each example: some append hundreds of times
-# These retry by themselves. A program in another language stops at the error.
+# Examples in these languages retry by themselves. A program in another language stops at the error.
 RETRYING = {"python"}
 ACCOUNTS = "examples/accounts/README.md"
 QUICK = {"docs/guides/transactions.md"}
 
 
 def is_played(snippet):
-    """The test's own node stands in for those that a page starts."""
+    """Whether the test runs this snippet. It skips those that start a node, because it has its own."""
     return not snippet.why_not and not re.search(r" &$", snippet.body, re.MULTILINE) and "psycopg" not in snippet.body
 
 
 def appends(snippet):
-    """At port 9090. `sierradb -d DIR` finds the node itself, and has tests of its own below."""
+    """Whether the snippet appends through port 9090. `sierradb -d DIR` bypasses the proxy, and is tested below."""
     lines = [line for line in snippet.body.splitlines() if "sierradb " not in line]
     uses_library = "guides/" in snippet.place and "NewEvent(" in snippet.body and ":9090" in snippet.body
     return is_played(snippet) and (uses_library or any(APPEND.search(line) or "bank.py" in line for line in lines))
@@ -46,7 +49,7 @@ def events_of(node):
 
 
 def play(document, folder, losses):
-    """Up to the last example that appends. Returns the events that it leaves."""
+    """Runs the page up to its last example that appends, and returns the stored events."""
     folder.mkdir()
     page, snippets = Page(folder), doc_tables.snippets(document)
     page.tool(folder / "tools" / "python3", sys.executable)
@@ -90,7 +93,7 @@ def test_examples(document, tmp_path):
 
 
 def test_loops_in_a_shell_have_idempotency_keys():
-    """These run against nodes of their own, some with TLS."""
+    """Those loops use nodes of their own, some with TLS. So only their text is checked."""
     loops = [(snippet.place, line) for document in doc_tables.DOCUMENTS for snippet in doc_tables.snippets(document)
              for line in re.findall(r"(?:until|while) .*; do", snippet.body) if APPEND.search(line)]
     assert loops and not [loop for loop in loops if not re.search("IDMP|IDEMPOTENCY_KEY", loop[1])]

@@ -1,4 +1,6 @@
-"""Debian's pip installs only into a virtual environment (PEP 668), and the manual's steps are for Debian."""
+"""Tests that each page of the documentation mentions a virtual environment before its first `pip install`.
+
+The manual's steps are for Debian, whose pip installs only into a virtual environment (PEP 668)."""
 
 import re
 from pathlib import Path

@@ -1,4 +1,6 @@
-"""The recipe of docs/reference/command-line.md#sql-over-events, with the export that the page prints before it."""
+"""Runs the DuckDB query of docs/reference/command-line.md#sql-over-events on the export that the page shows.
+
+`doc_tables.snippets` returns the page's code blocks. `page.run` runs one, and compares its output with the page's."""
 
 import fcntl
 import subprocess
@@ -15,7 +17,7 @@ DUCKDB_VERSION = "2.0.1"
 
 
 def install_duckdb() -> Path:
-    """Into a folder of its own: tests/requirements.txt would make the quick run download it."""
+    """Installs DuckDB into a folder of its own, because tests/requirements.txt would make the quick run download it."""
     folder = Path(ROOT, "build", f"duckdb-{DUCKDB_VERSION}-{sys.implementation.cache_tag}")
     folder.mkdir(parents=True, exist_ok=True)
     with open(folder / ".lock", "wb") as lock:  # the steps of a full run overlap

@@ -1,4 +1,7 @@
-"""The line for a restricted user in the libraries' reference allows what that page says, and no other stream."""
+"""Tests that the ACL line in docs/reference/libraries.md allows all that the Python library needs, and no other stream.
+
+That line defines the user `shop`, who works with the streams `order-*`. The test appends, decides with a snapshot, runs
+a worker, erases and projects as that user."""
 
 import re
 from collections.abc import Callable

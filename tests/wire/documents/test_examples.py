@@ -1,4 +1,7 @@
-"""examples/accounts: its own tests, and its page from the first command to the last."""
+"""Runs the example application examples/accounts and the programs in the guides against a real node.
+
+For the application, the tests run its own test suite, and every command of its README. `doc_tables.snippets` returns a
+page's code blocks, and `page.console` runs one and compares its output with the page's."""
 
 import os
 import subprocess

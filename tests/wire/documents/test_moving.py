@@ -1,5 +1,7 @@
-"""The programs in examples/moving bring events from other stores: all of them, once, in their order, with their times;
-also when they are run again."""
+"""Tests the exporters in examples/moving, which migrate events from Redis, PostgreSQL and KurrentDB.
+
+Each exporter prints JSON lines for `sierradb append`. All events must arrive once, in their order and with their times,
+also if the export is repeated. Redis and PostgreSQL are real local servers, and KurrentDB is a mock."""
 
 import contextlib
 import json
@@ -25,7 +27,9 @@ EVENT = ("event_name", "payload", "metadata", "timestamp")
 
 
 def move(node: Node, *program: str, renumbered: tuple[str, ...] = ()) -> str:
-    """What `program | sierradb append` prints. renumbered: the streams that the program must warn of."""
+    """Returns the output of `program | sierradb append`.
+
+    `renumbered` has the streams that don't begin at version 0 in the source, which the program must warn of."""
     printed = run(*program, text=False)
     notes = [line.partition(" begins at number ")[0] for line in printed.stderr.decode().splitlines()]
     assert (printed.returncode, notes) == (0, [f"# {stream!r}" for stream in renumbered]), printed.stderr
@@ -224,9 +228,10 @@ def test_postgresql_tags(node: Node, client: resp.Client, name: str, postgresql:
 
 @contextlib.contextmanager
 def kurrentdb(stored: list[tuple[int, str, int, str, bytes, bytes]], began_ms: int) -> Iterator[list[str]]:
-    """The exporter's command, with its client's library, and a server that answers one call as the real one does: the
-    real one isn't tried here. stored: (commit position, stream, number in it, type, data, metadata); an event is as
-    many milliseconds younger than `began_ms` as its position says."""
+    """Runs a mock of KurrentDB's Read call, and yields the exporter's command. No test uses a real KurrentDB.
+
+    The exporter uses the real client library. `stored` has rows of (commit position, stream, number in the stream,
+    type, data, metadata). An event's time is `began_ms` plus its position, in milliseconds."""
     pytest.importorskip("kurrentdbclient", reason="no library for KurrentDB: tests/requirements.txt has it")
     import grpc
     from kurrentdbclient.protos.v1 import streams_pb2, streams_pb2_grpc

@@ -1,4 +1,7 @@
-"""A request's cost doesn't grow with the backlog of other streams."""
+"""Tests that a trim or an erasure doesn't get slower with the pending events of other streams.
+
+A consumer group has 3000 unacknowledged events in streams of the partition key `busy`. The same 1000 commands run on a
+stream of another key, and then on one of that key. The second run must take less than five times the CPU time."""
 
 import pytest
 from support.bystanders import cpu_us_of

@@ -1,4 +1,11 @@
-"""Where schedules meet queues: trims with ACKED, erasures, and the appends that cancel them."""
+"""Tests delayed jobs in queues: how scheduled events interact with trims, erasures, retention and restores.
+
+An XADD with `delay` stores a "schedule", an event of the type `$scheduled`. When it is due, the node appends a "copy"
+with the real type, and only that goes to consumer groups. Any later append to the stream cancels or replaces a waiting
+schedule. ACKED must keep a schedule that waits, and an erasure must take a schedule and its copy together.
+
+The id `N-1` is version N. XDELEX replies for each id with 1 (erased) or 2 (still needed). Every job is tagged, so that
+`readable` finds it even after a trim."""
 
 import json
 import re
@@ -23,13 +30,13 @@ def node(start):
 
 @pytest.fixture
 def stream(name):
-    """With a category of its own."""
+    """An unused stream in a category of its own."""
     return name.replace("-", "") + "-1"
 
 
 @pytest.fixture(params=GROUPS)
 def skip(request, client, stream):
-    """Lets a group of each kind, or none, finish all that there is."""
+    """Creates a group of each kind, or none. Returns a function that makes it acknowledge all events so far."""
     if request.param is None:
         yield lambda: None
         return
@@ -45,7 +52,7 @@ def job(stream, payload="", *options, delay=None):
 
 
 def fire(client, stream, payload, *options):
-    """The ids of the schedule and of its copy."""
+    """Schedules a job without delay, and waits until it fires. Returns the ids of the schedule and its copy."""
     id = client.ok(*job(stream, payload, *options, delay=0)).decode()
     client.ok("XREAD", "BLOCK", 0, "STREAMS", stream, id)
     return id, f"{int(id[:-2]) + 1}-1"
@@ -56,7 +63,7 @@ def types(client, stream):
 
 
 def readable(client, stream):
-    """The payloads that are left, also of trimmed events."""
+    """Returns the payloads that aren't erased, including those of trimmed events."""
     return [fields["payload"].decode() for _, fields in entries(client.ok("XRANGE", f"$tag-{stream[:-2]}", "-", "+"))]
 
 
@@ -191,7 +198,8 @@ def test_the_log_warns_once_when_a_queue_loses_a_delayed_job(start, second):
 
 @pytest.mark.slow
 def test_status_names_a_schedule_that_waits_for_its_key(start):
-    """The key must be held before the schedule is due. A slow machine needs a longer delay for that."""
+    """A stuck transaction must lock the schedule's partition key before it is due. A slow machine needs a longer
+    delay."""
     assert any(waits_for_its_key(start, delay_ms) for delay_ms in (2500, 15_000, 60_000))
 
 

@@ -1,4 +1,8 @@
-"""A group's delays and leases are durations, whatever happens to the wall clock (docs/guides/groups.md)."""
+"""Tests that a consumer group's delays and leases are durations, which a jump of the wall clock doesn't change.
+
+A delivered event waits for redelivery in three ways: the backoff after XNACK, an explicit DELAY, or its lease. `begin`
+makes six groups, for each way on a stream and on a category. `clocks.advance` lets time pass for the node, and
+`clocks.jump` moves only its wall clock. docs/guides/groups.md has the contract."""
 
 import os
 import signal
@@ -15,7 +19,7 @@ CONFIG = {"bucket.count": 1, "segment.size_bytes": "128KiB"}
 
 
 def wait(client, way, key):
-    """The group's one event waits for WAIT_S from now on."""
+    """Creates a group whose only event will be delivered again in WAIT_S, and returns the group."""
     ms = WAIT_S * 1000
     group = Group(client, key, way).create(0, "BACKOFF", ms, ms, "LEASE", ms if way == "lease" else 100 * ms)
     [id] = group.ids()
@@ -75,6 +79,6 @@ def test_a_new_netd_takes_a_stored_position_that_is_ahead_of_its_clock(start, tm
     node.wait_child_replaced("netd", node.kill_child("netd"))
     with node.client() as client, node.client() as other:
         client.send("XGROUP", "CREATE", "$all", "late", position)
-        other.ok("PING")  # netd has read both
+        other.ok("PING")  # by now, netd has also read the XGROUP
         os.kill(bucket, signal.SIGCONT)
         assert client.reply() == b"OK"

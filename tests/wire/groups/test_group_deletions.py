@@ -1,4 +1,8 @@
-"""What trims keep for groups, and what becomes of pending events that go (docs/guides/groups.md)."""
+"""Tests which events a trim with ACKED keeps for consumer groups, and what happens to pending events that are deleted.
+
+A pending event is delivered but not acknowledged. It may be held by a consumer, delayed by XNACK, or parked (a dead
+letter). A deletion command acknowledges all of these. If an append's MAXLEN trims an event, its consumer keeps it until
+the group has PENDING_MAX events and needs the room. In the tables, `@` stands for the test's own category."""
 
 import pytest
 from support.groups import PARKED, Group
@@ -28,6 +32,7 @@ def add(client, stream, count=1, *options):
 
 
 def left(group, waiting=False):
+    """Returns the number of the group's pending and parked events. With `waiting`, undelivered ones count too."""
     figures = group.figures()
     return figures["pending"] + figures["parked"] + waiting * figures["lag"]
 

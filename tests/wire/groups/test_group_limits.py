@@ -1,4 +1,8 @@
-"""MAXDELIVERIES holds on every path, and parked events stop no stream group (docs/guides/groups.md)."""
+"""Tests that MAXDELIVERIES holds on every path of redelivery, and that parked events never block a group on a stream.
+
+An event that has used up its deliveries is "parked": it becomes a dead letter of the consumer PARKED. A group may have
+PENDING_MAX unacknowledged events. Parked ones count for that only in an "ordered" group, one on a `$` key.
+`group.ids()` reads once as the consumer ann, and `group.pending()` returns (id, consumer, deliveries)."""
 
 import pytest
 from support.groups import PARKED, Group, entries
@@ -8,6 +12,7 @@ from support.timing import now_ms, wait_until_ms
 HOUR_MS = 3_600_000
 PENDING_MAX = 20
 KEYS = ["{}-1", "$ce-{}"]
+# Each way to get a pending event delivered again. The functions return the ids that are delivered.
 AGAIN = {
     "history": lambda group, id: [got for got, _ in group.read("ann", start="0")],
     "read-claim": lambda group, id: [got for got, _, _ in group.claim("bob", 0)],

@@ -1,4 +1,9 @@
-"""A group's own settings, delays, filter and order, and where it begins."""
+"""Tests the settings of a single consumer group: lease, deliveries, backoff, delays, filter, order and start.
+
+An event is delivered again when its lease ends, and is "parked" as a dead letter after MAXDELIVERIES. A group on a `$`
+key is "ordered": it withholds an event while an earlier one of the same partition key (or stream, with ORDER STREAM) is
+pending. `group.ids()` reads once, by default as ann, and `group.pending()` returns (id, consumer, deliveries). In the
+tables, `@` stands for the test's own category."""
 
 import pytest
 from support import ids as keys

@@ -1,4 +1,11 @@
-"""A group never stands still in silence, and its figures count only what a consumer can get (docs/guides/groups.md)."""
+"""Tests that a consumer group never stalls silently, and that its counts include only what a consumer can get.
+
+A group on a `$` key keeps each stream's order. So an event that is "parked" (a dead letter, as after XNACK FATAL)
+blocks the later ones of its stream. These then count as lag, not as pending. docs/guides/groups.md has the contract.
+
+`Orders` is such a group, with streams in one partition. It names an event by its stream and version, as in `a0`. Its
+`pending()` returns (event, consumer, deliveries). `finish_orders` acknowledges events in one transaction with an
+append."""
 
 import pytest
 from shared.metrics import metrics_of

@@ -1,5 +1,10 @@
-"""The commands of consumer groups, as far as Redis can't say what they answer: keys with $, limits, waiting, rights.
-test_side_by_side.py has the groups of a stream, test_groups_ordered.py the rules of order."""
+"""Tests what consumer groups do beyond Redis: keys with `$`, limits, blocked reads, permissions and metrics.
+
+A group can read a stream, `$partition-N`, `$all`, a category (`$ce-NAME`) or an event type (`$et-NAME`). The last three
+span partitions, and their ids are `PARTITION-N`, where N is the sequence plus 1. One reply has events of only one
+bucket, so `read_all` repeats the read. PARKED is the consumer that has a group's dead letters.
+
+tests/wire/test_side_by_side.py compares groups on a stream with Redis, and test_groups_ordered.py tests their order."""
 
 import signal
 import socket
@@ -235,7 +240,7 @@ def test_an_approximate_limit_removes_nothing(either: Client, name: str) -> None
 
 @pytest.fixture(params=["{}-1", "$ce-{}", "$et-{}"])
 def group(client: Client, category: str, request: pytest.FixtureRequest) -> Group:
-    """It gets what `happen` appends."""
+    """A group of each kind. Each gets the events that `happen` appends."""
     return Group(client, request.param.format(category), category).create("$")
 
 
@@ -311,6 +316,7 @@ def test_an_answer_that_nobody_takes_is_given_back(node: Node, client: Client, n
 
 # --- rights ---
 
+# Each command, and whether it needs the permission to read its key, to write it, or both.
 RIGHTS = {
     "XGROUP CREATECONSUMER KEY g c": "W",
     "XGROUP SETID KEY g 0": "W",

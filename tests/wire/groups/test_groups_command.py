@@ -1,4 +1,8 @@
-"""`sierradb groups`: listing, showing, rewinding and deleting groups, and their parked events."""
+"""Tests `sierradb groups`, which lists, shows, rewinds and deletes consumer groups, and retries or skips parked events.
+
+A parked event is a dead letter. `parked_group(client, category, n)` makes the group `g` on a category of n streams,
+each with a parked event Paid and an event Sent that waits behind it. It returns the group and the parked ids.
+`job_queue(client, stream, n)` makes the group `g` on a stream with n unread events."""
 
 import json
 import signal

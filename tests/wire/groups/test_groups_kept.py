@@ -1,4 +1,8 @@
-"""What a group was told stays: through kills and restarts, lost files, a backup, a full disk, and an upgrade."""
+"""Tests that the state of consumer groups survives kills, lost files, a backup, a full disk and an upgrade.
+
+That state is stored in the log. The file `groups` beside a sealed segment is only a snapshot of it, which the node must
+rebuild if it is lost or corrupt. Most tests start a copy of the node `used`, and compare its groups' pending and parked
+(dead-lettered) events, and their next deliveries, with the original's."""
 
 import json
 import os
@@ -41,7 +45,7 @@ def work(client: Client, rounds: range) -> None:
 
 
 def state(node: Node) -> dict[str, object]:
-    """All of the groups but times, and consumers that hold nothing."""
+    """Returns the state of all groups, without times and without consumers that hold no event."""
     found: dict[str, object] = {}
     with node.client() as client:
         for group in (Group(client, key) for key in KEYS):
@@ -52,18 +56,18 @@ def state(node: Node) -> dict[str, object]:
 
 
 def what_follows(node: Node) -> list[list[str]]:
-    """The events that each group gives from now on."""
+    """Reads all that each group delivers from now on, and returns the ids."""
     with node.client() as client:
         return [sorted(id for id, _ in Group(client, key).read_all("later")) for key in KEYS]
 
 
 def groups_files(node: Node) -> list[Path]:
-    """Where those of the full segments belong."""
+    """Returns the paths of the sealed segments' snapshots, whether they exist or not."""
     return [Path(path).with_name("groups") for path in node.segments()[0][:-1]]
 
 
 class Used:
-    """A stopped node whose groups have worked through some segments, and copies of it."""
+    """A stopped node whose groups have worked through several segments. It makes and checks copies of itself."""
 
     def __init__(self, start: Callable[..., Node]) -> None:
         self.start, self.node = start, start(CONFIG)
@@ -166,7 +170,7 @@ def test_a_backup_has_the_groups(used: Used, start: Callable[..., Node], tmp_pat
 def test_a_backup_has_a_snapshot_after_a_corrupt_segment_without_one(
         used: Used, start: Callable[..., Node], tmp_path: Path) -> None:
     with used.copy() as node, start(CONFIG, wait=None) as restored:
-        for file in groups_files(node)[:-2]:  # as pruning leaves large ones
+        for file in groups_files(node)[:-2]:  # the node itself removes old snapshots if they are large
             file.unlink()
         flip_a_bit(Path(node.segments()[0][1]))
         node.start()
@@ -196,7 +200,7 @@ def test_no_event_is_lost_with_the_answer_of_a_killed_bucket(start: Callable[...
 
 @pytest.mark.slow
 def test_a_bucket_that_is_away(start: Callable[..., Node], tmp_path: Path) -> None:
-    """It keeps back only its own events, and a group that it has missed leaves none out in silence."""
+    """An unavailable bucket withholds only its own events. A group whose creation it missed reports an error."""
     with start({"bucket.count": 2}) as node:
         with node.client() as client:
             Group(client, "$all", "old").create()
@@ -216,7 +220,7 @@ def test_a_bucket_that_is_away(start: Callable[..., Node], tmp_path: Path) -> No
         with node.start().client() as client:
             assert len(Group(client, "$all", "old").read_all("c")) == 20 - reachable
             new = Group(client, "$all", "new")
-            # Any bucket may be asked first: one of the answers may have the events of that which has the group.
+            # Any bucket may be asked first, so one reply may have the events of the bucket that knows the group.
             replies = [client.cmd(*new.reading("c")) for _ in range(3)]
             refusals = [reply for reply in replies if isinstance(reply, Error)]
             assert None not in replies and len(refusals) >= 2
@@ -226,7 +230,7 @@ def test_a_bucket_that_is_away(start: Callable[..., Node], tmp_path: Path) -> No
 
 
 def test_a_full_disk(start: Callable[..., Node], tmp_path: Path) -> None:
-    """The bucket's files may have 2 MiB each. What a group can't store is refused, and what was answered stays."""
+    """A limit of 2 MiB per file fills the disk. A change that can't be stored is refused, and confirmed ones stay."""
     build = wrapped_build(build_dir(), str(tmp_path / "build"), 'trap "" XFSZ\nulimit -f 4096\nexec "$REAL" "$@"\n')
     with start({"bucket.count": 1, "segment.size_bytes": 4 << 20}, build=build) as node:
         with node.client() as client:

@@ -1,5 +1,12 @@
-"""Groups of keys with $: the order within a stream, leases, parked events; and XACK beside appends
-(docs/guides/groups.md)."""
+"""Tests consumer groups on `$` keys: the order within a stream, leases, parked events, and XACK in a transaction.
+
+Such a group withholds an event while an earlier reply's event of the same partition key is unacknowledged. An event is
+delivered again when its lease ends, and is "parked" as a dead letter after DELIVERIES attempts, the default. XNACK
+returns an event: FAIL counts the delivery, SILENT doesn't, and FATAL parks it. docs/guides/groups.md has the rules.
+
+`Orders` is such a group, with streams in one partition. It names an event by its stream and version, as in `a0`. Its
+`pending()` returns (event, consumer, deliveries). `finish_orders` acknowledges events in one transaction with an append
+for each, and returns None if that is aborted."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -189,7 +196,7 @@ def test_an_event_that_kills_its_workers_is_parked_alone(hasty: Node, leased: Or
     bad, answers, handled = events[37], [], []
 
     def work() -> bool:
-        """One worker's life."""
+        """Runs one worker until it gets the bad event, and "dies". Returns whether all work is done."""
         with hasty.client() as worker:
             group = Group(worker, leased.group.key, leased.name)
             while given := [fields["payload"].decode() for _, fields in group.read(f"worker-{len(answers)}")]:
@@ -210,7 +217,7 @@ def test_an_event_that_kills_its_workers_is_parked_alone(hasty: Node, leased: Or
 
 
 def handle(orders: Orders, bad: str) -> list[str]:
-    """A worker that fails at one event, until nothing is left for it. Returns all that it has tried."""
+    """Works until nothing is left, and fails at the event `bad`. Returns all events that it has tried."""
     tried = []
     while given := orders.read("c", "COUNT", 7).split():
         for at, event in enumerate(given):

@@ -1,4 +1,7 @@
-"""An XACK in a transaction over several keys counts, whatever happens to its event between prepare and commit."""
+"""Tests that an XACK in a two-phase commit takes effect, whatever happens to its event between prepare and commit.
+
+`held_transfer` commits one transfer from the stream SOURCE. It then keeps a second one, with the XACK added, prepared
+in bucket 0 until its block ends. Meanwhile the test returns, parks or claims the event."""
 
 import pytest
 from support.groups import Group

@@ -1,4 +1,7 @@
-"""The notes of `sierradb status` and `sierradb cluster status` on groups with parked events."""
+"""Tests the notes of `sierradb status` and `cluster status` on consumer groups with parked events (dead letters).
+
+`parked_group(client, category, n)` makes a group on that category with n parked events. A note is no problem: the
+node's state stays healthy."""
 
 from collections.abc import Callable
 
@@ -28,7 +31,7 @@ def test_a_note_comes_and_goes(start: Callable[..., Node]) -> None:
     node = start()
     with node.client() as client:
         Group(client, "$all", "healthy").create()
-        group, parked = parked_group(client, "order", 20, "bill\x1b ing")  # in all buckets
+        group, parked = parked_group(client, "order", 20, "bill\x1b ing")  # the 20 streams lie in all buckets
         expected = [note("bill\\x1b ing", "$ce-order", "20 parked events", "'$ce-order' $'bill\\x1b\\x20ing'")]
         wait_for("the note", lambda: notes(node, "status") == expected, every=0.1)
         assert lines(node, "cluster", "status")[-2:] == [*expected, "nothing is wrong"]
@@ -53,7 +56,7 @@ def test_every_node_of_a_cluster_names_the_group(make_cluster: Callable[..., Clu
     cluster.start()
     with cluster.nodes[0].client() as client:
         wait_for("groups", lambda: client.cmd("XGROUP", "CREATE", "$all", "first", "$") == b"OK", every=0.1)
-        parked_group(client, "order", 1)  # one node leads its bucket
+        parked_group(client, "order", 1)  # only one node leads the event's bucket
     expected = [note("g", "$ce-order", "1 parked event", "'$ce-order' g")]
     wait_for("the notes", lambda: all(notes(node, "cluster", "status") == expected for node in cluster.nodes))
     cluster.close()

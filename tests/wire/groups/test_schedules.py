@@ -1,4 +1,8 @@
-"""Scheduled events: XADD with delay or due."""
+"""Tests scheduled events, which XADD stores when it has the field `delay` or `due`.
+
+The "schedule" is stored at once, as an event of the type `$scheduled`. When it is due, the node appends a "copy" with
+the real type and the same content, but only if the schedule is still its stream's last event. Consumer groups get only
+the copy. The id `N-1` is version N."""
 
 import json
 
@@ -28,6 +32,7 @@ def types(client, stream):
 
 
 def after(client, stream, id):
+    """Waits for the stream's next event after this id, and returns its fields."""
     return entries_of(client.ok("XREAD", "BLOCK", 0, "STREAMS", stream, id))[0][1]
 
 
@@ -89,7 +94,7 @@ def test_groups_get_only_the_copy(client, name):
 
 
 def test_only_the_last_event_of_a_stream_counts(client, name):
-    """One partition key, so that the last schedule fires after all others would have."""
+    """All streams share a partition key, so the last schedule fires after all others would have."""
     cancelled, replaced, erased, deleted, trimmed, empty, retried, refused, last = (
         f"{kind}{{{name}}}" for kind in "cancelled replaced erased deleted trimmed empty retried refused last".split())
     for stream, end in ((cancelled, ("XADD", cancelled, "1-1", "event_name", "Paid")),
@@ -130,6 +135,7 @@ def test_operators_see_what_waits(node, client, name):
 
 @pytest.mark.slow
 def test_a_schedule_waits_for_a_held_key(start):
+    """During `held_transfer`, a stuck transaction locks the partition key of SOURCE."""
     with start() as node, node.client() as client:
         beside = f"deadline{{{SOURCE}}}"
         client.ok("XADD", beside, "*", "event_name", "Due", "due", due := now_ms() + 2500)

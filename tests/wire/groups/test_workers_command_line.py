@@ -1,4 +1,8 @@
-"""The command line with a group's settings and delays, scheduled events, and a stream's retention."""
+"""Tests how the command line shows a consumer group's settings and delays, scheduled events, and a stream's retention.
+
+A scheduled event is stored with the type `$scheduled` until it is due. A parked event is a group's dead letter.
+`job_queue(client, stream, n)` makes the group `g` on a stream with n unread events, and `show_group` returns the JSON
+of `sierradb groups show`. A position in the global order is milliseconds * 10**6 plus a counter."""
 
 import datetime
 import json

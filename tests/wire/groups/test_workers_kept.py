@@ -1,4 +1,7 @@
-"""Settings, delays, schedules and retention through kills, failover, growth, backups and compaction."""
+"""Tests that group settings, delays, schedules and retention survive kills, failover, growth, restores and compaction.
+
+A schedule is an event with a due time, at which the node appends a copy of it to its stream. Each must fire exactly
+once, and never early. All this state is in the log, and the files `groups` are only snapshots of it."""
 
 import json
 import os
@@ -18,12 +21,14 @@ SETTINGS = "LEASE", HOUR_MS, "MAXDELIVERIES", 7, "BACKOFF", 50, 900, "ORDER", "S
 
 
 def roll(client):
-    """Every bucket begins further segments."""
+    """Appends 1.6 MB, so that every bucket begins new segments."""
     client.pipeline([("XADD", f"filler-{n}", "*", "event_name", "E", "payload", "x" * 8000) for n in range(200)])
 
 
 class Work:
-    """A group with settings and a delayed event, and a stream with a retention."""
+    """Creates a group with settings and a delayed event, a stream with a retention, and a schedule for much later.
+
+    `check` asserts that all of these are still in effect."""
 
     def __init__(self, client):
         group = Group(client, "$ce-job").create(0, *SETTINGS)
@@ -48,7 +53,7 @@ class Work:
 
 
 def schedule(client, count, first_ms, every_ms, prefix="deadline"):
-    """Stream -> when it is due."""
+    """Schedules an event in each of `count` new streams. Returns each stream's due time."""
     due = {f"{prefix}-{n}": first_ms + n * every_ms for n in range(count)}
     replies = client.pipeline([("XADD", stream, "*", "event_name", "Due", "due", ms) for stream, ms in due.items()])
     assert replies == [b"0-1"] * count

@@ -1,4 +1,8 @@
-"""CLAIM, ACKED, XACKDEL, XDELEX and groups at a time. With Redis 8.8 or newer on the PATH, it is held to the same."""
+"""Tests the newer Redis options for workers: CLAIM, ACKED, XACKDEL, XDELEX, and a group that starts at a time.
+
+If Redis 8.8 or newer is on the PATH, every test also runs against it, which confirms the expected replies. XACKDEL and
+XDELEX reply for each id with 1 (deleted), 2 (a group still needs it) or -1 (not found). `group.claim` reads with CLAIM,
+and returns (id, idle ms, earlier deliveries)."""
 
 import pytest
 from support.groups import Group, entries_of
@@ -31,7 +35,7 @@ def fill(client, key, count):
 
 
 def stored(client, key):
-    """Without erased events, which Redis doesn't show."""
+    """Returns the stream's ids without those of erased events, which Redis doesn't show."""
     return [id.decode() for id, fields in client.ok("XRANGE", key, "-", "+") if fields[0] == b"n"]
 
 

@@ -1,4 +1,7 @@
-"""--check-config judges the files that a node reads as the node would, and the log says truly who is served."""
+"""Tests that --check-config judges the users file, the certificate and the data directory as a starting node would.
+
+The later tests cover the users file in a running node: the log's warnings about who is served, that a key pattern such
+as `~*-20` grants no key that begins with `$`, and that every ACL rule which Redis can print is accepted."""
 
 import os
 import subprocess
@@ -133,7 +136,7 @@ def test_a_pattern_for_streams_opens_no_key_of_the_server(start, tmp_path):
             assert len(as_dict(admin.ok("EFIND", 0, *words))["events"]) == 1, words
             assert as_dict(tenant.ok("EFIND", 0, *words))["events"] == [], words
         tenant.ok("EPSUB", 20, "FROM", 0, "MATCH", "*s")
-        assert next_stream(tenant) == b"carts"  # from history, behind the deletion
+        assert next_stream(tenant) == b"carts"  # a stored event, which follows the hidden record of the deletion
         admin.ok("XDEL", "order-17", "0-1")
         admin.ok("EAPPEND", "bills", "Sent", "PARTITION_KEY", as_dict(admin.ok("EAPPEND", own, "B"))["partition_key"])
         assert next_stream(tenant) == b"bills"

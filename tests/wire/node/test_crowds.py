@@ -1,5 +1,9 @@
-"""Thousands of clients at once, and somebody who never stops: nobody is refused by mistake, and the cluster stands.
-tests/bench/secure measures what others feel of it."""
+"""Tests that thousands of simultaneous logins, or a flood on the cluster port, refuse no client and disturb no cluster.
+
+`storm` logs in that many clients at once, and counts those that are answered and closed. `terms` returns the buckets'
+Raft terms. `flood` replays a node's recorded greeting to another node's cluster port. Meanwhile `netd_returns` restarts
+that node's network process, and waits until it has rejoined. tests/bench/secure measures the effect on other
+clients."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -14,7 +18,7 @@ from support.node import Node, sanitized
 
 @pytest.mark.slow
 def test_a_crowd_causes_no_election(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
-    """As after a restart, and all from one machine: nobody is taken for a stranger that only lingers."""
+    """All connect from one machine, as after a restart. None may be dropped as an idle unauthenticated connection."""
     cluster, certificate = make_cluster(), Certificate(tmp_path)
     for node in cluster.nodes:
         node.config.update(certificate.config, **{"network.password": "right"})

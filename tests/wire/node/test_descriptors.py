@@ -1,4 +1,6 @@
-"""A node lives within its limit of open files, and a lack of them is never taken for corruption."""
+"""Tests that a node stays within its limit of open files, and never mistakes a lack of descriptors for corruption.
+
+With SMALL_SEGMENTS, about four events fill a segment, and no cache keeps reads from opening the files."""
 
 import contextlib
 import re
@@ -29,7 +31,7 @@ def fill(node: Node, streams: range) -> None:
 
 
 def read_all(node: Node, streams: int, readers: int) -> None:
-    """The readers are in different segments at the same time."""
+    """Reads every stream. The readers are in different segments at any time, so many files are needed at once."""
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(node.client()) for _ in range(readers)]
         each = streams // readers

@@ -1,4 +1,7 @@
-"""The figures that a node keeps of its past: DIR/figures and /api/figures."""
+"""Tests the history of metrics ("figures") that a node keeps in DIR/figures, and serves at the console's /api/figures.
+
+The file has a fixed size. For each period (hour, day, week) it has "slots" with the totals of one interval, which is
+half an hour for the week. It also has "marks", notes of events such as restarts. `past.write` fakes such a file."""
 
 import contextlib
 import json
@@ -31,7 +34,7 @@ def figures(web: Web, period: str = "hour") -> dict:
 
 
 def measuring(port: int) -> Web:
-    """A sample has been taken since now, so there is one to compare the next one with."""
+    """Waits for a new sample, so that the next one has a baseline. Returns a client of the console."""
     wait_for("the console answers", lambda: console_is_ready(port))
     before = total(Web(port), "measured")
     wait_for("a sample", lambda: total(Web(port), "measured") > before, every=0.1)
@@ -47,7 +50,7 @@ def marks(web: Web) -> list[str]:
 
 
 def work(node: Node, web: Web, appends: int, reads: int) -> None:
-    """Returns when exactly so many more are counted."""
+    """Appends and reads, and waits until the totals have grown by exactly these numbers."""
     wanted = total(web, "appended") + appends, total(web, "read") + reads
     with node.client() as client:
         client.pipeline([("EAPPEND", f"s-{i}", "Stored", "PAYLOAD", "a private payload") for i in range(appends)])

@@ -1,5 +1,8 @@
-"""The states in which a node can't serve (docs/operate/troubleshooting.md): readiness, `cluster status` and the
-metrics that alerts use agree on each, and on its end."""
+"""Tests the states in which a node can't serve, or is at risk (docs/operate/troubleshooting.md).
+
+Each test causes a fault. Readiness, `cluster status` and the metrics for alerts must agree on it (`check_shown`), and
+on its end (`wait_well`). netd is the node's process for clients, and bucketd-N that of bucket N. `wrapped_build` starts
+the buckets' processes, or netd, through a shell script, which sets limits or makes the start fail."""
 
 import contextlib
 import json
@@ -24,7 +27,7 @@ WRONG_USERS = "usr shop on >secret\n"
 
 
 def cluster_status(node):
-    """In one line."""
+    """Returns the output of `cluster status` as one line."""
     return " ".join(node.cli("cluster", "status", "-d", node.dir, check=False).stdout.split())
 
 
@@ -33,7 +36,9 @@ def faults(node):
 
 
 def check_shown(node, waits_for, problem, fault=None):
-    """waits_for: None where the node stays ready."""
+    """Waits until `cluster status` names the problem, and checks readiness and the metric of faults.
+
+    `waits_for` is the reason why the node isn't ready, or None if it stays ready."""
     expected = [waits_for] if waits_for else []
     wait_for(f"cluster status says: {problem}", lambda: problem in cluster_status(node), every=0.05)
     wait_for(f"the node waits for {expected}",
@@ -193,7 +198,7 @@ def test_a_disk_that_completes_no_write(start, tmp_path, next_port):
 @pytest.mark.slow
 @pytest.mark.parametrize("size", [100, 3000, 30000])
 def test_the_transaction_that_meets_the_end_of_the_disk_holds_no_key(start, tmp_path, size):
-    """Only the bucket that it prepares in fills up."""
+    """Only the bucket of SOURCE fills up. That bucket prepares the transaction, and the one of TARGET commits it."""
     build = wrapped_build(build_dir(), str(tmp_path / "build"), 'trap "" XFSZ\nulimit -S -f 1024\nexec "$REAL" "$@"\n')
     node = start({"bucket.count": 2, "segment.size_bytes": 2 << 20, "network.request_timeout_ms": 20000}, build=build)
     with node.client() as client:
@@ -223,7 +228,7 @@ def test_a_node_is_ready_while_any_bucket_takes_appends(start):
 
 @pytest.mark.slow
 def test_an_idle_bucket_counts_no_slow_flush(start):
-    """The flush that follows an idle second took no part of that second."""
+    """The duration of a flush that follows an idle second doesn't include that second."""
     node = start({"bucket.count": 1})
     with node.client() as client:
         client.ok("EAPPEND", "s", "E")
@@ -266,7 +271,7 @@ def test_buckets_that_do_not_start(start, tmp_path):
 
 @pytest.mark.slow
 def test_a_bucket_that_starts_and_keeps_crashing(start):
-    """That takes more than one crash a second, which leaves no time to run `status` in between."""
+    """A crash loop needs more than one crash a second. So the test watches the log, as `status` would take too long."""
     node, killed = start({"bucket.count": 1}), []
 
     def crash():

@@ -1,4 +1,4 @@
-"""A refusal at a limit that can be configured names the key."""
+"""Tests that a refusal at a configurable limit names the configuration key that sets the limit."""
 
 import contextlib
 
@@ -43,7 +43,8 @@ def test_too_many_clients(start):
     """Client libraries compare the whole text of the refusal, so the log has the key."""
     node = start({"network.max_clients": 2})
     with contextlib.ExitStack() as stack:
-        replies = [stack.enter_context(node.client(None)).cmd("PING") for _ in range(21)]  # this machine gets 18
+        # with their reserve, local clients get 18
+        replies = [stack.enter_context(node.client(None)).cmd("PING") for _ in range(21)]
     assert replies[-1].text == "ERR max number of clients reached"
     wait_for("the warning", lambda: "network.max_clients" in node.log_text())
     assert node.log_text().count("clients.full") == 1

@@ -1,4 +1,7 @@
-"""Memory of all clients together: it has a bound, nobody else suffers from who uses it up, and it is given back."""
+"""Tests that netd, the process that serves clients, bounds the memory of all clients together, and gives it back.
+
+Clients that use up that memory must not harm the others. The tests measure netd's resident size. `memory_counts` is
+false under a sanitizer, whose own memory would hide it."""
 
 import contextlib
 import os
@@ -16,7 +19,7 @@ MIB = 1 << 20
 
 
 def begin_event(node: Node, stream: str, size: int = 8 * MIB) -> Client:
-    """All of an EAPPEND but for its last bytes, as far as the node takes it within two seconds."""
+    """Sends an EAPPEND without its last 100 bytes, or as much of it as the node takes in two seconds."""
     client = node.client(None)
     client.sock.settimeout(2.0)
     with contextlib.suppress(TimeoutError):
@@ -26,7 +29,7 @@ def begin_event(node: Node, stream: str, size: int = 8 * MIB) -> Client:
 
 @pytest.mark.slow
 def test_half_sent_commands_are_bounded(start, memory_counts, goal):
-    """Clients stop in the middle of large events; others go on with small and large ones."""
+    """Clients stop in the middle of large events, while another one still stores small and large ones."""
     node = start({"bucket.count": 1})
     netd = node.child("netd")
     before = process_rss(netd)
@@ -47,7 +50,7 @@ def test_half_sent_commands_are_bounded(start, memory_counts, goal):
 
 @pytest.mark.slow
 def test_large_events_of_many_clients_are_all_stored(start, memory_counts):
-    """More at a time than there is room for: they wait for each other, and nobody gets an error."""
+    """More events arrive at once than there is memory for. They wait for each other, and none is refused."""
     node = start({"bucket.count": 1})
     netd, most = node.child("netd"), 0
     before = process_rss(netd)
@@ -70,7 +73,7 @@ def test_large_events_of_many_clients_are_all_stored(start, memory_counts):
 
 @pytest.mark.slow
 def test_a_transaction_that_holds_up_others(start):
-    """It is kept until others need its memory; then EXEC stores nothing, and says so."""
+    """A queued transaction is kept until other clients need its memory. Then its EXEC stores nothing, and says so."""
     node = start({"bucket.count": 1})
     holders = [node.client(None) for _ in range(5)]
     for client in holders:
@@ -91,7 +94,7 @@ def test_a_transaction_that_holds_up_others(start):
 
 @pytest.mark.slow
 def test_unread_answers_are_bounded(start, memory_counts):
-    """40 clients send commands on and on and read nothing; another one is served as ever."""
+    """40 clients keep sending commands and read no reply. Another client is served as usual."""
     node = start({"bucket.count": 1})
     netd = node.child("netd")
     before = most = process_rss(netd)
@@ -103,7 +106,7 @@ def test_unread_answers_are_bounded(start, memory_counts):
     while left:
         writable = select.select([], list(left), [], 1.0)[1]
         if not writable:
-            break  # it reads no more, as it should
+            break  # the node has stopped reading, as it should
         for flood in writable:
             left[flood] -= flood.send(data)
             if left[flood] <= 0:
@@ -142,9 +145,9 @@ def test_filters_of_pipelined_reads_are_bounded(start, memory_counts, read):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("waits", [False, True])
-@pytest.mark.without_sanitizers  # they keep freed memory
+@pytest.mark.without_sanitizers  # sanitizers keep freed memory
 def test_memory_of_clients_that_left_is_given_back(start, waits):
-    """Most of it lies between what others still use."""
+    """Most of the freed memory lies between allocations that the remaining clients still use."""
     node = start({"bucket.count": 1})
     netd = node.child("netd")
     with node.client() as writer:
@@ -174,7 +177,7 @@ def page_faults(pid: int) -> int:
 
 
 def test_large_replies_use_the_same_memory_again(start, memory_counts):
-    """Each reply has some 100 pages. To get them from Linux anew would take a third of the time."""
+    """Each reply takes about 100 pages. Getting them from the kernel anew would take a third of the time."""
     node = start({"bucket.count": 1, "partition.count": 1})
     netd = node.child("netd")
     with node.client() as client:

@@ -1,4 +1,6 @@
-"""What docs/operate/production.md says a node needs: all processes together, under large and tiny events."""
+"""Tests the memory that docs/operate/production.md says a node needs, under both very large and very small events.
+
+The tests compare the peak resident size of all processes together, and of each bucket's process, with those limits."""
 
 import os
 import threading
@@ -14,11 +16,11 @@ MIB = 1 << 20
 CLIENTS = 24  # more than can send at a time
 SMALL = {"cache.capacity_bytes": 16 * MIB, "cache.index_capacity_bytes": 32 * MIB,
          "network.output_buffer_bytes": 16 * MIB, "network.request_timeout_ms": int(DEADLINE_S * 1000)}
-CACHES = 12 * MIB  # of one bucket
+CACHES = 12 * MIB  # one bucket's share of the two caches
 
 
 def large_events(node: Node, number: int, all_asked: threading.Barrier) -> None:
-    """Stored, and then asked for; nobody reads an answer before all have asked."""
+    """Stores a large event and requests it. No client reads its reply before all have sent their requests."""
     with node.client() as client:
         client.ok("EAPPEND", f"large-{number}", "E", "PAYLOAD", os.urandom(7 * MIB))
         client.send("ESCAN", f"large-{number}", "-", "+")
@@ -28,13 +30,13 @@ def large_events(node: Node, number: int, all_asked: threading.Barrier) -> None:
         assert client.reply() == b"PONG"
 
 
-@pytest.mark.without_sanitizers  # their own memory hides the node's
+@pytest.mark.without_sanitizers  # a sanitizer's own memory hides the node's
 def test_a_node_with_small_caches_needs_less_than_1_gib(start) -> None:
     node = start(SMALL)
     all_asked = threading.Barrier(CLIENTS)
     with ThreadPoolExecutor(CLIENTS) as pool:
         list(pool.map(lambda number: large_events(node, number, all_asked), range(CLIENTS)))
-    # Each begins a stream: nothing costs more memory for its size.
+    # Each event begins a new stream, which costs the most memory for its size.
     with node.client() as client:
         key = uuid.uuid4()  # one bucket gets them all
         for batch in range(20):
@@ -48,7 +50,7 @@ def test_a_node_with_small_caches_needs_less_than_1_gib(start) -> None:
 
 
 def at_once(node: Node, commands: list[tuple]) -> list:
-    """The replies; each command has a connection of its own."""
+    """Sends each command on a connection of its own, all at once. Returns the replies."""
     all_connected = threading.Barrier(len(commands))
 
     def ask(command: tuple):
@@ -89,9 +91,9 @@ def test_a_bucket_needs_no_more_for_many_readers_of_large_events(start, memory_c
     first = [payloads[:1]] * len(readers)
     check(80 * MIB, [("ESCAN", f"s-{n}", "-", "+", "PARTITION_KEY", key) for n in readers], own)
     check(80 * MIB, [("EGET", stored[n]["event_id"]) for n in readers], own)
-    # These keep one event while they wait for the next.
+    # Reads in the global order keep one event while they wait for the next.
     check(80 * MIB, [("XRANGE", "$all", "-", "+", "COUNT", 1)] * len(readers), first)
     check(80 * MIB, [("XREVRANGE", "$all", "+", "-", "COUNT", 2)] * len(readers), [payloads[:-3:-1]] * len(readers))
-    # These answers wait for their commit.
+    # A group's replies are kept until the delivery is committed.
     check(120 * MIB, [("XREADGROUP", "GROUP", f"g-{n}", "c", "COUNT", 1, "STREAMS", "$all", ">") for n in readers],
           first)

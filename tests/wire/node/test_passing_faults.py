@@ -1,4 +1,7 @@
-"""Background work that a passing fault of the disk has stopped goes on by itself, without a restart."""
+"""Tests that a node recovers by itself from temporary faults of its disk.
+
+A sealed segment needs its index before a background merge can copy it into a sorted "run". Until then, the metric
+uncovered_segments counts it. `disk.fill` makes the node's writes fail as on a full disk."""
 
 import shutil
 from pathlib import Path

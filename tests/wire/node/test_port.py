@@ -1,4 +1,6 @@
-"""The clients' port is the supervisor's: while netd is started again, new clients wait."""
+"""Tests that no client is refused while netd, the process that serves clients, restarts.
+
+The supervisor owns the listening socket, so new connections wait in its backlog until the next netd accepts them."""
 
 import socket
 import threading

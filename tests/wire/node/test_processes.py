@@ -1,4 +1,8 @@
-"""What a node does for its processes, and with what other programs leave to it."""
+"""Tests how the supervisor looks after a node's processes: netd for clients, one for each bucket, and webd for the
+console.
+
+It reaps orphans, restarts processes that crash or hang, and copes with replaced programs, a busy port, files of another
+user, and limits on descriptors and file sizes."""
 
 import contextlib
 import os
@@ -21,7 +25,7 @@ def zombies(parent: int) -> list[int]:
 
 
 def test_orphans_are_waited_for(start):
-    """As a container's first process a node inherits them; here from the shell whose place it takes."""
+    """As a container's first process, a node inherits orphans. Here it inherits them from the shell that execs it."""
     node = start({"bucket.count": 1}, prefix=["sh", "-c", 'for i in 1 2 3; do sleep 600 & done; exec "$@"', "sh"])
     orphans = [int(name) for name in os.listdir("/proc") if name.isdigit()
                and (process_stat(int(name)) or (0, 0))[1] == node.pid and node_program(int(name)) == "sleep"]
@@ -30,7 +34,7 @@ def test_orphans_are_waited_for(start):
     assert len(orphans) == 3
     wait_for("all have ended and were waited for", lambda: not any(process_stat(pid) for pid in orphans))
     assert not zombies(node.pid)
-    bucket = node.kill_child(0)  # its own are left to it
+    bucket = node.kill_child(0)  # the reaping of orphans must not swallow the exit of the node's own process
     wait_for("the next one", lambda: node.child(0) != bucket)
     assert node.log_text().count("event=process.ended") == 1
     node.stop()
@@ -46,7 +50,7 @@ def node_program(pid: int) -> str:
 
 @pytest.mark.slow
 def test_programs_can_be_replaced_while_they_run(start, next_port, tmp_path):
-    """As an upgrade does: what is started again is the version that the node began with."""
+    """An upgrade replaces the files. A restarted process must still be of the version that the node began with."""
     programs = {"netd": "netd", 0: "bucketd", "webd": "webd"}
     for folder, name in [("supervisor", "sierradb"), *((part, f"sierradb-{part}") for part in programs.values())]:
         (tmp_path / folder).mkdir()
@@ -67,7 +71,7 @@ def test_programs_can_be_replaced_while_they_run(start, next_port, tmp_path):
 
 
 def test_a_node_that_may_open_no_more_files(start):
-    """A process that ends can't be started again then; it is when that is over."""
+    """The supervisor can't restart a process while it lacks descriptors, but does so once it has them again."""
     node = start({"bucket.count": 1})
 
     def limit(files: int) -> None:
@@ -101,7 +105,7 @@ def test_a_console_comes_when_its_port_is_free(start):
 
 @pytest.mark.slow
 def test_processes_that_hang_are_shown_and_replaced(start, next_port):
-    """A bucket and the console in one node, netd in another."""
+    """In one node a bucket and the console hang, and in another netd does."""
     port = next_port()
     first = start({"bucket.count": 2, "http.address": f"127.0.0.1:{port}"})
     second = start({"bucket.count": 1})
@@ -111,7 +115,7 @@ def test_processes_that_hang_are_shown_and_replaced(start, next_port):
         with socket.create_connection(("127.0.0.1", port)):  # somebody wants the console
             signs = {"bucketd-1 doesn't answer", 'sierradb_problems{reason="process_down"} 1',
                      "its process on node 0 is silent"}
-            shown: set[str] = set()  # at some time: on a slow machine not all of them together
+            shown: set[str] = set()  # all signs seen so far: a slow machine never shows them together
 
             def look() -> bool:
                 shown.update(silent(first), (f"second {name}" for name in silent(second)))
@@ -141,7 +145,7 @@ def silent(node: Node) -> set[str]:
 
 @pytest.mark.slow
 def test_a_start_as_root_by_mistake(next_port):
-    """What it has made can't be opened by the node's own user: the next start says so, and what to do."""
+    """The node's own user can't open the files that root has made. The next start says so, and prints a remedy."""
     own = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
     if os.getuid() != 0 or subprocess.run([*own, "test", "-x", build_dir()], check=False).returncode != 0:
         pytest.skip("needs root, and a build that others may run")
@@ -170,7 +174,7 @@ def test_a_limit_on_the_size_of_files_is_a_full_disk(tmp_path, next_port):
     with Node(tmp_path / "data", next_port(), config, prefix=["prlimit", f"--fsize={20 << 20}"]) as node:
         with node.client() as client:
             client.ok("EAPPEND", "first", "Placed", "PAYLOAD", "before")
-        for limit in (20 << 20, 1 << 20):  # and then less than the log has already
+        for limit in (20 << 20, 1 << 20):  # the second limit is below the log's present size
             with node.client() as client:
                 refusal = append_until_refused(client)
                 assert refusal.code == "WRITEERR" and "disk full" in refusal.text, limit

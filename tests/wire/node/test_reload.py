@@ -1,5 +1,7 @@
-"""A node that starts again in place keeps its client ports open. Each test installs another program in place of the
-running one: a script that waits for the test, and so holds the node between its two lives."""
+"""Tests that a node which reloads (execs its program again on SIGUSR2) keeps its listening sockets open.
+
+Clients that connect meanwhile must wait, and be served afterwards. To act between the old and the new run, most tests
+replace the program with a script, which waits until the test releases it."""
 
 import os
 import signal
@@ -24,7 +26,7 @@ class Reloading:
         self.node = start({"bucket.count": 1} | config, build=build)
 
     def hold(self, command='exec $REAL "$@"'):
-        """Returns when the node has no process but the script, which runs this command after `release`."""
+        """Reloads the node, and returns once only the script runs. After `release`, the script runs `command`."""
         self.held.touch()
         os.unlink(self.node.binary)
         with open(self.node.binary, "w", encoding="utf-8") as file:
@@ -128,7 +130,7 @@ def test_reloads_keep_the_same_sockets_and_leak_none(start, next_port):
                                "http.address": f"127.0.0.1:{next_port()}"}))
 
     def sockets():
-        """netd and the bucket are ready, so they have closed what isn't theirs."""
+        """netd and the bucket are ready, so they have closed the inherited sockets that they don't need."""
         return [listeners(pid) for pid in (node.pid, node.child("netd"), node.child(0))]
 
     before, files = sockets(), len(os.listdir(f"/proc/{node.pid}/fd"))
@@ -222,7 +224,7 @@ def test_a_stop_during_a_reload_ends_the_node(start):
 
 @pytest.mark.slow
 def test_a_listening_socket_of_the_parent_is_not_adopted(start):
-    """Only the mark of a reload makes it the node's."""
+    """The node adopts an inherited socket only if a reload has marked it."""
     opens = ("import os, socket, sys; sock = socket.create_server(('127.0.0.1', int(sys.argv[1])));"
              "sock.set_inheritable(True); print('parent', os.fstat(sock.fileno()).st_ino, flush=True);"
              "os.execv(sys.argv[2], sys.argv[2:])")

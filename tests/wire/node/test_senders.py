@@ -1,4 +1,7 @@
-"""With 3 processors or more, threads send what netd answers. Its clients notice nothing of them."""
+"""Tests the sender threads, to which netd (the process for clients) hands its replies when it has 3 or more CPUs.
+
+Clients must notice no difference: each gets its own replies, complete and in order, with or without TLS. `build_for`
+makes a node believe that it has a given number of CPUs."""
 
 import contextlib
 import os
@@ -39,7 +42,7 @@ def node(start_with: Callable[[int], Node]) -> Node:
 
 @pytest.fixture
 def clients(node: Node, certificate: Certificate) -> Iterator[list[Client]]:
-    """Every third one with TLS."""
+    """Connections to the node, of which every third uses TLS."""
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(node.client() if number % 3 else Secure(node, certificate))
                    for number in range(CLIENTS)]
@@ -49,7 +52,7 @@ def clients(node: Node, certificate: Certificate) -> Iterator[list[Client]]:
 
 
 def senders(node: Node) -> list[Path]:
-    """The threads that send, in /proc."""
+    """Returns the /proc directories of netd's sender threads."""
     threads = Path(f"/proc/{node.child('netd')}/task").iterdir()
     return [thread for thread in threads if (thread / "comm").read_text() == "sender\n"]
 
@@ -59,7 +62,7 @@ def worked_ns(node: Node) -> int:
 
 
 def ask_at_once(node: Node, clients: list[Client], commands: list[tuple]) -> None:
-    """netd finds all of them in one turn."""
+    """Sends the commands while netd is paused, so that it finds them all in one iteration of its event loop."""
     netd = node.child("netd")
     freeze(netd)
     try:
@@ -71,7 +74,7 @@ def ask_at_once(node: Node, clients: list[Client], commands: list[tuple]) -> Non
 
 @pytest.mark.slow
 def test_how_many(start_with: Callable[[int], Node]) -> None:
-    """They have given up the same rights as netd."""
+    """The threads must also have the same capabilities and sandbox as netd itself."""
     def rights(thread: Path) -> list[str]:
         return [line for line in (thread / "status").read_text().splitlines()
                 if line.startswith(("Cap", "NoNewPrivs", "Seccomp"))]
@@ -102,7 +105,7 @@ def test_everybody_gets_their_own_answers(node: Node, clients: list[Client]) -> 
 
 @pytest.mark.slow
 def test_those_who_leave_or_dont_read(node: Node, clients: list[Client]) -> None:
-    """Their answers are longer than what a socket takes."""
+    """The replies are longer than a socket's buffer."""
     payload = os.urandom(1 << 20)
     with node.client() as other:
         for _ in range(8):

@@ -1,4 +1,6 @@
-"""What a node tells a service manager such as systemd, which is played by a datagram socket."""
+"""Tests the sd_notify messages that a node sends to a service manager such as systemd, and its unit file.
+
+A datagram socket plays the manager. `wrapped_build` starts the bucket's process through a script that can delay it."""
 
 import configparser
 import os

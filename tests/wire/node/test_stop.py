@@ -1,4 +1,5 @@
-"""A clean stop finishes what is in work, and waits for nobody who waits himself."""
+"""Tests that a clean stop isn't delayed by clients that block, subscribe or don't read, and that a blocked reader
+resumes after a restart."""
 
 import select
 import threading
@@ -27,7 +28,7 @@ def follow(node: Node) -> Client:
 
 
 def read_nothing(node: Node) -> Client:
-    """30 MB are asked for, of which nothing is read."""
+    """Returns a client that has requested 30 MB twice, and reads none of it."""
     with node.client() as writer:
         writer.pipeline([("XADD", "big", "*", "event_name", "Big", "payload", b"x" * 1_000_000)] * 30)
     client = node.client(rcvbuf=65536)
@@ -52,7 +53,7 @@ def test_who_waits_delays_no_stop(start, client):
 
 
 def test_a_waiting_reader_goes_on_behind_a_restart(start):
-    """An ordinary client asks again as its library does, and gets the next event."""
+    """redis-py repeats its blocked read after the restart, and gets the next event."""
     node = start({"bucket.count": 1})
     news = []
 

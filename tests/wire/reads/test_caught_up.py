@@ -1,4 +1,9 @@
-"""CAUGHTUP in ESUB and EPSUB: one push, after all that was stored when the subscription began."""
+"""Tests the option CAUGHTUP of the subscriptions ESUB and EPSUB.
+
+It requests exactly one push `caughtup`, the "notice". That must follow all events that were stored when the
+subscription began, and later appends must not hold it up. WINDOW limits the events that may be pushed without an EACK,
+but the notice takes no place in it. KINDS are the sources of a subscription; the last four are read in the global
+order."""
 
 import threading
 from collections.abc import Callable, Iterator
@@ -31,7 +36,7 @@ class Source:
         self.last: dict[str, Any] = {}
 
     def append(self, count: int, event_type: str = "") -> list[bytes]:
-        """The events' ids."""
+        """Appends events, and returns their ids."""
         command = "EAPPEND", self.stream, event_type or self.name, "TAGS", self.name
         replies = [as_dict(reply) for reply in self.client.pipeline([command] * count)]
         self.last = replies[-1] if replies else self.last
@@ -70,7 +75,7 @@ def subscribe(client: Client, *words: object) -> bytes:
 
 
 def until_caught_up(client: Client, subscription: bytes, ack: bool = False) -> list[Any]:
-    """The pushes before the notice."""
+    """Returns the pushes that precede the notice."""
     pushes = []
     while (push := client.push())[0] != b"caughtup":
         pushes.append(push)
@@ -85,7 +90,7 @@ def event_ids(pushes: list[Any]) -> list[bytes]:
 
 
 def next_events(client: Client, count: int) -> list[bytes]:
-    """No notice comes before them, or directly after them."""
+    """Returns the ids of the next events, and asserts that no notice comes before or directly after them."""
     pushes: list[Any] = []
     while len(event_ids(pushes)) < count:
         pushes.append(client.push())
@@ -199,7 +204,7 @@ def test_before_from_the_word_is_a_stream_or_an_error(client: Client, reader: Cl
 @pytest.mark.slow
 @pytest.mark.parametrize("words", [("EPSUB", "*"), ("ESUB", "$all")], ids=["partitions", "all"])
 def test_writers_do_not_delay_the_notice(start: Start, words: Words) -> None:
-    """They are much faster than the subscriber, which therefore never reaches the live events."""
+    """The writer is much faster than the subscriber, which therefore never reaches the live events."""
     node, done = start(), threading.Event()
 
     def write() -> None:
@@ -245,7 +250,7 @@ def test_the_word_needs_no_permission_unless_it_is_a_stream(start: Start, tmp_pa
 
 @pytest.mark.slow
 def test_a_follower_waits_for_what_was_acknowledged(tmp_path: Path, next_port: Callable[[], int]) -> None:
-    """A follower hears of a commit after the client does."""
+    """A follower learns of a commit later than the client does, but the notice must still cover that commit."""
     ports = [next_port() for _ in range(6)]
     cluster = Cluster(str(tmp_path), ports[:3], ports[3:], "")
     try:

@@ -1,4 +1,9 @@
-"""What projections ask of ESCAN: AFTER, DELETIONS, WHOLE and READER (docs/reference/commits.md)."""
+"""Tests the options of ESCAN for projections, and that their checkpoints notice a restore (docs/reference/commits.md).
+
+AFTER resumes at a checkpoint, `POSITION@HISTORY`. DELETIONS adds the records of deletions, WHOLE never splits a
+transaction between pages, and READER shows the reader's lag under a name. Each restore begins a new history, and the
+store's "lineage" records up to which position it shares the earlier ones. A checkpoint beyond that `shared` position is
+refused with that position, and one of an unrelated store with 0."""
 
 import collections
 import json
@@ -38,6 +43,7 @@ def pages(client, key, *options, after=0):
 
 
 def told(row):
+    """Returns an event's stream, or the type and the streams of a deletion."""
     if row["stream_id"] != b"$deletions":
         return row["stream_id"].decode()
     assert row["payload"] == b""
@@ -131,7 +137,7 @@ def test_mistakes_are_named(client):
 
 
 def advance(node):
-    """Appends to each bucket, and returns the checkpoint behind that."""
+    """Appends to each bucket, and returns the checkpoint after those events."""
     with node.client() as client:
         for stream in in_each_bucket(client, "s"):
             commit(client, event(stream, payload="payload"))
@@ -143,7 +149,7 @@ def position(checkpoint):
 
 
 def verdicts(node, *checkpoints):
-    """For each, None or the position with which it is refused."""
+    """Returns None for each checkpoint that is accepted, and otherwise the position in the error."""
     with node.client() as client:
         replies = [client.cmd("ESCAN", "$all", "-", "+", "AFTER", checkpoint) for checkpoint in checkpoints]
     return [int(reply.split()[1]) if isinstance(reply, Error) else None for reply in replies]
@@ -177,7 +183,8 @@ def test_checkpoints_through_two_restores(start, back_up, restore):
     second = restore(backup)
     assert second.shared == position(cut)
     with second.client() as client:
-        assert list(pages(client, "$all"))[-1]["checkpoint"] == cut  # of the oldest history that has it
+        # a checkpoint names the oldest history that has its position
+        assert list(pages(client, "$all"))[-1]["checkpoint"] == cut
     later = advance(second)
     assert verdicts(second, early, cut, later, position(later)) == [None] * 4
     assert verdicts(second, lost, position(lost)) == [position(cut)] * 2 and verdicts(node, later) == [0]
@@ -226,7 +233,7 @@ def test_a_truncated_bucket_bounds_what_is_shared(start, back_up, restore, bucke
 
 
 def first_commits(node):
-    """They leave bucket 0 empty, whose log is to hold the lineage."""
+    """Appends to all buckets but 0, whose log will store the lineage. Returns the position after that."""
     with node.client() as client:
         for stream in in_each_bucket(client, "s")[1:]:
             commit(client, event(stream))

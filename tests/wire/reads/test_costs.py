@@ -1,4 +1,7 @@
-"""Readers cost nothing for the events of others, and miss none of their own. tests/bench/order has the figures."""
+"""Tests that readers cost nothing for events that they don't want, miss none that they do, and use bounded memory.
+
+The tests of cost compare the node's CPU time (`cpu_us_of`) with and without the unrelated readers or events.
+"Bystanders" are readers that wait for events which never come. tests/bench/order has the measurements."""
 
 import contextlib
 from collections.abc import Callable
@@ -12,7 +15,7 @@ from support.resp import Client, Error, encode
 
 KEY = "00000000-0000-4000-8000-000000000000"  # of partition 0
 READERS = 2000
-# The first event has passed each of these, and is the checkpoint.
+# Reads that each match the event of `append_rare`, but exclude the first such event, which is their checkpoint.
 POLLS = {
     "XREAD $ce-": "XREAD STREAMS $ce-rare {id}",
     "XREAD BLOCK": "XREAD BLOCK 1 STREAMS $ce-rare {id}",
@@ -44,7 +47,7 @@ def test_an_append_costs_little_for_other_readers(start: Callable[..., Node], ki
 
 
 def append_rare(client: Client) -> dict[str, object]:
-    """Returns the checkpoints behind it."""
+    """Appends the rare event, and returns the checkpoints after it in each form that POLLS needs."""
     stream = f"{{{KEY}}}rare-rare"
     client.ok("XADD", stream, "*", "event_name", "Rare", "tags", "rare,both")
     entry_id = client.ok("XREVRANGE", "$all", "+", "-", "COUNT", 1)[0][0]
@@ -59,7 +62,7 @@ def append_others(client: Client, count: int) -> None:
 
 
 def poll(node: Node, words: list[str]) -> int:
-    """On a new connection; returns how many events come."""
+    """Runs a read on a new connection, and returns the number of rare events in its reply."""
     with node.client() as client:
         return repr(client.ok(*words)).count("'Rare'")
 

@@ -1,4 +1,8 @@
-"""MATCH and EVENT: what EPSCAN, EPSUB and ESUB pass over, and the positions that they tell meanwhile."""
+"""Tests the filters MATCH (stream patterns) and EVENT (event types) of EPSCAN, EPSUB and ESUB.
+
+A filtered reader must be able to resume after the events that were skipped. So a scan returns `next`, and a
+subscription pushes its "position", at most once a second. Here that is the next sequence of the partition, or the next
+version of the stream. The tests write to partition 7, which lies in bucket 3."""
 
 import random
 import threading
@@ -15,7 +19,7 @@ from support.timing import DEADLINE_S
 
 
 class Partition:
-    """Partition 7 from its end on, and what a test stores there: (stream, name of the event)."""
+    """Appends to partition 7, and remembers each (stream, event type). `begin` and `end` bound their sequences."""
 
     key = str(ids.key_for_partition(7))
 
@@ -38,7 +42,7 @@ class Partition:
 
 
 def scan(client: Client, *args: object) -> tuple[bool, int | None, list[int]]:
-    """has_more, next, and the events' sequences."""
+    """Scans partition 7. Returns has_more, next, and the events' sequences."""
     reply = as_dict(client.ok("EPSCAN", 7, *args))
     assert list(reply) == ["has_more", "next", "events"]
     return bool(reply["has_more"]), reply["next"], [as_dict(event)["partition_sequence"] for event in reply["events"]]
@@ -74,7 +78,7 @@ def test_a_scan_answers_what_passes(node: Node, shop: Partition, protocol: int) 
 
 
 def test_fields_and_filters(client: Client, shop: Partition) -> None:
-    """The stream is looked at, even where nobody asks for it."""
+    """MATCH works even if FIELDS leaves out the stream's name."""
     reply = as_dict(client.ok("EPSCAN", 7, shop.begin, "+", "MATCH", "order-*", "COUNT", 2, "FIELDS", 1, "event_name"))
     assert reply["events"] == [[b"ItemAdded"], [b"Seen"]]
     assert reply["next"] == shop.begin + 4 and reply["has_more"]
@@ -119,7 +123,7 @@ def test_a_blocked_scan_waits_for_one_that_passes(node: Node, client: Client, pa
         assert reply["next"] == begin + 6 and not reply["has_more"]
 
         def position_at_the_end_of_the_wait() -> bool:
-            """False: the appends may have come too late for this try."""
+            """Returns False if the appends may have come too late for this try."""
             started = time.monotonic()
             reader.send("EPSCAN", 7, partition.end, "+", "BLOCK", 500, "EVENT", 1, "ItemAdded")
             partition.append(client, *[("order-1", "Paid")] * 5)
@@ -129,7 +133,7 @@ def test_a_blocked_scan_waits_for_one_that_passes(node: Node, client: Client, pa
             return reply["next"] == partition.end
 
         wait_for("a position that has moved on without an event", position_at_the_end_of_the_wait)
-        # A range that is full of others can't get one any more.
+        # A range that is already full of other events can't get a match any more, so the scan doesn't block.
         assert scan(reader, begin, begin + 4, "BLOCK", 0, "MATCH", "cart-*") == (False, begin + 5, [])
 
 
@@ -172,7 +176,7 @@ def test_the_largest_filter(client: Client, shop: Partition) -> None:
 
 @pytest.mark.slow
 def test_much_is_passed_over(start: Callable[..., Node]) -> None:
-    """More than one question to the bucket may look at."""
+    """The scan skips more events than one request to the bucket may examine."""
     node = start({"segment.size_bytes": 1 << 20})
     with node.client() as client:
         partition = Partition(client)
@@ -182,7 +186,7 @@ def test_much_is_passed_over(start: Callable[..., Node]) -> None:
 
 
 class Follower:
-    """A program that keeps its position: from where it would go on after an interruption."""
+    """A subscriber of partition 7. `at` is the sequence from which it would resume, and `got` has those received."""
 
     def __init__(self, client: Client, partition: Partition, *options: object, at: int | None = None) -> None:
         self.client, self.at = client, partition.begin if at is None else at
@@ -212,7 +216,7 @@ class Follower:
 @pytest.mark.slow
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_a_subscriber_gets_what_passes_and_its_position(node: Node, shop: Partition, protocol: int) -> None:
-    """History, then live events."""
+    """The subscriber gets stored events first, and then live ones."""
     with node.client(protocol) as reader, node.client() as writer:
         started = time.monotonic()
         follower = Follower(reader, shop, "MATCH", "cart-*", "EVENT", 2, "Paid", "ItemAdded", "WINDOW", 10)
@@ -221,7 +225,7 @@ def test_a_subscriber_gets_what_passes_and_its_position(node: Node, shop: Partit
         follower.read_to(shop.end)
         assert follower.got == shop.wanted("Paid", "ItemAdded", prefix="cart")
         assert 1 <= follower.positions <= 1 + time.monotonic() - started
-        assert reader.silent(1.2)  # nothing happens: there is nothing to tell
+        assert reader.silent(1.2)  # without new events, no position is pushed
 
 
 def test_without_a_filter_there_are_no_positions(client: Client, shop: Partition) -> None:
@@ -231,7 +235,7 @@ def test_without_a_filter_there_are_no_positions(client: Client, shop: Partition
 
 
 def test_positions_of_streams(client: Client, name: str) -> None:
-    """They are versions, as FROM MAP takes them."""
+    """A stream's position is a version, as FROM MAP takes it."""
     for event_name in ["Placed", "Paid", "Seen", "Seen"]:
         client.ok("EAPPEND", name, event_name)
     subscription = client.ok("ESUB", name, "FROM", 0, "EVENT", 1, "Paid").decode()
@@ -257,7 +261,8 @@ FILTERS = [
     ("shop", ("MATCH", "cart-*", "MATCH", "order-*", "EVENT", 1, "Paid"), True),
     ("shop", (), False),
     ("shop", ("EVENT", 1, "Paid"), False),
-    ("shop", ("MATCH", "cart-1*"), False),  # letter for letter, or nobody could say what is in it
+    # a pattern must be literally one of the user's own; a narrower one isn't recognised
+    ("shop", ("MATCH", "cart-1*"), False),
     ("shop", ("MATCH", "cart-*", "MATCH", "*"), False),
     ("shop", ("MATCH", "log-*"), False),
     ("all", ("MATCH", "anything"), True),
@@ -268,7 +273,7 @@ FILTERS = [
 
 @pytest.mark.slow
 def test_rights_to_streams_are_enough(start: Callable[..., Node], tmp_path: Path) -> None:
-    """Where each pattern is one that the user may read."""
+    """A user may read a partition with MATCH, if each pattern is one that the user may read."""
     users = Users(start, tmp_path, USERS)
     streams = ["cart-1", "order-1", "log-1", "secret"]
     with users.client() as writer:
@@ -297,7 +302,7 @@ def test_rights_to_streams_are_enough(start: Callable[..., Node], tmp_path: Path
 
 @pytest.mark.slow
 def test_positions_outlive_lost_processes(start: Callable[..., Node]) -> None:
-    """A bucket's process is killed again and again, the reader loses its connection, and goes on from its position."""
+    """The bucket's process is killed repeatedly, and the reader reconnects and resumes from its position."""
     node = start({"segment.size_bytes": 131072})
     chance, enough = random.Random(5), threading.Event()
     with node.client() as writer:
@@ -322,7 +327,7 @@ def test_positions_outlive_lost_processes(start: Callable[..., Node]) -> None:
                 got, at = got + follower.got, follower.at
         enough.set()
         thread.join()
-        # The last event is passed over: only a position leads to the end.
+        # The filter skips the last event, so only a position push gets the reader to the end.
         partition.append(writer, ("order-1", "Paid"))
         with node.client() as client:
             follower = Follower(client, partition, *options, at=at)

@@ -1,4 +1,8 @@
-"""EFIND, ESTREAMS and ENAMES against a list of what was stored: docs/reference/commands.md, "Searching"."""
+"""Tests the searches EFIND (events), ESTREAMS (streams) and ENAMES (event types) against a list of what was stored.
+
+Each reply is a page with a cursor, which is 0 at the start and at the end. Results come newest first. A sealed segment
+has a "names file", name.nidx, which summarises its event types, and an index of tags, tag.tidx. With those a search
+need not read the segment. docs/reference/commands.md has the contract, under "Searching"."""
 
 import contextlib
 import glob
@@ -34,7 +38,7 @@ class Stored(NamedTuple):
 
 
 def store(client: Client, count: int, seed: int = 1) -> list[Stored]:
-    """Each a millisecond after the one before. Some are compressed, and a few have a rare name."""
+    """Stores events a millisecond apart, and returns them. Some are compressed, and a few have the type Rare."""
     chance, versions, events = random.Random(seed), Counter[str](), []
     for i in range(count):
         stream = f"{chance.choice(('order', 'cart'))}-{chance.randrange(150)}"
@@ -60,7 +64,7 @@ def pages(client: Client, command: str, *args: object) -> Iterator[list]:
 
 
 def found(client: Client, *args: object) -> list[int]:
-    """The times of all events that are found, which tell them apart."""
+    """Returns the timestamps of all events that EFIND finds. A timestamp identifies its event."""
     return [row[0] for page in pages(client, "EFIND", *args, "FIELDS", 1, "timestamp") for row in page]
 
 
@@ -83,7 +87,7 @@ def latest(events: list[Stored]) -> list[tuple[str, int, str, int]]:
 
 
 def names(client: Client, *args: object) -> dict[str, tuple[int, int, int, int]]:
-    """Of each: events, bytes, first time, last time."""
+    """Returns (events, bytes, first time, last time) of each event type, summed over all pages of ENAMES."""
     sums: dict[str, tuple[int, int, int, int]] = {}
     for page in pages(client, "ENAMES", *args):
         for name, events, size, first, last in (as_dict(row).values() for row in page):
@@ -163,7 +167,7 @@ def test_names_from_files_are_those_from_reading(shop: tuple[Node, list[Stored]]
 
 @pytest.mark.slow
 def test_sealed_segments_are_not_read_for_names_and_times(start: Callable[..., Node]) -> None:
-    """Their events are overwritten here, so whoever reads them fails."""
+    """A sealed segment's events are overwritten, so any search that reads them fails."""
     node = start({**SMALL, "bucket.count": 1, "segment.scrub_bytes_per_s": 0})
     with node.client() as client:
         events = store(client, 4000)
@@ -181,7 +185,7 @@ def test_sealed_segments_are_not_read_for_names_and_times(start: Callable[..., N
 
 @pytest.mark.slow
 def test_tags_are_found_by_their_index(start: Callable[..., Node]) -> None:
-    """Events without the rare tag are overwritten in the end, so whoever reads them fails."""
+    """Events without the rare tag are overwritten at the end, so any search that reads them fails."""
     node = start({**SMALL, "bucket.count": 1, "segment.scrub_bytes_per_s": 0})
     divisors = (1, 2, 7, 300, 1499)
     with node.client() as client:
@@ -232,7 +236,7 @@ def test_lost_index_files(start: Callable[..., Node]) -> None:
 
 @pytest.mark.slow
 def test_odd_events(start: Callable[..., Node]) -> None:
-    """None; then large ones, more names than a segment's file holds, keys of their own, and times out of order."""
+    """An empty store; then more types than a names file holds, unordered times, large events and an explicit key."""
     node = start({"bucket.count": 2, "segment.size_bytes": 4 << 20})
     with node.client() as client:
         for command, key in ("EFIND", "events"), ("ESTREAMS", "streams"), ("ENAMES", "names"):
@@ -277,7 +281,7 @@ def test_many_at_once_and_clients_that_leave(shop: tuple[Node, list[Stored]]) ->
             stack.enter_context(node.client()).send("EFIND", 0, "TEXT", "nothing has this")
     with node.client() as client:
         replies = client.pipeline([("EFIND", 0, "COUNT", 1, "FIELDS", 1, "timestamp")] * 600)
-    # One that has waited for long answers without events.
+    # A search that has waited long in the queue replies without events.
     assert {tuple(row[0] for row in reply["events"]) for reply in replies} <= {(), (events[-1].ms,)}
 
 
@@ -317,7 +321,7 @@ def test_users_find_what_they_may_read(start: Callable[..., Node], tmp_path: Pat
         assert found(client) == newest_first(orders) and found(client, "MATCH", "cart-*") == []
         assert streams(client) == latest(orders)
         assert_counted(client, orders)
-        # Not even the cursor tells that others have this text.
+        # Not even the cursor reveals that other streams have this text.
         assert list(pages(client, "EFIND", "TEXT", "hidden", "COUNT", 1))[-1] == []
         assert len(list(pages(client, "EFIND", "TEXT", "zzz", "MATCH", "cart-*", "COUNT", 1))) < 10
     with users.client("writer", "1") as client:

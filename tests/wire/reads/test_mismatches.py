@@ -1,4 +1,7 @@
-"""A key or a filter that probably matches no event is refused, or gets a warning that names it."""
+"""Tests that a key or filter which probably matches no event is refused, or named in a warning in the node's log.
+
+The typical mistake is a pattern or a list where only one name is taken, as in `$ce-order-*`, which reads a category of
+exactly that name. The log names at most LOGGED_MAX such arguments."""
 
 import itertools
 import re
@@ -7,7 +10,7 @@ import pytest
 from support.resp import Error
 
 UUID = "{0f5e9f2c-1111-4222-8333-444455556666}"
-# Each gets a number in place of #, since the log names an argument once.
+# Mistaken keys. Each gets a new number in place of #, because the log names an argument only once.
 KEYS = ["$ce-order#-*", "$ce-*-eu#", "$ce-ord?r#", "$ce-[ab]#", "$ce-a,b#", "$ce-order#-", "$ce-order#:",
         f"$ce-{UUID}order#", "$ce-$all#", "$et-Order#*", "$et-A,B#", "$et-$et-Paid#", "$tag-course#:*", "order#-*",
         "*-eu#", "$All#", "$partition-9#9", f"{UUID}$all#"]

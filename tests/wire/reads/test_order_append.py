@@ -1,4 +1,9 @@
-"""Appends get positions: what replies say, in which order they come, and when a store begins with them."""
+"""Tests the positions that appends get in the global order: their replies, their order, and when a store turns them on.
+
+A position is close to the time in nanoseconds, and at least FLOOR. Of each 4096 numbers, a bucket owns one consecutive
+"lane". A new store has positions from its first event. An upgraded one (`start_old`, `start_as_upgraded`) turns them on
+when a client asks for one, which raises its data format to ORDER_FORMAT. Its older events get positions computed from
+their sequence and partition. `shop(n)` gives n (stream, event type) pairs across all buckets."""
 
 import json
 import signal
@@ -17,30 +22,30 @@ from support.ordered import FLOOR, PER_MS, append, shop, start_old
 from support.resp import Client, Error, as_dict, encode
 
 ORDER_FORMAT = 9
-LANE = 1024  # of 4 buckets
+LANE = 1024  # the size of a lane with 4 buckets
 
 
 def position(reply: object) -> int:
-    """The last field of a reply, which is a bulk string."""
+    """Returns the position in a reply. It must be the last field, and a bulk string."""
     name, value = list(as_dict(reply).items())[-1]
     assert name == "position" and type(value) is bytes, reply
     return int(value)
 
 
 def is_ascending(positions: list[int]) -> bool:
-    """Strictly."""
+    """Whether the positions rise strictly."""
     return all(first < second for first, second in pairwise(positions))
 
 
 def state(client: Client) -> str:
-    """Whether positions are on. INFO and HELLO agree."""
+    """Returns "on" or "off" for positions, and asserts that INFO and HELLO agree."""
     name, value = list(as_dict(client.ok("HELLO")).items())[-1]
     assert name == "positions" and b"\r\npositions:%b\r\n" % value in client.ok("INFO", "server")
     return value.decode()
 
 
 def transaction(client: Client, stream: str, count: int) -> list[int]:
-    """The positions of so many events in one EMAPPEND."""
+    """Appends `count` events in one EMAPPEND, and returns their positions."""
     reply = client.ok("EMAPPEND", ids.default_key(stream), *[stream, "Counted"] * count)
     return [position(event) for event in as_dict(reply)["events"]]
 
@@ -81,7 +86,7 @@ def test_a_transaction_that_fits_a_lane_has_consecutive_positions(client: Client
 @pytest.mark.parametrize("count", [500, pytest.param(100_000, marks=pytest.mark.slow)])
 def test_a_pipeline_keeps_its_order_across_buckets(client: Client, count: int) -> None:
     commands = b"".join(encode("EAPPEND", stream, name) for stream, name in shop(count))
-    with ThreadPoolExecutor() as pool:  # more than the sockets hold
+    with ThreadPoolExecutor() as pool:  # a thread sends, because the commands exceed the sockets' buffers
         pool.submit(client.send_raw, commands)
         replies = [client.reply() for _ in range(count)]
     assert len({reply["partition_id"] % 4 for reply in replies}) == 4
@@ -90,7 +95,7 @@ def test_a_pipeline_keeps_its_order_across_buckets(client: Client, count: int) -
 
 @pytest.mark.slow
 def test_an_import_keeps_its_order_beside_a_reader(start: Start) -> None:
-    """The reader's promises could push appends that are on their way behind later ones."""
+    """EPOSITION makes buckets promise to store nothing up to a position. That must not reorder appends in flight."""
     node, count = start(), 100_000
     lines = (
         json.dumps({"stream": stream, "name": name, "payload": str(number)}) + "\n"
@@ -170,7 +175,7 @@ def test_an_upgraded_store_begins_when_a_position_is_asked_for(start: Start, com
 
 @pytest.fixture
 def cluster(tmp_path: str, next_port: Callable[[], int]) -> Iterator[Cluster]:
-    """Not started yet."""
+    """A cluster of three nodes, not started yet."""
     ports = [next_port() for _ in range(6)]
     made = Cluster(str(tmp_path), ports[:3], ports[3:])
     yield made
@@ -201,7 +206,7 @@ def test_appends_that_come_before_a_new_cluster_is_complete_get_positions(cluste
 
 @pytest.mark.slow
 def test_a_new_cluster_that_lacks_a_bucket_takes_appends(cluster: Cluster) -> None:
-    """They have no positions, since the missing node may be of any version."""
+    """Those appends get no positions, because the missing node may run any version."""
     for node in cluster.nodes[:2]:
         node.config["replication.factor"] = 1
         node.start(wait=False)

@@ -1,4 +1,11 @@
-"""Following `$all`, `$ce-` and `$et-` while events are stored: ESUB, and BLOCK in XREAD and ESCAN."""
+"""Tests following the global order live, by ESUB and by BLOCK in XREAD and ESCAN.
+
+The keys are `$all`, a category (`$ce-NAME`) and an event type (`$et-NAME`). Every reader must get the same events in
+the order of their positions, without a gap, even if it is slow or a bucket is down.
+
+`append` returns the events as `Stored` tuples, which sort by position, and the readers' replies are converted to the
+same. `shop(n)` gives n events of the categories order, cart and orders across all buckets, of which every fourth is
+Paid. `of_key` selects those of a key."""
 
 import json
 import os
@@ -26,14 +33,14 @@ def wait_blocked(client: Client, count: int) -> None:
 
 
 def subscribe(client: Client, *words: object) -> bytes:
-    """Its id. The push that confirms it is taken."""
+    """Subscribes, consumes the confirming push, and returns the subscription's id."""
     subscription: bytes = client.ok("ESUB", *words)
     assert client.push()[:2] == [b"subscribe", subscription]
     return subscription
 
 
 def follow(client: Client, count: int) -> list[Stored]:
-    """By XREAD, from the start."""
+    """Reads `$all` from its start with blocking XREADs, until `count` events have come."""
     found: list[Stored] = []
     while len(found) < count:
         found += of_xread(client.ok("XREAD", "BLOCK", 0, "STREAMS", "$all", found[-1].id if found else 0))
@@ -202,7 +209,7 @@ def test_blocked_readers_share_an_event_and_may_leave(node: Node, client: Client
 
 @pytest.mark.slow
 def test_slow_subscribers_miss_nothing_and_hold_nobody_back(start: Start) -> None:
-    """More is stored than netd keeps of live events."""
+    """The test stores more than the node buffers of live events."""
     node = start()
     with node.client() as client, node.client() as deaf, node.client() as narrow, node.client() as quick:
         subscribe(deaf, "$all", "WINDOW", 100000)
@@ -268,9 +275,10 @@ def test_an_idle_store_writes_nothing(start: Start) -> None:
 
     with node.client() as client, node.client() as live:
         client.ok("EPOSITION")
+        # A "bound" is a log entry by which a bucket promises readers to store no further event up to a position.
         at_first = entries().count("bound")
         append(client, shop(100))
-        assert entries().count("bound") == at_first  # nobody has read in order
+        assert entries().count("bound") == at_first  # nobody has read in the global order since
         client.ok("EPOSITION")
         before = entries()
         subscribe(live, "$all")

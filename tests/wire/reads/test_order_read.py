@@ -1,4 +1,12 @@
-"""Reading `$all`, `$ce-` and `$et-` in the order of positions: EPOSITION, XRANGE, XREVRANGE, XREAD and ESCAN."""
+"""Tests reading the global order with EPOSITION, XRANGE, XREVRANGE, XREAD and ESCAN.
+
+The keys are `$all`, a category (`$ce-NAME`) and an event type (`$et-NAME`). An event's position is milliseconds *
+PER_MS plus a counter, at least FLOOR, and Redis's commands write it as the id `MS-COUNTER`. Events of version 0.2.0
+(`start_old`) get lower, computed positions. A read fails rather than leave out an unavailable bucket's events.
+
+`append` returns the events as `Stored` tuples, which sort by position, and the replies are converted to the same.
+`shop(n)` gives n events of the categories order, cart and orders across all buckets. `of_key` selects those of a
+key."""
 
 import os
 import signal
@@ -35,7 +43,7 @@ KEYS = "$all", "$ce-order", "$et-Paid"
 
 @pytest.fixture(scope="module")
 def filled(start: Start) -> tuple[Node, list[Stored]]:
-    """No test appends to it. It has sealed segments."""
+    """A node with sealed segments, and its 600 events. No test appends to it."""
     node = start({"segment.size_bytes": 131072, "segment.compression": False})
     with node.client() as client:
         return node, append(client, shop(600), "x" * 1000)
@@ -190,7 +198,7 @@ def test_mistakes(reader: Client, stored: list[Stored], key: str) -> None:
 
 
 def test_a_position_for_an_id_never_reads_as_nothing(reader: Client, stored: list[Stored]) -> None:
-    """As milliseconds it would be in the far future, and a reader with this checkpoint would wait for ever."""
+    """Taken as milliseconds, a position lies far in the future, and a reader with it would wait for ever."""
     assert f"its ID is {stored[0].id}" in error_of(reader, "XREAD", "STREAMS", "$all", stored[0].position)
     assert "position" in error_of(reader, "XRANGE", "$all", stored[0].position, "+")
 
@@ -400,6 +408,7 @@ def test_reads_go_on_over_killed_buckets(start: Start) -> None:
 
 @pytest.mark.slow
 def test_a_full_disk(start: Start, tmp_path: Path) -> None:
+    """A read needs each bucket's logged promise ("bound") to store nothing earlier, which a full disk prevents."""
     build = wrapped_build(build_dir(), str(tmp_path / "build"), 'trap "" XFSZ\nulimit -S -f 4096\nexec "$REAL" "$@"\n')
     node = start({"bucket.count": 2, "segment.size_bytes": 4 << 20}, build=build)
     with node.client() as client:
@@ -412,7 +421,7 @@ def test_a_full_disk(start: Start, tmp_path: Path) -> None:
             if isinstance(reply, Error):
                 break
             assert of_entries(reply) == [last]
-            client.ok("XREAD", "BLOCK", 300, "STREAMS", "order-0", "$")  # until the last bound has passed
+            client.ok("XREAD", "BLOCK", 300, "STREAMS", "order-0", "$")  # waits until bucket 0's last bound has passed
         assert isinstance(reply, Error) and "bucket 0" in reply.text
         assert len(client.ok("XRANGE", "$all", "-", "+", "COUNT", 5)) == 5
         subprocess.run(["prlimit", f"--pid={node.child(0)}", "--fsize=unlimited:"], check=True)
@@ -421,7 +430,7 @@ def test_a_full_disk(start: Start, tmp_path: Path) -> None:
 
 
 def test_the_next_page_shows_no_event_that_was_erased_since_the_last_one(start: Start) -> None:
-    """netd keeps what it has read ahead."""
+    """The node keeps events that it has read ahead for the next page, so an erasure must invalidate them."""
     with start({"deletion.streams": "*"}).client() as client:
         stored = append(client, [(f"order-{number}", "Placed") for number in range(600)], "secret")
         start_at = "-"

@@ -1,4 +1,8 @@
-"""Positions follow the time where most clocks aren't heard, after restores, and after a change of the leader."""
+"""Tests that positions in the global order stay close to the real time, after restores, failures and leader changes.
+
+A position is about the time of its append in nanoseconds. A cluster takes that time from a majority of its clocks, and
+several tests leave a node without such a majority. A "bound" is a bucket's logged promise to store no event up to a
+position, which lies 250 ms ("near") or 1 s ("far") ahead. A new leader must start above it."""
 
 import shutil
 import time
@@ -32,7 +36,7 @@ def make(make_cluster: Make) -> Iterator[Make]:
 
 
 def ask(node: Node, *words: object) -> object:
-    """None: it is restarting."""
+    """Returns the node's reply, or None while it is restarting."""
     try:
         with node.client() as client:
             return client.cmd(*words)
@@ -45,7 +49,7 @@ def position(client: Client, stream: str) -> int:
 
 
 def first_position(node: Node, stream: str) -> int:
-    """Of the first append that it takes."""
+    """Retries an append until the node accepts it, and returns its position."""
     reply = wait_for("an append", lambda: isinstance(it := ask(node, "EAPPEND", stream, "E"), Map) and it)
     return int(as_dict(reply)["position"])
 
@@ -82,7 +86,7 @@ def test_a_restored_node_has_the_time_before_the_others_follow(make: Make, tmp_p
         args = [str(path) for path in (tmp_path / "backups").glob("2*")]
     lose_all(cluster)
     for other in cluster.nodes[1:]:
-        freeze(other.pid)  # so it doesn't restart
+        freeze(other.pid)  # a paused supervisor doesn't restart its node after the restore
     node.cli("archive", "restore", *args, "-d", node.dir)
     before = time.time_ns()
     assert before < first_position(node, "order-2") < time.time_ns()

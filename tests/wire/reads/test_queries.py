@@ -1,5 +1,8 @@
-"""Reading by tags: EQUERY, the filter TAGS, and the keys $tag-T with their subscriptions and groups
-(docs/guides/tags.md)."""
+"""Tests reading by tags: EQUERY, the filter TAGS, and the keys `$tag-TAG` with their subscriptions and groups.
+
+EQUERY searches the events of one partition key. Its query is a list of "items" joined by OR, and an event matches an
+item if it has one of its types and all of its tags. A page's `position` tells how far in the global order the search
+has come. The tests identify events by their positions. docs/guides/tags.md has the contract."""
 
 import itertools
 import random
@@ -18,7 +21,7 @@ from support.resp import Client, Error, as_dict
 
 NUMBERS = itertools.count()
 BOTH_PROTOCOLS = pytest.mark.parametrize("protocol", [2, 3])
-Item = tuple[Sequence[str], Sequence[str]]  # names, tags
+Item = tuple[Sequence[str], Sequence[str]]  # event types, tags
 
 
 class Event(NamedTuple):
@@ -35,7 +38,7 @@ class Page(NamedTuple):
 
 
 def append(client: Client, events: Iterable[tuple[str, str, str]], payload: bytes = b"") -> list[Event]:
-    """Stores (stream, event type, tags)."""
+    """Appends (stream, event type, tags) triples, and returns them with their positions."""
     wanted, stored = list(events), []
     for at in range(0, len(wanted), ordered.PIPELINE):
         part = wanted[at : at + ordered.PIPELINE]
@@ -59,7 +62,7 @@ def query(client: Client, *args: object) -> Page:
 
 
 def query_all(client: Client, key: str, *args: object, reverse: bool = False) -> list[int]:
-    """Page by page."""
+    """Returns the positions of all matches, from all pages."""
     page = query(client, key, *(("BEFORE", "+") if reverse else ()), *args)
     found = list(page.events)
     while page.has_more:
@@ -76,7 +79,7 @@ def words_of(items: Sequence[Item]) -> list[object]:
 
 
 def matching(events: Iterable[Event], items: Sequence[Item]) -> list[int]:
-    """The positions that a search through all events finds."""
+    """Returns the positions that a brute-force search finds."""
     return sorted(event.position for event in events if not items or any(
         (not names or event.name in names) and set(tags) <= set(event.tags.split(",")) for names, tags in items))
 
@@ -86,13 +89,13 @@ def positions(events: Iterable[Event | ordered.Stored]) -> list[int]:
 
 
 def neighbour_of(text: str) -> str:
-    """The text of another key in the same partition."""
+    """Returns a hash tag of another partition key in the same partition."""
     partition = ids.partition_of(ids.default_key(text))
     return ids.stream_in_partition(f"beside-{text}", partition)
 
 
 class School:
-    """A key with five events. The last event of its partition has the same tags, and another key."""
+    """A partition key with five events. A sixth, `other`, has the same partition and tags, but another key."""
 
     def __init__(self, client: Client) -> None:
         self.text = f"school{next(NUMBERS)}"
@@ -118,12 +121,12 @@ def school(client: Client) -> School:
 
 @pytest.fixture
 def tag() -> str:
-    """One that no other test uses."""
+    """A tag that no other test uses."""
     return f"customer:{next(NUMBERS)}"
 
 
 def spread(client: Client, tag: str, count: int = 24) -> list[Event]:
-    """Appends to all buckets; returns the events with the tag: two of three."""
+    """Appends to all buckets. Returns the events that have the tag, which are two in three."""
     stored = append(client, [(f"{('order', 'cart')[i % 2]}-{i}", ("Paid", "Paid", "Seen", "Seen")[i % 4],
                               (tag, f"red,{tag}", f"red,{tag}0")[i % 3]) for i in range(count)])
     return sorted(event for event in stored if tag in event.tags.split(","))
@@ -153,7 +156,7 @@ def test_what_matches(node: Node, school: School, protocol: int) -> None:
 
 
 def test_another_key_is_not_seen(client: Client, school: School) -> None:
-    """Although it has the same partition and the same tags."""
+    """The other key has the same partition and the same tags."""
     assert query(client, f"{{{school.other.stream}}}", "TAGS", "course:1").events == [school.other.position]
     assert query(client, f"{{{school.other.stream}}}", "EVENT", 1, "Joined").events == [school.other.position]
 
@@ -221,7 +224,7 @@ def test_block_waits_for_a_match(node: Node, client: Client, school: School) -> 
 
 
 def test_in_a_transaction(client: Client, school: School) -> None:
-    """It is a read like any other there, and doesn't block."""
+    """Inside MULTI, a query is an ordinary read, and doesn't block."""
     client.ok("MULTI")
     client.ok("EQUERY", school.key, "COUNT", 1, "TAGS", "course:1")
     client.ok("EQUERY", school.key, "BLOCK", 0, "TAGS", "course:3")
@@ -296,7 +299,7 @@ def test_the_largest_query(client: Client, school: School) -> None:
 
 @BOTH_PROTOCOLS
 def test_tags_filter_a_partition(node: Node, client: Client, tag: str, protocol: int) -> None:
-    """Of all its keys."""
+    """The filter covers all partition keys of the partition."""
     order, cart = (ids.stream_in_partition(prefix, 7) for prefix in ("order", "cart"))
     before = append(client, [(order, "Paid", tag), (cart, "Seen", f"red,{tag}"), (cart, "Paid", "red")])
     with node.client(protocol) as reader:
@@ -311,7 +314,7 @@ def test_tags_filter_a_partition(node: Node, client: Client, tag: str, protocol:
 
 
 def test_each_of_many_subscriptions_gets_its_tag(node: Node, client: Client, tag: str) -> None:
-    """From eight filters on, a live event is looked up in an index of them. FIELDS leaves out what they look at."""
+    """With eight or more filters, the node matches live events through an index. FIELDS omits the filtered tags."""
     with node.client() as reader:
         subscriptions = [reader.ok("EPSUB", 7, "FIELDS", 1, "event_name", "TAGS", f"{tag}/{i},red") for i in range(10)]
         stream = ids.stream_in_partition("order", 7)
@@ -419,7 +422,7 @@ def test_a_group_shares_the_events_of_a_tag(node: Node, client: Client, tag: str
 
 @pytest.mark.slow
 def test_a_group_of_a_tag_raises_the_format(start: Callable[..., Node]) -> None:
-    """Reads don't: they store nothing."""
+    """Tags need data format 12. A read stores nothing, so it doesn't raise the format."""
     with start_older(start, 9) as node, node.client() as client:
         assert query(client, "{k}", "TAGS", "a") == (False, 0, []) and client.ok("XRANGE", "$tag-a", "-", "+") == []
         assert node.data_format() < 12
@@ -429,7 +432,7 @@ def test_a_group_of_a_tag_raises_the_format(start: Callable[..., Node]) -> None:
 
 @pytest.mark.slow
 def test_a_query_switches_positions_on(start: Callable[..., Node]) -> None:
-    """Events from before have computed positions, and match items without tags."""
+    """Events of version 0.2.0 get computed positions, and match items without tags."""
     with ordered.start_old(start) as node, node.client() as client:
         old = as_dict(as_dict(client.ok("EPSCAN", 7, "-", "+", "COUNT", 1))["events"][0])
         key, item = old["partition_key"].decode(), ("EVENT", 1, old["event_name"])
@@ -467,7 +470,7 @@ def test_deleted_events_match_no_query(start: Callable[..., Node]) -> None:
         for words in ("TAGS", "name:ann"), ("EVENT", 1, "Named"), ():
             assert query_all(client, "{k}", "COUNT", 1, *words) == left
             assert query_all(client, "{k}", *words, reverse=True) == left[::-1]
-        trimmed = stored[2].position  # until compaction, it may be read
+        trimmed = stored[2].position  # a trimmed event may be read until compaction
         assert [at for at in positions(ordered.read_all(client, "$tag-name:ann")) if at != trimmed] == left
         assert len(Group(client, "$tag-name:ann").create().drain()) in (3, 4)
 
@@ -533,7 +536,7 @@ def invent(client: Client, chance: random.Random, texts: Sequence[str], count: i
 
 
 def compare(client: Client, chance: random.Random, texts: Sequence[str], stored: list[Event], rounds: int) -> None:
-    """Random queries find what a search through all events does."""
+    """Asserts that random queries find the same as a brute-force search."""
     for _ in range(rounds):
         key = f"{{{chance.choice(texts)}}}"
         sizes = chance.choices([(0, 1), (0, 2), (1, 0), (1, 1), (2, 1)], k=chance.randrange(4))
@@ -547,7 +550,7 @@ def compare(client: Client, chance: random.Random, texts: Sequence[str], stored:
 
 @pytest.mark.slow
 def test_more_than_the_caches_hold(start: Callable[..., Node]) -> None:
-    """Four keys, two of them in one partition, in some hundred segments. Also after the indexes of tags were lost."""
+    """Four keys, two in one partition, fill about a hundred segments. Then indexes of tags are removed and zeroed."""
     chance, texts = random.Random(42), ["a", neighbour_of("a"), "b", "c"]
     node = start({"segment.size_bytes": 131072, "cache.capacity_bytes": 1 << 20, "cache.index_capacity_bytes": 1 << 18})
     with node.client() as client:
@@ -567,7 +570,7 @@ def test_more_than_the_caches_hold(start: Callable[..., Node]) -> None:
 
 @pytest.mark.slow
 def test_three_nodes(tmp_path: Path, next_port: Callable[[], int]) -> None:
-    """Every node answers alike, with what it has acknowledged itself; also after one has failed."""
+    """All nodes reply alike, and show the appends that they have acknowledged, also after one has failed."""
     chance, texts, ports = random.Random(3), many("k", 6), [next_port() for _ in range(6)]
     cluster = Cluster(str(tmp_path), ports[:3], ports[3:])
     try:

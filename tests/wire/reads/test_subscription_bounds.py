@@ -1,4 +1,7 @@
-"""Checkpoints beyond a partition's end, many filters at once, and the memory of all subscriptions."""
+"""Tests the limits of subscriptions: a start beyond a partition's end, many filters at once, and their total memory.
+
+In EPSUB, `FROM MAP PARTITION=SEQUENCE` is a subscriber's checkpoint, so one beyond the end is an error. Any other start
+beyond the end just waits. Subscriptions and blocked reads share 256 MiB, and LARGE_FILTER has 50 KB of text."""
 
 from contextlib import ExitStack
 

@@ -1,6 +1,10 @@
 /* A TLS client that prepares many key updates and sends them at once: key_updates PORT COUNT
- * PASSWORD. They carry no data, but each costs the server a new key. Without a password it sends
- * them as a stranger. Prints how many bytes left before the server closed, or all of them. */
+ * PASSWORD. The updates carry no data, but each costs the server a new key. test_tls.py runs it
+ * against its own node on loopback, to show that other clients aren't held up. With an empty
+ * password the client doesn't log in.
+ *
+ * It buffers the updates and a PING, prints "ready", and waits for a newline on stdin. It then
+ * sends them, and prints "answered" or "closed" for the PING, and the number of bytes sent. */
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <openssl/ssl.h>

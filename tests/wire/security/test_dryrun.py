@@ -1,4 +1,7 @@
-"""The reference, ACL DRYRUN and the server agree on each command's permissions."""
+"""Tests that the reference, ACL DRYRUN and the server agree on the permissions that each command needs.
+
+Every form of every command is tried as each of USERS, and as a user who has only that command. A further user per
+command gets exactly the rules that docs/reference/commands.md lists for it, and must be allowed to run it."""
 
 import re
 from pathlib import Path
@@ -43,7 +46,8 @@ USERS = {
 
 
 def permission_of(command):
-    """The reference's line. A command without a section needs only its own rule."""
+    """Returns the reference's text on the command's permissions. A command without a section needs only its own
+    rule."""
     reference = (ROOT / "docs/reference/commands.md").read_text()
     found = re.search(rf"^### {command}\n.*?^\* \*\*Permission:(.*?)^\* ", reference, re.M | re.S)
     return " ".join(found[1].split()) if found else f"`+{command.lower()}`"
@@ -67,7 +71,7 @@ def with_stream(form, stream):
 
 
 def refusal(ours, user, words):
-    """None: the server doesn't refuse it. Each has its own connection, since some commands change theirs."""
+    """Returns the NOPERM error, or None. Each command gets a new connection, because some change their connection."""
     with ours.client(user) as client:
         client.send(*words)
         reply = client.read()

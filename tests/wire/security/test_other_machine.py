@@ -1,4 +1,6 @@
-"""A node on a machine of its own, as far as its network is concerned: who gets an answer over the wire."""
+"""Tests that `network.tls_only` refuses plain connections from another machine, and still serves TLS.
+
+The node runs in a network namespace of its own, so the test's client is really remote to it."""
 
 import sys
 from collections.abc import Callable, Iterator
@@ -34,7 +36,7 @@ class Remote:
         wait_for("an answer by TLS", lambda: self.ask(True) == b"PONG")
 
     def ask(self, tls: bool) -> object:
-        """What PING is answered behind a login."""
+        """Logs in, and returns the reply to PING, or the login's error. Returns None if the connection fails."""
         try:
             with Client(self.node.port, None, host=self.host) as client:
                 if tls:

@@ -1,4 +1,8 @@
-"""Which keys each command needs, and what a change of the users does to connections. All on one node."""
+"""Tests which key permissions each command needs, what a change of the users file does to connections, and the log.
+
+All tests share one node. Its user `shop` may read and write `own*`, only read `read*`, `$partition-1` and `$ce-own`,
+and only write `write*`. `ours.change` replaces the users file, and waits until the node has read it. `Elsewhere` is a
+client that connects from an address other than loopback."""
 
 import re
 
@@ -27,7 +31,7 @@ def ours(start, tmp_path_factory, clocks):
     made.node.stop()
 
 
-# A command, what its ? may be, and what it may not be.
+# Each row has a command, the values of its ? that `shop` may use, and those that it may not. K stands for KEY.
 NEEDS = [
     ("EAPPEND ? E", "own write", "read other"),
     ("EMAPPEND K own E ? E write E", "own", "read"),
@@ -122,7 +126,7 @@ def test_refusals_are_logged_at_once_and_their_repeats_after_a_minute(ours, cloc
     with ours.client("asks", "pw") as asks, ours.client("trims", "pw") as trims:
         assert all(is_refused(reply) for reply in asks.pipeline([("INFO",)] * 4))
         assert "'xtrim' command" in trims.cmd("XADD", "own-1", "MAXLEN", 1, "*", "a", "b").text
-        # From the sixth on, a wrong password waits for its refusal.
+        # From the sixth wrong password on, the refusal is delayed.
         for name in "a-password", *["asks"] * 6:
             assert is_refused(asks.cmd("AUTH", name, "wrong"), "WRONGPASS")
     for line in ("command.refused user=asks address=127.0.0.1 command=INFO", "login.refused user=? address=127.0.0.1",

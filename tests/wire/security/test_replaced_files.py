@@ -1,4 +1,7 @@
-"""Certificates and users files count however they are put in place, and in whatever form tools have saved them."""
+"""Tests that a node reloads its certificate and users file however they are replaced, and in any form that tools write.
+
+Both the client port and the web console must serve the new certificate, with its chain in order and only with forward
+secrecy. The last test covers resolver files in /etc that are links to elsewhere, which the sandbox must allow."""
 
 import os
 import shutil
@@ -15,7 +18,7 @@ from support.timing import DEADLINE_S
 
 
 def fill(folder, user):
-    """Returns the certificate."""
+    """Creates a folder with a users file for this user and a new certificate. Returns the certificate's text."""
     folder.mkdir(parents=True)
     (folder / "users").touch(0o600)
     (folder / "users").write_text(f"user default on nopass ~* +@all\nuser {user} on >pw ~* +@all\n")
@@ -64,7 +67,7 @@ def config_of(top, console):
 def served(port):
     try:
         return ssl.get_server_certificate(("127.0.0.1", port), timeout=DEADLINE_S)
-    except OSError:  # the console starts again
+    except OSError:  # the console restarts for a new certificate
         return None
 
 
@@ -110,7 +113,7 @@ def openssl(*words):
 
 @pytest.fixture(scope="module")
 def chain(tmp_path_factory):
-    """root, upper, lower and server, each issued by the one before. The server's key is RSA."""
+    """A folder with the certificates root, upper, lower and server, each issued by the one before. The last is RSA."""
     folder, issuer = tmp_path_factory.mktemp("chain"), []
     for name in ("root", "upper", "lower", "server"):
         key = ["rsa:2048"] if name == "server" else ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
@@ -130,7 +133,7 @@ def start_with(start, tmp_path, console, text, key):
 
 
 def shake_hands(port, chain, ciphers=None, group=None):
-    """The cipher; None if there is none that both have."""
+    """Returns the negotiated cipher, or None if the handshake fails for lack of a common one."""
     context = ssl.create_default_context(cafile=str(chain / "root.crt"))
     context.check_hostname = False
     if ciphers:

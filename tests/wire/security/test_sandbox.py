@@ -1,5 +1,9 @@
-"""What each process of a node may still do: everything that it doesn't need is tried from inside the running processes
-(support/acts.c), and their memory is searched for secrets that aren't theirs."""
+"""Tests the sandbox of a node's processes, and that secrets reach only the processes that need them.
+
+The library support/acts.c is preloaded into each process. On SIGUSR1 it tries a list of "acts", such as opening a
+bucket's files or a TCP socket, and logs which succeeded. Only those in `acts.ALLOWED` may. `acts.LANDLOCKS` are the
+acts that only Landlock denies, not seccomp. netd serves clients, webd the console, and archived the continuous
+backup."""
 
 import glob
 import hashlib
@@ -23,7 +27,7 @@ PROGRAMS = (*acts.PROGRAMS, "sierradb-archived")
 @pytest.fixture(scope="module")
 def start_spied(tmp_path_factory: pytest.TempPathFactory,
                 next_port: Callable[[], int]) -> Iterator:
-    """Starts a node whose processes try all acts when they are told to."""
+    """Returns a function that starts a node with the library in its processes. All such nodes share one directory."""
     folder = tmp_path_factory.mktemp("spied")
     build, data = folder / "build", folder / "data"
     (build / "supervisor").mkdir(parents=True)
@@ -65,14 +69,14 @@ def test_each_process_has_only_the_rights_that_it_needs(start_spied):
 @pytest.mark.slow
 @pytest.mark.parametrize("is_s3", [False, True])
 def test_archived_reads_the_logs_and_reaches_only_its_storage(start_spied, tmp_path, next_port, is_s3):
-    start_spied().stop()  # it has a store, so it doesn't wait for the storage
+    start_spied().stop()  # with an existing store, the next start doesn't wait for the storage
     s3 = {"archive.url": "s3://shop", "archive.endpoint": f"http://127.0.0.1:{next_port()}"}
     variables = ["env", "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=key"]
     node = start_spied(s3 if is_s3 else {"archive.url": tmp_path}, prefix=variables)
     if "sandbox.partial" in node.log_text():
         pytest.skip("this kernel has no Landlock")
     pid = node.child("archived")
-    wait_for("its sandbox", lambda: len(os.listdir(f"/proc/{pid}/task")) > 1)  # threads come after it
+    wait_for("its sandbox", lambda: len(os.listdir(f"/proc/{pid}/task")) > 1)  # threads start after the sandbox
     os.kill(pid, signal.SIGUSR1)
     done = wait_for("it has tried", lambda: acts.done(node.log_text()))
     assert done == {"sierradb-archived": {"bucket_0", "bucket_1"} | ({"tcp", "netlink"} if is_s3 else set())}
@@ -92,7 +96,8 @@ def memory_has(pid: int, text: bytes) -> bool:
     with open(f"/proc/{pid}/maps", encoding="utf-8") as maps, open(f"/proc/{pid}/mem", "rb", buffering=0) as memory:
         for line in maps:
             begin, end = (int(part, 16) for part in line.split()[0].split("-"))
-            if "rw-p" not in line or end - begin > 1 << 30:  # shared events; a sanitizer's own
+            # skips the shared read cache, and a sanitizer's huge mappings
+            if "rw-p" not in line or end - begin > 1 << 30:
                 continue
             memory.seek(begin)
             try:
@@ -116,7 +121,7 @@ def test_secrets_are_only_where_they_are_needed(start, next_port):
 
 
 def shown(node: Node) -> dict[str, str]:
-    """All that a node tells of itself, by where it does."""
+    """Returns all that a node shows about itself, by the place where it is shown."""
     texts = {f"sierradb {words}": (lambda done: done.stdout + done.stderr)(node.cli(*words.split(), check=False))
              for words in ("config show", "--check-config", "--help-config", f"status --json -d {node.dir}",
                            f"status -d {node.dir}", f"metrics -d {node.dir}", f"cluster status --json -d {node.dir}")}
@@ -130,7 +135,7 @@ def shown(node: Node) -> dict[str, str]:
         texts["refused logins"] = repr([client.cmd(*login) for login in logins])
     for name, pid in {"supervisor": node.pid, **node.children()}.items():
         texts[f"ps of {name}"] = Path(f"/proc/{pid}/cmdline").read_text()
-        if name != "supervisor":  # which was given some by its environment
+        if name != "supervisor":  # the supervisor gets some secrets through its environment
             texts[f"environment of {name}"] = Path(f"/proc/{pid}/environ").read_text()
     texts["the log"] = node.log_text()
     return texts

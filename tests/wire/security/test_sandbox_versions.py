@@ -1,4 +1,8 @@
-"""The sandbox with each version of Landlock's ABI: what it denies, and that the node can do all its work in it."""
+"""Tests the sandbox under each version of Landlock's ABI: what it denies, and that the node can still do its work.
+
+One preloaded library makes the kernel appear to have an older version. Another makes each process try a list of "acts"
+on request, such as opening a file or sending a signal. `try_all` returns those that succeeded, and only `acts.ALLOWED`
+may. Before version 6, Landlock can't deny signals. With version 1, the buckets' processes run without it."""
 
 import ctypes
 import os
@@ -12,12 +16,13 @@ from support.acts import try_all
 from support.certificate import Certificate, Secure
 from support.node import ROOT, Node, build_dir, sanitized, wait_for
 
+# The kernel's version of the ABI: landlock_create_ruleset(NULL, 0, LANDLOCK_CREATE_RULESET_VERSION).
 NEWEST = ctypes.CDLL(None).syscall(444, 0, 0, 1)
 
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
-    """Programs that see the version in the file `version`, and try all acts when they are told to."""
+    """A folder with a build whose programs see the ABI version in the file `version`, and can try the acts."""
     folder = tmp_path_factory.mktemp("landlock")
     programs = folder / "build" / "supervisor"
     programs.mkdir(parents=True)
@@ -40,7 +45,7 @@ def on_disk(node, text):
     return False
 
 
-# A kernel can play only the versions up to its own.
+# A kernel can emulate only the versions up to its own.
 @pytest.mark.parametrize("version", range(1, min(NEWEST, 7) + 1))
 def test_a_node_works_in_what_each_version_allows(folder, version, next_port, started):
     (folder / "version").write_text(str(version))

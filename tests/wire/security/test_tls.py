@@ -1,4 +1,9 @@
-"""TLS for clients on the port of the plain ones: who gets it, what it may cost others, and renewed certificates."""
+"""Tests TLS for clients, which shares the port of plain connections: who must use it, its cost to others, and renewal.
+
+`Secure` is a TLS client, logged in if the node has a password. A client from `second_address()` counts as another
+machine's, and gets the error WANTS_TLS without TLS. A "stranger" is a connection that hasn't logged in, and may send
+only little. "Half a pair" is the state during a renewal in which the key is new, but the certificate is still the old
+one."""
 
 import contextlib
 import http.client
@@ -66,7 +71,7 @@ def test_large_and_many(node: Node, certificate: Certificate) -> None:
 
 @pytest.mark.slow
 def test_a_client_that_reads_nothing_gets_all_later(node: Node, certificate: Certificate) -> None:
-    """The socket is full, and the output grows and moves meanwhile."""
+    """The socket fills up, so the node's output buffer grows and moves while a TLS write is pending."""
     payload = os.urandom(1 << 20)
     with Secure(node, certificate) as client:
         client.ok("XADD", "slow", "0-1", "payload", payload)
@@ -87,7 +92,7 @@ def test_who_stops_sending_is_answered(node: Node, certificate: Certificate) -> 
 
 
 def test_nonsense(node: Node) -> None:
-    """What begins like TLS and is none ends its connection, and nobody else's."""
+    """Bytes that begin like TLS but aren't end their own connection, and no other."""
     with node.client() as other:
         other.ok("AUTH", "right")
         for size in (1, 5, 100, 20_000):
@@ -154,7 +159,7 @@ def test_key_updates_hold_up_nobody(node: Node, tmp_path: Path, goal: Callable[.
         assert word == "answered"
         return max(times)
 
-    # The updates cost the same each time. What else the machine does may hold up one try.
+    # The updates cost the same each time, but other load on the machine may slow one try.
     goal("the longest wait of another client", min(longest_wait() for _ in range(2)), 0.3)
 
 
@@ -196,7 +201,7 @@ def test_renewal(start: Callable[..., Node], tmp_path: Path, goal: Callable[...,
 
 @pytest.mark.slow
 def test_netd_starts_beside_half_a_pair(start: Callable[..., Node], tmp_path: Path) -> None:
-    """This machine's plain clients are served; the others have to wait for the certificate."""
+    """Local plain clients are served. All others must wait for the matching certificate."""
     certificate = Certificate(tmp_path / "half")
     node = start({"bucket.count": 1, **certificate.config})
     certificate.make(tmp_path / "other.crt", certificate.key, 10)
@@ -239,7 +244,7 @@ def test_what_stops_a_start(start: Callable[..., Node], tmp_path: Path) -> None:
 # --- The console ---
 
 def ask(port: int, certificate: Certificate, method: str, path: str, body: str | None = None) -> tuple[int, str | None]:
-    """(status, cookie)"""
+    """Sends an HTTPS request to the console, and returns (status, cookie)."""
     connection = http.client.HTTPSConnection("localhost", port, timeout=DEADLINE_S, context=certificate.context())
     with contextlib.closing(connection):
         connection.request(method, path, body, {"Content-Type": "application/json"})

@@ -1,4 +1,8 @@
-"""Users with rights, from network.users_file: who gets in, who may do what, and changes while all is running."""
+"""Tests the users of network.users_file, which has Redis's ACL rules: logins, permissions, and changes at run time.
+
+The tests compare permissions and errors with a real Redis, and try every command for a leak of another user's streams.
+`users(text)` starts a node with that file, and with PASSWORD as network.password for the user `default`. Its `write`
+replaces the file, and `change` also waits until the node has read it."""
 
 import random
 import re
@@ -17,7 +21,7 @@ from support.timing import DEADLINE_S
 
 
 def status(node: Node) -> str:
-    """Without the ends of its lines."""
+    """Returns the output of `sierradb status` as one line."""
     printed = node.cli("status", "-d", node.dir, check=False)
     return " ".join(printed.stdout.split())
 
@@ -51,7 +55,7 @@ KEYS = ["a1", "b1", "b12", "c1", "d1", "e1", "f1", "g1", "gx", "z"]
 
 @pytest.mark.slow
 def test_rights_are_those_of_redis(users: Callable[..., Users], tmp_path: Path, next_port: Callable[[], int]) -> None:
-    """200 random users: ACL DRYRUN answers the same texts as redis-server."""
+    """For 200 random users, ACL DRYRUN gives the same replies as redis-server."""
     seed = random.randrange(1 << 32)
     chance = random.Random(seed)
     rules = {f"u{i}": [chance.choice(WORDS) for _ in range(chance.randrange(1, 16))] for i in range(200)}
@@ -86,7 +90,9 @@ UUID = "7c9e6679-7425-40de-944b-e07fc1f90ae7"
 
 
 def every_way(secret: str, event: str) -> dict[str, list[str]]:
-    """Of each command the ways that could show or change the stream `secret`. S: its name, K: its key, E: an event."""
+    """Returns, for each command, the arguments that could show or change the stream `secret`.
+
+    In the table, S is its name, K its partition key, and E an event's id. The caller replaces P with its partition."""
     ways = {
         "EAPPEND": ["S x", "S x PARTITION_KEY K", "{K}S x"],
         "XADD": ["S * a b", "S 5-1 a b", "{K}S * a b", "S NOMKSTREAM * event_name x"],
@@ -169,7 +175,7 @@ def test_each_command_has_its_ways(node: Node) -> None:
 
 
 def take(client: Client, replies: int) -> bytes:
-    """So many replies, and what comes within a moment behind them."""
+    """Returns the raw bytes of this many replies, and of whatever follows within 50 ms."""
     got, parser = b"", Parser()
     client.sock.settimeout(DEADLINE_S)
     try:
@@ -188,7 +194,7 @@ def take(client: Client, replies: int) -> bytes:
 @pytest.mark.slow
 @pytest.mark.parametrize("hello", [2, 3])
 def test_a_user_sees_only_own_streams(users: Callable[..., Users], hello: int) -> None:
-    """%R~order-* +@all tries each row of commands.def in every way: no event and no name of another stream comes."""
+    """A reader of `order-*` tries every command in every way, and must get no event or name of another stream."""
     ours = users("user reader on nopass %R~order-* +@all\n", **{"deletion.streams": "*"})
     with ours.client() as admin:
         secret = "secret-1"
@@ -218,7 +224,7 @@ def test_a_user_sees_only_own_streams(users: Callable[..., Users], hello: int) -
                         assert hidden not in got, f"{lines}: {got[:300]!r}"
                     if name not in ("ECHO", "XINFO", "OBJECT", "MEMORY"):
                         assert secret.encode() not in got, f"{lines}: {got[:300]!r}"
-                    # What this test looks for is really there.
+                    # The same command shows the secret to the user `default`, so the search above could have found it.
                     with ours.client(hello=hello) as client:
                         if name in ("EGET", "ESCAN", "XRANGE", "EPSCAN", "ESUB", "EPSUB", "XREAD") and len(lines) == 1:
                             client.send_raw(encode(*words))
@@ -261,14 +267,14 @@ def test_only_those_end_who_lose_a_right(users: Callable[..., Users], goal: Call
             ours.client("shop", "two") as writer, ours.client() as admin:
         follower.ok("ESUB", "order-1", "FROM", 0)
         waiting.send("XREAD", "BLOCK", 0, "STREAMS", "order-1", "$")
-        # A second password, a further right, and another user: no connection ends.
+        # The file gains a second password, a further permission and another user. No connection ends.
         ours.change(f"{reader} {digest('new')} %R~more-*\n{shop}\nuser third on nopass\n")
         writer.ok("XADD", "order-1", "*", "a", "b")
         assert waiting.reply() is not None
         assert len(follower.messages(1)) == 1
         assert waiting.ok("XLEN", "more-1") == 0  # the new right is there
         waiting.send("XREAD", "BLOCK", 0, "STREAMS", "order-1", "$")
-        # The first password goes, and those who logged in with it.
+        # The first password is removed, which ends the connections that logged in with it.
         since = time.monotonic()
         with ours.client("reader", "new") as moved:
             ours.write(f"user reader on {digest('new')} %R~order-* %R~more-* +@all\n{shop}\n")
@@ -287,7 +293,7 @@ def test_only_those_end_who_lose_a_right(users: Callable[..., Users], goal: Call
 
 
 def test_subscriptions_end_with_the_login_that_began_them(users: Callable[..., Users]) -> None:
-    """Otherwise they would outlive their user's rights on a connection that is somebody else's now."""
+    """Otherwise a subscription would keep its user's permissions on a connection that now is another user's."""
     ours = users("user reader on nopass %R~order-* +@all\nuser other on nopass +ping\n")
     with ours.client("reader", "x") as client, ours.client() as admin:
         client.ok("ESUB", "order-1", "FROM", 0)
@@ -345,7 +351,7 @@ def test_with_a_wrong_file_at_the_start_only_the_operator_gets_in(start: Callabl
 
 @pytest.mark.slow
 def test_default(users: Callable[..., Users]) -> None:
-    """Without a line it is everything that it was; with one, the common password no longer counts."""
+    """Without a line in the file, `default` has network.password and all permissions. A line replaces both."""
     ours = users("user reader on nopass\n")
     with Client(ours.node.port, None) as client:
         assert is_refused(client.cmd("XLEN", "a"), "NOAUTH")
@@ -430,7 +436,7 @@ def test_what_is_shown_and_logged(users: Callable[..., Users]) -> None:
 
 @pytest.mark.slow
 def test_an_answer_under_way_still_comes(users: Callable[..., Users]) -> None:
-    """An append whose user loses its rights meanwhile is answered, and then the connection ends."""
+    """If a user loses its permissions during an append, the reply is still sent before the connection ends."""
     with_rights, without = "user shop on nopass ~* +@all\n", "user shop off\n"
     ours = users(with_rights)
     for _ in range(3):

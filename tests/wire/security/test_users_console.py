@@ -1,4 +1,7 @@
-"""The console with users: each browser has the rights of its user, and no others."""
+"""Tests that each browser session of the web console has the permissions of its user, and no others.
+
+The console's process, webd, runs a browser's commands as a client of netd, the node's server process. A request from
+`second_address()` counts as another machine's."""
 
 import json
 from collections.abc import Callable
@@ -40,7 +43,7 @@ def test_each_browser_has_its_users_rights(console: Callable[[str], Console]) ->
     assert web.run("XLEN", "secret-1")["error"].startswith("NOPERM")
     watched = json.loads(web.get("/api/watch")[1])
     assert watched == {"login": True, "user": "reader", "missing": "+ecluster"}
-    # Its password is another one now: the page asks for it.
+    # The user's password changes, so the page must ask for it again.
     write_users(path, reader.replace(">one", ">two"))
     wait_for("the session ends", lambda: web.post("/api/run", ["XLEN", "order-1"])[0] == 401)
     assert web.get("/api/watch")[0] == 401
@@ -48,7 +51,8 @@ def test_each_browser_has_its_users_rights(console: Callable[[str], Console]) ->
 
 
 def test_default_without_password_is_for_this_machine(console: Callable[[str], Console]) -> None:
-    """netd takes each browser for a program on its own machine, since webd is one."""
+    """netd sees every browser as local, because webd is. So webd itself must refuse remote logins without a
+    password."""
     _, port, _ = console("user default on nopass ~* +@all\nuser reader on >one ~order-* +@all\n")
     body = {"user": "default", "password": "x"}
     assert Web(port).post("/api/login", body)[0] == 200
@@ -56,7 +60,7 @@ def test_default_without_password_is_for_this_machine(console: Callable[[str], C
     for options in ({"source": second_address()}, {"headers": renamed}):
         status, text = Web(port).post("/api/login", body, **options)
         assert status == 403 and "own machine" in text
-    # Nor does a user get there by another way.
+    # Nor can a logged-in user become `default` by a command.
     web = log_in(port, "reader", "one", source=second_address())
     for commands in (["RESET"], ["auth", "default", "x"], [["PING"], ["Hello", "2", "AUTH", "default", "x"]]):
         assert web.post("/api/run", commands)[0] == 400, commands

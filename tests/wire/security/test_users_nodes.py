@@ -1,4 +1,4 @@
-"""Nodes of a cluster tell each other of their users, and name those that have others."""
+"""Tests that the nodes of a cluster compare their users files, and that the status names a node whose users differ."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -33,7 +33,7 @@ def test_a_node_with_other_users_is_named(make_cluster: Callable[..., Cluster], 
     write_users(files[1], SHOP_USERS)
     for index in range(3):
         wait_problems(cluster, index, [])
-    # One that has none of the cluster's users is named, too.
+    # A node without a users file is named too.
     node.stop()
     del node.config["network.users_file"]
     node.start(wait=False)

@@ -1,4 +1,7 @@
-"""Names over 64 bytes, which 0.1.0 can't read: the data directory says so before the first one is stored."""
+"""Tests that the first stream name over 64 bytes raises the data format from 1 to 2, because 0.1.0 can't read it.
+
+The format is recorded in the data directory, and keeps an older version from opening it. A cluster raises it only when
+all nodes are known to support it. `start_old` and `start_as_upgraded` start stores of format 1."""
 
 import os
 from collections.abc import Callable
@@ -77,7 +80,7 @@ def cluster(tmp_path: str, next_port: Callable[[], int]) -> Cluster:
 
 @pytest.mark.slow
 def test_all_nodes_must_know_long_names(cluster: Cluster) -> None:
-    """One that hasn't been heard may be of any version."""
+    """A node that hasn't been heard from since netd's restart may run any version."""
     start_as_upgraded(cluster.nodes, cluster.wait_ok)
     cluster.nodes[2].kill()
     cluster.nodes[0].kill_child("netd")
@@ -92,7 +95,7 @@ def test_all_nodes_must_know_long_names(cluster: Cluster) -> None:
         cluster.wait_ok()
         assert client.cmd("XADD", LONG, "*", "event_name", "E") == b"0-1"
         assert [node.data_format() for node in cluster.nodes] == [2, 2, 2]
-    # A node whose directory was lost learns it from the others.
+    # A node whose directory was lost learns the format from the others.
     cluster.nodes[1].kill()
     cluster.nodes[1].dir += "-new"
     cluster.nodes[1].start(wait=False)

@@ -1,4 +1,7 @@
-"""Files with the names of events, beside the indexes of full segments: who makes them, and what damage to them does."""
+"""Tests the "names file" name.nidx, which indexes a sealed segment by event type.
+
+The file is derived from the segment. If it is lost, truncated or corrupt, a filtered scan must still be right, and the
+node must rebuild the file. `sierradb verify` reports the two corrupt files, but not the missing one."""
 
 import os
 from collections.abc import Callable

@@ -1,4 +1,7 @@
-"""The shared-memory read cache: which reads it serves, that they are right, and how much memory it takes."""
+"""Tests the shared-memory read cache: which reads it serves, that they are right, and how much memory it takes.
+
+Each bucket's process writes recent events of streams into the cache, and netd, the process for clients, replies from it
+without asking the bucket. A "load" is an XRANGE of a whole stream. In the tests' names, "it" is the cache."""
 
 import contextlib
 import random
@@ -22,6 +25,7 @@ def fill(client, versions, *options, streams=STREAMS):
 
 
 def hits_of_loads(node, versions, streams=STREAMS):
+    """Loads each stream, asserts that it has exactly these versions, and returns the number of cache hits."""
     before = node.total("read_cache_hits_total")
     with node.client() as client:
         for stream in streams:
@@ -88,14 +92,15 @@ def test_every_replica_has_new_streams(tmp_path, next_port):
         for node in cluster.nodes:
             wait_for("it has committed all", lambda node=node: node.total("read_cache_bytes") == cluster.nodes[0].total(
                 "read_cache_bytes") > 200 * 150, every=0.1)
-            # Nothing is read before: where a busy machine delays heartbeats, the bucket replies, and adds nothing.
+            # The size is taken before any read. If a busy machine delays heartbeats, the bucket replies, but adds
+            # nothing.
             cached = node.total("read_cache_bytes")
             wait_for("all loads hit", lambda node=node: hits_of_loads(node, range(10)) == len(STREAMS), every=0.1)
             assert node.total("read_cache_bytes") == cached
 
 
 def random_step(chance, lengths):
-    """Commands for one connection. lengths: about where each stream ends."""
+    """Returns a random append, deletion or read, as a list of commands. `lengths` has each stream's approximate end."""
     stream, other = chance.sample(STREAMS[:6], 2)
     end = lengths[stream]
     low, high = sorted(chance.randrange(max(0, end - 12), end + 3) for _ in range(2))
@@ -115,7 +120,7 @@ def random_step(chance, lengths):
 
 
 def replies_of(client, commands):
-    """Without ids and times, which differ between nodes."""
+    """Returns the replies as text, without the ids and times that differ between nodes."""
     return re.sub(r"[0-9a-f]{8}-[0-9a-f-]{27}|\d{13,}", "", repr(client.pipeline(commands)))
 
 
@@ -160,7 +165,7 @@ def test_status_counts_it_once(start):
 
 
 @pytest.mark.slow
-@pytest.mark.without_sanitizers  # their own memory hides the node's
+@pytest.mark.without_sanitizers  # a sanitizer's own memory hides the node's
 def test_info_counts_it_until_its_bucket_is_killed(start):
     node = start({"cache.capacity_bytes": "256MiB", "bucket.count": 1})
     with node.client() as client:
@@ -176,7 +181,7 @@ def test_info_counts_it_until_its_bucket_is_killed(start):
 
 
 @pytest.mark.slow
-@pytest.mark.without_sanitizers  # their own memory hides the node's
+@pytest.mark.without_sanitizers  # a sanitizer's own memory hides the node's
 def test_by_default_it_gives_way_to_other_programs(start):
     with contextlib.ExitStack() as stack:
         try:

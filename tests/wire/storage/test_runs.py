@@ -1,4 +1,11 @@
-"""Sorted runs on a real node: what they hold, what operators see of them, and that nothing depends on them."""
+"""Tests sorted runs on a real node: what they hold, what operators see of them, and that nothing depends on them.
+
+A run is a derived copy of sealed segments in which each stream's events lie together, as a "bundle". Background merges
+combine runs as in an LSM tree. `runs.content` selects whether they hold the events, which needs RUNS_FORMAT, only their
+addresses, or nothing. Segments that no run has yet are "uncovered".
+
+RUNS_CONFIG gives one bucket with small segments. Each payload has a numbered "mark": `on_disk` finds those in files,
+`shown` in replies, and `marks.kept()` has the ones that weren't erased."""
 
 import json
 import os
@@ -22,6 +29,7 @@ KEY = "0198a0c0-0000-7000-8000-000000000001"
 
 
 def filled(node, count=2400):
+    """Stores `count` marked events, twelve to a stream, and waits for the merges. The first 600 are then in runs."""
     marks = Marks([f"person-{number}" for number in range(count // 12)], count)
     with node.client() as client:
         marks.store(client)
@@ -126,7 +134,7 @@ def test_merges_that_are_behind_are_noted_on_every_node(tmp_path, next_port):
 
 @pytest.mark.slow
 def test_one_bucket_gets_the_whole_limit_and_no_more(start):
-    """With a sixteenth of it, the wait would time out."""
+    """The limit is the node's. If each of 16 buckets got a fixed share, the wait would time out."""
     limit = 512 << 10
     node = start(RUNS_CONFIG | {"bucket.count": 16, "runs.content": "none", "runs.bytes_per_s": limit})
     with node.client() as client:
@@ -207,11 +215,13 @@ def test_each_replica_of_a_new_cluster_has_runs_and_erases_from_them(tmp_path, n
 @pytest.mark.skipif(os.getuid() != 0, reason="needs root, to mount a small disk")
 @pytest.mark.parametrize("buckets", [1, 4])
 def test_runs_never_cost_an_append_its_disk_space(start, buckets, goal):
-    """Other buckets look at the disk once a second. A reserve covers that time, but not one as small as here.
+    """When the disk fills up, the runs are removed, so as many events fit as without runs.
+
+    Other buckets check the disk only once a second. A reserve covers that time, but not one as small as here.
     runs_fault_test.c asserts that second in virtual time."""
 
     def fill_disk(content):
-        """How many events fit, and the most that runs took."""
+        """Returns how many events fit, and the size of the runs after the first 20,000."""
         node = start({"bucket.count": buckets, "segment.size_bytes": MIB, "runs.content": content}, wait=None)
         os.mkdir(node.dir)
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=160m", "sierradb-test", node.dir], check=True)

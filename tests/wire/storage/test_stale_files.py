@@ -1,5 +1,11 @@
-"""Derived files that are lost, or belong to another edition of their segments, as in a directory that was put together
-from two copies. A start alone must be the way out."""
+"""Tests that a start alone repairs derived files that are lost, corrupt, or from another version of their segments.
+
+Such files occur in a directory that was assembled from two copies. Compaction rewrites a segment as a new "edition", so
+an older index has wrong offsets, and an older sorted run or lookup table has erased content. DERIVED lists the kinds of
+files. A "summary" tells which ids, streams and tags a range of segments has. "Terms" are hashes of tags.
+
+Most tests put old files into `victim`, a copy of the node after an erasure. Each payload has a numbered "mark", which
+`on_disk` finds in files, and `marks.kept()` has those that weren't erased."""
 
 import json
 import re
@@ -38,7 +44,7 @@ def tagged(client):
 
 @pytest.fixture(scope="module")
 def editions(start, tmp_path_factory):
-    """A stopped node after an erasure in all its segments, a copy from before it, and the marks."""
+    """Returns a stopped node after an erasure in all its segments, a copy of its files from before, and the marks."""
     node = start(CONFIG)
     marks = Marks([f"person-{number}" for number in range(100)], 3000)
     with node.client() as client:
@@ -80,6 +86,7 @@ def put_back(before, node, pattern):
 
 
 def assert_intact(node, marks):
+    """Starts the node, repeats every append with its idempotency key, and checks streams, tags and the group."""
     with node.start().client() as client:
         replies = client.pipeline(
             [marks.append_of(mark) for mark in range(marks.count)]
@@ -223,7 +230,7 @@ def test_a_summary_of_a_copy_that_went_on_by_itself_is_not_believed(start):
 def test_the_indexes_of_the_last_release_are_kept_until_their_segment_changes(
     start, tmp_path
 ):
-    """They don't name their data, so they are compared with its last event."""
+    """Indexes of 0.5.0 lack the checksum of their segment, so the node compares them with its last event."""
     with tarfile.open(Path(ROOT) / "tests/upgrade/0.5.0/sealed.tar.xz") as archive:
         config = json.load(archive.extractfile("about.ndjson"))["config"]
         node = start(
@@ -260,7 +267,7 @@ def test_the_indexes_of_the_last_release_are_kept_until_their_segment_changes(
 def test_a_lookup_rebuilds_many_indexes_within_the_memory_of_a_few(
     start, memory_counts
 ):
-    """A start looks only at the newest segments and one old one. The lookup that follows meets all the others."""
+    """A start checks only the newest segments and one old one. The lookup of an idempotency key meets all others."""
     config = {"bucket.count": 1, "runs.content": "none", "cache.capacity_bytes": "8MiB"}
     node = start(
         config | {"cache.index_capacity_bytes": "8MiB", "segment.compression": False}

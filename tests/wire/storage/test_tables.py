@@ -1,4 +1,8 @@
-"""The lookup tables of event ids on a real node: what operators see of them, and that nothing depends on them."""
+"""Tests the lookup tables of event ids on a real node: what operators see of them, and that nothing depends on them.
+
+A table, ids-FIRST-END.table, maps the hashes of ids to addresses for a range of sealed segments. Neighbours are merged
+as in an LSM tree. The tables serve to recognise a repeated append, so the tests check them by storing all events again.
+`Marks` appends numbered events with idempotency keys."""
 
 import json
 import shutil
@@ -17,6 +21,7 @@ def files_of(node):
 
 
 def wait_covered(node):
+    """Waits until the tables cover all but two segments, and each is at least four times as wide as the next."""
     def is_covered():
         ranges = [[int(number) for number in path.stem.split("-")[1:]] for path in files_of(node)]
         widths = [end - first for first, end in ranges]

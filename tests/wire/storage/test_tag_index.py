@@ -1,4 +1,8 @@
-"""The files of the index of tags: who has them, what they cost, and that their loss changes no answer."""
+"""Tests the index of tags: which segments have it, its memory, and that losing its files changes no query's result.
+
+A sealed segment with tags has a file tag.tidx, which maps "terms", hashes of tags and event types, to events. A
+"summary" (*.sum) tells which terms a range of 32 segments has. The last test compares EQUERY and the condition EUNLESS
+with a brute-force search, while those files are removed or corrupted."""
 
 import glob
 import json
@@ -79,7 +83,7 @@ def test_only_segments_with_tags_have_the_file(start: Callable[..., Node]) -> No
 def test_the_terms_of_erased_events_leave(start: Callable[..., Node]) -> None:
     node = start({**SMALL, "deletion.streams": "person-*", "deletion.within_ms": 200})
     with node.client() as client:
-        # One write: the compaction that follows a start may begin a new segment between two.
+        # One pipeline, because the compaction that follows a start may begin a new segment between two writes.
         client.pipeline([("EAPPEND", f"person-{number}", "Joined", "TAGS", tag)
                          for number, tag in ((1, "name:ann"), (2, "name:bob"))])
         fill_segments(client, 2)
@@ -107,7 +111,7 @@ def test_the_terms_of_erased_events_leave(start: Callable[..., Node]) -> None:
 def test_new_tags_on_each_event_stay_within_a_buckets_memory(
     start: Callable[..., Node], memory_counts: bool, events_per_transaction: int
 ) -> None:
-    """Until there is a summary, whose filter of terms is built in memory, too."""
+    """The test appends until there is a summary, because its filter of terms is built in memory too."""
     node = start({"bucket.count": 1, "cache.capacity_bytes": MIB, "cache.index_capacity_bytes": MIB})
     endings = [b":%d" % i for i in range(1000)]
     number = 0
@@ -142,12 +146,12 @@ class Item(NamedTuple):
 
 
 def some_tags(dice: random.Random, count: int) -> list[str]:
-    """A few are in all segments, and many in only one."""
+    """Returns random tags. A few tags occur in all segments, and many in only one."""
     return sorted({f"t:{dice.randrange(dice.choice([3, 3, 30, 1000]))}" for _ in range(count)})
 
 
 def fill(node: Node, dice: random.Random) -> list[Stored]:
-    """Two summaries and some segments more. A run of segments has no tags."""
+    """Fills 70 segments, enough for two summaries, and returns the events. Six consecutive segments have no tags."""
     given: dict[bytes, tuple[str, list[str]]] = {}
     with node.client() as client:
         while (segments := len(files(node, "data.evts"))) < 70:
@@ -198,7 +202,7 @@ def some_item(dice: random.Random) -> Item:
 
 
 def holds(client: Client, key: str, query: list[Item], after: int) -> bool:
-    """What it appends matches no item."""
+    """Returns whether an EUNLESS with this query passes. The event that it guards matches no query of the test."""
     condition = ("EUNLESS", key, "AFTER", after, *words_of(query))
     append = ("EAPPEND", f"s-{KEYS.index(key)}", "Decided", "PARTITION_KEY", key)
     outcome = client.pipeline([("MULTI",), condition, append, ("EXEC",)])[-1]

@@ -1,4 +1,7 @@
-"""Each way to read a rare tag, once a table of terms has the addresses of its events."""
+"""Tests each way to read a rare tag once a lookup table of terms covers its events.
+
+Such a table maps the hashes of tags ("terms") to the addresses of their events, across several sealed segments. The
+node also has a table of event ids, so the metric `tables` reaches 2 when both are in use."""
 
 from pathlib import Path
 

@@ -1,4 +1,7 @@
-"""The clocks that other tests move (support/clocks.py) are those of a node."""
+"""Tests support/clocks.py, by which other tests move a node's wall clock and monotonic clock independently.
+
+A jump of the wall clock fires a scheduled event, but ends no BLOCK timeout. A step of the monotonic clock ends that
+timeout. The offsets survive a restart of the node."""
 
 import pytest
 from support.clocks import Clocks

@@ -1,4 +1,7 @@
-"""tests/mutations/run itself: what it changes, and whom it blames."""
+"""Tests the mutation tester tests/mutations/run: which code it mutates, and which mutations it counts as caught.
+
+A `Trial` runs a test with all uncaught ("alive") mutations switched on, and bisects them if the test fails. A mutation
+is caught only if the test fails with it alone, and passes without any."""
 
 import random
 
@@ -36,7 +39,9 @@ def test_a_seed_draws_the_same_after_lines_have_moved():
 
 
 class Program:
-    """A test that reaches the mutations in their order, and ends at the first harmful one."""
+    """A fake build whose test reaches 20 mutations in order, and fails at the first harmful one that is on.
+
+    `seed` is also the number of harmful mutations."""
 
     def __init__(self, seed):
         chance, one = random.Random(seed), next(mutations_of("a.c", SOURCE))

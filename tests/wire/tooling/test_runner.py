@@ -1,4 +1,9 @@
-"""tests/run itself: what runs at the same time, what runs again, and what fails a run."""
+"""Tests the test runner tests/run: what runs at the same time, what is rerun, and what fails a run.
+
+A `Step` is a command that prints PASSED and FAILED lines, and `Lanes` schedules steps by their dependencies and CPU
+`Load`. A step whose only failures are timeouts is rerun once. A successful rerun passes the short run, but still fails
+--full and --goals. A "goal" is a time limit in a test: the short run ignores it, --full allows five times as much, and
+--goals enforces it. A "job" is the share of the full run that one CI job runs."""
 
 import os
 import re
@@ -26,7 +31,7 @@ def logs(tmp_path, monkeypatch):
 
 @pytest.fixture
 def run(monkeypatch, capsys):
-    """run(options, step...): the exit code and the lines of a tests/run that has only these steps."""
+    """Returns run(options, *steps), which runs tests/run with only these steps, and returns its exit code and lines."""
     monkeypatch.delenv(GOAL_FACTOR, raising=False)
     monkeypatch.setattr(signal, "signal", lambda *_: None)
 
@@ -40,7 +45,7 @@ def run(monkeypatch, capsys):
 
 
 def twice(tmp_path, first, second):
-    """A command that does one thing at first, and then another."""
+    """Returns a command that runs `first` the first time, and `second` afterwards."""
     mark = tmp_path / "mark"
     return shlex.join(["sh", "-c", f"if [ -e {mark} ]; then {second}; else touch {mark}; {first}; fi"])
 
