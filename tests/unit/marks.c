@@ -1,6 +1,7 @@
-/* Check writes the place of each assertion that holds to a file, to say after which one a test
- * crashed. With millions of them that takes longer than the tests. The linker sends these calls
- * here, and only a test's first ones and a sample of the others go on. */
+/* Speeds up the unit tests. The Check framework writes the place of each assertion that holds to a
+ * file, to say after which one a test crashed. With millions of them, that takes longer than the
+ * tests. The linker (--wrap) sends these calls here, and only a thread's first ones and a sample of
+ * the others go on to Check. */
 
 #define MARKS_FIRST 1000U
 #define MARKS_EVERY 1000U

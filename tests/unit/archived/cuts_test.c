@@ -1,23 +1,29 @@
-/* The actions of a round and their times, one by one, on a node with two buckets. */
+/* Tests how archived takes a consistent *cut* of the log, action by action and in virtual time.
+ *
+ * A *round* asks the supervisor for each led bucket's *point* (its term and committed index), then
+ * asks netd for a position in the global order, and then reads the points again. The position
+ * counts only if the same leader was confirmed after it was told. The result is posted as *news*
+ * for the bucket's shipper, which uploads the entries. Rounds run at least every 5 s, and take a
+ * cut every INTERVAL_MS. The test plays the supervisor and netd of a node with two buckets. */
 #include "archived/core/rounds.h"
 #include "tests/unit/run.h"
 
 enum { BUCKETS = 2, INTERVAL_MS = 8000, ELECTION_MS = 1000, START_MS = 50000, POLL_MS = 20 };
 
-/* The next action must be this one, after so long. That time passes. */
+/* Asserts that this action comes next, after exactly `ms`, and advances the clock to it. */
 #define AWAIT(action, ms) await(bench, action, ms, __LINE__)
 
 struct bench {
     struct dispatch dispatch;
     struct rounds rounds;
     int64_t now_ms;
-    /* What the supervisor answers. The node leads the buckets whose point has a term. */
+    /* The supervisor's answer. The node leads the buckets whose point has a term. */
     struct msg_archive_reply reply;
     struct rec_archive_point points[BUCKETS];
-    int64_t unsure_ms; /* the leaders were confirmed so long ago */
+    int64_t unsure_ms; /* how long ago the leaders were last confirmed */
 };
 
-/* The node leads bucket 0. */
+/* Starts a node that leads bucket 0, in term 2 and at entry 50, and doesn't lead bucket 1. */
 static struct bench *begin(void)
 {
     struct bench *bench = malloc(sizeof *bench);
@@ -52,7 +58,8 @@ static void answer_points(struct bench *bench)
     buf_release(&points);
 }
 
-/* Carries out the action, unless it needs a position or a prefix. netd never tells the cluster. */
+/* Implements AWAIT, and answers the action unless it asks for a position or probes the archive's
+ * prefix. A request for the cluster's state is always refused. */
 static void await(struct bench *bench, enum round_action action, int64_t ms, int line)
 {
     struct rounds *rounds = &bench->rounds;
@@ -71,7 +78,7 @@ static void await(struct bench *bench, enum round_action action, int64_t ms, int
     rounds_check_invariants(rounds);
 }
 
-/* 0: the request is refused. */
+/* Expects a request for a position, and answers it. A position of 0 refuses the request. */
 static void tell_position(struct bench *bench, uint64_t position)
 {
     const struct msg_position_reply reply = {.position = position};

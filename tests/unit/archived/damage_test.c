@@ -1,4 +1,11 @@
-/* How the planner finds lost and damaged objects, and uploads their entries again. */
+/* Tests how the archive's planner finds missing and corrupt objects, and uploads their entries
+ * again. Listings reveal gaps and objects in cold storage. The scrub reads objects back: a *pass*
+ * reads all of them within a budget, and a *probe* reads a recent one each minute.
+ *
+ * The plan starts with an empty archive and a log of 100 entries. add(a, b) adds an object with the
+ * entries in (a, b]; objects are numbered from 1. BEGIN asserts the planner's next step, urgent or
+ * upkeep, and starts it: "write 5-9" uploads entries, "fetch #2" reads an object, and "wait 500" is
+ * in ms. EXPECT only asserts it. An object's `position` names the consistent cut that it ends. */
 #include "tests/unit/archived/planner.h"
 
 static void add_three(void)
@@ -14,7 +21,8 @@ static void fetch(struct step step, enum damage found, uint64_t bytes)
     end(step, ERR_OK);
 }
 
-/* An eighth of this bucket's budget is a byte per millisecond. */
+/* Turns the scrub on, with passes at least 100 s apart, and answers its first listing. An eighth of
+ * this bucket's budget is a byte per millisecond. */
 static void begin_pass(void)
 {
     plan.config.scrub = (struct scrub_config){INTERVAL_MS, 100000, 16000, 2};

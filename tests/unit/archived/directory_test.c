@@ -1,5 +1,6 @@
-/* A directory as the storage, when the power is cut. This program replaces fsync and fdatasync, and
- * notes what they make durable: a file's length, or a folder's names. A cut may keep any other
+/* Tests that a directory, as the archive's storage, keeps acknowledged puts and removals through a
+ * power cut, and that its listings are safe. This program replaces fsync and fdatasync, and notes
+ * what they make durable: a file's length, or a folder's names. A power cut may keep any other
  * change, or lose it. */
 #include <dirent.h>
 #include <errno.h>
@@ -17,7 +18,7 @@
 #define CONTENT   "entries"
 #define NOTES_MAX 64U
 
-/* A name in a folder, or with an empty name the length of a file. */
+/* A durable fact: a name in a folder and its inode, or, if the name is empty, a file's length. */
 struct note {
     ino_t inode;
     char name[256];
@@ -30,9 +31,9 @@ static char root[256];
 static struct note notes[NOTES_MAX];
 static unsigned note_count;
 static unsigned syncs, failing_sync; /* counted from 1; 0: none fails */
-static struct storage *lister;       /* it lists while a file is synced */
+static struct storage *lister;       /* if set, it lists during each fdatasync */
 
-/* 0: nothing is durable there. */
+/* Returns the durable value for this inode and name, or 0 if there is none. */
 static uint64_t durable(ino_t inode, const char *name)
 {
     for (unsigned i = 0; i < note_count; i++) {
@@ -49,7 +50,8 @@ static void add_note(ino_t inode, const char *name, uint64_t value)
     (void)snprintf(notes[note_count++].name, sizeof notes->name, "%s", name);
 }
 
-/* The cut loses all that isn't durable. Returns the object's length; 0: it is missing. */
+/* Returns the object's length after a power cut that loses all that isn't durable, or 0 if the
+ * object is then missing. */
 static uint64_t length_after_cut(void)
 {
     struct stat info;
@@ -57,7 +59,8 @@ static uint64_t length_after_cut(void)
     return durable(durable(durable(durable(info.st_ino, "initial"), "00000"), "object"), "");
 }
 
-/* The cut keeps the object's name, but of its content only what is durable. */
+/* Asserts that the object is intact after a power cut that keeps its name, but only the durable
+ * part of its content. */
 static void check_not_torn(void)
 {
     struct stat info;
@@ -136,6 +139,7 @@ START_TEST(what_is_acknowledged_outlasts_a_power_cut)
 }
 END_TEST
 
+/* A *part* is the temporary file of a put that is under way. Each `access` stands for a process. */
 START_TEST(a_listing_removes_the_parts_of_other_processes_only)
 {
     struct access other = {.config = &config};
@@ -155,7 +159,7 @@ START_TEST(a_listing_removes_the_parts_of_other_processes_only)
 }
 END_TEST
 
-/* Without its newest object, a restore would end early and not know it. */
+/* A restore that missed the newest object would end early, and not know it. */
 START_TEST(a_listing_fails_rather_than_omit_an_object)
 {
     struct storage *storage = open_empty();

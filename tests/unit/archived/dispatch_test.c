@@ -1,4 +1,10 @@
-/* The order in which workers take the buckets, and the news that they find. */
+/* Tests the order in which archived's workers take the buckets, and the mail that they find.
+ *
+ * Each bucket has a mailbox for *news*: the leader's term and committed index, the store's
+ * generation, and perhaps a consistent cut to upload. A worker takes a task, which is one step of
+ * one bucket, and is either urgent (uploading entries) or upkeep. Each class has its own workers. A
+ * bucket runs one step at a time, unless that step has taken SLOW_MS; it has three slots for steps.
+ * News expires after NEWS_MS_MAX, which is also the longest wait of an idle worker. */
 #include "archived/core/dispatch.h"
 
 #include "tests/unit/run.h"
@@ -8,7 +14,7 @@ enum { BUCKETS = 8, INTERVAL_MS = 5000, SLOW_MS = 1000, NEWS_MS_MAX = 30000 };
 struct bench {
     struct dispatch dispatch;
     int64_t now_ms;
-    struct bucket_news news; /* that was read last */
+    struct bucket_news news; /* the news that was read last */
 };
 
 static struct bench begin(void)
@@ -18,6 +24,7 @@ static struct bench begin(void)
     return bench;
 }
 
+/* Posts the news that the node leads the bucket. A cut_idx of 0 means that there is no cut. */
 static void tell(struct bench *bench, uint32_t bucket, uint64_t term, uint64_t cut_idx)
 {
     const struct bucket_news news = {
@@ -36,7 +43,7 @@ static struct dispatch_task take(struct bench *bench, bool is_urgent, enum dispa
     return task;
 }
 
-/* There must be no task. Lets the time pass that a worker would wait, and returns it. */
+/* Asserts that no task is ready. Lets the time pass that a worker would wait, and returns it. */
 static int64_t idle_ms(struct bench *bench)
 {
     struct dispatch_task task;
@@ -45,7 +52,7 @@ static int64_t idle_ms(struct bench *bench)
     return bench->now_ms - from_ms;
 }
 
-/* wait_ms 0: it has taken a step. */
+/* Ends a task. With a wait_ms of 0 it has taken a step; otherwise it has none for that long. */
 static void finish(struct bench *bench, struct dispatch_task task, int64_t wait_ms)
 {
     const struct step step = {.kind = wait_ms > 0 ? STEP_WAIT : STEP_LIST,

@@ -1,4 +1,14 @@
-/* When the planner confirms that erased content has left the archive. */
+/* Tests when the archive's planner confirms that erased content has left the archive.
+ *
+ * tell_erased(n) says that no replica has content any more that the entries up to n erase. The
+ * planner then lists the objects, and if all are clean up to n, writes a *marker* object for n. It
+ * also checks whether the storage retains deleted objects, and if so scans their old versions. Only
+ * then does its status report n. ASSERT_STATUS gives that index, and why later erasures wait.
+ *
+ * The plan starts with an empty archive. add(a, b) adds an object with the entries in (a, b];
+ * objects are numbered from 1. BEGIN asserts the next step and starts it, and EXPECT only asserts
+ * it. Waits are in ms. Listings are an hour apart, and an unanswered upload may arrive for a
+ * minute. */
 #include "tests/unit/archived/planner.h"
 
 #define FOLDER "initial/00000/"
@@ -29,7 +39,7 @@ static void add_marker(uint64_t erased_idx, int64_t stored_ms)
     plan_on_marked(&plan, &(struct step){.marker.erased_idx = erased_idx}, stored_ms);
 }
 
-/* Up to the step that writes its marker. */
+/* Reports an erasure, and runs the proof up to the step that writes its marker. */
 static void begin_proof(uint64_t erased_idx, enum archive_wait kept)
 {
     tell_erased(erased_idx);
@@ -37,7 +47,7 @@ static void begin_proof(uint64_t erased_idx, enum archive_wait kept)
     check_retention(kept);
 }
 
-/* Takes the page. */
+/* Answers a "list versions" step with this page, and releases the page. */
 static void show_versions(struct step step, struct version_page page)
 {
     plan_on_versions(&plan, &page, FOLDER, now_ms);

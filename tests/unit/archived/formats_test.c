@@ -1,4 +1,7 @@
-/* What the archive's objects, names, requests and settings look like from outside. */
+/* Tests the archive's external formats against fixed examples: the names of objects and
+ * generations, S3's signatures and XML replies, credentials files and URLs. It also shows that any
+ * changed byte of an object, or a wrong key, bucket or name, keeps the object from opening. A
+ * generation is the archive's folder for one history of a store. */
 #include "archived/object/object.h"
 #include "archived/storage/reply.h"
 #include "archived/storage/sign.h"

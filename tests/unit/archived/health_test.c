@@ -1,13 +1,20 @@
-/* The cluster's recovery point, and what a node concludes from a peer's object. */
+/* Tests two checks of the archive's health, in virtual time.
+ *
+ * The *recovery point* is the newest moment whose acknowledged events a restore would have. A node
+ * computes it from the store's positions over time, and from the position of the latest consistent
+ * cut that each bucket's leader reports as archived. The tests have two buckets.
+ *
+ * The peer check reads back a sample object that another node has uploaded. The archive is *split*
+ * if the nodes turn out to use different keys or storages, so that no restore gets all buckets. */
 #include "archived/core/peer.h"
 #include "common/position.h"
 #include "proto/recovery_point.h"
 #include "tests/unit/run.h"
 
-#define WALL_MS UINT64_C(1800000000000) /* at the monotonic time 0 */
+#define WALL_MS UINT64_C(1800000000000) /* the wall clock at the monotonic time 0 */
 #define DAY_MS  86400000
 
-/* What the leader of one bucket tells. Node i leads bucket i. */
+/* The report of one bucket's leader. Node i leads bucket i. */
 struct leader {
     uint64_t position, lag_ms;
     bool is_away, is_unreadable, is_split;
@@ -49,7 +56,8 @@ static void tell(struct recovery_point *point, int64_t now_ms, struct leader one
     buf_release(&nodes);
 }
 
-/* Of a store whose last event is a day old. The point is at 1000. */
+/* Returns the recovery point of a fully archived store whose last event is a day old. The point is
+ * at 1000 ms, and *ret_leader is the report of both leaders. */
 static struct recovery_point idle_point(struct leader *ret_leader)
 {
     struct recovery_point point;

@@ -1,5 +1,7 @@
-/* The folder of a generation's members, in a directory: who may replace what, and what readers make
- * of objects that they can't read. */
+/* Tests the archive's folder that records a cluster's members, with a directory as the storage. A
+ * writer merges all lists that it finds with its own, stores the result under a higher number, and
+ * removes the older objects. So concurrent or deposed writers lose no member. A reader names the
+ * objects that it can't read, and uses the others. */
 #include <ftw.h>
 #include <stdio.h>
 
@@ -16,7 +18,7 @@ static struct storage *storage;
 static struct members_folder folder;
 static char root[256];
 
-/* storage.c refers to it, but every URL here is a directory. */
+/* storage.c refers to this function, but every URL here is a directory. */
 struct storage *s3_open(struct access *access)
 {
     (void)access;
@@ -46,7 +48,7 @@ static void tear_down(void)
     ck_assert_int_eq(nftw(root, remove_path, 4, FTW_DEPTH), 0);
 }
 
-/* A list of node 0 and this one. */
+/* Returns a packed list of two members: node 0, and this node. */
 static struct buf record_of(uint32_t node, uint64_t version, const char *address)
 {
     struct members members = {.facts = {.generation = GENERATION, .node_count = 1}};
@@ -80,7 +82,7 @@ static void put_record(struct members_name name, const char *sealed_as, struct b
     buf_release(&record);
 }
 
-/* Reads the folder, which must have so many objects, and returns the name of the highest. */
+/* Reads the folder, asserts that it has `count` objects, and returns the name of the highest. */
 static struct members_name read_folder(size_t count)
 {
     ck_assert_int_eq(members_read(storage, GENERATION, &folder), ERR_OK);

@@ -1,5 +1,10 @@
-/* The bytes of objects, and all that is derived from a key. Existing archives depend on the known
- * answers, which were computed with Python's hmac and cryptography modules. */
+/* Tests the bytes of the archive's objects, and all that is derived from a key. An object is an
+ * envelope, a header, LZ4 blocks of log entries, and an AES-GCM tag. Its name states the range of
+ * entries, their size and hash, and the log's hash chain at both ends. A reader must refuse an
+ * object that contradicts its name, even if the tag is valid.
+ *
+ * Existing archives depend on the known answers, which were computed with Python's hmac and
+ * cryptography modules. */
 #include "archived/object/object.h"
 
 #include <stdio.h>
@@ -9,11 +14,11 @@
 #define KEY_TEXT      "0123456789abcdef0123456789abcdef"
 #define KEY_ID        0xc4303683U
 #define BUCKET        2U
-#define NOOP          "CRC \002\001\003" /* of the term 3 */
+#define NOOP          "CRC \002\001\003" /* a no-op entry of term 3 */
 #define FRONT         (sizeof(struct object_envelope) + sizeof(struct object_head))
 #define TEXT(literal) span_of(literal, sizeof(literal) - 1)
 
-/* An object with the entries behind the 10th. */
+/* An object with the entries after the 10th. */
 struct sample {
     struct archive_key key;
     struct object_name name;
@@ -30,7 +35,8 @@ static void assert_hex(const void *bytes, size_t len, const char *expected)
     ck_assert_str_eq(text, expected);
 }
 
-/* Its blocks have two no-ops, and then this record. The name's chains are those of three no-ops. */
+/* Writes an object with two no-ops, and then this record, but doesn't seal it. The name's chains
+ * are those of three no-ops. */
 static void pack(struct sample *sample, bool has_key, struct span record)
 {
     struct object_writer writer;
@@ -59,7 +65,7 @@ static void seal(struct sample *sample)
                 (struct object_envelope){.bucket = BUCKET, .salt = "salt"}, &head);
 }
 
-/* Returns what is wrong, or "". Releases the sample. */
+/* Opens and reads the whole object, and returns the error or "". Releases the sample. */
 static const char *read_all(struct sample *sample, bool checks_hash)
 {
     struct object_reader *reader = &sample->reader;

@@ -1,4 +1,10 @@
-/* When the planner deletes a replaced object, when it lists, and which objects a restore takes. */
+/* Tests three rules of the archive's planner, on states that the tests build directly: when it
+ * deletes a replaced object, when it lists the storage, and which objects a restore takes.
+ *
+ * An object has the log entries in (after, last], and a higher `number` outranks a lower one. A
+ * *cover* is a higher object with the same entries, stored at `covered_ms` here. A covered object
+ * whose content differs from the log's, as after a compaction, is kept for undo_ms. The archive has
+ * all that was committed by `current_ms`. A *foreign* object belongs to another log's history. */
 #include "archived/core/internal.h"
 #include "tests/unit/run.h"
 
@@ -37,7 +43,7 @@ START_TEST(other_content_stays_for_undo_ms_and_until_the_archive_has_caught_up)
 }
 END_TEST
 
-/* With a slow storage, some upload is always under way. */
+/* A slow storage always has some upload under way, so a listing can't wait for all of them. */
 START_TEST(a_listing_waits_only_for_an_upload_that_knows_fewer_erasures)
 {
     const bool is_outdated = _i == 1;
@@ -61,7 +67,8 @@ START_TEST(work_that_has_hung_for_a_day_resumes_within_a_listing)
 }
 END_TEST
 
-/* Of a restore: the highest object that can give the entry behind idx. */
+/* The model of a restore: returns the number of the highest object that can give the entry after
+ * idx, or 0. */
 static uint64_t highest_with(const struct listed objects[static 3], uint64_t idx)
 {
     uint64_t number = 0;

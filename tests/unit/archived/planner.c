@@ -1,4 +1,11 @@
-/* Plays the storage and the log for one plan. */
+/* The fixture of the tests of the archive's planner. The planner is pure: it proposes steps, such
+ * as listing the storage or uploading a range of log entries, and is told their results.
+ *
+ * begin_step asks for the next step, describes it as a short text, and compares that with the
+ * test's expectation. The other functions play the storage and the log, and finish a step with a
+ * plausible result. The storage holds just what the plan's own listing has, and the log's hash
+ * chain after entry i is 7000 + i. Each test starts with an empty archive and 100 committed
+ * entries. */
 #include "tests/unit/archived/planner.h"
 
 #include <inttypes.h>
@@ -74,6 +81,7 @@ struct step begin_step(enum urgency urgency, const char *expected, int line)
     return step;
 }
 
+/* Frees the step's slot without a result, as if the step had never begun. */
 struct step drop_step(struct step step)
 {
     plan.running[step.slot] = (struct step){0};
@@ -85,6 +93,7 @@ uint64_t chain_at(uint64_t idx)
     return 7000 + idx;
 }
 
+/* Adds an intact object with the entries in (after, last], under the next number. */
 struct listed *add(uint64_t after, uint64_t last)
 {
     struct listed listed = {.name = reading_of((struct step){.after = after, .last = last}).name,
@@ -156,6 +165,7 @@ void delete_object(struct step step)
     end(step, ERR_OK);
 }
 
+/* Answers a listing with the plan's objects and markers, except the object of this number. */
 void list_without(struct step step, uint64_t number)
 {
     struct listing listing = {0};

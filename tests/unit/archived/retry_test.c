@@ -1,4 +1,6 @@
-/* How long a command repeats a request, in virtual time. */
+/* Tests how long a command repeats a failed request to the archive's storage, in virtual time.
+ * Until some request has succeeded, the settings may be wrong, so it gives up within seconds, or
+ * after two timeouts. Afterwards it retries for ten minutes. A pause of 0 means giving up. */
 #include "archived/storage/retry.h"
 #include "tests/unit/run.h"
 

@@ -1,5 +1,6 @@
-/* How the archive reaches a cloud: its settings, the providers' replies, and the times of renewals.
- * No test here makes a request. */
+/* Tests how the archive reaches a cloud: the validation of its settings, the parsing of replies
+ * from providers of temporary credentials, and the times of renewals. No error may quote a secret
+ * or a token. The last test reads a list of encryption keys. No test here makes a request. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -16,7 +17,7 @@ static bool is(struct span text, const char *expected)
     return span_equal(text, span_str(expected));
 }
 
-/* *error gets a NUL. */
+/* Parses and validates a configuration. *error gets the message, ended by a NUL. */
 static bool configure(struct config *config, const char *text, struct buf *error)
 {
     config_init(config);
@@ -123,7 +124,7 @@ END_TEST
 
 START_TEST(a_container_has_its_url_from_the_setting_or_the_variables)
 {
-    /* The setting, FULL_URI, RELATIVE_URI, and the URL that results. */
+    /* A row has the setting, FULL_URI, RELATIVE_URI, and the resulting URL; NULL means an error. */
     static const char *const rows[][4] = {
         {"", "", "", NULL},
         {"", "", "/v2/a", NULL},

@@ -1,4 +1,12 @@
-/* The rounds and the stop of node 0 among three, with one bucket, in virtual time. */
+/* Tests archived's rounds and its graceful stop on node 0 of three, with one bucket, in virtual
+ * time. The test plays the supervisor and netd.
+ *
+ * A *round* takes a consistent *cut*, named by a position in the global order, and posts it as news
+ * for the bucket's uploads. The interval is an hour, so any earlier cut has a special cause. A
+ * stopping node takes a position as its target, and waits until the nodes' *notes* (their reports
+ * on the archive) show a cut that reaches it. If the stop leaves no quorum, it *ends the store*,
+ * and is complete only with the store's last position. The store starts at position 100 and entry
+ * 50. */
 #include "archived/core/rounds.h"
 #include "tests/unit/run.h"
 
@@ -8,7 +16,7 @@
 struct peer {
     bool is_gone, is_stopping, is_learner, has_no_archive, is_blocked, is_split;
     uint64_t erased_idx;
-    uint64_t shipped, stop_cut; /* positions in its note; 0: it tells none */
+    uint64_t shipped, stop_cut; /* the positions in the node's note; 0 means none */
 };
 
 struct bench {
@@ -105,7 +113,7 @@ static void answer_cluster(struct bench *bench)
     buf_release(&replicas);
 }
 
-/* True: archived would have exited within that time. */
+/* Wakes the rounds and answers their requests for `ms`. Returns whether archived would exit. */
 static bool run_for(struct bench *bench, int64_t ms)
 {
     struct rounds *rounds = &bench->rounds;
@@ -151,6 +159,7 @@ START_TEST(an_erasure_counts_when_all_replicas_have_compacted)
 }
 END_TEST
 
+/* A *staged* bucket is the child of a split, and isn't in service yet. */
 START_TEST(a_staged_bucket_is_uploaded_each_second_without_a_cut)
 {
     struct bench bench;
@@ -202,7 +211,7 @@ START_TEST(a_stop_waits_for_the_buckets_of_other_leaders)
     bench.nodes[1].shipped = 99;
     ck_assert(!run_for(&bench, 3000) && !is_complete(&bench));
     bench.nodes[1].shipped = 100;
-    bench.last_position = 150; /* the others go on, and will upload that */
+    bench.last_position = 150; /* the other nodes go on, and will upload that */
     ck_assert(run_for(&bench, 100) && is_complete(&bench));
     ck_assert(!bench.rounds.stop.status.ends_store);
     end(&bench);

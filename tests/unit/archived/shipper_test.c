@@ -1,4 +1,6 @@
-/* What a bucket's shipper makes of news, and what it reports to operators. */
+/* Tests a bucket's *shipper*, which wraps the planner that uploads the bucket's log to the archive.
+ * The tests show how it reacts to *news* (the leader's term, committed index and cut, and the
+ * store's generation), and which errors and damage it reports to operators. */
 #include "archived/core/shipper.h"
 
 #include "common/generation.h"
@@ -9,7 +11,8 @@ enum { NOW_MS = 1000, HOUR_MS = 3600000 };
 static const struct bucket_news first_news = {.generation = GENERATION_INITIAL,
                                               .point = {.term = 2, .idx = 50, .erased_idx = 9}};
 
-/* It has joined an archive with the first 20 entries, which it knew from its cache. */
+/* Starts a shipper for bucket 3 that has accepted the archive as its own. The archive has one
+ * object with the first 20 entries, which the shipper knew from its cache. */
 static void begin(struct bucket_shipper *shipper)
 {
     const struct listed cached = {.name = {.last = 20, .number = 1}, .bytes = 70, .usable_idx = 20};
@@ -21,6 +24,7 @@ static void begin(struct bucket_shipper *shipper)
     shipper->plan.state = PLAN_JOINED;
 }
 
+/* Ends a step of this work with this result, and asserts the error that is then reported. */
 static void assert_error_after(struct bucket_shipper *shipper, enum work work, enum err err,
                                const char *error, const char *expected)
 {

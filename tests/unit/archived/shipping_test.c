@@ -1,6 +1,15 @@
-/* How a leader judges the archive that it finds, and ships its cuts. */
+/* Tests how a new leader's planner judges the archive that it finds, and uploads new entries. It
+ * *locates* an object by comparing the hash chain in the object's name with the log's. An object of
+ * another history is *foreign*, and blocks all uploads if the archive ends with it. Entries are
+ * uploaded up to a consistent *cut*, whose position goes into the name of the cut's last object.
+ *
+ * The plan starts with an empty archive and a log of 100 entries. add(a, b) adds an object with the
+ * entries in (a, b]; objects are numbered from 1. BEGIN asserts the next step, urgent or upkeep,
+ * and starts it; EXPECT only asserts it. Waits are in ms. The interval is 5 s, listings are an hour
+ * apart, and an unanswered upload may arrive for a minute. */
 #include "tests/unit/archived/planner.h"
 
+/* Begins a term and lists the archive. The leader was last confirmed before that listing. */
 static void take_over(void)
 {
     plan_on_lead(&plan, now_ms);
@@ -11,6 +20,7 @@ static void take_over(void)
     ck_assert_int_eq(status().state, ARCHIVE_STARTING);
 }
 
+/* Tells the planner a cut at this entry. A position of 0 means that the cut has none. */
 static void cut(uint64_t idx, uint64_t position)
 {
     plan_on_cut(&plan, &(struct cut){idx, idx + 2, position, now_ms});

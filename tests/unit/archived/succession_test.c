@@ -1,4 +1,11 @@
-/* Which generation a restore takes after splits. */
+/* Tests which generation of the archive a restore takes after splits. A split continues a store in
+ * a new generation, whose buckets (the children) get a consistent cut only once they are in
+ * service. A restore takes the newest generation in service. It goes back to the predecessor if
+ * that reaches `until`, or if some children lack their first cut and the others are hardly ahead.
+ * `takes_all` prevents going back.
+ *
+ * A generation is written as {number, predecessor, the latest cut of all buckets, the highest cut
+ * of any}. Cuts are positions, and 0 means none. */
 #include "archived/core/succession.h"
 #include "tests/unit/run.h"
 
@@ -12,7 +19,7 @@ static const struct choice {
     bool takes_all;
     uint64_t chosen;
 } choices[] = {
-    /* The plan is open or cancelled. */
+    /* The split is still open, or was cancelled. */
     {{{0, NONE, 100, 100}, {1, 0, 0, 0}}, 2, 0, false, 0},
     {{{0, NONE, 100, 100}, {1, 0, 0, 0}}, 2, 0, true, 0},
     {{{0, NONE, 0, 0}, {1, 0, 0, 0}}, 2, 0, false, 0},
@@ -28,7 +35,7 @@ static const struct choice {
     {{{0, NONE, 100, 100}, {1, 0, 110, 120}}, 2, 101, false, 1},
     {{{0, NONE, 0, 100}, {1, 0, 110, 120}}, 2, 50, false, 1},
     {{{1, 0, 110, 120}}, 1, 50, false, 1},
-    /* A plan was cancelled, before or after the one that succeeded. */
+    /* A split was cancelled, before or after the one that succeeded. */
     {{{0, NONE, 100, 100}, {1, 0, 0, 0}, {2, 0, 110, 110}}, 3, 0, false, 2},
     {{{0, NONE, 100, 100}, {1, 0, 110, 110}, {2, 1, 0, 0}}, 3, 0, false, 1},
     /* The store was split twice. */

@@ -1,7 +1,14 @@
-/* Which objects the planner merges, replaces and deletes, and how it retries that. */
+/* Tests which objects the archive's planner merges, replaces and deletes, and how it retries that.
+ * An object is deleted only when it has a *cover*: intact objects of higher numbers with the same
+ * entries. If its content differs from the log's, it stays for an undo time of 10 s. An object's
+ * `level` counts its merges, and its `position` names the consistent cut that it ends.
+ *
+ * The plan starts with an empty archive. add(a, b) adds an object of size 100 with the entries in
+ * (a, b]; objects are numbered from 1. BEGIN asserts the next step and starts it, and EXPECT only
+ * asserts it. "compare #2" checks that object against the log, and waits are in ms. */
 #include "tests/unit/archived/planner.h"
 
-/* Each has one entry, behind those that are there. */
+/* Adds `count` objects of one entry each, after those that are there. */
 static void add_run(unsigned count, uint64_t level, uint64_t size)
 {
     for (unsigned i = 0; i < count; i++) {
@@ -11,6 +18,7 @@ static void add_run(unsigned count, uint64_t level, uint64_t size)
     }
 }
 
+/* Ends a comparison with the log's size and hash. Those of an object from add are 100 and 0. */
 static void compare(struct step step, uint64_t size, uint64_t hash)
 {
     plan_on_compared(&plan, &step, &(struct reading){.name = {.size = size, .hash = {0, hash}}});

@@ -1,4 +1,10 @@
-/* Which old versions block a scan, and how few pages it reads. */
+/* Tests the scan of a versioned storage, which proves that no old version of an object has content
+ * that the log's entries up to scan.idx erase. The tests show which versions block the scan or
+ * lower its idx, and which keys it skips. OWN is the bucket's folder in the current generation.
+ *
+ * A *marker* records that a listing found all objects clean up to its erased_idx. So it vouches for
+ * a version that was stored before that listing, and was still current when the marker was written.
+ * The storage's times may be 2000 ms too late here. */
 #include "archived/core/versions.h"
 
 #include <stdio.h>
@@ -8,12 +14,12 @@
 #define OWN       "initial/00001/"
 #define MARKED_MS 100000
 
-/* Markers for the entries 50 and 100, and a scan for the latter. */
+/* A scene has markers for the entries 50 and 100, and a scan for the latter. */
 struct scene {
     struct listing listing;
     struct version_scan scan;
     struct version_page page;
-    char key[VERSION_KEY_SIZE]; /* the last that was added */
+    char key[VERSION_KEY_SIZE]; /* the key that was added last */
 };
 
 static void begin(struct scene *scene)
@@ -24,7 +30,8 @@ static void begin(struct scene *scene)
     buf_append(&scene->listing.markers, markers, sizeof markers);
 }
 
-/* An object with the entry behind `after`, stored at the time 1. Its deletion comes last. */
+/* Adds two versions to the page: an object with the entry after `after`, stored at time 1, and then
+ * its delete marker. */
 static void add_deleted(struct scene *scene, const char *folder, uint64_t after, int64_t deleted_ms)
 {
     char name[OBJECT_NAME_SIZE];

@@ -1,4 +1,9 @@
-/* Rules by age, to the hour: what a walk through a segment trims. The logs have no positions. */
+/* Tests retention policies by age (deletion.rules) on one bucket, to the hour and in virtual time.
+ * Each hour the leader *walks* the streams of the segments that have reached a rule's age, trims
+ * those of the rule, and records that in `$deletions`. The logs here have no positions.
+ *
+ * check_stream(run, name, first, events) asserts a stream's first version, and has an `e` for each
+ * event that is left. WITHIN_NS is one second. */
 #include "bucketd/core/bucket_internal.h"
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
@@ -32,7 +37,8 @@ static void start_with_rules(struct bucket_run *run, const char *rules)
     bucket_run_settle(run);
 }
 
-/* The rules are applied at the start, and then hourly. */
+/* Advances the clock to a second after this hour. The rules are applied at the start, and then
+ * hourly. */
 static void pass_until(struct bucket_run *run, uint64_t hour)
 {
     let_pass(run, (hour * HOUR_NS) + WITHIN_NS - run->now_ns);
@@ -148,6 +154,7 @@ START_TEST(rules_wait_until_the_data_format_allows_deletions)
 }
 END_TEST
 
+/* Replaces the check for locks: the key of "s0" is locked, and its trim joins the wait queue. */
 static enum err admit_to_line(struct transactions *transactions, const struct own_write *write)
 {
     (void)transactions;
@@ -159,7 +166,8 @@ static enum err admit_to_full_line(struct transactions *transactions, const stru
     return admit_to_line(transactions, write) == ERR_OK ? ERR_OK : ERR_BUSY;
 }
 
-/* A full wait queue holds the walk up. Otherwise it goes on, and comes back after a minute. */
+/* A full wait queue stalls the walk. Otherwise the walk goes on to the next stream. In both cases
+ * it comes back to the locked one after a minute. */
 START_TEST(a_stream_with_a_locked_key_is_not_forgotten)
 {
     const bool is_full = _i == 1;

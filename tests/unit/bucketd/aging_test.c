@@ -1,5 +1,10 @@
-/* The rule for age in virtual time, for MAXAGE and deletion.rules alike: wrong clocks, restarts,
- * what the log keeps of the ages, and the table that holds them. */
+/* Tests how a bucket measures the ages of events, in virtual time, for a stream's MAXAGE and for
+ * deletion.rules alike. An age is the time for which the bucket has run since the event's commit,
+ * by the monotonic clock. So no wall clock makes a trim early, and downtime only delays it.
+ *
+ * Ages are kept in a table of *marks*, each of which says that the log up to a *point* was
+ * committed by a time. The leader now and then writes that table into the log, as a *record*, from
+ * which a restart goes on. The last tests cover the record's encoding and the table. */
 #include "bucketd/core/bucket_internal.h"
 #include "tests/sim/prng.h"
 #include "tests/unit/bucketd/deletion_run.h"
@@ -10,7 +15,7 @@
 #define YEAR_MS   (365 * RETENTION_DAY_MS)
 #define AGE_NS    (4 * DAY_NS)
 
-/* The tests' loops choose from these. */
+/* The two ways to set a maximum age. Loop tests choose one by their index. */
 enum way { BY_MAX_AGE, BY_RULE, WAYS };
 
 static uint64_t time_ms(const struct bucket_run *run)
@@ -18,7 +23,7 @@ static uint64_t time_ms(const struct bucket_run *run)
     return run->clock_ms + (run->now_ns / NS_PER_MS);
 }
 
-/* The event gets its position from the wall clock, as from netd. */
+/* Appends an event whose position comes from the wall clock, as netd would propose it. */
 static void append_now(struct bucket_run *run, const char *stream)
 {
     run->proposal = time_ms(run) * POSITIONS_PER_MS;
@@ -74,7 +79,8 @@ static struct bucket_run *open_retaining(enum way way)
     return run;
 }
 
-/* Exactly one more event of "s" goes: not before `least_ns` from now, and by `most_ns`. */
+/* Asserts that exactly one more event of "s" is trimmed: not before `least_ns` from now, and by
+ * `most_ns`. */
 static void check_goes_between(struct bucket_run *run, uint64_t least_ns, uint64_t most_ns)
 {
     const uint64_t first = first_of(run, "s");
@@ -219,7 +225,7 @@ START_TEST(retention_that_is_turned_on_later_knows_the_ages)
 }
 END_TEST
 
-/* So it is after an upgrade, too. */
+/* The events of an older version have no record either, so this also covers an upgrade. */
 START_TEST(events_without_a_record_count_from_the_start)
 {
     struct bucket_run *run = open_plain();
@@ -270,7 +276,7 @@ START_TEST(a_stream_that_empties_and_refills_adds_few_records)
 }
 END_TEST
 
-/* A program of that format would take the entry for corruption. */
+/* A program that knows only that data format would take the record for corruption. */
 START_TEST(a_log_whose_format_has_no_groups_gets_no_record)
 {
     struct bucket_run *run = bucket_run_new();
@@ -286,6 +292,7 @@ END_TEST
 
 /* --- the record, and the table --- */
 
+/* A record of ages shares its encoding with the changes of consumer groups, such as CHANGE_HOLD. */
 START_TEST(a_holding_behind_a_record_is_stated_again)
 {
     const struct change hold = {.kind = CHANGE_HOLD, .holding = {HOLDER_FIRST, 7, 1, 0}};

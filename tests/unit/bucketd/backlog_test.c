@@ -1,6 +1,11 @@
-/* What other streams and other consumers have left in a bucket doesn't stand in a request's way:
- * pending events under the same partition key, uncommitted deletions, and consumers that are gone.
- */
+/* Tests that a deletion or a group's request isn't slowed or blocked by what others have left in
+ * the bucket: pending events of other streams under the same partition key, uncommitted deletions,
+ * and consumers that are gone.
+ *
+ * The group "g" reads the streams "job-own" and "job-other" by their category. A deletion in
+ * "job-own" must find that stream's *pending* (delivered, but unacknowledged) events: a trim with
+ * ACKED stops at the first, and other deletions acknowledge them. After 16 events of other streams,
+ * that search *leaps* ahead by way of the stream's own versions. */
 #include <time.h>
 
 #include "bucketd/core/bucket_internal.h"
@@ -77,7 +82,7 @@ static void add(struct world *world, bool is_own)
     bucket_run_send(world->run, 0, is_own ? "job-own" : "job-other", 1);
 }
 
-/* All events are delivered, and so pending. */
+/* Delivers all events to the consumer "ann", so that they are pending. */
 static void deliver(struct world *world)
 {
     bucket_run_settle(world->run);
@@ -97,7 +102,7 @@ static void acknowledge(struct world *world, uint32_t version)
     ck_assert(!is_pending(world, world->own[version]));
 }
 
-/* Returns how many events went. */
+/* Sends this deletion for "job-own", and returns how many events it has deleted. */
 static uint64_t delete_own(struct world *world, struct rec_deletion_ask wanted)
 {
     wanted.partition_key = bucket_run_key(0);
@@ -178,7 +183,7 @@ static uint64_t cpu_ns(void)
     return ((uint64_t)now.tv_sec * 1000 * NS_PER_MS) + (uint64_t)now.tv_nsec;
 }
 
-/* Leaves it uncommitted. */
+/* Sends a trim of "job-own", and leaves it uncommitted. */
 static void send_trim(struct bucket_run *run, uint64_t below)
 {
     const struct uuid key = deletions_key(0);
@@ -203,7 +208,8 @@ static void send_trim(struct bucket_run *run, uint64_t below)
     buf_release(&asks);
 }
 
-/* The least that ten questions take, so that a busy machine doesn't count. */
+/* Returns the CPU time of ten pairs of queries. It is the least of 20 tries, so that a busy machine
+ * doesn't count. */
 static uint64_t cost_of_questions_ns(const struct deletions *deletions)
 {
     uint64_t least_ns = UINT64_MAX;
@@ -245,7 +251,8 @@ START_TEST(no_question_walks_the_uncommitted_deletions)
 }
 END_TEST
 
-/* Nobody reads their groups. There are more of them than one decision expires. */
+/* Consumers without pending events expire after an idle day, although nobody reads their group.
+ * There are more of them than one decision expires. */
 START_TEST(idle_consumers_expire)
 {
     enum { NAMED = 1100 };

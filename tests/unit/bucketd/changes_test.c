@@ -1,5 +1,7 @@
-/* The bytes of consumer groups: changes are read as they were written, any bytes make a state that
- * can be saved, and a file with any fault is refused. */
+/* Tests the encoding of consumer groups with random data. A *change* is one step of a group's state
+ * as the log stores it, and a snapshot is a list of changes. Changes are read as they were written;
+ * any bytes make a state that can be saved and loaded again; and a snapshot file with any flipped
+ * or missing byte is refused. */
 #include <stdio.h>
 
 #include "bucketd/core/groups/file.h"
@@ -15,7 +17,7 @@
 
 static const struct groups no_groups = {.bucket_count = 1, .partition_count = PARTITIONS};
 
-/* Often it is the one before, for the next event. */
+/* Returns a random change. It is often the previous one for the next event, so that runs form. */
 static struct change draw(struct prng *prng, struct change before)
 {
     static const char *const texts[] = {"$all", "$partition-1", "order-1", "", "a"};
@@ -86,7 +88,7 @@ START_TEST(a_run_of_events_takes_a_few_bytes)
 }
 END_TEST
 
-/* Changes that don't fit are left out; a bit of some is flipped. */
+/* Applies random changes, some with a flipped bit. Those that don't fit the state are ignored. */
 static void make_groups(struct prng *prng, struct groups *groups)
 {
     struct change change = {0};

@@ -1,5 +1,10 @@
-/* Guards, conditions and settlements that need old data, while the disk is slow or corrupt.
- */
+/* Tests guards, conditions and settlements that need old data, while the disk is cold or corrupt. A
+ * check waits for the disk, and one that can't read fails: it never passes, and never stores a
+ * transaction's events twice.
+ *
+ * The test plays netd, with small numbers for transactions, keys and event ids. WRITE(key, event,
+ * stream) appends an event. hold() prepares a transaction: it logs the writes for each key (its
+ * *parts*), and locks the keys (a *hold*). A *settlement* then stores or drops the parts. */
 #include <stdio.h>
 
 #include "proto/filter.h"
@@ -21,7 +26,7 @@ static void seal_segment(void)
     }
 }
 
-/* Transaction 1 has committed with event 1001 in the stream "old" of key 1, in a sealed segment. */
+/* Commits transaction 1 with event 1001 in the stream "old" of key 1, and seals its segment. */
 static void setup(void)
 {
     run = run_begin(SEGMENT_BYTES);
@@ -104,7 +109,8 @@ static uint64_t by_prepare(void)
     return ask_prepare(run, 2, SHARES(WRITE(1, 1001, "new")), PLAIN);
 }
 
-/* Requests that the old event refuses. */
+/* The old event makes each of these requests fail with `refusal`. `if_corrupt` begins the error's
+ * text when that event can't be read. */
 static const struct {
     uint64_t (*ask)(void);
     enum err refusal;
@@ -210,7 +216,8 @@ START_TEST(a_part_that_a_lost_segment_may_have_is_not_stored_again)
 }
 END_TEST
 
-/* The first settlement stores only the first part. Its index still gives the stream's version. */
+/* The first settlement stores only the first part. That part is then corrupted, but its segment's
+ * index still gives the stream's version. */
 START_TEST(a_corrupt_part_after_a_lost_segment_is_not_stored_again)
 {
     const struct uuid id = event_of(2);

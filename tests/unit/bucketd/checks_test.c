@@ -1,4 +1,11 @@
-/* What a leader refuses of a request, at the exact limits, and what counts as a repeat. */
+/* Tests which appends a bucket's leader refuses, at the exact limits, and which count as a repeat
+ * of a stored append, so that they get its reply again.
+ *
+ * The test plays netd, with small numbers for keys and event ids. add() collects events, and
+ * send_added() sends them, by default under key 1. Each sender returns a request id, whose reply
+ * the CHECK macros await; CHECK_SAYS also checks how the error's text begins. A *guard* is a
+ * precondition of an append, and hold() prepares a transaction over several keys, which locks
+ * them. */
 #include "bucketd/core/events/events.h"
 #include "proto/deletion.h"
 #include "proto/extensions.h"
@@ -33,7 +40,7 @@ static struct span letters(size_t len)
     return span_of(memset(text, 'x', sizeof text), len);
 }
 
-/* To the next request. By default it has a new id, and the stream a. */
+/* Adds an event to the next request. By default it has a new id, and the stream "a". */
 static void add(struct rec_new_event event)
 {
     if (uuid_is_nil(&event.event_id))
@@ -60,7 +67,7 @@ static uint64_t send_one(struct rec_new_event event)
     return send_added(PLAIN);
 }
 
-/* A leader that only checks guards answers ERR_NOTFOUND where they hold. */
+/* Asks only for the check of a guard on the stream "a". The reply is ERR_NOTFOUND if it holds. */
 static uint64_t check_guard(struct rec_guard guard)
 {
     list.len = 0;
@@ -70,7 +77,7 @@ static uint64_t check_guard(struct rec_guard guard)
 }
 #define GUARD(...) check_guard((struct rec_guard){__VA_ARGS__})
 
-/* These two are valid until the next call. */
+/* `schedule` and `command` return an event's extensions, which are valid until the next call. */
 static struct span schedule(uint64_t delay_ms, const char *name)
 {
     list.len = 0;
@@ -265,7 +272,7 @@ START_TEST(a_repeat_has_the_same_content_but_may_be_later)
 }
 END_TEST
 
-/* ids: one digit each. The first names the transaction. */
+/* Sends an event for each digit of `ids`, which is its id. The first also names the transaction. */
 static uint64_t send_ids(const char *ids)
 {
     for (const char *each = ids; *each != '\0'; each++)
@@ -306,6 +313,8 @@ START_TEST(a_command_belongs_to_the_request_that_recorded_it)
 }
 END_TEST
 
+/* A *token* is the partition's watermark at a read. GUARD_INTACT holds if the stream has had no
+ * erasure since then. The erasure here raises the watermark to 2, and the last append to 3. */
 START_TEST(a_token_holds_from_the_last_erasure_to_the_end_of_the_log)
 {
     CHECK_TAG(run, send_ids("1"), append_reply);

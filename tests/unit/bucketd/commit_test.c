@@ -1,11 +1,14 @@
-/* Which links get a bucket's committed events, and in which messages. */
+/* Tests which links (connections from netd) get a bucket's committed events, and in which messages.
+ * A link subscribes (`follow`) to one partition, or with FOLLOW_BUCKET to the whole bucket in the
+ * order of positions. It then gets each event once and without a gap. A message ends once it has
+ * SCAN_CHUNK_BYTES. */
 #include "common/limits.h"
 #include "tests/unit/bucketd/bucket_run.h"
 #include "tests/unit/run.h"
 
 #define LINKS 5U
 
-/* Link 1 appends. */
+/* Link 1 sends the appends, and the links 2 to 4 subscribe. */
 static struct bucket_run *run;
 static struct buf outboxes[LINKS];
 static uint64_t next_from[LINKS];
@@ -54,8 +57,8 @@ static void unfollow(uint32_t link, uint64_t partition)
         &(struct msg){.tag = TAG_unfollow_req, .u.unfollow_req.partition = partition});
 }
 
-/* A digit for each message since the last call: how many events it has. Each must begin where the
- * one before ended. */
+/* Asserts the link's messages since the last call. `counts` has a digit for each, which is its
+ * number of events. Each message must begin where the one before has ended. */
 static void expect_messages(uint32_t link, const char *counts)
 {
     for (struct span rest = buf_span(&outboxes[link]); rest.len > 0;) {

@@ -1,4 +1,12 @@
-/* How a leader decides conditions. What a filter matches is the matter of the scans' tests. */
+/* Tests how a bucket's leader decides the conditions of an append. UNLESS(key, stream, .after = p)
+ * holds if that stream has no event above position p; otherwise the reply is ERR_CHANGED. The
+ * search has a budget, beyond which the reply is ERR_FAR. netd then reads the range itself, and
+ * asks again with `was_read` for a larger budget, or names a `match` by its sequence + 1. The
+ * scans' tests cover what a filter matches.
+ *
+ * The test plays netd. WRITE(key, event, stream) is an event to append. hold() prepares a
+ * transaction, which locks its keys until it is settled. `told` returns the reply so far, and the
+ * CHECK macros first let the bucket finish its work. */
 #include "proto/filter.h"
 #include "tests/unit/bucketd/prepare_run.h"
 #include "tests/unit/run.h"
@@ -20,7 +28,7 @@ static void teardown(void)
     buf_release(&keys);
 }
 
-/* Adds one on this key's events in this stream. */
+/* Adds a condition on this key's events in this stream. */
 static void add_condition(uint32_t key, const char *stream, struct rec_condition condition)
 {
     const struct uuid id = key_of(key);
@@ -41,7 +49,8 @@ static struct msg_append_req unless(uint32_t key, const char *stream,
 }
 #define UNLESS(key, stream, ...) unless(key, stream, (struct rec_condition){__VA_ARGS__})
 
-/* Key 1 is only held, and key 2 has only this condition. */
+/* Prepares a transaction that only locks key 1, and has only a condition on this stream for key
+ * 2. */
 static uint64_t prepare_unless(uint32_t transaction, const char *stream)
 {
     keys.len = 0;
@@ -123,7 +132,7 @@ START_TEST(a_spent_budget_decides_nothing_but_a_named_match_does)
 }
 END_TEST
 
-/* What came during the reads for many conditions is searched once for each of them. */
+/* The events that arrived during netd's reads are searched once for each of many conditions. */
 START_TEST(conditions_that_were_read_have_a_budget_too)
 {
     uint64_t last = 0;

@@ -1,4 +1,7 @@
-/* Which waits for a CPU count as a shortage, and when the kernel is asked for them. */
+/* Tests which waits for a CPU count as a shortage, and when /proc/self/schedstat is read. A
+ * shortage begins when the mean wait is at least 80 us and the waits take at least 6% of the time.
+ * It ends below half of either limit. A sample needs 64 event-loop iterations and 100 ms since the
+ * last one. */
 #include "bucketd/cpu_wait.h"
 
 #include <stdio.h>
@@ -10,7 +13,8 @@
 #define US 1000ULL
 #define MS 1000000ULL
 
-/* A tenth of a second passes, in which the thread runs so often, each time after such a wait. */
+/* Lets 100 ms pass, in which the thread runs `runs` times, each after a wait of wait_ns. Returns
+ * whether the CPU is then short. */
 static bool is_short_after(struct cpu_wait *wait, uint64_t runs, uint64_t wait_ns)
 {
     const struct cpu_sample last = wait->last;

@@ -1,5 +1,11 @@
-/* What the leader makes of a request to delete: which events go, what the client is told, what
- * `$deletions` records, and what is refused. */
+/* Tests how a bucket's leader decides a request to delete: which events go, what the client is
+ * told, what the stream `$deletions` records, and what is refused. Most cases are rows of
+ * `examples`, which run both from memory and from a cold disk.
+ *
+ * A trim moves a stream's first version: DELETION_KEEP, the default kind, keeps the newest `number`
+ * events, and DELETION_BELOW those from that version on. An erasure also removes the content from
+ * the disk. A *schedule* is a delayed event, which appends a *copy* of itself when it fires. An
+ * event is *pending* while a consumer group has delivered it without an acknowledgement. */
 #include "bucketd/core/bucket_internal.h"
 #include "common/stream_name.h"
 #include "tests/unit/bucketd/deletion_run.h"
@@ -10,14 +16,14 @@
 #define ACKED  (DELETION_DEQUEUES | DELETION_ACKED)
 #define ACKDEL (ACKED | DELETION_ACKNOWLEDGES)
 
-/* A stream, a request, and the result. Lists of versions have a digit for each. */
+/* An example has a stream, a request, and the result. Lists of versions have a digit for each. */
 struct example {
     /* `e` is an event, `s` a schedule, and `c` the copy of the schedule before it. */
     const char *events;
-    const char *erased; /* by an earlier XDEL */
+    const char *erased; /* the versions that an earlier XDEL has erased */
     uint64_t trimmed;
     const char *corrupt;
-    /* The key of a group that has read so many events, and acknowledged some. */
+    /* The key of a group that has read `read` events, and acknowledged those in `acked`. */
     const char *group;
     uint64_t read;
     const char *acked;
@@ -28,7 +34,7 @@ struct example {
     enum err error;
     uint64_t deleted;
     const char *outcomes; /* `-` no event, `x` erased, `n` needed */
-    const char *record;   /* behind the stream's name; NULL: nothing is recorded */
+    const char *record;   /* the record's end, after the stream's name; NULL: nothing is recorded */
     uint64_t pending;
 };
 
@@ -168,7 +174,8 @@ static struct msg ask_to_delete(struct bucket_run *run, struct rec_deletion_ask 
                  (struct rec_new_event){.stream = span_str(DELETIONS_STREAM)}, &wanted);
 }
 
-/* Each event lies in a page of its own. Its id is its version. */
+/* Adds the event for a letter of `events`. Each lies in a page of its own, and its id is its
+ * version. */
 static void add_event(struct bucket_run *run, const char *stream, char letter)
 {
     char payload[4200] = {0};
@@ -217,7 +224,7 @@ static struct bucket_run *open_example(const struct example *example)
     return run;
 }
 
-/* The events so far are then in a sealed segment, and in no cache. */
+/* Moves the events so far into a sealed segment, and out of all caches. */
 static void make_cold(struct bucket_run *run)
 {
     while (bucket_run_segments(run) < 3)
@@ -255,7 +262,7 @@ static void check_example(struct bucket_run *run, const struct example *example)
     ck_assert_uint_eq(run->bucket->ledger.committed.pending, example->pending);
     if (example->record == NULL)
         return;
-    /* Its entry is the last: no other was needed for the acknowledgements. */
+    /* The deletion's entry is the last: no other was needed for the acknowledgements. */
     ck_assert_uint_eq(reply.u.append_reply.entry, stats_of(run).commit_idx);
     ck_assert(!uuid_is_nil(&run->bucket->consumers.acknowledging));
     check_record(run, stats_of(run).commit_idx, example->record);
@@ -402,7 +409,7 @@ START_TEST(a_minid_that_is_a_time_is_refused_or_ignored_with_one_warning)
 }
 END_TEST
 
-/* By its own MAXLEN, or by the stream's. */
+/* The append trims by its own MAXLEN, or, in case 1, by the stream's setting. */
 START_TEST(an_append_waits_for_the_disk_to_tell_what_a_group_needs)
 {
     struct bucket_run *run =

@@ -1,4 +1,7 @@
-/* For tests of deletion in one bucket: appends with a secret each, deletions, and passing time. */
+/* Helpers for tests of deletion in one bucket, on a disk in memory and in virtual time. They play
+ * netd: each sends a request, lets the bucket finish its work, and returns or checks the reply.
+ * `append` puts a unique text (the *mark*) into the payload, so that is_on_disk can tell whether
+ * compaction has removed that event's content from the segments. */
 #pragma once
 
 #include <stdio.h>
@@ -11,7 +14,7 @@
 #define HOUR_NS   (3600ULL * 1000 * NS_PER_MS)
 #define MARK_LEN  40U
 
-/* What a stream shows: a letter for each event, `x` where it is erased. */
+/* The result of a read: the first version, and an `e` for each event, or an `x` if it is erased. */
 struct shown {
     uint64_t from;
     char events[256];
@@ -69,7 +72,7 @@ static inline struct span mark_of(uint32_t id, char text[static MARK_LEN])
     return span_of(text, (size_t)snprintf(text, MARK_LEN, "<the secret of event %u>", id));
 }
 
-/* Returns its id. */
+/* Appends an event of 600 bytes that has the mark of `id`, and returns that id. */
 static inline uint32_t append_as(struct bucket_run *run, const char *stream, uint32_t id)
 {
     char payload[600] = {0};
@@ -99,7 +102,7 @@ static inline struct msg delete_as(struct bucket_run *run, uint32_t id, const ch
                  (struct rec_new_event){.stream = span_str(DELETIONS_STREAM)}, &wanted);
 }
 
-/* Returns how many events went. */
+/* Sends a deletion for this stream, and returns how many events it has deleted. */
 static inline uint64_t delete_in(struct bucket_run *run, const char *stream,
                                  enum deletion_kind kind, uint64_t number)
 {
@@ -153,7 +156,8 @@ static inline bool is_on_disk(struct bucket_run *run, uint32_t id)
     return false;
 }
 
-/* Turns as the bucket wants them, until the time is over or the disk has stopped. */
+/* Advances the clock, with turns and jobs as the bucket wants them, until the time is over or the
+ * disk has crashed. */
 static inline void let_pass(struct bucket_run *run, uint64_t ns)
 {
     const uint64_t end = run->now_ns + ns;
@@ -189,7 +193,7 @@ static inline void flip_payload(struct bucket_run *run, unsigned segment, uint32
     found[mark.len] ^= 1;
 }
 
-/* The number of log lines that contain a text. */
+/* Counts the log lines that contain a text. */
 struct log_count {
     const char *text;
     unsigned lines;
@@ -202,14 +206,14 @@ static inline void log_count_add(void *ctx, enum log_level level, const char *li
     count->lines += strstr(line, count->text) != NULL;
 }
 
-/* *count must outlive the run. */
+/* Starts counting. *count must outlive the run. */
 static inline void log_count_begin(struct bucket_run *run, struct log_count *count)
 {
     run->mem->log.sink = log_count_add;
     run->mem->log.sink_ctx = count;
 }
 
-/* The newest event of `$deletions`, valid until the next request. */
+/* Returns the newest event of `$deletions`, which is valid until the next request. */
 static inline struct rec_stored_event last_deletion(struct bucket_run *run)
 {
     struct rec_stored_event event;
@@ -227,7 +231,8 @@ static inline struct rec_stored_event last_deletion(struct bucket_run *run)
     return event;
 }
 
-/* 30 events: a has the ids 0, 3, 6 ..., b 1, 4, 7 ..., c the others. In several segments. */
+/* Opens a bucket with 30 events in several segments. Stream "a" has the ids 0, 3, 6 and so on, "b"
+ * has 1, 4, 7, and "c" the others. */
 static inline struct bucket_run *open_filled(void)
 {
     struct bucket_run *run = open_run("");
@@ -237,7 +242,7 @@ static inline struct bucket_run *open_filled(void)
     return run;
 }
 
-/* Of a run whose disk has stopped, so that its bucket can't be closed. */
+/* Frees a run whose disk has crashed, so that its bucket can't be closed. */
 static inline void free_crashed(struct bucket_run *run)
 {
     if (run->bucket != NULL)

@@ -1,5 +1,12 @@
-/* Deleting in one bucket: what readers get, what stays on the disk, and a power cut at each
- * operation of a round. */
+/* Tests deletion in one bucket: what readers get, what stays on the disk, and a power cut at each
+ * disk operation of a *round*, which is one pass of compaction. Erased events (DELETION_EVENTS,
+ * DELETION_STREAM) are hidden at once, and leave the disk within WITHIN_NS. Trimmed ones
+ * (DELETION_KEEP, DELETION_BELOW) leave it when their segment is worth rewriting.
+ *
+ * open_filled stores 30 events with the ids 0 to 29, in the streams a, b and c by turns. is_on_disk
+ * searches the segments for an id's payload. check_stream takes a stream's first version, and an
+ * `e` for each event, or an `x` if it is erased. delete_in returns how many events it has
+ * deleted. */
 #include "bucketd/core/bucket_internal.h"
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
@@ -77,7 +84,7 @@ START_TEST(what_was_trimmed_can_still_be_erased)
 }
 END_TEST
 
-/* Also where only an index that is made again, or a summary, leads to the trim. */
+/* The trim is also found if only a rebuilt index, or a summary of several indexes, leads to it. */
 START_TEST(a_stream_keeps_its_first_version)
 {
     struct bucket_run *run = open_filled();
@@ -187,8 +194,9 @@ START_TEST(a_round_plans_only_the_segments_with_new_deletions)
 }
 END_TEST
 
-/* The trims are in the segment of the last round, in a later one, or in the newest. No start reads
- * them from `$deletions`: the rules make them. Last, too many streams are trimmed. */
+/* The trims are in the segment of the last round, in a later one, or in the newest. A start doesn't
+ * find them in `$deletions`, because retention policies make them. In the last case there is no
+ * restart, but the set of trimmed streams overflows. */
 START_TEST(a_round_finds_the_trims_that_nobody_remembers)
 {
     struct bucket_run *run = open_filled();
@@ -340,7 +348,8 @@ START_TEST(a_rule_keeps_the_newest_events)
 }
 END_TEST
 
-/* An event every hour, with a time of 1970, which doesn't count. */
+/* The test appends an event every hour. Its timestamp is of 1970, which doesn't count for its
+ * age. */
 START_TEST(events_live_as_long_as_their_rule_says)
 {
     struct bucket_run *run = open_run("session-*=2d");

@@ -1,5 +1,7 @@
-/* The real disk's durable writes, on real files: whatever way they take, everybody reads what was
- * written, while other threads read the same file and prepare space behind it. */
+/* Tests the durable writes of the real disk layer, on real files. Whether a write is direct
+ * (O_DIRECT) or goes through the page cache, every reader sees its bytes once it has returned.
+ * Meanwhile other threads read the same file, and preallocate zeros at its end. `model` has the
+ * expected content. */
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -24,13 +26,13 @@
 
 static const struct log quiet = {.level = LOG_ERROR, .proc = "disk"};
 
-/* A file that grows as a log does: bytes into zeros, and another thread adds new zeros. */
+/* A file that grows as a log does: writes replace zeros, and another thread adds new zeros. */
 struct growing {
     struct disk *disk;
     struct file *file, *space;
     char dir[64], path[96];
     uint8_t *model;
-    atomic_ulong end, zeroed, wanted; /* written; may be written; will be */
+    atomic_ulong end, zeroed, wanted; /* ends of the data, the zeros, and the next write */
     atomic_bool over;
 };
 
@@ -59,7 +61,7 @@ static void close_growing(struct growing *growing)
     free(growing->model);
 }
 
-/* As bucketd/core/log/space.c does it; the steps end anywhere in a block. */
+/* Preallocates as bucketd/core/log/space.c does. The steps end anywhere in a block. */
 static void add_zeros(struct growing *growing, uint64_t step)
 {
     static const uint8_t zeros[256u << 10];
@@ -79,7 +81,7 @@ static void *prepare_space(void *ctx)
     struct growing *growing = ctx;
     struct prng prng = {4};
     while (!growing->over && growing->zeroed < FILE_BYTES) {
-        uint64_t ahead = prng_below(&prng, 2) * STEP_BYTES; /* or only when there is no room */
+        uint64_t ahead = prng_below(&prng, 2) * STEP_BYTES; /* 0: wait until a write lacks space */
         while (!growing->over && growing->zeroed >= growing->wanted + ahead)
             usleep(100);
         add_zeros(growing, prng_below(&prng, STEP_BYTES));
@@ -133,7 +135,7 @@ static void write_some(struct growing *growing, struct prng *prng)
     growing->end = end + len;
 }
 
-/* What the disk has, not the page cache. */
+/* Compares the model with the disk's content, after dropping the file from the page cache. */
 static void expect_on_disk(struct growing *growing)
 {
     uint8_t *bytes = malloc(FILE_BYTES);
@@ -179,7 +181,8 @@ START_TEST(a_file_system_without_direct_writes_does_the_same)
 }
 END_TEST
 
-/* As a segment's end: its footer shares a block with the last batch, and the file is cut there. */
+/* A segment ends like this: its footer shares a block with the last batch, and the file is
+ * truncated there. */
 START_TEST(other_writes_with_the_same_handle_go_in_between)
 {
     struct growing growing;
@@ -214,7 +217,7 @@ START_TEST(other_writes_with_the_same_handle_go_in_between)
 }
 END_TEST
 
-/* The limit of a file's size stands for a disk that is full: the same bytes go through later. */
+/* A limit on the file's size stands for a full disk. The same bytes are written later. */
 START_TEST(a_write_without_room_fails_and_can_be_repeated)
 {
     struct growing growing;
@@ -248,7 +251,8 @@ START_TEST(a_write_without_room_fails_and_can_be_repeated)
 }
 END_TEST
 
-/* Otherwise the tests above show nothing of direct writes. */
+/* This test shows that the direct path is taken where it is possible. Otherwise the tests above
+ * would show nothing of direct writes. */
 START_TEST(only_whole_blocks_of_zeros_are_written_past_the_page_cache)
 {
     char path[] = "/tmp/sierradb-direct-XXXXXX";

@@ -1,4 +1,7 @@
-/* How far back a bucket searches for an append's ids. */
+/* Tests how far back a bucket searches for an append's event ids, to recognise a retry. If netd
+ * drew the ids, the request names a position (`drawn_after`) that was committed before its first
+ * copy was sent, and only later segments are searched. Ids that a client gave are searched for in
+ * the whole log. Each test starts with 60 events in at least 15 segments. */
 #include <stdio.h>
 
 #include "bucketd/core/log/format.h"
@@ -14,7 +17,8 @@ static struct bucket_run *run;
 /* The index files that were opened before the last reply. Background jobs open more after it. */
 static uint64_t opens_until_reply;
 
-/* Event n is stored at NOW + n, and its id was drawn after the one before. */
+/* Appends event n, which proposes the position NOW + n, and returns whether it was stored
+ * already. */
 static bool is_duplicate(uint32_t n, uint64_t flags, uint64_t drawn_after)
 {
     static const uint8_t payload[1000];
@@ -74,7 +78,8 @@ static void teardown(void)
     bucket_run_free(run);
 }
 
-/* Where a checkpoint lies, it says that nothing was stored before it. */
+/* Corrupts so many of the two copies of each older segment's checkpoint. If such a copy were
+ * believed, it would say that no position was stored before its segment. */
 static void corrupt_checkpoints(unsigned copies)
 {
     for (uint64_t segment = 1; segment + 2 < bucket_run_segments(run); segment++) {

@@ -1,4 +1,8 @@
-/* The sets of deleted events, and their bounds. */
+/* Tests the sets of deleted events, and their bounds on memory. For each stream, a set has any
+ * number of single versions, and at most one range, which widens to cover all that is added to it.
+ * Members are labelled with a *round* (a pass of compaction), so that the older ones can be
+ * dropped. `touched` is such a set of streams with new deletions, which gives up when it grows too
+ * large. */
 #include "bucketd/core/deletion/deletions.h"
 #include "tests/unit/run.h"
 
@@ -72,6 +76,7 @@ START_TEST(too_many_touched_streams_are_forgotten_for_good)
 }
 END_TEST
 
+/* The fullness is a percentage of erasures_max. */
 START_TEST(a_long_name_takes_the_room_of_several_erasures)
 {
     struct deletions deletions = {.erasures_max = 10};

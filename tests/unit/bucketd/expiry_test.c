@@ -1,5 +1,7 @@
-/* Rules by age with clocks that are wrong: no event goes before it is as old as its rule says, and
- * each goes in the end. */
+/* Tests retention policies by age while the wall clock is wrong, in virtual time: no event is
+ * trimmed before it is as old as its policy says, and each is trimmed in the end, at about 1.25
+ * times that age. The policy keeps the stream "s" for four days. All tests run twice: on a log
+ * without positions, and on one whose positions come from the wall clock. */
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
 
@@ -19,7 +21,7 @@ static struct bucket_run *open_aging(void)
     return run;
 }
 
-/* With the time of the node's clock in it and in its id, as netd makes it. */
+/* Appends an event that has this time as its timestamp and in its id, as netd makes it. */
 static void append_at(struct bucket_run *run, uint64_t now_ms)
 {
     const struct uuid key = bucket_run_key(0);
@@ -42,7 +44,8 @@ static void append_at(struct bucket_run *run, uint64_t now_ms)
     buf_release(&events);
 }
 
-/* An event in each hour, so that a version is the hour of its append. */
+/* Appends an event each hour, so that a version is the hour of its append, and asserts that none is
+ * trimmed early. */
 static void live(struct bucket_run *run, unsigned hours)
 {
     for (unsigned hour = 0; hour < hours; hour++) {
@@ -91,7 +94,7 @@ START_TEST(a_node_that_restarts_often_trims_too)
 }
 END_TEST
 
-/* While it is wrong, segments begin and end. */
+/* Segments begin and end while the clock is wrong. */
 START_TEST(a_clock_that_was_behind_for_days)
 {
     const uint64_t wrong[] = {RIGHT - YEAR_MS, RIGHT - 3 * RETENTION_DAY_MS, 946684800000, 1};
@@ -123,7 +126,7 @@ START_TEST(a_node_that_began_without_its_time)
 }
 END_TEST
 
-/* Also where the jump falls between two processes, so that neither sees it. */
+/* The odd cases put the jump between two processes, so that neither sees it. */
 START_TEST(a_clock_that_was_ahead_for_hours)
 {
     const uint64_t wrong[] = {RIGHT + YEAR_MS, RIGHT + 3 * RETENTION_DAY_MS};

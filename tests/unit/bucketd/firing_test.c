@@ -1,5 +1,10 @@
-/* Schedules and MAXAGE in virtual time: to the millisecond, at the limit of timers, on a full disk,
- * and with a clock that is set. */
+/* Tests a bucket's timers in virtual time: to the millisecond, at their limit, on a full disk, and
+ * with a wall clock that jumps. A *schedule* is an event with a due time, at which the leader
+ * appends a copy of it, unless a later event of its stream has cancelled it. So check_stream shows
+ * "e" before it fires, and "ee" afterwards. A stream's MAXAGE takes a timer too.
+ *
+ * The last tests cover the snapshots of the timers (the file `groups` of a sealed segment), and
+ * appends and log truncations (`cut`) that arrive while a snapshot is still being loaded. */
 #include "bucketd/core/bucket_internal.h"
 #include "common/xxhash_inline.h"
 #include "tests/sim/prng.h"
@@ -124,7 +129,7 @@ static enum err admit_none(struct transactions *transactions, const struct own_w
     return ERR_HELD;
 }
 
-/* Its key is locked while the clock is a year ahead. */
+/* The schedule's key is locked while the clock is a year ahead. */
 START_TEST(a_schedule_that_a_wrong_clock_has_put_off_fires_at_its_time)
 {
     struct bucket_run *run = open_run("");
@@ -241,7 +246,7 @@ START_TEST(a_large_snapshot_waits_until_the_log_has_outgrown_it)
 }
 END_TEST
 
-/* A stream's name is one byte. */
+/* Loads a snapshot with a schedule for each of STREAMS streams, whose names are one byte. */
 static void load_all_streams(struct timer_table *table)
 {
     struct buf bytes = {0};

@@ -1,4 +1,6 @@
-/* The thread for flushes: whom it wakes, and that no end is missed. */
+/* Tests the thread that flushes the log. The end of its job wakes the event loop only if the loop
+ * awaits it, which the second argument of flusher_take says, and the loop never misses an awaited
+ * end. The job blocks on a semaphore, so that the test decides when it ends. */
 #include "bucketd/flusher.h"
 
 #include <poll.h>
@@ -30,7 +32,7 @@ static void setup(void)
     ck_assert(uv_loop_init(&loop) == 0 && uv_sem_init(&gated.gate, 0) == 0);
     flusher_init(&flusher, &loop, NULL);
     uv_ref((uv_handle_t *)&flusher.ended);
-    uv_run(&loop, UV_RUN_NOWAIT); /* now it watches */
+    uv_run(&loop, UV_RUN_NOWAIT); /* now the loop polls the flusher's eventfd */
 }
 
 static void teardown(void)
@@ -43,7 +45,8 @@ static void teardown(void)
 
 START_TEST(an_end_that_nobody_awaits_wakes_nobody)
 {
-    for (int round = 0; round < 2; round++) { /* after the second, the thread is past the first */
+    /* the second round proves that the thread has finished all of the first */
+    for (int round = 0; round < 2; round++) {
         flusher_start(&flusher, &gated.job);
         ck_assert_ptr_null(flusher_take(&flusher, false));
         uv_sem_post(&gated.gate);

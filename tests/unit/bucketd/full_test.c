@@ -1,5 +1,7 @@
-/* A disk without room even for bytes that are there already, as where a file system copies on
- * write: reads go on, also after a start, and appends do when there is room. */
+/* Tests a bucket on a disk that has no space even to overwrite existing bytes, as on a
+ * copy-on-write file system. The append that meets the full disk gets no reply until there is
+ * space, and later ones are refused with ERR_FULL. Reads go on, also after a restart, and appends
+ * resume when there is space. */
 #include <stdlib.h>
 
 #include "tests/unit/bucketd/bucket_run.h"
@@ -24,7 +26,7 @@ static void check_refusal(struct bucket_run *run)
     ck_assert_uint_eq(msg.u.fail_reply.error, ERR_FULL);
 }
 
-/* Turns until it is answered, or ends. */
+/* Frees the disk, and runs the bucket until it sends a reply or asks to exit. */
 static void wait_for_room(struct bucket_run *run)
 {
     run->no_room = false;
@@ -43,7 +45,7 @@ START_TEST(a_write_without_room_is_done_later)
     bucket_run_append(run, 0, "a", 100);
     for (uint64_t time = 1; time <= 40; time++) { /* in several segments */
         run->no_room = true;
-        ck_assert_int_eq(sent(run, "a").tag, 0); /* perhaps stored: no answer */
+        ck_assert_int_eq(sent(run, "a").tag, 0); /* no reply, as it may be stored */
         check_refusal(run);
         check_refusal(run);
         ck_assert_uint_eq(bucket_run_scan(run, 0, "a", 0, false, 1000).count, time);
@@ -60,7 +62,7 @@ START_TEST(a_write_without_room_is_done_later)
 }
 END_TEST
 
-/* The process may have ended with a batch that is written in part. */
+/* The process may have ended with a partly written batch. */
 START_TEST(a_start_without_room_can_read)
 {
     for (int torn = 0; torn < 2; torn++) {
@@ -79,7 +81,7 @@ START_TEST(a_start_without_room_can_read)
         }
         wait_for_room(run);
         ck_assert(run->mem->fatal);
-        ck_assert_int_eq(run->mem->fatal_err, ERR_OK); /* it wants to begin again */
+        ck_assert_int_eq(run->mem->fatal_err, ERR_OK); /* it exits in order to restart */
         bucket_run_close(run);
         run->mem->fatal = false;
         bucket_run_open(run);

@@ -1,5 +1,12 @@
-/* The rules of ordered groups, which go by indexes, against the same rules by a walk through all
- * pending events. */
+/* Tests the rules of ordered consumer groups, without a log or a bucket. Events with the same `tag`
+ * (the hash of their ordering key) must be delivered in order, which the rules ensure by an index
+ * of *chains*. The main test makes random requests, and compares each read with a model that walks
+ * all *pending* (taken, but unacknowledged) events. A consumer holds an event for a lease, and an
+ * event that has used up its TRIES is *parked*.
+ *
+ * A rule only makes a decision, which carry_out then applies. A *place* is an event's partition and
+ * number, and a *part* is a group's state in one partition. The last tests cover the prefix that
+ * reads skip, the limit of pending events, and delays after a change of the leader. */
 #include "bucketd/core/groups/rules.h"
 #include "common/limits.h"
 #include "tests/sim/prng.h"
@@ -21,7 +28,7 @@ struct world {
     struct msg_group_req req;
     struct buf places;
     uint64_t now_ns;
-    uint64_t since_ns[PARTITIONS][EVENTS]; /* of the leases */
+    uint64_t since_ns[PARTITIONS][EVENTS]; /* when each event's lease began */
 };
 
 static void apply(struct world *world, struct change change)
@@ -42,7 +49,8 @@ static struct group *create(struct world *world, const char *name)
     return groups_by_number(&world->groups, number);
 }
 
-/* An event's record is its place. Both partitions have the same tags. */
+/* Makes a group "g" and its events. An event's record is its place. Both partitions draw from the
+ * same tags. */
 static struct world *world_new(uint64_t seed)
 {
     struct world *world = calloc(1, sizeof *world);
@@ -123,7 +131,7 @@ static void carry_out(struct world *world)
     ck_assert(groups_apply(&world->groups, changes, world->now_ns));
 }
 
-/* What a read without a limit gets. */
+/* The model: lists the events that a read without a limit must get. A redelivery comes alone. */
 static void expect(const struct world *world, struct buf *out)
 {
     bool waits[PARTITIONS][TAGS + 1] = {0};
@@ -233,7 +241,7 @@ START_TEST(reads_get_what_a_walk_would_find)
 }
 END_TEST
 
-/* Behind the events that can be read. */
+/* Adds `count` parked events to the group, in partition 1 and after the events that can be read. */
 static void fill(struct world *world, const struct group *group, uint64_t count)
 {
     struct changes changes = {0};

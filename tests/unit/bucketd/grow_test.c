@@ -1,4 +1,11 @@
-/* Copies that come and go: times, limits, and messages that the simulator seldom or never makes. */
+/* Tests adding and removing a bucket's replicas, with the times, limits and messages that the
+ * simulator seldom or never makes. Whole bucket cores run on disks in memory, in virtual time.
+ * group_new starts the nodes 0 to 2 as voters, and waits for a leader.
+ *
+ * want(mask) sets the target placement. A *newcomer* is a learner, which the leader fills (`feeds`)
+ * before it may vote. A node is *listed* if it starts with a membership list. To *found* a log is
+ * to bootstrap it, and its *birth* is its bootstrap id. A *tick* is a heartbeat, which carries the
+ * leader's verdict on the receiver. A replica is *released* when it may delete its files. */
 #include "bucketd/core/bucket_internal.h"
 #include "bucketd/core/log/internal.h"
 #include "bucketd/core/raft/internal.h"
@@ -9,7 +16,7 @@
 #define SECOND (1000 * MS)
 #define MIB    (1ull << 20)
 
-/* Bit n of a mask is node n. */
+/* Tells one node the target placement. Bit n of a mask is node n. */
 static void tell(struct group_world *group, uint32_t node, uint32_t mask, struct msg_wanted wanted)
 {
     struct buf nodes = {0};
@@ -28,7 +35,8 @@ static void start_listed(struct group_world *group, uint32_t node)
     group_restart(group, node, NULL);
 }
 
-/* Starts the bucket where it is missing, and tells all that run. */
+/* Starts the bucket on the nodes of the mask that lack it, and tells all running nodes the
+ * placement. */
 static void want_with(struct group_world *group, uint32_t mask, struct msg_wanted wanted)
 {
     for (uint32_t i = 0; i < GROUP_PLACES; i++) {
@@ -55,7 +63,7 @@ static uint32_t voters(const struct group_world *group)
     return mask;
 }
 
-/* Returns how long it took. */
+/* Runs until the leader's voters are those of the mask, and returns how long that took. */
 static uint64_t await_voters(struct group_world *group, uint32_t mask)
 {
     uint64_t begin = group->now_ns;
@@ -116,7 +124,8 @@ START_TEST(the_second_of_two_nodes_offers_a_backup_of_unknown_age)
 }
 END_TEST
 
-/* A segment is left when its entries are committed. Ticks, 100 ms apart, needn't tell that anew. */
+/* A segment is sealed only when its entries are committed. The learner must not need a further
+ * heartbeat to learn that, because those are 100 ms apart. */
 START_TEST(a_newcomer_fills_its_segments_without_waiting_for_ticks)
 {
     struct group_world *group = group_new(MS);
@@ -218,7 +227,7 @@ START_TEST(three_voters_never_become_fewer)
 }
 END_TEST
 
-/* Alone, the leader would acknowledge appends that are on one disk. */
+/* If the leader were the only voter, it would acknowledge appends that are on one disk. */
 START_TEST(the_second_of_two_voters_stays_until_a_third_votes)
 {
     struct group_world *group = group_new(MS);
@@ -239,7 +248,8 @@ START_TEST(the_second_of_two_voters_stays_until_a_third_votes)
 }
 END_TEST
 
-/* A tick of node 7 that echoes the newest one of this node. */
+/* Sends the node a heartbeat from node 7 with this verdict. It echoes the node's newest heartbeat,
+ * so it counts as current. */
 static void judge(struct group_world *group, uint32_t node, uint64_t term, enum log_verdict verdict)
 {
     const struct raft *raft = group->nodes[node].bucket->raft;
@@ -265,7 +275,7 @@ START_TEST(a_copy_goes_only_on_current_word_and_with_its_own)
     ck_assert(!group_state(group, 3).leaving);
     tell(group, 3, 0x7, (struct msg_wanted){0});
     judge(group, 3, term - 1, JUDGED_UNWANTED);
-    judge(group, 3, term, JUDGED_DISMISSED); /* it hasn't asked */
+    judge(group, 3, term, JUDGED_DISMISSED); /* it hasn't asked to leave */
     ck_assert(!group_state(group, 3).leaving);
     group->one_way_ns = 60 * SECOND; /* the real leader keeps out of it */
     group_run(group, 10 * MS, MS);
@@ -316,7 +326,8 @@ START_TEST(guests_take_no_place_that_is_needed)
 }
 END_TEST
 
-/* No node, more than a bucket can have, and one that no cluster has. */
+/* The placements have no node, more nodes than a bucket can have, and a node that no cluster
+ * has. */
 START_TEST(wrong_wanted_nodes_change_nothing)
 {
     struct group_world *group = group_new(MS);
@@ -351,7 +362,9 @@ START_TEST(who_has_heard_of_a_list_never_founds)
 }
 END_TEST
 
-/* _i 1: the new log has got copies on further nodes, too, before the two meet. */
+/* The bucket moves to the nodes 3 to 5. While those are down, the nodes 0 to 2 lose their disks and
+ * bootstrap a new log. In case 1 that log gets replicas on further nodes too, before the two
+ * meet. */
 START_TEST(no_log_gives_way_to_one_of_another_birth)
 {
     struct group_world *group = group_new(MS);

@@ -1,5 +1,11 @@
-/* Holds follow a log through cuts, commits, rolls, compaction and starts. A model says which
- * prepares are open. */
+/* Tests a replica's set of *holds*: the prepared transactions that aren't settled yet, each of
+ * which locks its keys. A *part* is a key's events in a prepare. The set must follow a real log, on
+ * a disk in memory, through truncations (`cut`), commits, new segments (`roll`), compaction and
+ * restarts.
+ *
+ * The main test takes random steps, and after each compares the set with a model of the log, both
+ * for all entries and for the committed ones. Other tests cover corruption, the encoding, and the
+ * file `holds`, which lists the prepares that were open at a sealed segment's end. */
 #include <stdio.h>
 
 #include "bucketd/core/holds/snapshot.h"
@@ -14,7 +20,8 @@
 #define ENTRIES_MAX 2000U
 #define TEXT_LEN    32U
 
-/* Each prepare holds one key with a part, one without, and a place. All follow from its slot. */
+/* An entry of the model. Each prepare locks one key with a part, one without, and an event of a
+ * consumer group. All follow from its slot, which has at most one open prepare at a time. */
 struct modelled {
     enum entry_kind kind;
     uint32_t slot, number;
@@ -166,7 +173,7 @@ static void replica_free(struct replica *replica)
     free(replica);
 }
 
-/* Returns its number. */
+/* Appends a prepare for this slot, and returns its transaction's number. */
 static uint32_t prepare(struct replica *replica, uint32_t slot)
 {
     const uint32_t number = ++replica->prepares;
@@ -218,7 +225,7 @@ static void settle(struct replica *replica, uint32_t slot, uint32_t number)
     holds_on_entry(&replica->holds, &entry);
 }
 
-/* The idx of the slot's prepare that is open behind this entry; 0: none is. */
+/* Returns the idx of the slot's prepare that is open after entry `idx`, or 0 if none is. */
 static uint64_t open_at(const struct replica *replica, uint32_t slot, uint64_t idx)
 {
     for (; idx > 0; idx--) {
@@ -278,7 +285,7 @@ static uint8_t *content_in(struct replica *replica, uint64_t segment, uint32_t n
     return memmem(file->ptr, file->len, content.ptr, content.len);
 }
 
-/* As a round with erasures does it. Returns whether the file was replaced. */
+/* Compacts a segment, as a pass with erasures does. Returns whether the file was replaced. */
 static bool compact(struct replica *replica, uint64_t segment)
 {
     struct kept_prepare list[ENTRIES_MAX];
@@ -303,7 +310,7 @@ static bool compact(struct replica *replica, uint64_t segment)
     return replaced;
 }
 
-/* --- what must be so --- */
+/* --- comparing with the model --- */
 
 static void check_slot(struct replica *replica, uint32_t slot, uint64_t newest, uint64_t committed)
 {
@@ -414,7 +421,7 @@ START_TEST(a_file_is_written_only_for_open_prepares)
     roll(replica);
     struct buf *file = file_of(replica, 1, "holds");
     ck_assert_uint_eq(file->len, sizeof(struct snapshot_header) + sizeof(struct stored_hold));
-    for (size_t at = 0; at < file->len; at += 7) { /* and is made again where it is damaged */
+    for (size_t at = 0; at < file->len; at += 7) { /* a corrupt file is rebuilt */
         file->ptr[at] ^= 1;
         ck_assert(holds_file_is_damaged(&replica->mem->disk, &salt));
         restart(replica);
@@ -435,7 +442,7 @@ START_TEST(compaction_empties_only_what_is_settled)
     roll(replica);
     ck_assert(compact(replica, 0));
     ck_assert(content_in(replica, 0, first) == NULL && content_in(replica, 0, second) != NULL);
-    restart(replica); /* the open one has moved */
+    restart(replica); /* the open prepare has moved in the file */
     check(replica);
     settle(replica, 1, second);
     commit(replica, wal_last_idx(replica->wal));
@@ -448,7 +455,8 @@ START_TEST(compaction_empties_only_what_is_settled)
 }
 END_TEST
 
-/* With the file, the hold is known by its id. Without it, only that one is missing. */
+/* If the file `holds` exists, the corrupt hold is known by its id. Otherwise the replica only knows
+ * that one is missing. */
 START_TEST(a_damaged_prepare_is_lost_until_it_is_settled)
 {
     const bool has_file = _i == 0;
@@ -533,7 +541,7 @@ START_TEST(an_emptied_prepare_keeps_its_head_and_chain)
               uuid_equal(&read.commit_event, &whole.commit_event));
     ck_assert(read.deadline == whole.deadline && read.allowance_ms == whole.allowance_ms &&
               read.events_in_all == whole.events_in_all);
-    while (--bytes.len > RECORD_CRC_BYTES + 1) { /* it has lost its end, but says so */
+    while (--bytes.len > RECORD_CRC_BYTES + 1) { /* truncate, and fix the length */
         bytes.ptr[RECORD_CRC_BYTES]--;
         ck_assert_ptr_nonnull(wal_record_read(buf_span(&bytes), &point, &record));
     }

@@ -1,4 +1,7 @@
-/* What lookups cost when the indexes don't fit into their cache, or the disk is cold. */
+/* Tests the cache of index pages, and what lookups cost when the indexes don't fit into it or the
+ * disk is cold. The first tests show that the eviction policy withstands circular walks and scans.
+ * The others run a bucket on a disk in memory, and count the opened files, the bytes read, and the
+ * background read jobs. */
 #include <stdio.h>
 
 #include "bucketd/core/bucket_internal.h"
@@ -65,7 +68,8 @@ static void send_append(unsigned stream)
     bucket_run_send(run, 0, name, 200);
 }
 
-/* Each event has a stream of its own. Returns how many there are. */
+/* Fills so many sealed segments, restarts with this cache size, and resets the counters. Each event
+ * has a stream of its own. Returns the number of events. */
 static unsigned fill_and_restart(uint64_t segments, uint64_t segment_bytes,
                                  uint64_t index_cache_bytes)
 {
@@ -105,7 +109,8 @@ START_TEST(a_lookup_opens_one_file_of_each_segment_and_keeps_its_head)
         look_up_unknown_id();
     run->mem->reads.bytes = 0;
     look_up_unknown_id();
-    ck_assert_uint_eq(run->mem->reads.bytes % PAGE_BYTES, 0); /* It has read no table of CRCs. */
+    /* The lookup has read no table of CRCs. */
+    ck_assert_uint_eq(run->mem->reads.bytes % PAGE_BYTES, 0);
     ck_assert_uint_lt(run->mem->reads.bytes, SEGMENTS * PAGE_BYTES);
     bucket_run_free(run);
 }

@@ -1,4 +1,6 @@
-/* A start looks at the newest segments only, and finds the faults of the others while it serves. */
+/* Tests that a bucket's start opens only the newest segments. The older ones are checked in the
+ * background while it serves, which is the *inventory*: it rebuilds missing indexes and finds
+ * missing segments (`holed`). Requests that come earlier must still get right answers. */
 #include <stdio.h>
 
 #include "bucketd/core/bucket_internal.h"
@@ -8,7 +10,7 @@
 #include "tests/unit/run.h"
 
 #define OLD_DIR "segments/0000000001"
-/* A segment takes a few of these. */
+/* A few events of this size fill a segment. */
 #define PAYLOAD 3000U
 
 static struct bucket_run *run;
@@ -34,7 +36,7 @@ static void teardown(void)
     bucket_run_free(run);
 }
 
-/* The n-th event is that of the stream s-n. */
+/* Appends until there are so many segments. Event n goes to the stream s-n. */
 static void fill(uint64_t segments)
 {
     char name[16];
@@ -152,7 +154,8 @@ START_TEST(without_any_index_the_start_builds_them_all)
 }
 END_TEST
 
-/* The crash has come after the exchange was decided, and the old files are gone. */
+/* A compaction has written its files as *.purged, and crashed after it had decided to swap them in.
+ * The old files are gone. */
 START_TEST(a_start_completes_the_exchange_of_an_old_segment)
 {
     static const char *const names[] = {"data.evts", "index.eidx", "partition.pidx", "stream.sidx"};
@@ -174,7 +177,8 @@ START_TEST(a_start_completes_the_exchange_of_an_old_segment)
 }
 END_TEST
 
-/* As a repair does, or the compaction of a version that doesn't know runs. */
+/* Gives the segment an unrelated edition (file version), so that sorted runs may no longer trust
+ * it. A repair does that, and so does the compaction of a version that doesn't know runs. */
 static void begin_another_family(uint64_t segment)
 {
     struct disk *disk = &run->mem->disk;

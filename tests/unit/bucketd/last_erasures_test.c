@@ -1,4 +1,6 @@
-/* The table behind INTACT, beyond its bound. */
+/* Tests the table behind the guard INTACT, which tells at which watermark a stream last lost
+ * content. The tests add more erasures than it keeps by name. It then knows only a bound for each
+ * partition, so its answer may be too late but never too early, and its memory is given back. */
 #include "bucketd/core/deletion/last_erasures.h"
 
 #include <malloc.h>

@@ -1,5 +1,8 @@
-/* The merge policy and its rate limiter under steady appends, at real sizes and in virtual time.
- * A run is only a width here, and merging a segment means reading its bytes. */
+/* Tests the merge policy of sorted runs and its rate limiter under steady appends, at real sizes
+ * and in virtual time. Runs are copies of sealed segments, merged as in an LSM tree. Here a run is
+ * only a *width*, the number of segments that it covers, and merging a segment means being charged
+ * for its bytes. The *backlog* is the number of sealed segments that no run covers yet. It must
+ * stay bounded, while merges read only a small multiple of what is appended. */
 #include "bucketd/core/merges/pace.h"
 #include "bucketd/core/runs/policy.h"
 #include "tests/unit/run.h"
@@ -16,7 +19,7 @@
 
 struct store {
     struct runs runs;
-    struct run_file files[RUN_MERGES_MAX]; /* Each tells how far an output has come. */
+    struct run_file files[RUN_MERGES_MAX]; /* Each tells how far its merge has come. */
     uint64_t done_bytes[RUN_MERGES_MAX];
     uint64_t file_left_bytes; /* 0 between two files */
     struct merge_pace pace;
@@ -25,6 +28,8 @@ struct store {
     uint64_t uncovered_max, widest_merge, rate_max;
 };
 
+/* The bucket's share of the node's budget. Merges may exceed the default share to keep up with
+ * appends, but never a limit that the operator has set. */
 static const struct merge_share BY_DEFAULT = {NODE_BYTES_PER_S, false};
 static const struct merge_share AS_LIMIT = {NODE_BYTES_PER_S, true};
 

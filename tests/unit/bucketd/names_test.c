@@ -1,4 +1,7 @@
-/* Files with the names of events: what they say, and that damage to them is noticed. */
+/* Tests a sealed segment's *names file*, and the scans that use it. An event's name is its type.
+ * For each name, the file tells in which *stretches* (ranges of the segment's bytes) it occurs, so
+ * that a filtered scan skips the rest. A missing or corrupt file is noticed and rebuilt, and never
+ * hides an event. Scans reply in chunks, and yield to appends while they find nothing. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -23,14 +26,15 @@ static const char *names_path(uint64_t segment, char path[static 64])
     return path;
 }
 
-/* Until all names files are made. */
+/* Runs the bucket until all names files are made. */
 static void settle(struct bucket_run *run)
 {
     for (uint64_t i = 0; i <= bucket_run_segments(run); i++)
         bucket_run_settle(run);
 }
 
-/* Segments with events of two names, and one of a third in the last of them that is sealed. */
+/* Fills SEGMENTS sealed segments with events named Placed and Paid. The last of them has the only
+ * event named Cancelled. */
 static void fill(struct bucket_run *run)
 {
     static const char *const names[] = {"Placed", "Paid"};
@@ -188,7 +192,7 @@ START_TEST(every_damaged_byte_is_noticed)
     ck_assert_int_eq(find(run, 1, "Paid", &found), ERR_OK);
     mem_disk_resize(run->mem, path, file->len - 1);
     ck_assert_int_eq(find(run, 1, "Paid", &found), ERR_CORRUPT);
-    /* Another segment's. */
+    /* The file of another segment is refused too. */
     char other[64];
     ck_assert_int_eq(run->mem->disk.ops->rename(&run->mem->disk, names_path(2, other), path),
                      ERR_OK);
@@ -198,8 +202,8 @@ START_TEST(every_damaged_byte_is_noticed)
 }
 END_TEST
 
-/* An older program writes a damaged segment anew, and leaves a names file, which it doesn't know.
- */
+/* An older version rewrites a corrupt segment, and leaves the old names file, which it doesn't
+ * know. */
 START_TEST(a_file_of_other_events_is_not_believed)
 {
     struct bucket_run *old = bucket_run_new(), *run = bucket_run_new();
@@ -226,10 +230,10 @@ END_TEST
 struct scanned {
     enum err err; /* the last answer */
     uint64_t count, last, next, chunks;
-    uint64_t sum; /* of the sequences that came */
+    uint64_t sum; /* the sum of the events' sequences */
 };
 
-/* All chunks of partition 0's events with one of the names, from one sequence to another. */
+/* Scans partition 0 for events with one of the names, chunk by chunk, between two sequences. */
 static struct scanned scan(struct bucket_run *run, uint64_t from, uint64_t to, bool reverse,
                            const char *const *names, unsigned names_len)
 {
@@ -271,7 +275,7 @@ static struct scanned scan(struct bucket_run *run, uint64_t from, uint64_t to, b
     return scanned;
 }
 
-/* The bucket begins again: nothing is in its cache. */
+/* Restarts the bucket, so that its caches are empty, and resets the count of reads. */
 static void forget(struct bucket_run *run)
 {
     bucket_run_close(run);
@@ -294,7 +298,7 @@ START_TEST(a_scan_passes_over_segments_without_the_name)
         struct scanned found = reverse ? scan(run, UINT64_MAX, 0, true, rare, 1)
                                        : scan(run, 0, UINT64_MAX, false, rare, 1);
         ck_assert_uint_eq(found.count, 1);
-        /* That event, the open segment, and backwards the log's first event. */
+        /* The scan reads that event, the open segment, and, backwards, the log's first event. */
         ck_assert_uint_le(run->data_reads, 3);
     }
     bucket_run_free(run);
@@ -336,7 +340,7 @@ START_TEST(missing_and_damaged_files_are_made_by_the_scan_that_meets_them)
 }
 END_TEST
 
-/* A scan that gets to an event that can't be read tells so, and doesn't ask for ever. */
+/* A scan that reaches an unreadable event fails, instead of retrying for ever. */
 START_TEST(damage_to_events_with_the_name_is_told)
 {
     static const char *const rare[] = {"Cancelled"};
@@ -360,7 +364,7 @@ START_TEST(damage_to_events_with_the_name_is_told)
 }
 END_TEST
 
-/* Others wait for the bucket, and each segment takes some time. */
+/* Each skipped segment counts against a chunk's budget, because other requests wait meanwhile. */
 START_TEST(a_search_through_many_segments_ends_its_chunks)
 {
     static const char *const rare[] = {"Cancelled"};
@@ -393,7 +397,8 @@ static void ask(struct bucket_run *run, const char *name)
     buf_release(&words);
 }
 
-/* Where the scan goes on; 0: it has no answer yet. */
+/* Runs the bucket without advancing the clock. Returns the sequence at which the scan goes on, or 0
+ * if there is no reply yet. */
 static uint64_t answered(struct bucket_run *run)
 {
     for (unsigned i = 0; i < 10; i++) {
@@ -433,7 +438,7 @@ START_TEST(a_scan_that_finds_nothing_rests_while_events_arrive)
     const uint64_t part = answered(run);
     ck_assert(part > whole / 5 && part < whole / 3);
 
-    /* It stays faster than the appends, however quickly they come. */
+    /* The scan stays faster than the appends, however quickly they come. */
     ask(run, "Cancelled");
     unsigned meanwhile = 0;
     for (; answered(run) == 0; meanwhile++)
@@ -450,7 +455,7 @@ START_TEST(a_scan_that_finds_nothing_rests_while_events_arrive)
 }
 END_TEST
 
-/* What is found is what was stored, whatever the range, the direction and the names. */
+/* A scan finds exactly the stored events, whatever the range, the direction and the names. */
 START_TEST(scans_find_all_events_with_the_names)
 {
     static const char *const names[] = {"A", "AB", "B", "C", "D", "never"};

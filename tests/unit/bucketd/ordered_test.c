@@ -1,4 +1,10 @@
-/* Scans of a whole bucket by positions, compared with a sorted list, and what they cost. */
+/* Tests scans of a whole bucket in the order of positions (the global order), against a sorted list
+ * of all appended events. Further tests bound their disk reads, corrupt the files, and subscribe to
+ * the bucket.
+ *
+ * *Stamped* events store a position. Older events have none, and theirs is computed from the
+ * partition and the sequence. Those become visible only once the log has a position or a *close*: a
+ * promise to store no further event up to a position. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -11,7 +17,7 @@
 
 struct known {
     uint64_t position;
-    bool rare; /* its name */
+    bool rare; /* the event's type is "Rare" */
 };
 
 static struct bucket_run *run;
@@ -51,7 +57,8 @@ static int compare_known(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* Some partitions get much more than others, and one is idle for long stretches. */
+/* Appends `count` events with payloads below payload_len, and adds them to `known`. Some partitions
+ * get much more than others, and one is idle for long stretches. */
 static void fill(unsigned count, bool stamped, size_t payload_len)
 {
     const uint32_t partitions = run->config.partition_count;
@@ -390,7 +397,7 @@ static void harm_segment(unsigned segment, enum harm harm)
     bucket_run_settle(run);
 }
 
-/* The events that partition scans can't read. */
+/* Sets lost[i] for each known event that a scan of its partition can't read. */
 static void find_lost(bool lost[static EVENTS_MAX], uint64_t (*positions)[EVENTS_MAX])
 {
     for (uint32_t partition = 0; partition < run->config.partition_count; partition++) {
@@ -466,8 +473,8 @@ static void follow_bucket(uint64_t watermark)
     ck_assert_uint_eq(reply.u.follow_reply.watermark, watermark);
 }
 
-/* Checks that they go on from *reached with the known events from *next on. Returns their number.
- */
+/* Checks that the pushed messages go on from *reached, with the known events from *next on. Returns
+ * the number of messages. */
 static unsigned take_tails(uint64_t *reached, size_t *next)
 {
     unsigned count = 0;

@@ -1,4 +1,8 @@
-/* Buckets that have lost replicas: when the survivor goes on alone, and when it must not. */
+/* Tests buckets that have lost replicas: when the survivor goes on alone, and when it must not.
+ * With two voters, each commit is on both disks. So the survivor may refill a partner that returns
+ * with an empty or outdated disk, but never acts on mere silence. The step from two voters to three
+ * must keep that safe. Whole bucket cores run on disks in memory, in virtual time; group_restart
+ * with mem_disk_new() replaces a node's disk. */
 #include "bucketd/core/bucket_internal.h"
 #include "bucketd/core/raft/internal.h"
 #include "tests/unit/bucketd/group_world.h"
@@ -21,7 +25,7 @@ static void append(struct group_world *group, uint64_t number)
     ck_assert_uint_eq(group->answered, answered + 1);
 }
 
-/* Until group_restart. */
+/* Stops the node until group_restart. */
 static void stop(struct group_world *group, uint32_t node)
 {
     bucket_free(group->nodes[node].bucket);
@@ -49,7 +53,7 @@ static void want_three(struct group_world *group, uint32_t node)
     buf_release(&nodes);
 }
 
-/* Bit 0: the leader is lost, not the follower. Bit 1: the survivor restarts, too. */
+/* Bit 0 of _i loses the leader instead of the follower. Bit 1 restarts the survivor too. */
 START_TEST(the_survivor_of_two_fills_an_empty_partner)
 {
     struct group_world *group = group_new_of(2, MS);
@@ -71,7 +75,7 @@ START_TEST(the_survivor_of_two_fills_an_empty_partner)
 }
 END_TEST
 
-/* The partner is back so soon that the leader hasn't missed it, and its ticks come late. */
+/* The partner is back so soon that the leader hasn't missed it, and its heartbeats come late. */
 START_TEST(a_leader_does_not_fill_a_partner_that_still_votes)
 {
     struct group_world *group = group_new_of(2, MS);
@@ -171,7 +175,8 @@ START_TEST(a_third_voter_commits_nothing_before_both_know_of_it)
 }
 END_TEST
 
-/* The partner has the CONFIG, the third doesn't, and its writer is gone. */
+/* The partner has the entry that adds the third voter, the third doesn't, and the leader is
+ * gone. */
 START_TEST(the_partner_completes_the_step_to_three)
 {
     struct group_world *group = group_new_of(2, 5 * MS);
@@ -191,7 +196,8 @@ START_TEST(the_partner_completes_the_step_to_three)
 }
 END_TEST
 
-/* Of three or more, the lost ones may have committed entries without the survivor. */
+/* If there are three or more replicas, the lost ones may have committed entries without the
+ * survivor. Its files can still be backed up. */
 START_TEST(a_minority_never_goes_on_but_offers_its_files)
 {
     struct group_world *group = group_new_of((uint32_t)_i, MS);

@@ -1,4 +1,11 @@
-/* Requests about transactions, and their answers (prepare_run.h). */
+/* Plays netd for the tests of one bucket's part in two-phase commits. Keys, transactions and events
+ * are small numbers, which key_of, transaction_of and event_of turn into ids; all keys lie in
+ * partition 0. A *share* is one key's part of a request: at most one event, and a guard on its
+ * stream's length.
+ *
+ * Each ask_ function sends a request and returns its id, without running the bucket. Replies
+ * accumulate in run->out. `told` finds a request's latest one there, and fails the test if a final
+ * reply is followed by another; `answer` first lets the bucket finish its work. */
 #include "tests/unit/bucketd/prepare_run.h"
 
 #include <stdlib.h>
@@ -65,7 +72,7 @@ struct uuid transaction_of(uint32_t transaction)
     return id;
 }
 
-/* Each request and each answer begins with its req_id. */
+/* Every request and reply begins with its req_id, so any member of the union can set or read it. */
 uint64_t ask(struct bucket_run *run, struct msg msg)
 {
     const uint64_t req_id = msg.u.waits.req_id = ++run->appended;
@@ -223,6 +230,7 @@ struct rec_appended_event appended(struct bucket_run *run, uint64_t req_id)
     return event;
 }
 
+/* Prepares a transaction, asserts that its keys are now locked, and returns its position. */
 uint64_t hold(struct bucket_run *run, uint32_t transaction, const struct share *shares)
 {
     const struct msg msg = answer(run, ask_prepare(run, transaction, shares, PLAIN));

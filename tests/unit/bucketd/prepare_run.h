@@ -1,5 +1,8 @@
-/* Plays netd for one bucket, with transactions over several keys. Keys, transactions and events are
- * small numbers. Each request returns its id, by which its answer is found. */
+/* Plays netd for one bucket, for tests of transactions over several keys (two-phase commit). A
+ * *prepare* logs the writes and locks the keys. The *commit* stores the transaction's commit event
+ * before its deadline, a position. An *outcome* request asks whether that has happened, and a
+ * *settlement* stores or drops the writes. Keys, transactions and events are small numbers. Each
+ * ask_ function returns a request id, by which the reply is found. */
 #pragma once
 
 #include "common/position.h"
@@ -14,7 +17,7 @@
 /* One key's share of a request. Lists of them end with key 0. */
 struct share {
     uint32_t key;
-    uint32_t event; /* 0: it has none */
+    uint32_t event; /* the event's number; 0: no event */
     const char *stream;
     size_t payload_len;
     uint64_t due_ms;  /* the event is a schedule; 0: it isn't */
@@ -43,7 +46,8 @@ struct uuid transaction_of(uint32_t transaction);
 /* Gives the message a req_id and sends it. The bucket takes no turn. */
 uint64_t ask(struct bucket_run *run, struct msg msg);
 void pack_keys(struct buf *keys, const struct share *shares);
-/* These complete `req`, which may be {0}. A transaction's commit event is 1000 + its number. */
+/* The ask_ functions complete `req`, which may be PLAIN. A transaction's commit event is 1000 + its
+ * number. */
 uint64_t ask_prepare(struct bucket_run *run, uint32_t transaction, const struct share *shares,
                      struct msg_append_req req);
 uint64_t ask_append(struct bucket_run *run, struct share share, struct msg_append_req req);
@@ -55,10 +59,10 @@ uint64_t ask_max_age(struct bucket_run *run, uint32_t key, const char *stream, u
                      uint64_t seconds);
 #define PLAIN ((struct msg_append_req){0})
 
-/* The last message about this request so far; its tag is 0 where there is none. Its views live
- * until the bucket packs the next one. A second answer fails the test. */
+/* Returns the last message about this request so far, with tag 0 if there is none. Its views live
+ * until the bucket packs the next one. A second final reply fails the test. */
 struct msg told(const struct bucket_run *run, uint64_t req_id);
-/* The same when the bucket has nothing left to do. */
+/* Lets the bucket finish its work, and then returns what `told` does. */
 struct msg answer(struct bucket_run *run, uint64_t req_id);
 uint64_t count_told(const struct bucket_run *run, enum msg_tag tag);
 
@@ -69,7 +73,7 @@ uint64_t count_told(const struct bucket_run *run, enum msg_tag tag);
         ck_assert_int_eq(failure.tag, TAG_fail_reply);                                             \
         ck_assert_int_eq((enum err)failure.u.fail_reply.error, why);                               \
     } while (0)
-/* The same, and the error's text begins so. */
+/* Checks like CHECK_FAILS, and also that the error's text begins with `start`. */
 #define CHECK_SAYS(run, req_id, why, start)                                                        \
     do {                                                                                           \
         const uint64_t asked = (req_id);                                                           \
@@ -79,7 +83,7 @@ uint64_t count_told(const struct bucket_run *run, enum msg_tag tag);
             span_equal(span_of(said.ptr, min_u64(said.len, strlen(start))), span_str(start)),      \
             "%.*s", (int)said.len, (const char *)said.ptr);                                        \
     } while (0)
-/* The request is answered as stored: its first event. */
+/* Asserts that the request was stored, and returns its first event. */
 struct rec_appended_event appended(struct bucket_run *run, uint64_t req_id);
 /* Prepares, and checks that the keys are held. Returns the position. */
 uint64_t hold(struct bucket_run *run, uint32_t transaction, const struct share *shares);

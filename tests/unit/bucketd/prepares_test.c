@@ -1,4 +1,13 @@
-/* What a prepare checks and holds, and how other requests wait for it. */
+/* Tests a bucket's side of the first phase of a two-phase commit. A *prepare* checks a
+ * transaction's writes (its *parts*), logs them, and locks its keys (a *hold*) until it is settled.
+ * Conflicting requests get an interim `waits` reply, and join a wait queue (the *line*), which
+ * keeps the order of each key and connection. So do the bucket's *own writes*: schedules, and trims
+ * by age.
+ *
+ * The test plays netd, with small numbers for transactions, keys and event ids. WRITE(key, event,
+ * stream) appends an event, and WATCH(key, stream, length) expects a stream's length. ask_settle's
+ * last argument commits or aborts. `told` returns the reply so far, with tag 0 if there is none,
+ * whereas the CHECK macros first let the bucket finish its work. */
 #include <stdio.h>
 
 #include "tests/unit/bucketd/prepare_run.h"
@@ -83,7 +92,7 @@ START_TEST(a_prepare_that_could_not_be_stored_is_refused)
     for (size_t i = 0; i < sizeof malformed / sizeof *malformed; i++)
         CHECK_FAILS(run, ask_prepare(run, 1, SHARES(WRITE(1, 1, "a")), malformed[i]), ERR_INVALID);
     CHECK_FAILS(run, ask_prepare(run, 1, SHARES(large(1, 1, "a")), PLAIN), ERR_MAXSIZE);
-    /* Nor may the commit take what a part needs. */
+    /* The commit may not take a stream or an event id that a prepared part needs. */
     hold(run, 1, SHARES(WRITE(1, 1, "a"), {.key = 2}));
     CHECK_FAILS(run, ask_commit(run, 1, WRITE(2, 1001, "a")), ERR_INVALID);
     CHECK_FAILS(run, ask_commit(run, 1, WRITE(2, 1, "b")), ERR_INVALID);
@@ -396,8 +405,8 @@ static void name_own(uint32_t i, char name[static 16])
     snprintf(name, 16, "own-%u", i);
 }
 
-/* So many streams of key 1 have one event, and the bucket writes to each after about DUE_MS.
- * Transaction 1 holds the key. */
+/* Gives `count` streams of key 1 one event each. The bucket wants to write to each after about
+ * DUE_MS. Returns a second before that, with the key locked by transaction 1. */
 static struct bucket_run *begin_own(enum own kind, uint32_t count)
 {
     struct bucket_run *run = run_begin(1U << 20);
@@ -437,8 +446,8 @@ static uint32_t count_written(struct bucket_run *run, uint32_t count)
     return written;
 }
 
-/* The next transaction always waits already. In the second half they are more than the line takes.
- */
+/* The next transaction is always waiting already. In the second half of the cases, the own writes
+ * are more than the 1,024 that the wait queue takes. */
 START_TEST(own_writes_get_their_turn_on_a_key_that_is_never_free)
 {
     const uint32_t count = _i < OWN_KINDS ? 3 : 1500;
@@ -478,7 +487,8 @@ START_TEST(an_own_write_outlasts_a_stuck_hold_and_is_named_meanwhile)
 }
 END_TEST
 
-/* An append that cancels it, or a change of the setting, comes before it in the line or after. */
+/* An append that cancels the schedule, or a change of the setting, joins the wait queue before the
+ * own write or after it. */
 START_TEST(an_own_write_is_checked_when_its_turn_comes)
 {
     const enum own kind = _i % 2 == 0 ? SCHEDULE : MAX_AGE;

@@ -1,5 +1,12 @@
-/* An erasure in a corrupt segment of a single node, which has no other copy: all that could be read
- * still can, no version is given twice, and the erased content is gone, or the erasure waits. */
+/* Tests a *purge*: an erasure in a corrupt segment of a single node, which has no replica to repair
+ * it from. All that could be read before still can, and no version is assigned twice. The erased
+ * content is gone, or else the erasure waits and the file stays as it is.
+ *
+ * Most tests store 30 events of 600 bytes, with the ids 0 to 29, in the streams a, b and c by
+ * turns. They erase three, corrupt the first segment, and let check_round run a pass of compaction.
+ * Most loop tests run with the segment's index (_i == 0), and without it. offset_of finds the
+ * unique text (*mark*) that begins an event's payload, and is_on_disk searches all segments for
+ * it. */
 #include "bucketd/core/index/terms.h"
 #include "bucketd/core/log/segment.h"
 #include "tests/unit/bucketd/deletion_run.h"
@@ -15,7 +22,7 @@
 
 static const char *const streams[] = {"a", "b", "c"};
 
-/* A letter for each event, by its id: `e` whole, `x` erased, `?` not to be had. */
+/* A view has a letter for each event, by its id: `e` intact, `x` erased, `?` unreadable. */
 struct view {
     char by_stream[EVENTS + 1], by_sequence[EVENTS + 1];
 };
@@ -59,7 +66,7 @@ static struct view view_of(struct bucket_run *run)
     return view;
 }
 
-/* The first segment is sealed, and three erasures wait. The bucket is closed. */
+/* Returns a closed bucket whose first segment is sealed, and in which three erasures wait. */
 static struct bucket_run *closed_with_erasures(void)
 {
     struct bucket_run *run = open_filled();
@@ -112,7 +119,8 @@ static void check_gone(struct bucket_run *run)
     ck_assert_ptr_null(mem_disk_bytes(run->mem, "repair/stream.sidx"));
 }
 
-/* No event counts as unknown: a retry of its append would be stored again. */
+/* Asserts that no event's id is reported as unknown: a retry of its append would be stored
+ * again. */
 static void check_ids(struct bucket_run *run)
 {
     const struct uuid key = bucket_run_key(0);
@@ -126,7 +134,7 @@ static void check_ids(struct bucket_run *run)
     }
 }
 
-/* As a first try: a retry is refused wherever corruption may hide its id. */
+/* Appends without APPEND_RETRY, because a retry is refused wherever corruption may hide its id. */
 static struct msg append_once(struct bucket_run *run, struct rec_new_event event)
 {
     const struct uuid key = bucket_run_key(0);
@@ -142,7 +150,8 @@ static struct msg append_once(struct bucket_run *run, struct rec_new_event event
     return reply;
 }
 
-/* Without an index, appends are refused where the corruption may hide a stream's last version. */
+/* Asserts that each stream goes on with the right version. If the index is lost, appends may
+ * instead be refused, because the corruption may hide a stream's last version. */
 static void check_versions(struct bucket_run *run, bool indexed)
 {
     for (uint32_t i = 0; i < 4; i++) {
@@ -158,8 +167,8 @@ static void check_versions(struct bucket_run *run, bool indexed)
     }
 }
 
-/* Opens the run, lets it erase, and frees it. False: the erasures wait, and the file is untouched.
- */
+/* Opens the bucket, lets it compact, checks the result, and frees it. Returns false if the erasures
+ * still wait, in which case the file must be untouched. */
 static bool check_round(struct bucket_run *run, bool indexed)
 {
     const uint64_t hash = mem_disk_hash(run->mem, DATA);
@@ -187,7 +196,8 @@ static bool check_round(struct bucket_run *run, bool indexed)
     return done;
 }
 
-/* From the end of one event through a batch's mark into the next, which is erased or stays. */
+/* The corrupt byte moves from the start of an event's payload back through its batch's header, to
+ * the end of the event before. The event is erased in one pass, and stays in the other. */
 START_TEST(damage_in_a_batch_header_or_an_event)
 {
     for (uint32_t id = SECOND; id <= SECOND + 1; id++) {
@@ -199,12 +209,12 @@ START_TEST(damage_in_a_batch_header_or_an_event)
             ck_assert(is_done || _i == 1);
             done += is_done;
         }
-        ck_assert_uint_gt(done, 0); /* at least where only the mark is hit */
+        ck_assert_uint_gt(done, 0); /* at least where only the batch header is hit */
     }
 }
 END_TEST
 
-/* It takes the ids of events with it, which only the old index can still confirm. */
+/* The corruption destroys the ids of events, which only the old index can still confirm. */
 START_TEST(damage_across_several_batches)
 {
     for (uint32_t id = 0; id < 5; id++) {
@@ -387,7 +397,8 @@ static void check_terms(struct bucket_run *run)
     index_free(index);
 }
 
-/* Without its terms, a query would pass over a corrupt event instead of failing. */
+/* *Terms* are an event's entries in the index of tags. If a corrupt event lost them, a query would
+ * skip it instead of failing. */
 START_TEST(only_erased_events_lose_their_terms_whenever_the_power_is_cut)
 {
     bool finished = false;
@@ -521,7 +532,7 @@ START_TEST(a_corrupt_event_is_erased_although_its_payload_resembles_a_record)
 }
 END_TEST
 
-/* The loops: with the segment's index files, and without them. */
+/* Most loops run with the segment's index files, and without them. */
 int main(void)
 {
     TCase *tcase = tcase_create("purge");

@@ -1,4 +1,11 @@
-/* A bucket with tagged events, and a brute-force search that judges its queries and conditions. */
+/* The fixture of the tests of queries and conditions: one bucket with tagged events, and a
+ * brute-force search that judges its replies. Every event of the model is also noted in `known`.
+ *
+ * A *question* is a filter: one partition key or any, and up to three items. An event matches an
+ * item if it has all of its tags, and one of its names (event types) if it lists any. read_range
+ * compares a query's chunks with the model, and check_condition does so for an append that is
+ * refused if any event after a position matches. *Stamped* events store a position. *Narrow terms*
+ * shorten the hashes of the tag index, so that they collide. */
 #pragma once
 
 #include <stdio.h>
@@ -19,7 +26,7 @@
 #define ITEMS_MAX     3U
 #define PAYLOAD_BYTES 1600U
 
-/* Tags and names are sets of bits. */
+/* An event of the model. `tags` has a bit for each tag, and `name` is an index into `names`. */
 struct sent {
     uint64_t position, sequence, version;
     uint32_t key, stream, tags, name;
@@ -92,7 +99,8 @@ static inline struct span text_of_tags(uint32_t tags, char text[static 8 * TAGS]
 
 /* --- appends --- */
 
-/* Sends it, with the rest of the request. Returns the position that it gets if it is stored. */
+/* Completes the request with the event, and sends it. Returns the position that the event gets if
+ * it is stored. */
 static inline uint64_t send_event(struct msg_append_req req, struct rec_new_event event)
 {
     uint8_t random[16] = {0};
@@ -141,7 +149,8 @@ static inline void add(struct sent event, size_t payload_len)
     note_stored(event);
 }
 
-/* Each tag is about half as frequent as the one before. */
+/* Appends random events. Tag 0 is the most frequent, and the frequency falls to a quarter with
+ * every three tags. */
 static inline void fill(unsigned count, unsigned per_batch)
 {
     for (unsigned i = 0; i < count; i++) {
@@ -161,7 +170,8 @@ static inline void fill(unsigned count, unsigned per_batch)
     bucket_run_settle(run);
 }
 
-/* Erases the event, or trims its stream up to it. It isn't committed yet. */
+/* Erases the event, or trims its stream up to and including it. The deletion isn't committed
+ * yet. */
 static inline void send_deletion(const struct sent *event, bool trims)
 {
     char stream[16];
@@ -266,7 +276,7 @@ static inline int compare_positions(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* Ascending. */
+/* Lists the positions of all matches from `low` to `high`, ascending, and returns their number. */
 static inline size_t find_all(const struct question *question, uint64_t low, uint64_t high,
                               uint64_t positions[static EVENTS_MAX])
 {
@@ -301,7 +311,7 @@ static inline struct msg read_chunk(const struct question *question, struct rang
                                                     .by_position = 1}};
     run->out.len = 0;
     bucket_on_message(run->bucket, 1, &msg);
-    while (run->out.len == 0) /* it may rest */
+    while (run->out.len == 0) /* the scan may pause */
         let_pass(run, NS_PER_MS);
     bucket_run_settle(run);
     struct span frame = buf_span(&run->out);
@@ -311,7 +321,8 @@ static inline struct msg read_chunk(const struct question *question, struct rang
     return msg;
 }
 
-/* False: a chunk has failed. What came before it is right all the same. */
+/* Reads the range chunk by chunk, and compares it with the model. Returns false if a chunk fails
+ * with ERR_READ; the events before it must be right all the same. */
 static inline bool read_range(const struct question *question, struct range range)
 {
     static uint64_t wanted[EVENTS_MAX];
@@ -388,7 +399,8 @@ static inline enum err decide(const struct question *question, struct rec_condit
     return ERR_OK;
 }
 
-/* Returns whether the first attempt was too far. */
+/* Asserts that a condition is decided as the model says. If the leader's search runs out of budget
+ * (ERR_FAR), it asks again as netd would after its own read. Returns whether that was needed. */
 static inline bool check_condition(const struct question *question, uint64_t after, bool may_fail)
 {
     static uint64_t found[EVENTS_MAX];

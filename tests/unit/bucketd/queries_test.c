@@ -1,4 +1,12 @@
-/* Queries and conditions in one bucket, compared with a brute-force search, and what they cost. */
+/* Tests queries by tags, and the conditions of appends, in one bucket: against a brute-force
+ * search, with lost or corrupt files, and for the reads that they cost.
+ *
+ * Tags are bits. of_tags(key, bits) asks for events that have all those tags, under one key or,
+ * with KEYS, under any. read_range checks a query against the list `known`, and returns false on a
+ * read error. `decide` appends under the condition that no event after a position matches. The
+ * reply is ERR_FAR if the leader's search exceeds its budget; `match` hints at a match by its
+ * sequence + 1. check_condition checks a decision against the model, and returns whether it first
+ * got ERR_FAR. */
 #include "tests/unit/bucketd/queries_model.h"
 #include "tests/unit/run.h"
 
@@ -85,7 +93,8 @@ START_TEST(damage_never_counts_as_no_match)
 }
 END_TEST
 
-/* Two tags that never meet, in many segments. Only the second event has a third one. */
+/* Fills many segments with events that have tag 0 or tag 1 by turns, so no event has both. Only the
+ * second event also has tag 2. */
 static void fill_alternating(void)
 {
     open_bucket(3, false, 16U << 10);
@@ -113,7 +122,8 @@ START_TEST(a_recent_after_reads_nothing_however_long_the_log_is)
 }
 END_TEST
 
-/* So many events lie behind it that the probes miss it. */
+/* The search probes backwards for `after`, at growing distances. So many events follow it here that
+ * the probes overshoot. */
 START_TEST(an_after_in_a_recent_segment_is_not_searched_beyond)
 {
     const struct question never = of_tags(0, 3), first = of_tags(0, 4);
@@ -139,7 +149,8 @@ START_TEST(segments_without_a_tag_are_not_read)
     const struct msg_events_reply reply = read_chunk(&question, all_from(0)).u.events_reply;
     ck_assert_uint_eq(reply.count, 1);
     ck_assert(read_range(&question, all_from(0)));
-    /* Those of the summary that has the tag, and those behind the last summary. */
+    /* A summary covers many segments' indexes. The query may open the indexes of the summary that
+     * has the tag, and those after the last summary. */
     const uint64_t segments = INDEX_SUMMARY_SEGMENTS + bucket_run_segments(run) % 32;
     ck_assert_uint_le(run->index_opens, (INDEX_FILES + 2) * segments);
     ck_assert_uint_le(run->data_reads, 12);

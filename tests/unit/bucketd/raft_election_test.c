@@ -1,4 +1,15 @@
-/* When a replica stands for election, whom it votes for, and to whom it transfers leadership. */
+/* Tests Raft's elections: when a replica stands, whom it votes for, and to whom a leader transfers
+ * leadership. A candidate first asks for a pre-vote (`pre`), which changes no term.
+ *
+ * Node 0 is the real replica, and the test plays its peers in virtual time. After script_begin(n),
+ * its log ends with entry 2 of term 1, and no peer is up. After script_begin_following, node 1
+ * leads in term 2; after script_begin_leading, node 0 does, with entry 3. A peer that `is_up` sends
+ * `says` as its heartbeat each TICK, a tenth of the election TIMEOUT; a *deaf* one echoes no
+ * heartbeats. Peers count what they were sent, and script_await returns the time until such a
+ * counter changes.
+ *
+ * `leader` and `voted_for` hold a node's number + 1. A lower `age` is older. script_want sets the
+ * target placement, with a digit for each node, and the first is the preferred leader. */
 #include "tests/unit/bucketd/scripted_raft.h"
 
 static struct script_peer *const one = &script.peers[1], *const two = &script.peers[2];
@@ -60,7 +71,7 @@ START_TEST(a_term_has_one_vote_which_is_durable_before_it_is_sent)
     ck_assert_uint_eq(one->vote_replies + two->vote_replies, 0);
     script_sync();
     ck_assert(one->vote_reply.granted);
-    script_grant(2); /* of the pre-vote that it has given up */
+    script_grant(2); /* for the pre-vote that node 0 has given up */
     ck_assert_uint_eq(script_state().term, 1);
     ck_assert(wal_flush_witness(script.wal));
     ck_assert_uint_eq(script_await(&one->vote_reqs), TIMEOUT);
@@ -212,7 +223,7 @@ START_TEST(only_grants_of_this_round_by_voters_count)
             script_receive(2, &(struct msg){.tag = TAG_vote_reply, .u.vote_reply = invalid[i]});
         ck_assert(script_state().role == ROLE_CANDIDATE && script_state().term == (pre ? 1 : 7));
         script_grant(2);
-        ck_assert_uint_eq(one->vote_req.round, round); /* its own vote isn't durable yet */
+        ck_assert_uint_eq(one->vote_req.round, round); /* node 0's own vote isn't durable yet */
         script_sync();
     }
     ck_assert(script_state().leader == 0 + 1 && script_state().voted_for == 0 + 1);
@@ -392,7 +403,8 @@ START_TEST(a_leader_that_stops_picks_the_fittest_successor)
 }
 END_TEST
 
-/* Node 1 is preferred, if `balances`, and has been up since a moment before the election. */
+/* Elects node 0. Node 1 is the preferred leader if `balances` is set, and has been up since a
+ * moment before the election. */
 static void lead_beside_preferred(bool balances)
 {
     script_begin(3);
@@ -404,7 +416,7 @@ static void lead_beside_preferred(bool balances)
     one->says.opened_term = 2;
 }
 
-/* The whole election timeouts until node 1 is asked to take over. */
+/* Returns the rounded number of election timeouts until node 1 is asked to take over. */
 static uint64_t timeouts_until_transfer(void)
 {
     const uint64_t begun_ns = script.now_ns;

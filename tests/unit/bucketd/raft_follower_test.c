@@ -1,4 +1,13 @@
-/* What a follower stores, refuses and acknowledges, and what its answers to reads are worth. */
+/* Tests a Raft follower: what it stores, refuses and acknowledges, and how fresh it claims its
+ * reads to be (*level* means in sync).
+ *
+ * Node 0 is the real replica, and the test plays its peers in virtual time. After
+ * script_begin_following, node 1 leads in term 2, and node 0's log ends with entry 2. REPLICATE
+ * sends `count` entries after prev_idx; its string is the leader's log, with the term of each entry
+ * from 3 on. A peer counts what it was sent (`acks`, `ticks`), keeps the last of each kind, and
+ * sends `says` as its heartbeat (*tick*). script_sync flushes the log. A *probe* is a number that
+ * the follower echoes in its acknowledgement. `leader` holds a node's number + 1. A *dismissed*
+ * replica has its leader's permission to give up its log. */
 #include "bucketd/core/log/internal.h"
 #include "bucketd/core/log/recent.h"
 #include "tests/unit/bucketd/scripted_raft.h"
@@ -284,7 +293,7 @@ START_TEST(a_follower_is_in_sync_for_a_timeout_after_what_it_has_reached)
     ck_assert_uint_eq(raft_level_until(script.raft), script.now_ns + TIMEOUT);
     ck_assert_int_eq(raft_freshness(script.raft, script.now_ns + STALE_AFTER - 1), FRESH_BEHIND);
     ck_assert_int_eq(raft_freshness(script.raft, script.now_ns + STALE_AFTER), FRESH_STALE);
-    one->says.term = 3; /* whose log it hasn't compared with its own */
+    one->says.term = 3; /* node 0 hasn't compared its log with that of this term */
     script_pass(TIMEOUT);
     ck_assert_int_eq(raft_freshness(script.raft, script.now_ns), FRESH_BEHIND);
 }

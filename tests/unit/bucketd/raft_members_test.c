@@ -1,4 +1,12 @@
-/* Who is a voter: changes of the configuration, lost and old disks, and logs of another birth. */
+/* Tests who is a Raft voter: changes of the configuration, lost and outdated disks, and logs of
+ * another *birth*, which is the id of a log's bootstrap. A voter is a node together with its disk's
+ * id. A log has *grown* once it has replicas beyond the nodes of its bootstrap.
+ *
+ * Node 0 is the real replica, and the test plays its peers in virtual time. After
+ * script_begin_leading(n), it leads n voters in term 2, and all have the entries up to 3. want()
+ * sets the target placement, and script_voters() returns the voters, each with a digit for a node.
+ * A peer that `is_up` sends `says` as its heartbeat (*tick*), and keeps the last one that it got,
+ * which has the leader's verdict on it. A *guest* is a peer that neither votes nor is wanted. */
 #include "tests/unit/bucketd/scripted_raft.h"
 
 static struct script_peer *const one = &script.peers[1], *const two = &script.peers[2];
@@ -9,7 +17,7 @@ static void want(const char *nodes)
     script_want(nodes, (struct msg_wanted){0});
 }
 
-/* These nodes acknowledge the entry that is the last one now. */
+/* Flushes the log, and lets these nodes acknowledge its last entry. */
 static void acknowledge(const char *nodes)
 {
     const uint64_t idx = wal_last_idx(script.wal);
@@ -97,7 +105,7 @@ START_TEST(a_log_that_has_grown_goes_on_beside_any_other)
     two->says.grown = false;
     script_tick(2);
     ck_assert(raft_leads(script.raft) && script_state().rivalry == RIVAL_NONE);
-    two->says.health = HEALTH_DAMAGED; /* it stands still */
+    two->says.health = HEALTH_DAMAGED; /* the rival log has stopped */
     script_tick(2);
     script_tick(2);
     ck_assert_uint_eq(script_state().term, 9);
@@ -138,7 +146,7 @@ START_TEST(a_learner_votes_when_it_has_caught_up_within_a_timeout)
     acknowledge("1");
     script_pass(TICK);
     ck_assert(two->tick.verdict == JUDGED_UNWANTED && one->tick.verdict == JUDGED_FINE);
-    two->is_deaf = true; /* it may be leaving, until it echoes a later heartbeat */
+    two->is_deaf = true; /* node 2 may be leaving, until it echoes a later heartbeat */
     two->says.echo_number = two->tick.number;
     want("0123");
     acknowledge("2");

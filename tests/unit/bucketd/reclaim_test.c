@@ -1,5 +1,11 @@
-/* Rounds of compaction: when they come, how fast they go, and that no fault lets one report an
- * erasure as done too early. */
+/* Tests *rounds* (passes) of compaction in one bucket, in virtual time: when they come, how fast
+ * they go, and that no fault lets one report an erasure as done too early. A round begins when an
+ * erasure has waited for half of WITHIN_NS. It takes deleted content out of the sorted runs and the
+ * segments, and then notes its progress in the file segments/erased.
+ *
+ * Each test starts with 30 events, with the ids 0 to 29, in the streams a, b and c by turns.
+ * is_on_disk searches the segments for an id's payload, and flip_payload corrupts it. check_stream
+ * takes a stream's first version, and an `e` for each event, or an `x` if it is erased. */
 #include "bucketd/core/log/segment.h"
 #include "tests/unit/bucketd/runs_model.h"
 #include "tests/unit/run.h"
@@ -32,7 +38,7 @@ static struct replica_state state_of(const struct bucket_run *run)
     return state;
 }
 
-/* One turn, and then a job or the wait that the bucket asks for. */
+/* Runs one event-loop iteration, and then a job or the wait that the bucket asks for. */
 static void step(struct bucket_run *run)
 {
     const bool was_in_round = is_in_round(run);
@@ -43,7 +49,7 @@ static void step(struct bucket_run *run)
     run->now_ns = max_u64(next_ns, run->now_ns + 1);
 }
 
-/* These two return the time that has passed. */
+/* await_round and finish_round return the time that has passed. */
 static uint64_t await_round(struct bucket_run *run)
 {
     const uint64_t from_ns = run->now_ns;
@@ -66,7 +72,7 @@ static void erase_now(struct bucket_run *run, const char *stream, uint64_t versi
     ck_assert_uint_eq(delete_in(run, stream, DELETION_EVENTS, version), 1);
 }
 
-/* The round after the start is over, and one erasure waits. */
+/* Opens a bucket in which the round after the start is over, and one erasure waits. */
 static struct bucket_run *open_erasing(enum run_content content)
 {
     struct bucket_run *run = open_filled();
@@ -134,7 +140,8 @@ START_TEST(a_round_carries_out_what_was_committed_when_it_began)
 }
 END_TEST
 
-/* Of the waiting erasures, or of the deletions that a start would have to read. */
+/* The limit is that of the waiting erasures, or of the deletions that a start would have to
+ * read. */
 START_TEST(half_of_the_limit_starts_a_round_at_once)
 {
     struct bucket_run *run = open_filled();
@@ -161,7 +168,7 @@ START_TEST(half_of_the_limit_starts_a_round_at_once)
 }
 END_TEST
 
-/* Placeholders are the cheapest events of `$deletions`. */
+/* Adds placeholders, which delete nothing and are the cheapest events of `$deletions`. */
 static void add_placeholders(struct bucket_run *run, uint32_t count)
 {
     const struct uuid key = deletions_key(0);
@@ -186,7 +193,7 @@ static void add_placeholders(struct bucket_run *run, uint32_t count)
     let_pass(run, NS_PER_MS);
 }
 
-/* The version of `$deletions` from which a start would read. */
+/* Returns the version of `$deletions` from which a start would read. */
 static uint64_t noted_version(struct bucket_run *run)
 {
     const struct bucket *bucket = run->bucket;
@@ -216,7 +223,7 @@ START_TEST(a_checkpoint_spares_a_start_the_trims_but_no_erasure)
     ck_assert_uint_eq(state_of(run).erased_idx, idx);
     ck_assert(!is_in_round(run) && is_on_disk(run, 0));
 
-    /* What a checkpoint has passed counts towards the next round, and no further. */
+    /* The deletions that a checkpoint has passed count towards the next round, and no further. */
     add_placeholders(run, 1);
     ck_assert(is_in_round(run));
     finish_round(run);
@@ -393,7 +400,8 @@ END_TEST
 
 enum fault { FAULT_WRITE, FAULT_FULL, FAULT_READ, FAULTS };
 
-/* Runs a round whose n-th operation fails, and cuts the power. False: it has no n-th. */
+/* Runs a round whose n-th operation fails, and then cuts the power. Returns false if the round has
+ * fewer operations. */
 static bool check_fault(const struct bucket_run *model, enum fault fault, uint64_t n)
 {
     struct bucket_run *run = open_like(model, mem_disk_copy(model->mem));
@@ -431,7 +439,7 @@ static bool check_fault(const struct bucket_run *model, enum fault fault, uint64
     return has_failed;
 }
 
-/* In an intact segment whose events are also in a run, and in a corrupt one. */
+/* Each fault hits an intact segment whose events are also in a sorted run, and a corrupt one. */
 START_TEST(a_fault_at_any_operation_only_makes_the_round_come_again)
 {
     const bool is_corrupt = _i >= FAULTS;
@@ -452,7 +460,7 @@ START_TEST(a_start_removes_the_file_of_an_unfinished_round_or_erases_again)
 {
     struct bucket_run *run = open_erasing(RUN_CONTENT_NONE);
     let_pass(run, WITHIN_NS);
-    run->config.may_have_deletions = false; /* segments/erased knows better */
+    run->config.may_have_deletions = false; /* segments/erased still turns compaction on */
     for (unsigned stays = 0; stays < 2; stays++) {
         create_file(run, "repair", NEW_FILE);
         run->no_unlink_in = stays ? NEW_FILE : NULL;
@@ -534,7 +542,7 @@ START_TEST(rounds_wait_for_unreadable_deletions_which_are_tried_less_and_less_of
 }
 END_TEST
 
-/* Without its index, the corrupt segment hides where `$deletions` ends. */
+/* If the corrupt segment's index is lost too, nothing tells where `$deletions` ends. */
 START_TEST(a_single_node_carries_out_the_deletions_that_corruption_has_left)
 {
     struct bucket_run *run = open_erasing(RUN_CONTENT_NONE);

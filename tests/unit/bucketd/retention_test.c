@@ -1,4 +1,12 @@
-/* XCFGSET's settings in virtual time: their eviction from memory, and what trims by age cost. */
+/* Tests the retention settings of single streams (XCFGSET), in virtual time.
+ *
+ * The setting of an empty stream is *idle*. Beyond a limit, idle settings are *evicted* from memory
+ * into the log, and loaded again when their stream refills. That must not change any result.
+ *
+ * A trim by age costs a *record*, an event of `$deletions`. So all but a stream's first trim may
+ * wait for a *slack*, to share a record or an append. With `acked`, events stay while a consumer
+ * group needs them, and a *sweep* wakes the stream when the group has moved on. check_stream takes
+ * a stream's first version, and an `e` for each event that is left. */
 #include "bucketd/core/bucket_internal.h"
 #include "common/stream_name.h"
 #include "tests/sim/prng.h"
@@ -13,7 +21,8 @@ static struct timer_table *table_of(struct bucket_run *run)
     return &run->bucket->ledger.timers;
 }
 
-/* The first append turns positions on. */
+/* Opens a bucket with this limit of idle settings, or the default for 0. Its first append turns
+ * positions on. */
 static struct bucket_run *open_evicting(uint64_t idle_max)
 {
     struct bucket_run *run = open_run("other=1d");
@@ -54,7 +63,7 @@ static void begin_streams(struct bucket_run *run, unsigned count, struct rec_str
     }
 }
 
-/* `key` is a stream, or $all. */
+/* Sends a request for the group "g". `key` is a stream, or a key such as $all. */
 static struct msg ask_group(struct bucket_run *run, const char *key, enum group_op op,
                             uint64_t number)
 {
@@ -228,7 +237,8 @@ END_TEST
 
 /* --- the records of trims --- */
 
-/* The age is 100 s, so an event must go between 100 and 110 s after it was stored. */
+/* Appends to each stream every `every_s` seconds. The age is 100 s, so each event must go between
+ * 100 and 110 s after it was stored. */
 static void append_slowly(struct bucket_run *run, unsigned streams, uint64_t every_s)
 {
     char name[16];
@@ -310,7 +320,7 @@ static void check_one_goes_at(struct bucket_run *run, const char *stream, uint64
     ck_assert_uint_eq(length_of(run, stream), length - 1);
 }
 
-/* Nothing is cached from then on, and each read has to wait. */
+/* Seals the events so far, and restarts without caches, so that each read has to wait. */
 static void make_cold(struct bucket_run *run)
 {
     for (const uint64_t count = bucket_run_segments(run); bucket_run_segments(run) < count + 2;)
@@ -464,7 +474,7 @@ START_TEST(an_evicted_setting_is_awaited_from_the_disk)
 }
 END_TEST
 
-/* The group comes while the trim of s1 waits for a record. */
+/* The group is created while the trim of s1 waits for a record. */
 START_TEST(a_record_takes_along_no_event_that_a_group_needs_by_then)
 {
     struct bucket_run *run = open_evicting(0);

@@ -1,4 +1,11 @@
-/* Background work that has failed is tried again, and later work doesn't wait for it for good. */
+/* Tests that a bucket's failed background work is retried with backoff, warns rarely, and blocks no
+ * later work for good. That work writes the files that are derived from the log: indexes, their
+ * summaries, snapshots, sorted runs and lookup tables; it also compacts segments.
+ *
+ * The bucket runs on a disk in memory, in virtual time. `no_room_in` makes new files under a path
+ * prefix fail for lack of space. model_fill appends to 24 streams until the log has so many
+ * segments, model_check compares all streams with a model, and model_check_merged asserts that
+ * merges have caught up. */
 #include "tests/unit/bucketd/runs_model.h"
 #include "tests/unit/run.h"
 
@@ -147,7 +154,8 @@ START_TEST(a_segment_is_compacted_while_its_index_waits)
 }
 END_TEST
 
-/* The runs make room for the compaction, and stay away until it has succeeded. */
+/* The sorted runs are removed to free space for the compaction, and stay away until it has
+ * succeeded. */
 START_TEST(a_compaction_is_retried_long_before_its_deadline)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -172,7 +180,7 @@ START_TEST(a_compaction_is_retried_long_before_its_deadline)
 }
 END_TEST
 
-/* The log may end the process for the error. Otherwise nothing stays undone. */
+/* The log may end the process because of the error. Otherwise all work must get done. */
 START_TEST(any_one_operation_may_fail)
 {
     unsigned survived = 0;
@@ -250,7 +258,8 @@ START_TEST(a_run_that_is_larger_than_the_log_stays_if_the_log_has_lost_data)
 }
 END_TEST
 
-/* Bytes abound, so only the inodes tell that the files would be removed again. */
+/* The disk has enough bytes, so only the count of inodes tells that rebuilt files would be removed
+ * again. */
 START_TEST(without_inodes_the_files_are_removed_once_and_the_warning_says_why)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);

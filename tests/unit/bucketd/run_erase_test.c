@@ -1,11 +1,15 @@
-/* Deleted content leaves the file of a sorted run in place. */
+/* Tests that deleted content leaves the file of a sorted run in place. A sorted run is a copy of
+ * sealed segments in which a stream's events lie together, in a *slot* of the file. An erasure
+ * rewrites only the slots that have erased events, and then syncs. is_in_runs(model, stream,
+ * version) searches the runs' files for an event's payload, and is_on_disk searches the
+ * segments. */
 #include "bucketd/core/runs/erase.h"
 #include "tests/unit/bucketd/runs_model.h"
 #include "tests/unit/run.h"
 
 #define FILLER (MODEL_STREAMS - 1)
 
-/* Streams 0 and 1 have three events each, in a run of one file. */
+/* Gives streams 0 and 1 three events each, in a run of one file. */
 static struct model *with_run(size_t payload_len)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -30,7 +34,8 @@ struct outcome {
     uint64_t cost_bytes, operations;
 };
 
-/* Erases two versions, from this one on, of so many streams. */
+/* Erases the versions `from` and `from` + 1 of the first `streams` streams from that file. The
+ * outcome counts the disk's writes and syncs as operations. */
 static struct outcome erase(struct model *model, uint32_t streams, uint64_t from)
 {
     struct mem_disk *mem = model->run->mem;
@@ -113,7 +118,7 @@ START_TEST(each_failed_read_or_write_is_reported)
 }
 END_TEST
 
-/* Nobody could find them in the run afterwards. */
+/* If the trimmed events left the log first, nobody could find them in the run afterwards. */
 START_TEST(trimmed_events_stay_in_the_log_while_a_run_cannot_lose_them)
 {
     struct model *model = with_run(SMALL_BYTES);

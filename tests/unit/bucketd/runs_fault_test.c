@@ -1,8 +1,16 @@
-/* Sorted runs under faults: power cuts and errors at each operation, corruption, a full disk. */
+/* Tests sorted runs under faults: power cuts and errors at each disk operation, corruption, and a
+ * full disk. Runs are derived copies of sealed segments, merged as in an LSM tree, and split into
+ * files by the streams' hashes. An *output* is the run that an unfinished merge writes; a *small*
+ * merge covers new segments, and a *large* one only runs. No fault may cost an event, or keep
+ * deleted content in a run.
+ *
+ * model_fill appends to 24 streams until the log has so many segments, and model_check compares all
+ * streams with a model. Merges and compactions are over after QUIET_NS, which model_check_merged
+ * asserts. is_in_runs and is_on_disk search the runs, or the segments, for an event's payload. */
 #include "tests/unit/bucketd/runs_model.h"
 #include "tests/unit/run.h"
 
-/* The same streams on another disk, which it takes. */
+/* Opens a copy of the model on another disk, which it takes over. */
 static struct model *model_on(const struct model *model, struct mem_disk *mem,
                               enum run_content content)
 {
@@ -20,7 +28,8 @@ static void model_free_crashed(struct model *model)
     free(model);
 }
 
-/* Runs of 6 and 2 segments, and two more segments: the next merge takes all. */
+/* Makes runs of 6 and 2 segments, and two more segments, so that the next merge takes all. Merges
+ * are then paused. */
 static struct model *before_a_wide_merge(void)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -84,7 +93,7 @@ START_TEST(a_power_cut_at_each_operation_of_a_merge)
 }
 END_TEST
 
-/* Whenever the bucket has noted the erasure as done, no power cut brings the content back. */
+/* Once the bucket has noted the erasure as done, no power cut brings the content back. */
 START_TEST(a_fault_at_each_operation_of_an_erasure)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -135,7 +144,7 @@ static void merge_until(struct model *model, uint32_t outputs, size_t files, boo
     hold_merges(model, true);
 }
 
-/* A large merge is unfinished. Behind it lie a complete run and an unfinished small merge. */
+/* Pauses an unfinished large merge. After it lie a complete run and an unfinished small merge. */
 static struct model *amid_two_merges(void)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -266,7 +275,7 @@ static void check_runs_follow_log(const struct model *model)
     }
 }
 
-/* All of segment 0 is trimmed. That is too little for the runs to be merged anew. */
+/* Trims all of segment 0. That is too little for the runs to be merged anew. */
 static struct model *with_trimmed_segment(void)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -334,7 +343,8 @@ START_TEST(a_fault_at_each_operation_of_a_trim)
 }
 END_TEST
 
-/* After a kill, the first round meets segments whose indexes of names are still to be built. */
+/* After a kill, the first compaction meets segments whose indexes of event types (names) are still
+ * to be built. */
 START_TEST(no_index_of_names_is_built_before_the_others)
 {
     struct model *model = with_trimmed_segment();
@@ -357,7 +367,8 @@ START_TEST(no_index_of_names_is_built_before_the_others)
 }
 END_TEST
 
-/* By a start, a read or the scrubber. The padding before the directory is never read. */
+/* A start, a read or the scrubber finds it. The padding before the file's directory is never
+ * read. */
 START_TEST(corruption_anywhere_is_found_and_costs_no_event)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -390,7 +401,8 @@ START_TEST(corruption_anywhere_is_found_and_costs_no_event)
 }
 END_TEST
 
-/* As where somebody has put the segments of an older copy back, and the log has gone on. */
+/* Runs have other events if somebody has put the segments of an older copy back, and the log has
+ * gone on. */
 START_TEST(runs_of_other_events_are_not_taken)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -433,7 +445,7 @@ START_TEST(a_damaged_segment_keeps_no_other_event_out_of_runs)
 }
 END_TEST
 
-/* Also if no time passes, in which the bucket could look at the disk. */
+/* Case 0 lets no time pass in which the bucket could check the free space. */
 START_TEST(runs_cost_no_append_its_room)
 {
     uint64_t stored[2];

@@ -1,4 +1,8 @@
-/* For tests of sorted runs: one bucket, and what each of its streams must show. */
+/* The fixture of the tests of sorted runs, which are derived copies of sealed segments in which
+ * each stream lies together. It has one bucket on a disk in memory, and a model of what each of its
+ * streams must show. The model_ functions change both, or compare them by scans. Each payload
+ * begins with a unique text (its *mark*), so that is_in_runs can tell whether a run's file has that
+ * event. */
 #pragma once
 
 #include "bucketd/core/bucket_internal.h"
@@ -9,7 +13,7 @@
 #define MODEL_VERSIONS 1024U
 #define SMALL_BYTES    100U
 #define LARGE_BYTES    (SLICE_COPY_BYTES_MAX + 1)
-/* Merges and rounds are over by then. */
+/* Merges and compactions are over after this time. */
 #define QUIET_NS (2 * WITHIN_NS)
 
 struct model_stream {
@@ -24,7 +28,7 @@ struct model {
     struct model_stream streams[MODEL_STREAMS];
 };
 
-/* Its runs have several files each. */
+/* Opens the bucket with small run files, so that its runs have several each. */
 static inline void model_open(struct model *model, struct bucket_run *run, enum run_content content)
 {
     run->config.may_have_deletions = true;
@@ -42,7 +46,7 @@ static inline struct model *model_new(enum run_content content)
     for (uint32_t i = 0; i < MODEL_STREAMS; i++)
         snprintf(model->streams[i].name, sizeof model->streams[i].name, "s%u", i);
     model_open(model, bucket_run_new(), content);
-    let_pass(model->run, QUIET_NS); /* the round behind a start would end a segment */
+    let_pass(model->run, QUIET_NS); /* the compaction after a start would seal a segment */
     return model;
 }
 
@@ -63,7 +67,8 @@ static inline void model_restart(struct model *model, enum run_content content)
     restart(model->run);
 }
 
-/* With the version that the model expects. False: it is refused. */
+/* Appends to stream i, with the version that the model expects. Returns false if the disk is
+ * full. */
 static inline bool model_try(struct model *model, uint32_t i, size_t payload_len)
 {
     struct model_stream *stream = &model->streams[i];
@@ -89,7 +94,7 @@ static inline void model_append(struct model *model, uint32_t i, size_t payload_
     ck_assert(model_try(model, i, payload_len));
 }
 
-/* To all streams in turn, until the log has so many segments. No time passes. */
+/* Appends to all streams in turn, until the log has so many segments. No time passes. */
 static inline void model_fill(struct model *model, uint64_t segments)
 {
     for (uint32_t i = 0; bucket_run_segments(model->run) < segments; i++)
@@ -146,7 +151,7 @@ static inline void model_check(struct model *model)
         model_check_range(model, i, 0, false, MODEL_VERSIONS);
 }
 
-/* The files of runs on the disk, whether the bucket knows them or not. */
+/* Sums up the runs' files on the disk, whether the bucket knows them or not. */
 struct run_dir {
     struct mem_disk *mem;
     struct span sought;
@@ -182,7 +187,8 @@ static inline bool is_in_runs(const struct model *model, uint32_t i, uint64_t ve
     return run_dir_of(model->run->mem, mark_of(model->streams[i].ids[version], text)).has_sought;
 }
 
-/* Merges have caught up, and left nothing behind. */
+/* Asserts that merges have caught up and left no stray file, and that each run covers at least
+ * three times as many segments as the next. */
 static inline void model_check_merged(struct model *model)
 {
     const struct runs *runs = runs_of(model);

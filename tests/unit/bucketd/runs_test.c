@@ -1,4 +1,11 @@
-/* Sorted runs in one bucket: what readers get, what a load costs, and what runs take. */
+/* Tests sorted runs in one bucket: what readers get, what loading a stream costs, and how runs
+ * follow merges, deletions and settings. Runs are derived copies of sealed segments, merged as in
+ * an LSM tree. A stream's record in a run is a *slice*, which has its events or, depending on
+ * run_content, only their addresses.
+ *
+ * model_fill appends to 24 streams until the log has so many segments, and model_check compares all
+ * streams with a model. Merges and compactions are over after QUIET_NS, which model_check_merged
+ * asserts. is_in_runs(model, stream, version) searches the runs' files for an event's payload. */
 #include "tests/unit/bucketd/runs_model.h"
 #include "tests/unit/run.h"
 
@@ -43,7 +50,7 @@ START_TEST(readers_get_what_was_stored_whatever_runs_there_are)
 }
 END_TEST
 
-/* One job for the directories, and one for the slices. */
+/* The load takes one background read for the runs' directories, and one for the slices. */
 START_TEST(a_cold_load_reads_no_covered_segment)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -58,7 +65,7 @@ START_TEST(a_cold_load_reads_no_covered_segment)
     run->index_opens = run->data_reads = 0;
     run->mem->reads = (struct mem_reads){0};
     model_check_range(model, MODEL_STREAMS / 2, 0, false, MODEL_VERSIONS);
-    ck_assert_uint_le(run->data_reads, 2); /* of an event in the open segment */
+    ck_assert_uint_le(run->data_reads, 2); /* for an event in the open segment */
     ck_assert_uint_le(run->mem->reads.jobs, 2 + run->data_reads);
     model_check_range(model, MODEL_STREAMS / 2, UINT64_MAX, true, MODEL_VERSIONS);
     ck_assert_uint_eq(run->mem->reads.blocking + run->index_opens, 0);

@@ -1,4 +1,12 @@
-/* A replica whose peers the test plays: see scripted_raft.h. */
+/* The fixture of Raft's unit tests: one real replica, node 0, that has only Raft and its log on a
+ * disk in memory. This file plays its environment, its bucket and its peers, in virtual time and
+ * without randomness, so that tests can check single messages and exact times.
+ *
+ * The replica gets a *turn* (an event-loop iteration) after each input, and at the time that it
+ * asks for. After each turn, its messages are counted and kept by the peer that they go to. A peer
+ * does nothing by itself, except that one that `is_up` sends its heartbeat (*tick*) at each
+ * multiple of TICK. The bucket's callbacks mostly just count. The script_begin functions set up a
+ * new log, a bootstrapped one, a follower, or a leader. */
 #include "tests/unit/bucketd/scripted_raft.h"
 
 struct script script;
@@ -111,7 +119,7 @@ static void on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct span 
         raft_on_durable(script.raft);
 }
 
-/* --- life --- */
+/* --- starting and stopping --- */
 
 static void kill_replica(void)
 {
@@ -325,6 +333,8 @@ void script_sync(void)
     }
 }
 
+/* Moves the clock to the next heartbeat, the time that the replica wants, or end_ns, whichever is
+ * first, and does what is due then. */
 static void advance(uint64_t end_ns)
 {
     script_sync();
@@ -390,6 +400,8 @@ void script_ack(uint32_t node, uint64_t idx)
             .probe = script.peers[node].probe);
 }
 
+/* Sends entries as node 1. `terms` is that node's log, with a digit for each entry from 3 on. The
+ * entries up to prev_idx are built only to get the hash chain there. */
 void script_replicate(const char *terms, struct msg_entries m)
 {
     struct wal_point point = script.begun, prev = point;

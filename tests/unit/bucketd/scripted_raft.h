@@ -1,6 +1,8 @@
-/* One replica, node 0, of only Raft and its log. The test plays its peers and its bucket, so it can
- * check single messages and exact times. Time is virtual, and nothing is random. Like a
- * bucket's process, the replica gets a turn after each input, and at the time that it asked for. */
+/* The fixture of Raft's unit tests: one replica, node 0, that has only Raft and its log. The test
+ * plays its peers and its bucket, so it can check single messages and exact times. Time is virtual,
+ * and nothing is random. Like a bucket's process, the replica gets a *turn* (an event-loop
+ * iteration) after each input, and at the time that it asked for. A *tick* is a heartbeat, and
+ * TIMEOUT is the election timeout. */
 #pragma once
 
 #include "bucketd/core/log/segment.h"
@@ -14,16 +16,17 @@
 #define TIMEOUT      (1000 * MS)
 #define STALE_AFTER  (10 * TIMEOUT)
 #define LARGE_ENTRY  20000U
-/* DISK(0) + jitter_ns is also every random number. */
+/* The id of a node's disk. DISK(0) + jitter_ns is also every random number. */
 #define DISK(node) (TIMEOUT / 10 + 1 + (node))
 
 struct script_peer {
-    struct msg_tick says; /* script_tick sets number and echo, and raises the term */
-    bool is_up;           /* it sends that at each multiple of TICK */
+    struct msg_tick says; /* its tick; script_tick sets number, echo and term */
+    bool is_up;           /* it sends `says` at each multiple of TICK */
     bool is_deaf;         /* it echoes no further tick, and keeps its term */
     bool is_unlinked;     /* there is no outbox for it */
 
-    /* What the replica has sent it: how many, and the last one. Spans have only their length. */
+    /* The replica's messages to this peer: their counts, and the last of each kind. Spans have only
+     * their length. */
     unsigned ticks, vote_reqs, vote_replies, appends, acks, refusals, transfers;
     struct msg_tick tick;
     struct msg_vote_req vote_req;
@@ -36,7 +39,7 @@ struct script_peer {
 };
 
 struct script {
-    struct raft_config config; /* of the next start */
+    struct raft_config config; /* for the next start */
     struct mem_disk *mem;
     struct env_ops ops;
     struct wal *wal;
@@ -46,7 +49,7 @@ struct script {
     struct script_peer peers[SCRIPT_NODES];
     struct buf logged;
 
-    /* What the bucket answers, and how often it was called. */
+    /* The answers of the bucket's callbacks, and how often the others were called. */
     bool lacks_room, needs_repair, is_damaged;
     unsigned appended, resumed, deposed, damaged, dismissed, released;
     uint64_t cut_idx;
@@ -54,21 +57,22 @@ struct script {
 
 extern struct script script;
 
-/* Each ends the script before it. Nodes 0 to voters - 1 vote, and the lower ones are older. */
+/* Each of these ends the script before it. Nodes 0 to voters - 1 vote, and the lower ones are
+ * older. */
 void script_begin_new(uint32_t voters);       /* the log has only entry 1, and no peer is up */
 void script_begin(uint32_t voters);           /* entry 2, of term 1, names the disks */
 void script_begin_following(uint32_t voters); /* all are up, and node 1 leads in term 2 */
-void script_begin_leading(uint32_t voters);   /* it leads in term 2, and all have entry 3 */
-/* The test case, which frees the script. */
+void script_begin_leading(uint32_t voters);   /* node 0 leads in term 2; all have entry 3 */
+/* Returns a test case that frees the script after each test. */
 TCase *script_case(const char *name);
 
-/* mem->reads then counts from the end of the log's recovery. */
+/* Restarts the replica. mem->reads then counts from the end of the log's recovery. */
 void script_restart(void);
 void script_turn(void);
 /* Flushes, and runs all jobs. */
 void script_sync(void);
 void script_pass(uint64_t ns);
-/* Passes time until the counter changes, and returns how much. UINT64_MAX: over 70 timeouts. */
+/* Passes time until the counter changes, and returns how much, or UINT64_MAX after 70 timeouts. */
 uint64_t script_await(const unsigned *counter);
 /* The peers that are up elect the replica, but acknowledge nothing. */
 void script_elect(void);
@@ -83,12 +87,12 @@ void script_ack(uint32_t node, uint64_t idx);
 /* Node 1 sends m.count entries after m.prev_idx, in its term. `terms` is its log: a digit for each
  * entry from 3 on. */
 void script_replicate(const char *terms, struct msg_entries m);
-/* An entry of a client, and a turn. */
+/* Appends an entry of this size as a client would, and gives the replica a turn. */
 void script_append(size_t bytes);
-/* A digit for each wanted node. */
+/* Sets the target placement, which has a digit for each node. */
 void script_want(const char *nodes, struct msg_wanted m);
 
 struct replica_state script_state(void);
-/* A digit for each voter, ascending. */
+/* Returns a digit for each voter, ascending. */
 const char *script_voters(void);
 unsigned script_count_logged(const char *text);

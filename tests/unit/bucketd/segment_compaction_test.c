@@ -1,5 +1,7 @@
-/* A segment is written anew: with entries that were cut and with compressed transactions, also as
- * version 0.1.0 has sealed it, whose footer says nothing of cuts. */
+/* Tests the compaction of one sealed segment with compressed transactions. It drops entries that a
+ * log truncation has killed (*cut* entries), and empties erased events, but keeps their positions
+ * and the log's hash chain. A file in which nothing would change isn't replaced. The tests also
+ * cover a segment as version 0.1.0 has sealed it, whose footer says nothing of cuts. */
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/repair/segment_compaction.h"
 #include "tests/unit/bucketd/wal_support.h"
@@ -10,7 +12,8 @@
 
 static const char *const dead = "what a deposed leader has stored";
 
-/* A transaction of stream `s`. The text is too short to be compressed; NULL: one that is. */
+/* Appends three events to stream `s`. `text` is a payload too short to be compressed; NULL gives
+ * one that is compressed. */
 static void append(struct run *run, uint64_t version, const char *text)
 {
     static const uint8_t zeros[500];
@@ -32,7 +35,7 @@ static void append(struct run *run, uint64_t version, const char *text)
     wal_append_tx(run->wal, 1, &key, &key, events, EVENTS, positions);
 }
 
-/* Versions 0 to 5 in a sealed segment. */
+/* Makes a sealed segment with the versions 0 to 5. */
 static struct run *sealed_new(bool with_cut, bool of_old_version)
 {
     struct run *run = run_new(1U << 16, 0, NULL);
@@ -69,7 +72,8 @@ static struct run *sealed_new(bool with_cut, bool of_old_version)
     return run;
 }
 
-/* Returns whether the file was replaced. version: the one to erase; UINT64_MAX: none. */
+/* Compacts the segment, and erases this version unless it is UINT64_MAX. Returns whether the file
+ * was replaced. */
 static bool empty(struct run *run, uint64_t version)
 {
     struct segment_compaction compaction = {.config = run->config,
@@ -105,6 +109,8 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
     buf_release(&scratch);
 }
 
+/* Asserts that the file is intact and has no cut content. `wanted` has an `e` for each event, or an
+ * `x` if it is emptied. */
 static void check_file(struct run *run, const char *wanted)
 {
     char events[2 * EVENTS + 1] = {0};

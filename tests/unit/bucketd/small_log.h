@@ -5,7 +5,7 @@
  *   entries   1 to 5   6 to 9   10 to 13
  *   term      1        2        3
  *
- * A batch's mark says that all entries before it are committed. */
+ * A batch's mark (its header) says that all entries before it are committed. */
 #pragma once
 
 #include "tests/unit/bucketd/wal_support.h"
@@ -57,7 +57,7 @@ static inline struct buf *small_log_file(struct run *run, uint64_t segment)
     return mem_disk_bytes(run->mem, small_log_path(segment));
 }
 
-/* Where the batch of this transaction begins. */
+/* Returns the file offset at which the batch of this transaction begins. */
 static inline uint64_t small_log_batch(const struct run *run, uint64_t idx)
 {
     return run->positions[idx][0] - BATCH_MARK_BYTES;

@@ -1,5 +1,7 @@
-/* Reads of events that no cache has: how much is read, in how many round trips, and that the
- * bucket's thread never waits for the disk. */
+/* Tests reads of events that the bucket's caches don't have: how many bytes are read, in how many
+ * round trips, and that the bucket's thread never waits for the disk. The disk in memory counts
+ * background reads as `jobs`, and reads that would have stalled the thread as `blocking`. While it
+ * is `cold`, the kernel's page cache has nothing either. */
 #include <stdio.h>
 
 #include "bucketd/core/bucket_internal.h"
@@ -18,7 +20,7 @@ static const char *name_of(unsigned stream, char text[static 16])
     return text;
 }
 
-/* A new process, with nothing of sealed segments in memory. */
+/* Restarts the bucket, so that nothing of sealed segments is in memory, and resets the counters. */
 static void restart(void)
 {
     bucket_run_close(run);
@@ -27,7 +29,7 @@ static void restart(void)
     run->mem->reads = (struct mem_reads){0};
 }
 
-/* In rounds, so that each stream has an event in many segments. */
+/* Appends to the streams by turns, so that each has an event in many segments, and restarts. */
 static void fill(unsigned streams, unsigned versions, uint64_t segment_bytes)
 {
     char text[16];
@@ -60,7 +62,7 @@ START_TEST(a_stream_comes_from_the_disk_in_one_round_trip)
 {
     fill(STREAMS, VERSIONS, 64u << 10);
     run->mem->cold = true;
-    load("s-7", _i == 1, VERSIONS); /* and its index pages */
+    load("s-7", _i == 1, VERSIONS); /* this load also reads the index pages */
     ck_assert_uint_eq(run->mem->reads.blocking, 0);
     ck_assert_uint_le(run->mem->reads.jobs, VERSIONS);
 
@@ -95,7 +97,7 @@ START_TEST(neighbours_are_read_together)
 }
 END_TEST
 
-/* More segments than a source remembers parts, and than the pager keeps files open. */
+/* The stream lies in more segments than a scan remembers, and than the pager keeps files open. */
 START_TEST(any_range_of_a_stream_in_many_segments)
 {
     const unsigned versions = 4000;
@@ -203,7 +205,7 @@ START_TEST(only_a_popular_index_is_read_in_large_pieces)
 }
 END_TEST
 
-/* With deletions, each stream of a page is looked up. */
+/* If deletions are allowed, the listing must look up each stream of a page. */
 START_TEST(a_listing_waits_for_cold_index_pages)
 {
     fill(STREAMS, VERSIONS, 16u << 10);

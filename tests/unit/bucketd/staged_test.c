@@ -1,4 +1,7 @@
-/* A start after a compaction that ended while it exchanged a segment's files. */
+/* Tests the recovery from a crash while a compaction swaps a segment's files. The new data and
+ * index files are first *staged* as *.purged, and then renamed. The test crashes at each disk
+ * operation, and recovers while one staged file can't be opened. Old and new files must never be
+ * mixed. */
 #include <stdio.h>
 
 #include "bucketd/core/index/index.h"
@@ -9,7 +12,7 @@
 #define SEGMENT "segments/0000000000"
 #define FILES   (1U + INDEX_FILES)
 
-enum edition { OLD = 1, NEW = 2 }; /* a file's size */
+enum edition { OLD = 1, NEW = 2 }; /* a file's size tells its edition */
 
 struct path {
     char text[80];
@@ -36,7 +39,8 @@ static void fill(struct mem_disk *mem, const char *dir, enum edition edition)
     }
 }
 
-/* The files are of one edition. After a recovery that succeeded, none is missing or staged. */
+/* Asserts that the files are all old or all new. After a recovery that succeeded, none is missing
+ * or staged. */
 static void check_files(struct mem_disk *mem, bool is_recovered)
 {
     const size_t edition = mem_disk_bytes(mem, SEGMENT "/data.evts")->len;

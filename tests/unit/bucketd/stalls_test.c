@@ -1,4 +1,7 @@
-/* When a disk counts as slow, as stalled, and as quick again. */
+/* Tests when a replica's disk counts as slow, as stalled (STALL_DISK), and as quick again. The
+ * limit is a second here. stalls_turn(stalls, log, read, now) takes the times since which the log
+ * and the oldest read have been waiting, or 0, and returns when it wants to be called again.
+ * stalls_on_flush takes a flush's duration, and the time. */
 #include "bucketd/core/env.h"
 #include "bucketd/core/stalls.h"
 #include "tests/unit/run.h"

@@ -1,5 +1,12 @@
-/* Positions and promises: what a leader chooses and answers, what outlives it, and what it tells a
- * netd of them. */
+/* Tests how a leader assigns *positions*, the numbers of the global order, and what it promises.
+ *
+ * A position is about a Unix time in ns. Numbers are cut into *ticks* of 4,096, in each of which a
+ * bucket owns a *lane*. An event gets the first free number of the lane from netd's *proposal* on.
+ * A *promise* (or *close*) says that no further event is stored up to a position. It outlives
+ * restarts and failovers by a *bound*, a log entry that lies 250 ms further, or 1 s (a *far* bound)
+ * in a quiet bucket. `reached` tells netd the last committed position.
+ *
+ * Further tests cover the encoding of an event's position and tags. */
 #include "bucketd/core/bucket_internal.h"
 #include "bucketd/core/log/event.h"
 #include "tests/unit/bucketd/bucket_run.h"
@@ -9,11 +16,11 @@
 #define NOW_MS  1800000000000ULL
 #define NOW     (NOW_MS * POSITIONS_PER_MS) /* the start of a tick */
 #define SECOND  (1000 * POSITIONS_PER_MS)
-#define BUCKET  1U /* of 4: its lane is the third quarter of a tick */
+#define BUCKET  1U /* of 4, so its lane is a tick's third quarter */
 #define LANE    (NOW + 2048)
 #define STEP_NS (10 * NS_PER_MS)
 
-/* What came in one frame. */
+/* The messages of one frame to netd, up to its first reply. */
 struct frame {
     struct msg reply; /* tag 0: none */
     unsigned told;    /* so many `reached` came before it */
@@ -35,7 +42,8 @@ static struct frame frame_of(const struct buf *bytes)
     return frame;
 }
 
-/* Requests with the same `id` are one and the same. events: gets its bytes. */
+/* Builds an append of `count` events, whose bytes go into `events`. Requests with the same `id` are
+ * copies of each other. */
 static struct msg append_of(uint32_t partition, uint32_t id, uint64_t proposal, uint32_t count,
                             struct buf *events)
 {
@@ -171,7 +179,7 @@ START_TEST(positions_begin_with_the_first_proposal_or_promise)
         ck_assert_uint_eq(append(run, NOW), LANE);
     else
         ck_assert_uint_eq(promise(run, POSITION_OLD_END).last, POSITION_OLD_END);
-    run->clock_ms = 0; /* of no use for a position */
+    run->clock_ms = 0; /* this clock is of no use for a position */
     ck_assert_uint_eq(append(run, 0), _i == 0 ? LANE + 1 : POSITION_FLOOR + 2048);
     restart(run);
     ck_assert_uint_ge(append(run, 0), POSITION_FLOOR);
@@ -213,8 +221,8 @@ START_TEST(most_promises_write_nothing)
 }
 END_TEST
 
-/* For 10 s a reader asks every 10 ms, and so many ms apart the bucket has an append. Returns how
- * many of the promises have written. */
+/* Simulates 10 s in which a reader asks for a promise every 10 ms, and the bucket has an append
+ * every append_ms. Returns how many of the promises have written to the log. */
 static unsigned follow(struct bucket_run *run, unsigned append_ms)
 {
     unsigned writes = 0;
@@ -422,7 +430,8 @@ START_TEST(reached_is_told_in_each_frame_and_where_it_moves)
 }
 END_TEST
 
-/* Each length of the stored distance, in both directions; some have a fast path. */
+/* A position is stored as its distance from the timestamp. The test covers each length of that
+ * distance, in both directions, because some have a fast path. */
 START_TEST(a_position_is_read_as_it_was_written)
 {
     const uint64_t chain = 1;
@@ -444,7 +453,7 @@ START_TEST(a_position_is_read_as_it_was_written)
 }
 END_TEST
 
-/* Tags stand between the other further fields, with and without each of these. */
+/* Tags stand between the event's other optional fields. The cases have and lack each of those. */
 START_TEST(tags_are_read_as_they_were_written)
 {
     const struct wal_event event = {.timestamp_ms = NOW_MS,
@@ -493,14 +502,14 @@ START_TEST(an_answer_waits_for_the_commit_and_for_the_proof)
     struct group_world *group = group_new(NS_PER_MS);
     const uint32_t leader = group_leader(group);
     send_close(group, leader, NOW, false);
-    ck_assert(!is_answered(group, leader)); /* the bound */
+    ck_assert(!is_answered(group, leader)); /* the reply waits for the bound's commit */
     group_run(group, 10 * STEP_NS, STEP_NS);
     send_append(group, leader, 0, NOW + 1);
     send_close(group, leader, NOW + 1, false);
-    ck_assert(!is_answered(group, leader)); /* the event */
+    ck_assert(!is_answered(group, leader)); /* the reply waits for the event's commit */
     group_run(group, 10 * STEP_NS, STEP_NS);
     send_close(group, leader, 0, true);
-    ck_assert(!is_answered(group, leader)); /* the proof */
+    ck_assert(!is_answered(group, leader)); /* the reply waits for a proof of leadership */
     send_close(group, leader, NOW + 2, false);
     ck_assert_uint_eq(frame_of(&group->nodes[leader].out).reply.u.close_reply.last, NOW + 1);
     send_close(group, (leader + 1) % GROUP_NODES, NOW, false);

@@ -1,4 +1,7 @@
-/* The choice of the next merge of lookup tables, played through on ranges alone. */
+/* Tests the choice of the next merge of lookup tables, on ranges alone. A table covers a range of
+ * sealed segments, whose length is its *width*. Segments without a table get one, and neighbours
+ * are merged until each is TABLE_RATIO times as wide as the next (*levelled*). The tests bound the
+ * number of tables, and the sum of the widths that are written. */
 #include "bucketd/core/tables/plan.h"
 #include "tests/unit/run.h"
 
@@ -8,8 +11,8 @@ struct world {
     struct table_range tables[TABLES_MAX];
     uint32_t count, sealed;
     uint32_t in_memory; /* the segment whose index has no files; UINT32_MAX: none */
-    uint64_t written;   /* the widths of all merges */
-    uint32_t most;      /* tables at a time */
+    uint64_t written;   /* the sum of the widths of all merges */
+    uint32_t most;      /* the most tables at any time */
 };
 
 static bool is_indexed(const void *ctx, uint32_t segment)

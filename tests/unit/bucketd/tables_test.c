@@ -1,17 +1,21 @@
-/* The tables of event ids in one bucket: what a lookup costs, and that no fault hides an id. */
+/* Tests the lookup tables of event ids in one bucket: what a lookup costs, and that no fault hides
+ * an id, which would let a retried append be stored twice. A table maps the hashes of ids to
+ * addresses, for a range of sealed segments. Tables are merged as in an LSM tree, and are derived,
+ * so a lookup falls back on the segments' indexes. Each may have a filter in memory, which spares
+ * the read of a page. *Narrow* hashes have 8 bits, so that they collide. */
 #include "bucketd/core/bucket_internal.h"
 #include "bucketd/core/index/format.h"
 #include "bucketd/core/scan/by_id.h"
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
 
-/* Merges and rounds are over by then. */
+/* Merges and compactions are over after this time. */
 #define QUIET_NS (4 * WITHIN_NS)
 #define NEW_ID   (1U << 30)
 #define STREAMS  4U
 
-/* Events of one segment have the same hash only if hashes are narrow. Without an index cache, no
- * table has a filter. */
+/* Opens a bucket. Events of one segment have the same hash only if hashes are narrow. If there is
+ * no index cache, no table has a filter. */
 static struct bucket_run *open_on(struct mem_disk *mem, bool is_narrow, uint64_t cache_bytes)
 {
     struct bucket_run *run = bucket_run_on(mem);
@@ -39,7 +43,7 @@ static struct uuid id_of(uint32_t number)
     return uuid_event_id(1700000000000U + number, uuid_hash(&key), random);
 }
 
-/* Returns the sequence that the reply tells. */
+/* Appends the event with this id, and returns the sequence in the reply. */
 static uint64_t append_id(struct bucket_run *run, uint32_t number, size_t payload_len)
 {
     const char payload[2000] = {0};
@@ -52,7 +56,7 @@ static uint64_t append_id(struct bucket_run *run, uint32_t number, size_t payloa
     return reply.u.append_reply.first_sequence;
 }
 
-/* No time passes, so merges fall behind. */
+/* Appends until the log has so many segments. No time passes, so merges fall behind. */
 static void fill(struct bucket_run *run, uint64_t segments, size_t payload_len)
 {
     while (bucket_run_segments(run) < segments)
@@ -66,11 +70,11 @@ static void settle(struct bucket_run *run)
     ck_assert_uint_le(tables_uncovered(tables_of(run)), 1);
 }
 
-/* Its tables have several pages each. */
+/* Opens a bucket with 11 segments and two tables, of which the first has several pages. */
 static struct bucket_run *open_settled(bool is_narrow, uint64_t cache_bytes)
 {
     struct bucket_run *run = open_on(mem_disk_new(), is_narrow, cache_bytes);
-    let_pass(run, QUIET_NS); /* the round behind a start would end a segment */
+    let_pass(run, QUIET_NS); /* the compaction after a start would seal a segment */
     for (uint64_t segments = 3; segments <= 11; segments += 2) {
         fill(run, segments, 10);
         settle(run);
@@ -184,7 +188,7 @@ START_TEST(a_search_goes_back_to_its_bound_and_no_further)
 }
 END_TEST
 
-/* Narrow hashes give each one entries in most segments, and so on several pages. */
+/* Each narrow hash has entries in most segments, and therefore on several pages. */
 START_TEST(a_seek_visits_the_same_segments_in_both_directions)
 {
     struct bucket_run *run = open_settled(true, 0);
@@ -225,7 +229,7 @@ START_TEST(a_large_group_leaves_the_offsets_to_the_index)
 }
 END_TEST
 
-/* With _i, the tables are built from the compacted segments. */
+/* Case 1 rebuilds the tables from the compacted segments. */
 START_TEST(a_compaction_hides_no_id)
 {
     struct bucket_run *run = open_settled(false, 1U << 20);
@@ -323,7 +327,7 @@ START_TEST(the_table_of_another_log_is_not_used)
 }
 END_TEST
 
-/* With _i, the operation fails instead. No fault costs a table that was complete. */
+/* Case 1 fails the operation instead. No fault costs a table that was complete. */
 START_TEST(a_power_cut_at_each_operation_of_a_merge)
 {
     struct bucket_run *run = open_settled(false, 1U << 20);
@@ -375,8 +379,8 @@ START_TEST(new_segments_get_a_table_during_a_wide_merge)
 }
 END_TEST
 
-/* With 1, time passes in which the bucket looks at the disk. With 2, it has no tags any more, and
- * has removed its last table of terms for lack of room. */
+/* Case 1 lets time pass, in which the bucket checks the free space. In case 2, the bucket has no
+ * tags any more, and has removed its last table of tags (terms) for lack of space. */
 START_TEST(tables_give_their_room_to_appends)
 {
     struct bucket_run *run = open_settled(false, 1U << 20);

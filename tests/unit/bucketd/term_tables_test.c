@@ -1,11 +1,17 @@
-/* The tables of terms in one bucket: what queries and conditions cost with them, that no fault
- * hides a match, and that erased tags leave them. */
+/* Tests the lookup tables of *terms* (the hashes of tags), each of which covers many sealed
+ * segments: what queries and conditions cost with them, that no fault hides a match, and that
+ * erased tags leave them.
+ *
+ * Tags are bits. of_tags(key, bits) asks for events that have all those tags, under one key or,
+ * with KEYS, under any. read_range and check_condition compare a query, or an append's condition,
+ * with a brute-force search of `known`. The latter returns whether the leader's search exceeded its
+ * budget. */
 #include "bucketd/core/bucket_internal.h"
 #include "tests/unit/bucketd/queries_model.h"
 #include "tests/unit/run.h"
 
 #define MINUTE_NS (HOUR_NS / 60)
-/* The tags of open_sparse: of every event, of some in most segments, of one, and of none. */
+/* The tags of open_sparse: every event has COMMON, every 13th RARE, one ONCE, and none NEVER. */
 enum { COMMON = 1, RARE = 2, ONCE = 4, NEVER = 8 };
 #define RARE_STEP 13U
 
@@ -21,7 +27,8 @@ static void settle(uint64_t ns)
     ck_assert_uint_le(tables_uncovered(terms()), 1);
 }
 
-/* It has no caches, so no table has a filter, and each page that is needed counts as a read. */
+/* Opens a bucket without caches, so no table has a filter, and each page that is needed counts as a
+ * read. */
 static void open_sparse(unsigned events)
 {
     open_bucket(3, false, 16U << 10);
@@ -57,7 +64,7 @@ static void erase(const struct sent *event)
 }
 
 struct file_search {
-    uint8_t bytes[6]; /* of an entry, up to its segment */
+    uint8_t bytes[6]; /* the start of an entry, up to its segment */
     bool is_found;
 };
 
@@ -109,7 +116,7 @@ START_TEST(queries_and_conditions_equal_a_brute_force_search)
 }
 END_TEST
 
-/* Beyond what it takes to begin and to end, which a tag without events shows. */
+/* The reads to begin and to end a query don't count. A tag without events measures them. */
 START_TEST(a_rare_tag_takes_one_read_for_each_event)
 {
     const uint32_t key = _i / 2 == 0 ? 0 : KEYS, events = 260;
@@ -158,7 +165,7 @@ START_TEST(a_condition_on_a_new_tag_reads_all_tables_in_one_round_trip)
 }
 END_TEST
 
-/* Second case: the old table is there again, as when an older version has compacted the log. */
+/* Case 1 puts the old table back, as when an older version has compacted the log. */
 START_TEST(an_erased_tag_leaves_the_tables_before_it_is_gone)
 {
     char path[TABLE_PATH_LEN];

@@ -1,4 +1,10 @@
-/* The index of tags against brute force: in memory, after cuts, in files, with damage; its size. */
+/* Tests a segment's index of tags against brute force: in memory, after log truncations (*cuts*),
+ * in its file, and with corruption. The last test bounds its size.
+ *
+ * The index maps a *term*, which is a hash, to the ascending *positions* (file offsets) of the
+ * events that have it. An event with tags has two terms for each, one with its partition key and
+ * one without, and a term for its name (event type). A *seek* finds a term's next position from a
+ * given one, in either direction. */
 #include "bucketd/core/index/terms.h"
 
 #include "common/stream_name.h"
@@ -10,9 +16,9 @@
 #define KEYS       3U
 #define NAMES      3U
 #define TEXT_BYTES 64U
-/* The first chunks of heads and lists, however few terms recur. */
+/* The slack covers the first chunks that the index allocates, however few terms recur. */
 #define SLACK_BYTES (192U << 10)
-/* Those of tags under each key and under any, then those of names. */
+/* The terms are those of the tags under each key and under any, and then those of the names. */
 #define TERMS ((KEYS + 1) * TAGS + NAMES)
 
 struct tagged_event {
@@ -220,7 +226,7 @@ START_TEST(short_seeks_take_few_steps)
 }
 END_TEST
 
-/* Whether a lookup or a seek has met the damage. None may deny a term. */
+/* Returns whether a lookup or a seek has met the corruption. None may report a term as absent. */
 static bool meets_damage(struct world *world, struct mem_disk *disk)
 {
     struct index *index = NULL;
@@ -307,8 +313,8 @@ START_TEST(tags_that_were_cut_leave_no_trace_in_the_files)
 }
 END_TEST
 
-/* The largest transaction: 100 events with 1,000 new tags each. Halfway, the table has just
- * doubled, and a tag takes the most. */
+/* The test adds the largest transaction: 100 events with 1,000 new tags each. Halfway, the hash
+ * table has just doubled, and a tag takes the most memory. */
 START_TEST(a_tag_that_occurs_once_is_small)
 {
     struct index *index = index_new(1, &index_salt), *plain = index_new(1, &index_salt);

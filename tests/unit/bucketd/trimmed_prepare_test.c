@@ -1,5 +1,8 @@
-/* A trimmed event leaves its prepare no later than the log, without any erasure. An erasure
- * empties all prepares that are settled. */
+/* Tests that compaction also removes the copy of an event that lies in its *prepare*, the log entry
+ * of a two-phase commit's first phase. A trimmed event leaves its prepare no later than the log,
+ * without any erasure. An erasure empties all prepares that are settled, but no open one. hold()
+ * prepares a transaction, WRITE(key, event, stream) is its event, and ask_settle commits or aborts
+ * it. */
 #include <stdio.h>
 
 #include "bucketd/core/bucket_internal.h"
@@ -9,7 +12,7 @@
 
 #define SEGMENT_BYTES (64U << 10)
 
-/* Events and prepared parts with content: they have their type. */
+/* Counts a segment's events and prepared events that still have content, by their type "Tested". */
 static unsigned count_content(struct bucket_run *run, unsigned segment)
 {
     char path[48];
@@ -83,7 +86,7 @@ static void erase_and_wait(struct bucket_run *run, const char *stream, uint32_t 
         run_pass_ms(run, 2);
 }
 
-/* In an intact segment, and in one with a corrupt event. */
+/* Case 0 has an intact segment, and case 1 one with a corrupt event. */
 START_TEST(an_erasure_empties_a_prepare_only_when_it_is_known_to_be_settled)
 {
     struct bucket_run *run = run_begin(SEGMENT_BYTES);

@@ -1,10 +1,17 @@
-/* When a request that waits for a hold goes on or gives up, and when holds are reported. */
+/* Tests when a request that waits for a *hold* (the locks of a prepared transaction) goes on or
+ * gives up. A transaction has ALLOWANCE_MS, a second. Its hold is then reported as overdue each
+ * second, and after five more it is *stuck*, which fails its waiters with ERR_HELD.
+ *
+ * The test plays netd, with small numbers for transactions and keys. SHARES lists a prepare's keys,
+ * and ask_settle(run, n, false) aborts transaction n. `waits` is the interim reply to a queued
+ * request. A deadline is a position, and is *closed* once the bucket has promised to store nothing
+ * up to it. */
 #include "tests/unit/bucketd/prepare_run.h"
 #include "tests/unit/run.h"
 
 static struct bucket_run *run;
 
-/* Transaction 1 holds key 1. */
+/* Each test starts with key 1 locked by transaction 1. */
 static void setup(void)
 {
     run = run_begin(1U << 20);

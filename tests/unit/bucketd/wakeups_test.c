@@ -1,4 +1,8 @@
-/* Whom a leader wakes for a group's events, and when. */
+/* Tests which node a bucket's leader wakes for a consumer group's events, and when. A read with
+ * GROUP_WAKE asks for *news*, a message that says to read again. The leader wakes one node at a
+ * time, by turns. A node without a free consumer *passes*, and silence for 100 ms wakes twice as
+ * many. Each test starts with eight nodes that have read nothing and wait; node n uses link n +
+ * 2. */
 #include "proto/groups.h"
 #include "tests/unit/bucketd/bucket_run.h"
 #include "tests/unit/run.h"
@@ -19,7 +23,7 @@ static struct buf *outbox(struct env *env, uint32_t link)
     return link == 1 ? run_outbox(env, link) : &outboxes[link];
 }
 
-/* Returns how many events the answer has. */
+/* Sends a request for the group from this node, and returns how many events the reply has. */
 static unsigned ask(uint32_t node, struct msg_group_req req)
 {
     struct msg msg;
@@ -49,7 +53,7 @@ static unsigned read_at(uint32_t node)
                          .op = GROUP_READ, .flags = GROUP_WAKE, .consumer = span_str("c")});
 }
 
-/* A bit for each node that has got news by then. */
+/* Lets `ms` pass, and returns a bit for each node that has got news by then. */
 static unsigned woken_after(uint64_t ms)
 {
     unsigned nodes = 0;
@@ -144,7 +148,7 @@ START_TEST(a_move_wakes_one_node_and_the_end_of_the_group_all)
     ck_assert_uint_eq(woken_after(0), 0x01);
     ck_assert_uint_eq(read_at(0), 0);
     (void)ask(7, (struct msg_group_req){.op = GROUP_DESTROY});
-    ck_assert_uint_eq(woken_after(0), 0x7f); /* the last one's came with its answer */
+    ck_assert_uint_eq(woken_after(0), 0x7f); /* node 7's news came with its reply */
 }
 END_TEST
 

@@ -1,4 +1,7 @@
-/* The decoders of the log's records accept each field up to its limit, and nothing beyond. */
+/* Tests that the decoders of the log's records accept each field up to its limit, and nothing
+ * beyond. The tests build records, entry headers (*heads*) and batch headers (*marks*) in memory. A
+ * record is a CRC, a length, a kind and its fields. An entry's *chain* is the hash that links it to
+ * the one before; an *emptied* entry has lost its content in a compaction, and stores its chain. */
 #include <xxhash.h>
 
 #include "bucketd/core/log/batch.h"
@@ -17,7 +20,7 @@ static bool is_record(struct span record)
     return wal_record_read(record, &(struct wal_point){0}, &(struct wal_record){0}) == NULL;
 }
 
-/* A record whose fields begin with this number. It is valid until the next call. */
+/* Builds a record whose fields begin with this number. It is valid until the next call. */
 static struct span record_of(uint8_t kind, uint64_t number, struct span rest)
 {
     uint8_t *at = varint_put(bytes + RECORD_CRC_BYTES, 1 + varint_len(number) + rest.len);
@@ -26,6 +29,7 @@ static struct span record_of(uint8_t kind, uint64_t number, struct span rest)
     return span_of(bytes, (size_t)(at - bytes));
 }
 
+/* Asserts that the record is valid with exactly these fields, but not shorter or a byte longer. */
 static void expect_exact_length(uint8_t kind, uint64_t number, struct span rest)
 {
     uint8_t padded[128] = {0};
@@ -171,6 +175,8 @@ START_TEST(the_events_of_a_transaction_belong_together)
 }
 END_TEST
 
+/* Returns ERR_OK if a replica of bucket 0, of 2 buckets and 4 partitions, would append this entry
+ * after one of last_term. `surplus` zeros are added to it. */
 static enum err follows(struct span record, uint64_t last_term, size_t surplus)
 {
     const struct wal_group_id group = {.bucket_count = 2, .partition_count = 4};

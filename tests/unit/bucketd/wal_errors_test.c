@@ -1,9 +1,15 @@
-/* The log's readers, its start and its files, when any one operation of the disk fails. An error is
- * reported as what it is, never as corruption or as the log's end, and leaves no file open. */
+/* Tests the log's readers, its recovery and its change of segments (*roll*) when any one disk
+ * operation fails. An error is reported as what it is, never as corruption or as the log's end, and
+ * leaves no file open. A *history* read fetches older entries from the files for another replica.
+ *
+ * small_log_new(replicas) makes three segments, with the entries 1 to 5, 6 to 9 and 10 to 13, in
+ * the terms 1 to 3. The last three of each are transactions with a batch each. small_log_flip flips
+ * a bit at a segment's offset, and run->positions[idx][0] is the offset of an entry. run_check
+ * verifies the log against a model, and returns its last index. */
 #include "bucketd/core/log/entries.h"
 #include "tests/unit/bucketd/small_log.h"
 
-/* The operations that mem_disk doesn't count. */
+/* These wrappers count and fail the operations that mem_disk doesn't count. */
 static struct {
     const struct disk_ops *inner;
     struct disk_ops ops;
@@ -109,7 +115,7 @@ START_TEST(a_start_reports_any_error_and_the_next_one_finds_the_same_log)
 }
 END_TEST
 
-/* Into the next segment. False: the log has failed. */
+/* Appends an entry in the next segment. Returns false if the log has failed. */
 static bool append_across_a_roll(struct run *run)
 {
     ck_assert_uint_eq(wal_leave(run->wal), 3);
@@ -423,7 +429,8 @@ START_TEST(a_first_start_is_durable_and_reserves_the_record_of_the_newest_segmen
 }
 END_TEST
 
-/* Whichever sync of a roll fails and drops its pages, what the next start finds is durable. */
+/* A sync of the roll fails and drops its pages. Whichever it is, what the next start finds is
+ * durable. */
 START_TEST(a_start_makes_an_interrupted_roll_durable)
 {
     struct run *run = flawed_log(INTACT);

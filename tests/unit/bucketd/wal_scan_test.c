@@ -1,5 +1,12 @@
-/* What a scan and a start say about a segment that is corrupt, or that contradicts itself though
- * all of its checksums are right. */
+/* Tests what a scan and a recovery say about a segment that is corrupt, or that contradicts itself
+ * though all of its checksums are right. They must tell a torn last write (WAL_TORN), which is
+ * truncated, from corruption (WAL_ROT), and name the *hole*: the entries that corruption may hide.
+ *
+ * A segment has a header, two copies of a checkpoint (the log's state where it begins), batches
+ * that each begin with a *mark*, and a footer once it is sealed. small_log_new(replicas) makes
+ * three segments, with the entries 1 to 5, 6 to 9 and 10 to 13, in the terms 1 to 3. The last three
+ * of each are transactions with a batch each. small_log_flip flips a bit at a segment's offset, and
+ * run->positions[idx][0] is the offset of an entry. A *cut* is a record that truncates the log. */
 #include <stdio.h>
 
 #include "bucketd/core/log/event.h"
@@ -10,7 +17,7 @@ struct findings {
     enum err err;
     struct wal_scan_result result;
     uint64_t batches, records;
-    enum wal_problem kind; /* of the first problem */
+    enum wal_problem kind; /* the kind of the first problem */
     uint64_t offset;
     char what[160];
 };
@@ -65,8 +72,8 @@ static uint32_t base_of(const struct run *run, uint64_t segment)
     return wal_salt_base(&salt);
 }
 
-/* A batch after the log's last one, with at most one record. Numbers of the mark are added to the
- * right ones. */
+/* A forged batch after the log's last one, with at most one record. `what` is the expected problem.
+ * The numbers for its mark are added to the right ones. */
 struct forgery {
     const char *what;
     uint64_t number, prev_chain, term, voted_for, commit_idx;
@@ -352,7 +359,7 @@ START_TEST(a_log_without_its_end_has_the_state_of_the_segment_before)
         const struct checkpoint begin = scan(run, 2, NULL).result.checkpoint;
         ck_assert_uint_eq(wal_events_before(run->wal), begin.events);
         small_log_flip_checkpoints(run, 2);
-        small_log_flip(run, 2, SMALL_DATA_START); /* so a vote may be forgotten */
+        small_log_flip(run, 2, SMALL_DATA_START); /* the corrupt first batch may hide a vote */
         if (is_missing)
             small_log_remove(run, 2);
         else
@@ -387,7 +394,7 @@ START_TEST(a_start_rewrites_a_corrupt_header_or_checkpoint_and_says_so)
         }
         if (blocks != 7)
             ck_assert_int_eq(wal_newest_forget(&run->mem->disk),
-                             ERR_OK); /* it has the disk's id too */
+                             ERR_OK); /* that file has the disk's id too */
         ck_assert(!small_log_reopen(run).damaged && wal_checkpoint_reached(run->wal) == reached);
         ck_assert_ptr_nonnull(
             strstr(run->mem->last_error, blocks == 1 ? "header; it is written again"

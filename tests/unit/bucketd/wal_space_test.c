@@ -1,4 +1,11 @@
-/* The log's disk space: what it prepares and counts, and how it lives through a full disk. */
+/* Tests the log's disk space: what it preallocates and counts, and how it lives through a full
+ * disk. Background jobs *prepare* zeroed space ahead of the writes, and the next segment's file.
+ * wal_fits says whether an entry can be appended now: ERR_AGAIN while space is being prepared, and
+ * ERR_FULL if there is none. The log is *stuck* while a write itself finds no space, until
+ * wal_retry_space.
+ *
+ * The disk is in memory, and its jobs run when the test says so. wal_leave asks to seal the newest
+ * segment. small_log_new(replicas) makes a log of three segments that ends with entry 13. */
 #include "bucketd/core/log/prepare.h"
 #include "bucketd/core/log/snapshot.h"
 #include "tests/unit/bucketd/small_log.h"
@@ -58,7 +65,7 @@ static void control_time_and_writes(struct mem_disk *mem)
     time_ns = 1;
 }
 
-/* With 2 MiB, space is prepared in steps of 128 KiB. */
+/* Opens a new log. If segments have 2 MiB, space is prepared in steps of 128 KiB. */
 static struct run *open_log(uint64_t segment_bytes)
 {
     struct run *run = run_new(segment_bytes, 20, NULL);
@@ -93,6 +100,7 @@ static void expect_sizes(struct run *run)
                                                     size_of(run, end.segment + 1, true));
 }
 
+/* Limits the disk, so that it has about this many bytes free. */
 static void leave_free(struct run *run, uint64_t bytes)
 {
     run->mem->capacity = wal_disk_bytes(run->wal) + 2 * FORMAT_BLOCK + bytes;
@@ -245,7 +253,7 @@ START_TEST(a_flush_without_space_is_tried_again_and_timed_anew)
               wal_flush_started_ns(run->wal) == 20 && wal_flush_ended_ns(run->wal) == 30);
     wal_go_on_leaving(run->wal);
     wal_flush(run->wal);
-    ck_assert(!run->mem->jobs[0]->brief); /* it begins a segment */
+    ck_assert(!run->mem->jobs[0]->brief); /* this flush begins a segment */
     run_free(run);
 }
 END_TEST

@@ -1,5 +1,7 @@
-/* Configuration as people have it: files of other systems, keys without a value, paths for a shell,
- * secrets in files of their own. */
+/* Tests configuration as people really have it: keys without a value, files that other systems have
+ * written, paths that only a shell would expand, and secrets in files of their own. parse() reads a
+ * text as the file f.yaml into the global `config`, and check_error compares the whole error
+ * message. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -22,7 +24,7 @@ START_TEST(keys_without_a_value_have_their_default)
     ck_assert_uint_eq(config.network.max_clients, 8);
     ck_assert_str_eq(config.cluster.name, "sierradb");
     ck_assert_str_eq(config.network.password, "");
-    ck_assert_str_eq(config.http.address, ""); /* this one means something: no console */
+    ck_assert_str_eq(config.http.address, ""); /* here, empty means no console */
     ck_assert_uint_eq(config_node_entries(&config), 2);
     ck_assert_int_eq(parse("network:\n  password: # none yet\n"), ERR_OK);
     check_parse_error("dir:\ndir: x\n", "f.yaml:2: dir: expected a path in UTF-8 without control "
@@ -30,7 +32,7 @@ START_TEST(keys_without_a_value_have_their_default)
 }
 END_TEST
 
-/* A password as json.dumps, Notepad and PowerShell write it. */
+/* The passwords are encoded as json.dumps, Notepad and PowerShell write them. */
 START_TEST(files_come_from_other_systems)
 {
     static const char json[] =
@@ -93,17 +95,17 @@ START_TEST(paths_are_no_orders_for_a_shell)
     ck_assert_int_eq(config_finish(&config, &error), ERR_CONFIG);
     check_error("--dir: dir: expected a path, got typographic quotes: '\u201c/data\u201d'\n");
     buf_clear(&error, 0);
-    /* A directory of that name, which an earlier start may have made, goes on to work. */
+    /* A directory with such a name, which an earlier start may have made, keeps working. */
     char there[] = "/tmp/config_test$x.XXXXXX";
     ck_assert_ptr_nonnull(mkdtemp(there));
     ck_assert_int_eq(config_set(&config, "dir", there, "--dir", &error), ERR_OK);
     ck_assert_int_eq(config_finish(&config, &error), ERR_OK);
-    ck_assert_int_eq(config_finish(&config, &error), ERR_OK); /* as the children do */
+    ck_assert_int_eq(config_finish(&config, &error), ERR_OK); /* as child processes do */
     rmdir(there);
 }
 END_TEST
 
-/* A file in /tmp with this content and mode; its path is set as cluster.secret_file. */
+/* Creates a file in /tmp with this content and mode, and sets cluster.secret_file to its path. */
 static void give_secret_file(const char *content, size_t len, mode_t mode, char path[static 32])
 {
     snprintf(path, 32, "/tmp/config_test.XXXXXX");
@@ -115,7 +117,7 @@ static void give_secret_file(const char *content, size_t len, mode_t mode, char 
     ck_assert_int_eq(config_set(&config, "cluster.secret_file", path, "-x", &error), ERR_OK);
 }
 
-/* The first is used, both are believed. */
+/* A file may have two secrets. The node uses the first, and accepts both. */
 static void use_two_secrets(char *path)
 {
     ck_assert_str_eq(config.cluster.old_secret, "");
@@ -146,7 +148,7 @@ START_TEST(the_secret_may_come_from_a_file)
     unlink(path);
     ck_assert_str_eq(config.cluster.secret, "0123456789abcdef");
     use_two_secrets(path);
-    /* The children get the secret itself: they may not even see the file. */
+    /* Child processes get the secret itself, because they may not even see the file. */
     struct buf printed = {0}, shown = {0};
     struct config child;
     config_print(&config, &printed);

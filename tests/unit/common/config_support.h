@@ -1,4 +1,5 @@
-/* One configuration, and what the last call found wrong with it. */
+/* The fixture of the configuration's tests: one configuration with its defaults, and a buffer for
+ * the error messages. parse() reads a text into it as if it were the file f.yaml. */
 #pragma once
 
 #include "common/config_keys.h"
@@ -23,7 +24,7 @@ static inline enum err parse(const char *text)
     return config_parse(&config, span_str(text), "f.yaml", &error);
 }
 
-/* The whole of it. */
+/* Asserts that the whole error message is this text. */
 static inline void check_error(const char *text)
 {
     buf_append_zeros(&error, 1);

@@ -1,4 +1,5 @@
-/* A merge yields what sorting all items would, and equal keys in the order of their sources. */
+/* Tests the k-way merge with random sources: it yields what sorting all items would, and equal keys
+ * in the order of their sources' numbers. */
 #include "common/merge.h"
 #include "tests/unit/run.h"
 

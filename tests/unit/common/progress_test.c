@@ -1,4 +1,5 @@
-/* The line that shows how far long work has come. */
+/* Tests the progress line of long commands such as `backup`: its percentage, units, rate and time
+ * left, for given byte counts and elapsed seconds. */
 #include "common/cli/progress.h"
 #include "tests/unit/run.h"
 

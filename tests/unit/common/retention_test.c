@@ -1,4 +1,6 @@
-/* deletion.streams and deletion.rules. */
+/* Tests the parsing and matching of two settings. deletion.rules lists retention policies as
+ * PATTERN=DAYSd or PATTERN=EVENTS, of which the first that matches a stream counts.
+ * deletion.streams lists the patterns of the streams that clients may delete from. */
 #include <stdio.h>
 
 #include "common/retention.h"

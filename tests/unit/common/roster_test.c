@@ -1,5 +1,8 @@
-/* The list of nodes: all nodes end with the same one, whatever is lost or late; and copies move
- * only where they must. */
+/* Tests the cluster's membership list (*roster*), and the placement that follows from it. Any node
+ * may change its list, and lists are merged by gossip. They must converge, whatever messages are
+ * lost, late or repeated. A change of one node's *rank* (wanted, silent, removed or gone) moves
+ * only the replicas that it must. The *birth* is the placement at the cluster's bootstrap, and the
+ * flag `is_even` selects even placement. */
 #include <stdio.h>
 
 #include "common/data_format.h"
@@ -8,7 +11,7 @@
 #include "tests/unit/run.h"
 
 #define SEQUENCES 100000U
-#define HOLDERS   4U /* of a list */
+#define HOLDERS   4U /* nodes that each hold a list */
 #define INDEXES   6U
 #define STEPS     12U
 #define LIVES     2000U
@@ -28,7 +31,8 @@ static struct roster_entry entry_at(const char *address)
     return entry;
 }
 
-/* A join, a removal, a `keep`, a zone or a new address. Returns the version that it made. */
+/* Makes a random change: a join, a removal, a `keep`, a zone or a new address. Returns the entry's
+ * new version. */
 static uint64_t change(struct roster *roster, uint32_t node, uint64_t *random)
 {
     const struct roster_entry *old = roster_find(roster, node);
@@ -61,14 +65,15 @@ static bool ends_alike(uint64_t seed)
             roster_take_records(list, buf_span(&sent[below(&seed, step + 1)]));
         roster_pack(list, &sent[step]);
     }
-    /* Each hears all others, in an order of its own. */
+    /* Each holder merges all lists, in an order of its own. */
     struct roster merged[HOLDERS] = {0};
     bool alike = true;
     for (unsigned i = 0; i < HOLDERS; i++) {
         for (unsigned k = 0; k < HOLDERS; k++)
             roster_merge(&merged[i], &lists[(i + k) % HOLDERS]);
         alike &= roster_hash(&merged[i]) == roster_hash(&merged[0]);
-        /* The hash tells who must hear of the list. */
+        /* The hashes differ exactly if a merge changes the list, so they tell who must hear of
+         * it. */
         bool differed = roster_hash(&lists[i]) != roster_hash(&merged[i]);
         alike &= differed == roster_merge(&lists[i], &merged[i]);
     }
@@ -170,7 +175,8 @@ START_TEST(the_longest_list_fits_a_frame)
 }
 END_TEST
 
-/* Copies come only to the node whose rank has changed, or in the place of its own. */
+/* Returns whether one replica has moved if this node gained or lost the bucket, and none
+ * otherwise. */
 static bool moves_only(uint32_t node, const struct placement *before, const struct placement *after)
 {
     unsigned come = 0;
@@ -203,7 +209,7 @@ START_TEST(no_copy_moves_without_need)
 }
 END_TEST
 
-/* docs/operate/cluster.md has these. */
+/* docs/operate/cluster.md quotes these numbers. */
 static const struct {
     uint32_t buckets, nodes, leads_min, leads_max;
 } shares[] = {{4, 3, 1, 2}, {4, 5, 0, 1}, {16, 5, 2, 4}, {16, 10, 1, 2}, {64, 10, 5, 7}};

@@ -1,4 +1,5 @@
-/* The heap of timers, against a plain list. */
+/* Tests the heap of timers against a plain list. While timers are set, moved and cancelled at
+ * random, each fires once, in order and not early, and the heap reports the next due time. */
 #include "common/timers.h"
 
 #include "tests/sim/prng.h"
@@ -8,7 +9,7 @@ enum { COUNT = 200, STEPS = 20000 };
 
 struct alarm {
     struct timer timer;
-    uint64_t set_ns; /* UINT64_MAX: it isn't */
+    uint64_t set_ns; /* when it is due; UINT64_MAX: it isn't set */
     uint64_t *last_ns;
 };
 

@@ -1,5 +1,8 @@
-/* Placement with zones, and even placement: their exact results, what they cost, and when zones
- * don't count. */
+/* Tests the placement of replicas with zones, and *even* placement, which gives all nodes the same
+ * shares of replicas and leaders within one. All versions must compute the same placement, so the
+ * tests pin exact results. They also bound the CPU time, and show that zones count only once every
+ * node has one. A node's *rank* says whether it is wanted, silent (long unreachable), or
+ * removed. */
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -25,7 +28,8 @@ struct nodes {
     struct placement placed[BUCKET_COUNT_MAX];
 };
 
-/* zones: as in zone_vectors.def; '.': a node without a zone. */
+/* `zones` has a letter for each node's zone, in capitals if the node is preferred as a leader. '.'
+ * is a node without a zone, and '-' is no node. */
 static struct nodes *nodes_new(const char *zones)
 {
     struct nodes *nodes = calloc(1, sizeof *nodes);
@@ -48,7 +52,8 @@ static void nodes_free(struct nodes *nodes)
     free(nodes);
 }
 
-/* placed: as in zone_vectors.def. */
+/* `placed` has a word for each bucket, with a letter for each replica's node (a is node 0), the
+ * leader first. */
 static void check_placed(struct nodes *nodes, const char *placed)
 {
     const uint32_t copies = (uint32_t)strcspn(placed, " ");
@@ -76,7 +81,8 @@ START_TEST(all_versions_place_alike)
 }
 END_TEST
 
-/* Six and seven nodes with 8 buckets, as 0.2.0 places them once it has a list. */
+/* The placements of 8 buckets on six and seven nodes, as 0.2.0 computes them from a membership
+ * list. */
 #define SIX_AS_EVER   "ebd deb cdf bfa adc eba fed aef"
 #define SEVEN_AS_EVER "ebd deb cgd gbf adc bge fed aef"
 
@@ -130,7 +136,8 @@ static double cpu_ms(void)
     return (double)now.tv_sec * 1e3 + (double)now.tv_nsec / 1e6;
 }
 
-/* netd serves nobody meanwhile. The time is a goal, as in tests/support/timing.py. */
+/* netd serves nobody while it computes a placement. The time is a goal, as in
+ * tests/support/timing.py: it fails the test only if SIERRADB_TEST_GOAL_FACTOR is set. */
 START_TEST(a_large_cluster_is_placed_quickly)
 {
     char zones[101] = {0};
@@ -174,7 +181,8 @@ static struct nodes *nodes_new_even(uint32_t count)
     return nodes;
 }
 
-/* Each bucket has its replicas on different wanted nodes, whose shares differ by one at most. */
+/* Returns whether each bucket has its replicas on different wanted nodes, whose shares differ by
+ * one at most. */
 static bool places_evenly(struct nodes *nodes, uint32_t copies, uint32_t buckets)
 {
     struct placement_share shares[NODE_COUNT_MAX] = {0};
@@ -252,7 +260,7 @@ START_TEST(a_cluster_stays_even_through_any_joins_and_removals)
 }
 END_TEST
 
-/* The flag may change who leads, but moves no replica, and keeps leaders in their zone. */
+/* The flag is_even may change who leads, but moves no replica, and keeps leaders in their zone. */
 START_TEST(real_zones_take_over_when_all_nodes_have_one)
 {
     for (size_t i = 0; i < sizeof vectors / sizeof *vectors; i++) {
@@ -275,7 +283,7 @@ START_TEST(real_zones_take_over_when_all_nodes_have_one)
 }
 END_TEST
 
-/* Nodes of later versions must agree with these. */
+/* Nodes of later versions must agree with this hash of the placements. */
 START_TEST(all_versions_place_an_even_list_alike)
 {
     uint32_t hash = 0;

@@ -1,4 +1,7 @@
-/* Transactions that wait in netd for their turn at a key. */
+/* Tests the admission control for transactions over several keys. Only a limited number may compete
+ * for a key, at first FIRST_LIMIT, and the others wait in netd in their order. The limit grows when
+ * a transaction ends within QUICK_MS, and shrinks when it doesn't. A *pass* is one transaction's
+ * admission. All enter at time 0, so the time of admission_leave is also their duration. */
 #include "netd/transactions/admission.h"
 #include "tests/unit/run.h"
 
@@ -44,7 +47,7 @@ START_TEST(a_quick_end_lets_two_in_and_a_slow_one_none)
         admission_leave(&admission, &passes[i], QUICK_MS);
     ck_assert_uint_eq(told, 2);
     admission_leave(&admission, &passes[4], 10 * QUICK_MS);
-    ck_assert_uint_eq(told, 3); /* two always compete */
+    ck_assert_uint_eq(told, 3); /* the limit never falls below two */
 }
 END_TEST
 

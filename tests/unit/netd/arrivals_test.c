@@ -1,4 +1,8 @@
-/* Who may go on sending when all clients together hold too much. */
+/* Tests the bound on the memory that all clients' incomplete commands hold together. An *arrival*
+ * is one client's share. Once the bound is reached, clients with more than a small share wait in
+ * order, except for one, so that there is always progress. A client that holds memory and sends
+ * nothing while others wait must give it back. arrivals_hold sets a client's bytes at a time,
+ * arrivals_admit asks whether it may be read, and arrivals_next returns a waiter that may go on. */
 
 #include "common/bytes.h"
 #include "netd/clients/arrivals.h"
@@ -15,7 +19,7 @@ static void setup(void)
     memset(list, 0, sizeof list);
 }
 
-/* The first eight hold all there is to hold. */
+/* Lets the first eight clients fill the bound. */
 static void fill(void)
 {
     for (unsigned i = 0; i < 8; i++) {
@@ -43,7 +47,7 @@ START_TEST(one_goes_on_and_the_others_wait_in_order)
     ck_assert_ptr_null(arrivals_next(&arrivals, 0));
     arrivals_hold(&arrivals, &list[3], SHARE + 1000, 0);
     ck_assert(arrivals_admit(&arrivals, &list[3]));
-    arrivals_hold(&arrivals, &list[3], 0, 0); /* it is through */
+    arrivals_hold(&arrivals, &list[3], 0, 0); /* its command is complete */
     ck_assert_ptr_eq(arrivals_next(&arrivals, 0), &list[5]);
     ck_assert_ptr_eq(arrivals_next(&arrivals, 0), &list[2]);
     ck_assert_ptr_null(arrivals_next(&arrivals, 0));
@@ -65,7 +69,7 @@ START_TEST(there_is_progress_without_room)
     ck_assert_ptr_null(arrivals_next(&arrivals, 0));
     arrivals_hold(&arrivals, &list[1], SHARE + 5, 0);
     ck_assert(arrivals_admit(&arrivals, &list[1]));
-    arrivals_hold(&arrivals, &list[1], 0, 0); /* it has left */
+    arrivals_hold(&arrivals, &list[1], 0, 0); /* client 1 has left */
     ck_assert_ptr_eq(arrivals_next(&arrivals, 0), &list[2]);
 }
 END_TEST
@@ -77,10 +81,11 @@ START_TEST(who_is_silent_gives_back_what_others_wait_for)
     ck_assert(arrivals_admit(&arrivals, &list[7]));
     ck_assert(!arrivals_admit(&arrivals, &list[0]));
     ck_assert_ptr_null(arrivals_silent(&arrivals, ARRIVAL_SILENT_MS));
-    arrivals_hold(&arrivals, &list[1], SHARE + 1, ARRIVAL_SILENT_MS); /* it goes on */
+    /* client 1 is still sending */
+    arrivals_hold(&arrivals, &list[1], SHARE + 1, ARRIVAL_SILENT_MS);
     ck_assert_ptr_eq(arrivals_silent(&arrivals, 2 * ARRIVAL_SILENT_MS), &list[2]);
     arrivals_hold(&arrivals, &list[2], 0, 2 * ARRIVAL_SILENT_MS);
-    ck_assert_ptr_null(arrivals_silent(&arrivals, 2 * ARRIVAL_SILENT_MS)); /* it was enough */
+    ck_assert_ptr_null(arrivals_silent(&arrivals, 2 * ARRIVAL_SILENT_MS)); /* enough was freed */
     ck_assert_ptr_eq(arrivals_next(&arrivals, 2 * ARRIVAL_SILENT_MS), &list[0]);
 }
 END_TEST

@@ -1,4 +1,8 @@
-/* The clock by which netd proposes positions, and the median of the nodes' wall clocks. */
+/* Tests the hybrid logical clock by which netd proposes positions in the global order. Each
+ * proposal lies in its bucket's *lane* (that bucket's share of the numbers), not below the time,
+ * and above all that netd has proposed or learned. "The time" is the median of the nodes' wall
+ * clocks, which they hear by gossip, so a minority of wrong clocks can't move it. It is 0 while it
+ * is unknown. */
 #include "netd/routing/clock.h"
 
 #include "tests/unit/run.h"
@@ -9,7 +13,7 @@
 #define UPTIME    (50 * SECOND)
 
 static struct config config;
-static struct node_clock own; /* of node 0 */
+static struct node_clock own; /* the clock of node 0 */
 
 static void setup(void)
 {
@@ -58,7 +62,7 @@ START_TEST(it_learns_only_what_is_higher_and_possible)
 }
 END_TEST
 
-/* The definition: the latest of the clocks that a majority has reached. */
+/* The model of the median: the latest of the clocks that a majority has reached. */
 static uint64_t median_of(const uint64_t *clocks, uint32_t count)
 {
     uint64_t best = 0;
@@ -105,7 +109,7 @@ START_TEST(without_a_majority_the_clocks_that_were_heard_can_count)
     ck_assert_uint_eq(node_clock_time_ns(&own, at(TRUE_TIME)), TRUE_TIME);
     node_clock_hear(&own, 1, TRUE_TIME, UPTIME);
     ck_assert_uint_eq(node_clock_time_ns(&own, wrong), TRUE_TIME);
-    /* With a majority heard, two of five are too few again. */
+    /* Once a majority has been heard, two of five are too few again. */
     node_clock_hear(&own, 2, TRUE_TIME + YEAR, UPTIME);
     ck_assert_uint_eq(node_clock_time_ns(&own, wrong), TRUE_TIME);
 }
@@ -152,7 +156,7 @@ START_TEST(removed_nodes_do_not_count)
 }
 END_TEST
 
-/* Before it has its list, a node of a cluster that has grown looks like a single one. */
+/* Before it has its membership list, a node of a cluster that has grown looks like a single one. */
 START_TEST(a_node_that_joins_leaves_a_known_time_known)
 {
     struct roster roster = {0};

@@ -1,11 +1,14 @@
-/* The view of one bucket whose copies move: how far they are, and what counts as wrong. */
+/* Tests the cluster view behind `cluster status` while one bucket's replicas (*copies*) move: how
+ * far the move is, and which states count as degraded or unavailable. Each test gives a target
+ * placement (`wanted`), whose first node is the preferred leader, and lets the view hear the
+ * replicas' gossip. A complete replica has BYTES, and any other is a learner. */
 #include "netd/cluster/view.h"
 #include "tests/unit/run.h"
 
 #define NODES 4U
 #define BYTES 1000U
 
-/* Nodes 0 to 3 are alive. */
+/* Starts a view in which nodes 0 to 3 are alive. `removed` is a node that is leaving, or NODES. */
 static void begin(struct cluster_view *view, struct roster *roster, const struct placement *wanted,
                   uint32_t removed)
 {
@@ -19,7 +22,7 @@ static void begin(struct cluster_view *view, struct roster *roster, const struct
     }
 }
 
-/* Node 0 leads. A copy with less than all bytes has no vote. */
+/* Reports a node's replica. Node 0 leads, and a replica with less than all bytes has no vote. */
 static void hear(struct cluster_view *view, uint32_t node, uint64_t bytes)
 {
     view_add_holder(view, 0, node);
@@ -103,7 +106,7 @@ START_TEST(the_second_of_two_is_done_without_a_vote)
 }
 END_TEST
 
-/* Scripts stop the next node when nothing is wrong. */
+/* Scripts stop the next node as soon as the status says that nothing is wrong. */
 START_TEST(a_learner_that_replaces_a_lost_voter_is_a_problem)
 {
     struct cluster_view view;

@@ -1,4 +1,11 @@
-/* See command_run.h. The linker takes this file's coordinator in place of the real one. */
+/* The fixture of the tests of netd's commands: one RESP3 client without a socket, on a node with
+ * four buckets, at a fixed time. Commands and the router are real, and the test plays the rest.
+ *
+ * try_to_send starts commands from a line of text, and take_reply returns what the client has got.
+ * The router's requests gather in an outbox for each bucket, from which take_question takes them,
+ * and give_answer replies. The linker takes this file's coordinator of two-phase commits in place
+ * of the real one: it only records the last request in run.job. The teardown fails the test if any
+ * request or reply was left over. */
 #include "tests/unit/netd/command_run.h"
 
 #include "common/assert.h"
@@ -36,7 +43,7 @@ static void on_bucket(void *ctx, uint32_t bucket)
     (void)ctx, (void)bucket;
 }
 
-/* The lowest bucket that has a request; BUCKETS: none has. */
+/* Returns the lowest bucket that has a request, or BUCKETS if none has. */
 static uint32_t asked_bucket(void)
 {
     uint32_t bucket = 0;
@@ -105,6 +112,8 @@ void run_join_cluster(void)
 
 /* --- the client --- */
 
+/* Starts the commands of this line, which are separated by semicolons, and keeps only the last
+ * reply. Returns false if the last command has to wait, and must be sent again. */
 bool try_to_send(const char *line)
 {
     struct buf words = {0};
@@ -132,6 +141,7 @@ bool try_to_send(const char *line)
     return is_started;
 }
 
+/* Sends `head`, followed by `count` copies of `part`, in which # becomes the copy's number. */
 void send_many(const char *head, const char *part, uint32_t count)
 {
     struct buf line = {0};
@@ -170,7 +180,7 @@ void hang_up(void)
 
 /* --- the buckets --- */
 
-/* Each request and each answer begins with its req_id. */
+/* Every request and reply begins with its req_id, so any member of the union can set or read it. */
 struct msg take_question(enum msg_tag tag)
 {
     struct msg msg;

@@ -1,7 +1,7 @@
-/* One RESP3 client of netd's commands, on a node with four buckets and 32 partitions. The router is
- * real. The test plays the buckets and the coordinator, so it chooses each answer and its time.
- *
- * The streams a, c, d and e are in the partitions 28, 24, 2 and 9. By key they sort c, e, a, d. */
+/* The fixture of the tests of netd's commands: one RESP3 client, on a node with four buckets and 32
+ * partitions. The router is real. The test plays the buckets and the coordinator of two-phase
+ * commits, so it chooses each reply and its time. A *question* is a request to a bucket. The
+ * streams a, c, d and e are in the partitions 28, 24, 2 and 9. By key they sort c, e, a, d. */
 #pragma once
 
 #include <check.h>
@@ -15,7 +15,7 @@
 /* The last thing that the coordinator was asked for. */
 struct coordinator_job {
     enum { JOB_NONE, JOB_TRANSACTION, JOB_LIST, JOB_COMMIT, JOB_ABORT, JOB_FORGOTTEN } kind;
-    struct transaction_request transaction; /* without its views */
+    struct transaction_request transaction; /* its pointers aren't valid any more */
     struct buf keys;                        /* prepared_key records */
     struct holds_request holds;
     uint64_t count;
@@ -32,21 +32,21 @@ extern struct command_run {
     struct coordinator_job job;
     bool is_coordinator_full;
     struct buf outboxes[BUCKETS], frame, text;
-    uint32_t bucket; /* of the last question */
+    uint32_t bucket; /* the bucket of the last question */
     uint64_t req_id;
 } run;
 
-/* A fixture. The teardown checks that each question and each reply was taken. */
+/* The teardown checks that each question and each reply was taken. */
 void run_setup(void);
 void run_teardown(void);
 /* Commands then behave as on one node of three. */
 void run_join_cluster(void);
 
-/* Commands are separated by semicolons, and only the last one's reply is kept. False: that one has
- * to wait, and must be sent again. */
+/* Commands are separated by semicolons, and only the last one's reply is kept. Returns false if
+ * that one has to wait, and must be sent again. */
 bool try_to_send(const char *line);
 #define SEND(line) ck_assert(try_to_send(line))
-/* `head`, and so many times `part`, in which # becomes its number. */
+/* Sends `head`, followed by `count` copies of `part`, in which # becomes the copy's number. */
 void send_many(const char *head, const char *part, uint32_t count);
 /* Takes what the client has got: RESP's lines with spaces between, without strings' lengths. */
 const char *take_reply(void);
@@ -57,12 +57,12 @@ void hang_up(void);
 
 /* Takes the next request to the lowest bucket that has one. Its views live until the next call. */
 struct msg take_question(enum msg_tag tag);
-/* To the last question. */
+/* Replies to the last question. */
 void give_answer(struct msg msg);
 #define QUESTION(name)    (take_question(TAG_##name).u.name)
 #define ANSWER(name, ...) give_answer((struct msg){.tag = TAG_##name, .u.name = {__VA_ARGS__}})
 
-/* Of the submitted transaction. */
+/* Returns a key of the transaction that was submitted to the coordinator. */
 struct rec_prepared_key submitted_key(uint32_t index);
 void end_transaction(struct transaction_outcome outcome);
 #define REFUSE_TRANSACTION(...)                                                                    \

@@ -1,4 +1,8 @@
-/* When a node counts as cut off, and when it invites or dismisses clients. */
+/* Tests when a node counts as cut off from its cluster, and what it then does with its clients, in
+ * virtual time. It is cut off if it sees neither a majority of the nodes nor a bucket's leader.
+ * After PATIENCE_MS of that, it *dismisses* its waiting clients, so that they try another node. A
+ * node that isn't cut off *invites* clients a second after another node's loss, which tells them to
+ * come to it. Each change of a node is also reported once, as *news*. */
 #include "netd/cluster/contact.h"
 #include "tests/unit/run.h"
 
@@ -27,7 +31,7 @@ static const struct {
     {{.nodes = 5, .nodes_alive = 3}, false},
 };
 
-/* Of three nodes, this many are alive during that time. */
+/* Lets time pass in which `alive` of three nodes are alive. `losses` counts all losses so far. */
 static void pass(struct world *world, uint64_t time_ms, uint32_t alive, uint64_t losses)
 {
     struct census census = {.nodes = 3, .nodes_alive = alive, .losses = losses};

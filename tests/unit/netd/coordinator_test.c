@@ -1,5 +1,12 @@
-/* The coordinator of transactions over several keys. This file stands in for the router: it keeps
- * the calls, and each test answers them in their order. */
+/* Tests the coordinator of two-phase commits. It *prepares* (locks) the keys bucket by bucket, in
+ * ascending order. It then commits by an ordinary append of the last key that has events, whose
+ * bucket *decides* the transaction. At last it *settles* the prepared buckets, and *looks up* their
+ * results if the settlements' replies lack them. After an unclear commit, or when a bucket reports
+ * an overdue lock (*hold*), it asks the deciding bucket for the *outcome*.
+ *
+ * This file stands in for the router: it keeps the calls, and each test asserts and answers them in
+ * their order. The teardown fails if any is left. *Tokens* are ids that the client gave. A *far*
+ * condition is one that netd must read for, because it exceeds the leader's budget. */
 #include "netd/routing/far.h"
 #include "netd/transactions/coordinator.h"
 #include "tests/unit/run.h"
@@ -127,7 +134,8 @@ static void teardown(void)
     config_release(&world.config);
 }
 
-/* Later keys have higher values. Without an event it is only watched. */
+/* Adds a key in this bucket. Later keys have higher values. A key without an event is only
+ * watched. */
 static void add_key(uint32_t bucket, bool has_event, uint64_t flags)
 {
     struct uuid key;
@@ -168,7 +176,7 @@ static struct coordinator_job *submit(void)
                                                             .done = on_done});
 }
 
-/* From bucket 0 to bucket 3, which decides. */
+/* Submits a transaction with an event in bucket 0, and one in bucket 3, which decides. */
 static struct coordinator_job *submit_transfer(uint64_t flags)
 {
     add_key(0, true, flags);
@@ -185,7 +193,7 @@ static struct call *next_call(enum msg_tag tag, uint32_t bucket)
     return call;
 }
 
-/* kind: APPEND_PREPARES, APPEND_LOOKS_UP, or 0 for the commit. */
+/* Takes the next append. `kind` is APPEND_PREPARES, APPEND_LOOKS_UP, or 0 for the commit. */
 static struct call *next_append(uint64_t kind, uint32_t bucket)
 {
     struct call *call = next_call(TAG_append_req, bucket);
@@ -198,7 +206,7 @@ static void refuse(struct call *call, struct msg_fail_reply reply)
     call->done(call, &(struct msg){.tag = TAG_fail_reply, .u.fail_reply = reply});
 }
 
-/* Returns the request's transaction id. */
+/* Expects a prepare for this bucket and grants it. Returns the request's transaction id. */
 static struct uuid prepare(uint32_t bucket)
 {
     struct call *call = next_append(APPEND_PREPARES, bucket);
@@ -209,7 +217,7 @@ static struct uuid prepare(uint32_t bucket)
     return id;
 }
 
-/* by: NULL, or the transaction that has stored it before. */
+/* Answers an append as stored. `by` is NULL, or the transaction that has stored it before. */
 static void store(struct call *call, uint64_t sequence, const struct uuid *by)
 {
     const struct uuid *id = by != NULL ? by : &call->msg.u.append_req.transaction_id;
@@ -225,7 +233,7 @@ static void store(struct call *call, uint64_t sequence, const struct uuid *by)
     buf_release(&events);
 }
 
-/* It answers without parts, as after a recovery. */
+/* Expects a settlement, and answers it without the stored events, as after a recovery. */
 static void settle(uint32_t bucket, struct uuid id, bool commit)
 {
     struct call *call = next_call(TAG_settle_req, bucket);

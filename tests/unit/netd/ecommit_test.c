@@ -1,5 +1,12 @@
-/* ECOMMIT and reads with STATE: their limits, and the answers that a healthy single node never
- * gives. */
+/* Tests ECOMMIT, the conditional transaction in one command, and reads with STATE, which also tell
+ * how a stream begins and ends: their limits, and the replies that a healthy single node never
+ * gives. A *guard* is one precondition, and a *ticket* is the delivery that an ACK clause names.
+ *
+ * The test plays the client, the buckets and the coordinator of two-phase commits. SEND starts
+ * commands, take_question and ANSWER serve a bucket's next request, and REFUSE_TRANSACTION fails
+ * the transaction at the coordinator. A bucket says ERR_NOTFOUND where a mere check of guards
+ * passes. The streams a, c and d are in the partitions 28, 24 and 2. session_need is the watermark
+ * that the connection's later reads must see. */
 #include <stdio.h>
 
 #include "common/data_format.h"
@@ -110,7 +117,8 @@ START_TEST(it_takes_20000_guards_and_1000_tickets)
 }
 END_TEST
 
-/* The older key was the id and "-0", and had at most 255 bytes. */
+/* COMPAT also recognises an event that was stored under an idempotency key. That key is the request
+ * id and "-0" here, and has at most 255 bytes. */
 START_TEST(compat_looks_for_each_key_that_can_exist)
 {
     for (int len = 253; len <= 254; len++) {
@@ -210,7 +218,7 @@ START_TEST(the_state_of_a_whole_stream_costs_one_request)
 }
 END_TEST
 
-/* The page is empty, and the bucket is asked for the stream's ends. */
+/* Starts a read whose page is empty, so that the bucket is asked for the stream's ends. */
 static void read_trimmed_stream(void)
 {
     SEND("ESCAN d 0 1 STATE");
@@ -227,7 +235,7 @@ static void answer_event(const struct rec_stored_event *event, uint64_t first_be
     buf_release(&list);
 }
 
-/* Answers with a record of the deletion log that has this element. next: 0 ends the range. */
+/* Answers with a record of the deletion log that has this element. A `next` of 0 ends the range. */
 static void answer_record(const char *element, uint64_t next)
 {
     struct buf metadata = {0};

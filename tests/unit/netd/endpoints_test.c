@@ -1,4 +1,7 @@
-/* Which address of another node a client is given. */
+/* Tests which address of another node a client is given. It depends on where that node listens for
+ * clients, on the IP at which this node reaches it, and on the IP that the client has dialled here.
+ * A client must never get an address that it can't reach, such as a wildcard or another machine's
+ * loopback. Port 0 means that there is no address. */
 
 #include "netd/peers/endpoints.h"
 #include "tests/unit/run.h"

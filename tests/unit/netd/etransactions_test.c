@@ -1,4 +1,10 @@
-/* ETRANSACTIONS: what the operator sees of holds, and when a settlement by hand is allowed. */
+/* Tests the command ETRANSACTIONS. It lists *holds*, the locks of prepared transactions, and lets
+ * an operator *settle* (commit or abort) one by hand. That is allowed if the deciding bucket's
+ * commit record agrees, or can't be read.
+ *
+ * The test plays the client, four buckets and the coordinator. SEND starts a command, ANSWER
+ * replies to a bucket's request, and end_job finishes the coordinator's job with a result for each
+ * bucket. CHECK_REPLY shows RESP's lines with spaces between them. */
 #include "tests/unit/netd/command_run.h"
 #include "tests/unit/run.h"
 
@@ -14,7 +20,7 @@ static void end_job(unsigned kind, const struct bucket_holds *buckets)
     run.job.holds.done(run.job.holds.ctx, buckets);
 }
 
-/* Bucket 2 decides it. streams: one letter each. */
+/* Adds a hold whose transaction bucket 2 decides. `streams` has a letter for each stream. */
 static void add_hold(struct buf *holds, uint8_t transaction, uint64_t age_ms, const char *streams)
 {
     struct buf names = {0};
@@ -34,7 +40,7 @@ static void add_hold(struct buf *holds, uint8_t transaction, uint64_t age_ms, co
     buf_release(&names);
 }
 
-/* Bucket 2 doesn't answer. */
+/* Answers a listing with four holds in the buckets 0 and 3. Bucket 2 is down. */
 static void list_holds(void)
 {
     struct buf first = {0}, second = {0};
@@ -60,7 +66,7 @@ START_TEST(the_oldest_holds_of_all_buckets_are_listed)
 {
     run.client.replies.read_ns = 1;
     SEND("ETRANSACTIONS LIST COUNT 3");
-    ck_assert_uint_eq(run.client.replies.first->read_ns, 0); /* it counts in no latency metric */
+    ck_assert_uint_eq(run.client.replies.first->read_ns, 0); /* no latency metric counts it */
     list_holds();
     CHECK_REPLY("%3 total :7 unreachable *1 :2 transactions *3 "
                 "%6 transaction_id 03000000-0000-0000-0000-000000000000 "

@@ -1,4 +1,12 @@
-/* WATCH and EXEC: what they ask of buckets, and what the client learns from each answer. */
+/* Tests WATCH and EXEC: what they ask of buckets, and what the client learns from each reply. A
+ * transaction with one partition key is a plain append, and one with several goes to the
+ * coordinator of two-phase commits.
+ *
+ * The test plays the client, the buckets and the coordinator. SEND starts commands, and try_to_send
+ * returns false if one has to wait. take_question and ANSWER serve a bucket's next request, and
+ * REFUSE_TRANSACTION fails the transaction at the coordinator. Replies are RESP3's lines with
+ * spaces between them, so "_" is null. The streams a, c and d are in the partitions 28, 24 and 2.
+ * session_need is the watermark that the connection's later reads must see. */
 #include "common/data_format.h"
 #include "tests/unit/netd/command_run.h"
 #include "tests/unit/run.h"
@@ -6,7 +14,7 @@
 #define KEY_OF_D "be95d493-f2ec-5288-aab8-8d6bb37ec763"
 #define TWO_KEYS "MULTI; XADD a * f v; XADD d * f v; EXEC"
 
-/* Each stream has this last version. */
+/* Answers `count` requests for a stream's last version with this one. */
 static void answer_versions(uint32_t count, uint64_t version)
 {
     for (uint32_t i = 0; i < count; i++) {
@@ -15,7 +23,8 @@ static void answer_versions(uint32_t count, uint64_t version)
     }
 }
 
-/* Each of two keys has stored one event: version 4, at the sequences 10 and 20. */
+/* Ends the transaction: each of two keys has stored one event, with version 4, at the sequences 10
+ * and 20. */
 static void store_parts(bool duplicate)
 {
     struct buf event = {0};
@@ -177,7 +186,7 @@ START_TEST(a_connection_watches_10000_streams_and_a_transaction_has_as_many_keys
     buf_printf(&run.services.error, "of another client");
     answer_versions(1, 0);
     CHECK_REPLY("-MAXSIZE a connection may watch 10000 streams");
-    run.client.transaction.unseen = UNSEEN_NONE; /* the client has read that */
+    run.client.transaction.unseen = UNSEEN_NONE; /* the client has read the error */
     SEND(_i == 0 ? "MULTI; XADD s0 * f v; EXEC" : "MULTI; XADD a * f v; EXEC");
     if (_i == 0)
         REFUSE_TRANSACTION(.error = ERR_CHANGED);

@@ -1,5 +1,7 @@
-/* EPSCAN with a filter, as netd carries it out: chunks without events, an answer in time, and a
- * bucket of an older version, which would show a user events of others. */
+/* Tests how netd carries out EPSCAN with a filter. The test plays the client and the one bucket.
+ * netd goes on through chunks without matches until it has enough events, but replies after about a
+ * second in any case. It refuses the reply of an older bucket that ignores the filter, which would
+ * show a user the events of others. */
 #include <uv.h>
 
 #include "netd/clients/client.h"
@@ -16,7 +18,7 @@ static struct clients clients;
 static struct services services;
 static struct client client;
 static struct buf outbox;
-static struct msg_scan_partition_req asked; /* the last one */
+static struct msg_scan_partition_req asked; /* the last request to the bucket */
 
 static struct buf *on_outbox(void *ctx, uint32_t bucket)
 {
@@ -59,7 +61,7 @@ static void teardown(void)
     uv_loop_close(&loop);
 }
 
-/* EPSCAN 0 5 + COUNT 2 MATCH cart-* */
+/* Starts the command EPSCAN 0 5 + COUNT 2 MATCH cart-*. */
 static void scan(void)
 {
     static const char *const words[] = {"EPSCAN", "0", "5", "+", "COUNT", "2", "MATCH", "cart-*"};
@@ -70,7 +72,7 @@ static void scan(void)
     ck_assert(command_start(&services, &client, args, 8));
 }
 
-/* What is asked of the bucket now. */
+/* Takes the one request that the bucket has been sent into `asked`. */
 static void take_question(void)
 {
     struct msg msg;
@@ -84,7 +86,8 @@ static void take_question(void)
     outbox.len = 0;
 }
 
-/* The bucket's answer: an event of this stream, NULL: none; further ones are to be looked at. */
+/* Replies with an event of this stream, or none for NULL, and says that the scan goes on at
+ * `next`. */
 static void answer(const char *stream, uint64_t next)
 {
     struct buf events = {0};

@@ -1,5 +1,13 @@
-/* When something that older programs can't read may be stored, and what a command is told until
- * then; when positions begin. The other nodes are numbers here. */
+/* Tests two decisions of netd about the cluster's *data format*, with a stub for the other two
+ * nodes.
+ *
+ * A command that stores something that older versions can't read waits until the format has been
+ * raised in the data directory of every live node. It is refused unless all nodes know that format.
+ *
+ * Positions (the global order) need such a format too. netd raises it by itself only for a new
+ * store, so that an upgraded one can still be downgraded. To tell them apart, it asks all buckets
+ * for their *heads* in a *round*, which shows whether they are empty. Appends wait for up to 3
+ * s. */
 #include "netd/cluster/positions.h"
 
 #include "common/data_format.h"
@@ -15,7 +23,7 @@ static struct peers *const peers = (struct peers *)nodes;
 static struct formats formats;
 static struct buf error;
 
-/* --- In place of netd/peers: a program's own functions come first --- */
+/* --- stubs that the linker takes in place of netd/peers --- */
 
 uint32_t peers_count(const struct peers *unused)
 {
@@ -84,7 +92,7 @@ START_TEST(a_command_waits_until_all_directories_say_so)
     ck_assert_uint_eq(formats_take_question(&formats), 0);
     ck_assert_int_eq(ask(1), FORMAT_WAIT);
     ck_assert_uint_eq(formats_take_question(&formats), NEWER);
-    ck_assert_uint_eq(formats_take_question(&formats), 0); /* once */
+    ck_assert_uint_eq(formats_take_question(&formats), 0); /* the supervisor is asked once */
     ck_assert(!formats_take_news(&formats));
     formats_tick(&formats);
     ck_assert(formats_take_news(&formats) && !formats_take_news(&formats));
@@ -93,7 +101,7 @@ START_TEST(a_command_waits_until_all_directories_say_so)
     ck_assert(formats_take_news(&formats));
     ck_assert_int_eq(ask(2), FORMAT_WAIT);
     nodes[1].format = NEWER;
-    nodes[2].alive = false; /* it learns it when it is back */
+    nodes[2].alive = false; /* node 2 learns the format when it is back */
     ck_assert_uint_eq(sent, 0);
     ck_assert_int_eq(ask(3), FORMAT_READY);
     ck_assert_uint_eq(sent, NEWER);
@@ -131,7 +139,7 @@ START_TEST(a_refusal_says_what_to_do)
 }
 END_TEST
 
-/* Its client has left. */
+/* The first command's client has left, so nobody has asked in between. */
 START_TEST(a_wait_that_was_given_up_does_not_count)
 {
     ck_assert_int_eq(ask(1), FORMAT_WAIT);
@@ -150,7 +158,8 @@ START_TEST(only_known_formats_are_asked_for)
 }
 END_TEST
 
-/* Of filters nothing is stored: it is enough that all nodes know them that can be asked. */
+/* Filters are only sent, never stored. So it is enough that all nodes that can be asked know
+ * them. */
 START_TEST(what_travels_must_be_known)
 {
     ck_assert(formats_are_known(&formats, DATA_FORMAT_FILTERS, &error));
@@ -241,7 +250,8 @@ START_TEST(a_new_single_node_asks_no_bucket)
 }
 END_TEST
 
-/* Appends that wait in vain for a node or a leader don't make it an old one. */
+/* Appends that wait in vain for a node or a leader don't make the cluster count as an upgraded
+ * one. */
 START_TEST(a_new_cluster_begins_when_it_is_complete)
 {
     nodes[2].boot = 0;
@@ -268,7 +278,7 @@ START_TEST(a_new_cluster_begins_when_it_is_complete)
 }
 END_TEST
 
-/* _i: what the round finds. */
+/* _i is what the round finds. */
 START_TEST(a_disk_with_logs_finds_out_at_its_first_append)
 {
     begin(true);
@@ -286,7 +296,8 @@ START_TEST(a_disk_with_logs_finds_out_at_its_first_append)
 }
 END_TEST
 
-/* _i: an empty disk beside an older node, or a disk with logs while a node is away. */
+/* Case 0 has an empty disk beside an older node. Case 1 has a disk with logs, and a node that is
+ * unreachable. */
 START_TEST(nothing_waits_for_a_store_that_is_likely_old)
 {
     if (_i == 0)
@@ -300,7 +311,7 @@ START_TEST(nothing_waits_for_a_store_that_is_likely_old)
 }
 END_TEST
 
-/* Node 2 never notes it. */
+/* Node 2 never records the new format. */
 START_TEST(a_format_that_another_node_has_raised_holds_appends_briefly)
 {
     begin(true);

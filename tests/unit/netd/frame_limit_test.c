@@ -1,4 +1,7 @@
-/* The limit of frames in flight follows the latency that it gives appends. */
+/* Tests the limit on the frames (batches) of appends that netd has in flight to all buckets. The
+ * limit is low, unless one frame for each CPU (the high limit) proves to give appends a lower
+ * latency. The limit that isn't in use gets a trial each second, which takes about 5% of the
+ * time. */
 #include "netd/routing/frame_limit.h"
 #include "tests/unit/run.h"
 
@@ -9,8 +12,8 @@ struct machine {
     uint64_t now_us, sent;
 };
 
-/* Appends come at a steady rate, so the number of open ones is proportional to their latency.
- * Returns the share of the turns that had the high limit, in percent. */
+/* Runs the event loop for some seconds. Appends come at a steady rate, so the number of open ones
+ * is proportional to their latency. Returns the percentage of the turns that had the high limit. */
 static uint64_t run(struct machine *machine, uint64_t seconds, uint64_t open_if_low,
                     uint64_t open_if_high, uint64_t turns_per_append)
 {

@@ -1,4 +1,7 @@
-/* Consumers that wait: an event wakes one of them, many events wake many, and none is forgotten. */
+/* Tests the wait queue (*line*) of a node's consumers that block on one group: an event wakes one
+ * of them, many events wake many, and none is forgotten. A bucket that had nothing sends *news*
+ * when it has events again. That wakes the first waiter, who *asks* that bucket. News that no
+ * waiter is free for is *passed* back to the bucket's leader. All news here comes from bucket 2. */
 #include "netd/subscriptions/line.h"
 
 #include "proto/groups.h"
@@ -33,7 +36,7 @@ static void woken(struct waiter *waiter)
     waiter_ask(waiter, bucket);
 }
 
-/* The bucket answers; a waiter that has got nothing goes to sleep. */
+/* Delivers a bucket's reply. A waiter that has got an event leaves, and any other goes to sleep. */
 static void answer(struct world *world, unsigned i, struct msg_group_reply reply)
 {
     waiter_note(&world->waiters[i], &reply);
@@ -44,7 +47,7 @@ static void answer(struct world *world, unsigned i, struct msg_group_reply reply
         waiter_sleep(&world->waiters[i]);
 }
 
-/* The first waiter has asked all buckets, and all sleep. */
+/* Starts `count` waiters. The first has got this reply from all buckets, and all sleep. */
 static void begin(struct world *world, unsigned count, struct msg_group_reply reply)
 {
     *world = (struct world){.lines = {.hubs = hubs_new(8, &(struct tail_ops){0}),

@@ -1,4 +1,6 @@
-/* A client without a socket, for tests that call commands: its replies gather in replies.out. */
+/* A client without a socket, for tests that call netd's commands directly. It is authenticated and
+ * speaks RESP2, and its replies gather in replies.out. Releasing it also frees the pool of
+ * requests. */
 #pragma once
 
 #include <stdlib.h>

@@ -1,4 +1,7 @@
-/* What nodes must have in common, and what people read where they don't. */
+/* Tests which settings two nodes must share to connect: the numbers that decide where an event
+ * lies, a data format that both know, and the store's *generation*, which a restore changes. The
+ * tests also pin the messages that tell the operator which node to fix. `knows` is the newest
+ * format that a node can read, and `format` is that of its data. */
 #include "netd/peers/settings.h"
 
 #include "common/assert.h"
@@ -23,7 +26,7 @@ static void check_explained(const struct peer_settings *own, const struct peer_s
     ck_assert(!peer_settings_agree(own, theirs));
 }
 
-/* Who refuses whom is the same on both sides, and each number that differs has both values. */
+/* Both sides agree on who refuses whom, and each number that differs is shown with both values. */
 START_TEST(numbers_that_differ_are_named)
 {
     struct peer_settings other = usual;
@@ -58,7 +61,7 @@ START_TEST(an_old_program_is_told_what_to_do)
     check_explained(&old, &usual,
                     "node 1 refuses this node, which runs " SIERRADB_VERSION
                     ": the cluster's data has format 2; upgrade this node to 9.1.0");
-    /* Until something newer is stored, they work together. */
+    /* The two nodes work together until something newer is stored. */
     first.format = 1;
     ck_assert(peer_settings_agree(&first, &old) && !peer_settings_deaf(&first, &old));
 }

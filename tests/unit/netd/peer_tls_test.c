@@ -1,4 +1,8 @@
-/* Two nodes and the bytes between them: who gets a connection, who doesn't, and why. */
+/* Tests the TLS between two nodes, with the bytes passed in memory: who gets a connection, who
+ * doesn't, and why. There are no certificates. The dialler sends an identity with both nodes'
+ * numbers, and the pre-shared key is derived from that, the cluster's name and its secret. While
+ * the secret is being changed, a node accepts the old one too. A *stranger* is an unauthenticated
+ * peer. */
 #include "netd/peers/tls.h"
 
 #include <openssl/ssl.h>
@@ -14,7 +18,7 @@
 struct end {
     struct peer_tls_keys *keys;
     struct peer_tls *tls;
-    struct buf plain, out; /* what it was told, and what it has for the other one */
+    struct buf plain, out; /* what it has received, and has to send */
     enum peer_refusal refusal;
 };
 
@@ -47,7 +51,7 @@ static void teardown(void)
     stop(&listener);
 }
 
-/* What `from` has for `to` arrives, `piece` bytes at a time. */
+/* Delivers the bytes that `from` has for `to`, `piece` bytes at a time. */
 static void pass(struct end *from, struct end *to, size_t piece)
 {
     struct buf bytes = from->out;
@@ -111,13 +115,13 @@ END_TEST
 
 static const struct {
     const char *secret, *cluster;
-    uint32_t own, dialled; /* of the dialler; the listener is node 1 */
+    uint32_t own, dialled; /* the dialler's; the listener is node 1 */
     enum peer_refusal refusal;
 } strangers[] = {
     {OTHER, "c", 0, 1, PEER_REFUSED_MAC},
     {SECRET, "another", 0, 1, PEER_REFUSED_MAC},
-    {SECRET, "c", 0, 2, PEER_REFUSED_TO_NODE},  /* node 2 isn't there, but node 1 */
-    {SECRET, "c", 1, 2, PEER_REFUSED_FROM_NODE} /* as node 1's own words come back to it */
+    {SECRET, "c", 0, 2, PEER_REFUSED_TO_NODE},  /* node 1 answers in place of node 2 */
+    {SECRET, "c", 1, 2, PEER_REFUSED_FROM_NODE} /* as if node 1's hello were reflected */
 };
 
 START_TEST(strangers_are_refused)
@@ -145,7 +149,7 @@ START_TEST(a_node_tells_who_it_is_only_to_those_with_the_secret)
 }
 END_TEST
 
-/* --- Who is no node --- */
+/* --- Peers that aren't nodes --- */
 
 static char overheard[80];
 
@@ -195,7 +199,7 @@ START_TEST(an_identity_that_was_overheard_is_not_enough)
 }
 END_TEST
 
-/* OpenSSL alone would take it: nobody has asked it for a CA. */
+/* OpenSSL alone would accept the certificate, because nobody has asked it to check for a CA. */
 START_TEST(a_certificate_is_not_enough)
 {
     SSL_CTX *ctx = SSL_CTX_new(TLS_server_method());
@@ -216,7 +220,7 @@ START_TEST(a_certificate_is_not_enough)
     (void)SSL_accept(ssl);
     char *answer;
     long len = BIO_get_mem_data(SSL_get_wbio(ssl), &answer);
-    ck_assert_int_gt(len, 300); /* it has sent its certificate */
+    ck_assert_int_gt(len, 300); /* the server has sent its certificate */
     ck_assert_int_eq(peer_tls_take(dialler.tls, span_of((uint8_t *)answer, (size_t)len),
                                    &dialler.plain, &dialler.out),
                      PEER_REFUSED_TLS);
@@ -228,7 +232,8 @@ START_TEST(a_certificate_is_not_enough)
 }
 END_TEST
 
-/* A true hello with some bytes changed, or noise: no connection, and no memory for it. */
+/* The listener gets a real hello with a byte changed, or noise. It opens no connection, and sends
+ * little back. */
 START_TEST(noise_opens_nothing)
 {
     struct prng prng = {.state = 5};
@@ -259,7 +264,7 @@ START_TEST(noise_opens_nothing)
 }
 END_TEST
 
-/* A first message of 100 KiB, which TLS allows, piece by piece. */
+/* A stranger sends a first message of 100 KiB, which TLS allows, piece by piece. */
 START_TEST(a_stranger_may_not_go_on_for_ever)
 {
     start(&listener, SECRET, "c", 1);
@@ -283,7 +288,7 @@ START_TEST(an_old_secret_is_believed_too)
 {
     static const struct {
         const char *secret, *old, *listener, *listener_old;
-        bool taken[2]; /* with the present one, with the old one */
+        bool taken[2]; /* whether the present and the old secret connect */
     } steps[] = {
         {OTHER, SECRET, SECRET, "", {false, true}},   {SECRET, "", OTHER, SECRET, {true, false}},
         {OTHER, SECRET, OTHER, SECRET, {true, true}}, {OTHER, SECRET, OTHER, "", {true, false}},

@@ -1,4 +1,7 @@
-/* Which nodes count as silent, and how nodes come to agree on that. */
+/* Tests the *ranks* by which nodes are chosen for placement, in virtual time. A node is *silent*,
+ * so that its replicas move, once it has been unreachable for SILENT_MS. All nodes should agree on
+ * that, so they gossip their counts of silence, and each takes the longest. But no node counts as
+ * silent for longer than it has been unheard locally. */
 #include "netd/cluster/ranks.h"
 #include "proto/messages.h"
 #include "tests/unit/run.h"
@@ -14,7 +17,7 @@ struct world {
     struct ranks nodes[NODES];
 };
 
-/* The node's netd starts, and hears those whose bit is set. */
+/* Starts the node's netd, which hears the nodes whose bit is set. */
 static struct ranks *start(struct world *world, uint32_t node, unsigned heard)
 {
     struct ranks *ranks = &world->nodes[node];
@@ -26,7 +29,7 @@ static struct ranks *start(struct world *world, uint32_t node, unsigned heard)
     return ranks;
 }
 
-/* All hear each other. */
+/* Starts five nodes that all hear each other. */
 static void begin(struct world *world)
 {
     *world = (struct world){.log.level = LOG_ERROR};
@@ -56,7 +59,7 @@ static enum placement_rank rank(struct ranks *ranks, uint32_t node)
     return ranks->list[node];
 }
 
-/* It has missed node LOST for so long. */
+/* Lets this node miss node LOST for `ms`. */
 static struct ranks *miss(struct world *world, uint32_t node, uint64_t ms)
 {
     ranks_on_node(&world->nodes[node], LOST, false);
@@ -118,7 +121,7 @@ START_TEST(no_node_is_silent_for_longer_than_it_is_unheard_here)
 }
 END_TEST
 
-/* 0: node 1 hears nobody. 1: its process stands still. */
+/* Node 1 hears nobody (case 0), or its process stands still (case 1). */
 START_TEST(who_cannot_tell_counts_nothing_and_learns_it_later)
 {
     struct world world;

@@ -1,4 +1,10 @@
-/* What users may do: each command's keys and further needs, the refusals, and ACL DRYRUN. */
+/* Tests permissions (*rights*): the keys that each command touches, what else it needs, and the
+ * refusals. The tables of cases also require that ACL DRYRUN gives the same verdict as the command.
+ *
+ * The users are in Redis's ACL syntax: ~ allows reading and writing a pattern, %R~ and %W~ one of
+ * them. The keys $all, $partition-N, $ce-CATEGORY and $et-TYPE stand for the events of many
+ * streams. The client has no socket, and no command here reaches a bucket. Only streams that match
+ * own* may be deleted from. */
 #include <stdio.h>
 
 #include "common/operator_key.h"
@@ -86,7 +92,7 @@ static const char *send_as(const char *user, const char *command)
 
 /* --- Keys --- */
 
-/* `refused` is the key that the user shop lacks. NULL: it has all. */
+/* `refused` is the key that the user shop lacks, or NULL if the user has all. */
 static const struct {
     const char *command, *refused;
 } key_cases[] = {
@@ -261,7 +267,7 @@ END_TEST
     "this user has no permissions to run the '" other "' command, which " command " needs"
 #define UNDELETABLE "write matches none of deletion.streams"
 
-/* `logged` is the command that the log names. A NULL `reason` says that the user may. */
+/* `logged` is the command that the log names. A NULL `reason` says that the command is allowed. */
 static const struct {
     const char *user, *command, *reason, *logged;
 } need_cases[] = {

@@ -1,4 +1,12 @@
-/* What the router does with an append whose conditions its leader finds too far. */
+/* Tests what the router does with an append whose conditions are too *far*. A condition holds if no
+ * event after a position matches its query, and the leader replies ERR_FAR if that search exceeds
+ * its budget. The router then runs the queries as ordinary reads, moves each `after` up to what it
+ * has read, and sends the append again. Only the leader decides, even if the read has found a
+ * match.
+ *
+ * The test plays the three remote replicas of one bucket. world_next_of takes the router's next
+ * message, world_stored and world_refuse answer it, and world_pass lets ms pass. Calls expire after
+ * 30 s. */
 #include "tests/unit/netd/router_world.h"
 #include "tests/unit/run.h"
 
@@ -53,7 +61,7 @@ static const struct sent *next_read(void)
     return next_of(TAG_scan_partition_req);
 }
 
-/* It must go on behind this position. */
+/* Asserts that the read goes on after this position, and answers it. */
 static void answer_read(const struct sent *sent, uint64_t after, struct msg_events_reply reply)
 {
     const struct msg_scan_partition_req *req = &sent->msg.u.scan_partition_req;
@@ -127,7 +135,7 @@ START_TEST(a_match_is_left_to_the_leader_who_may_find_it_erased)
 }
 END_TEST
 
-/* An earlier copy is unanswered. */
+/* Sends an append whose first copy has an unknown outcome, and returns its second copy. */
 static const struct sent *send_twice(struct test_call *append)
 {
     const struct sent *lost = send_with_conditions(append, 1);

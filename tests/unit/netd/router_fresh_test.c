@@ -1,4 +1,11 @@
-/* What reads need, by their consistency (netd/routing/fresh.h). */
+/* Tests how the router makes reads as fresh as their consistency asks. A read gets a `need`: the
+ * watermark (next sequence) that a replica must have before it answers. CONSISTENCY_NODE needs this
+ * netd's last write to the stream. A linearizable read needs the watermark that the leader reports
+ * to a *question* that was sent after the read had arrived; reads share these, in rounds.
+ *
+ * A write is *recent* for RECENT_MS, after which every replica that is in sync has it. A new netd
+ * counts its own start as a write of everything. The test plays the three remote replicas of one
+ * bucket: world_next_of takes the router's next message, and world_pass lets ms pass. */
 #include <stdio.h>
 
 #include "tests/unit/netd/router_world.h"
@@ -30,7 +37,7 @@ static void read_stream(struct test_call *test, enum consistency consistency, co
                         .u.version_req = {.partition = PARTITION, .stream = span_str(stream)}});
 }
 
-/* Its event gets the sequence 9. Returns the node that has acknowledged it. */
+/* Appends an event, which gets the sequence 9. Returns the node that has acknowledged it. */
 static uint32_t append(const char *stream)
 {
     struct test_call test;
@@ -220,7 +227,7 @@ START_TEST(list_goes_to_the_leader_while_a_write_is_recent)
 }
 END_TEST
 
-/* As XREAD does with its other keys. */
+/* Cancels the next call from a callback, as XREAD does with its other keys. */
 static void cancel_next(struct call *call, const struct msg *reply)
 {
     struct test_call *next = (struct test_call *)call + 1;

@@ -1,4 +1,8 @@
-/* A frame of appends waits for those who were just answered, if there are few, for 0.1 ms. */
+/* Tests how the router *gathers* a frame (batch) of appends, so that they share a sync. After a
+ * frame is answered, the next one waits for up to 0.1 ms until the same clients have sent again, if
+ * they are at most eight. After a wait in vain, the next 1, 3, 7 and up to 255 frames leave at
+ * once. The test plays the bucket's replicas. world_turn runs one event-loop iteration, so many
+ * microseconds after the last, and world_flush runs them until no frame waits. */
 #include "tests/unit/netd/router_world.h"
 #include "tests/unit/run.h"
 
@@ -14,7 +18,7 @@ static void submit(unsigned from, unsigned count)
     }
 }
 
-/* This frame has left, whole and in order, and no other message. */
+/* Asserts that these appends have left, in order, and no other message. */
 static void ck_frame(unsigned from, unsigned count)
 {
     for (unsigned i = from; i < from + count; i++)
@@ -22,7 +26,7 @@ static void ck_frame(unsigned from, unsigned count)
     ck_assert_ptr_null(world_next());
 }
 
-/* The turn in which all that was sent is answered. */
+/* Answers all that was sent, and ends that iteration. */
 static void answer_all(void)
 {
     for (unsigned i = 0; i < world.sent_count; i++)
@@ -37,7 +41,7 @@ static void ck_waits(void)
     ck_assert_ptr_null(world_next());
 }
 
-/* All clients were answered together in the last turn. */
+/* Sends a frame for so many clients, and answers them together. */
 static void begin(unsigned clients)
 {
     world_forget();
@@ -61,7 +65,7 @@ START_TEST(frame_leaves_when_all_are_there)
     world_turn(20);
     ck_assert(!router_is_gathering(world.router));
     ck_frame(0, 4);
-    /* It was worth it: the next one waits, too. */
+    /* The wait has paid off, so the next frame waits too. */
     answer_all();
     submit(0, 3);
     world_turn(1);
@@ -115,7 +119,8 @@ START_TEST(late_append_leaves_at_once)
 }
 END_TEST
 
-/* Whether the next frame waits for the second of two clients. It comes in time, or much later. */
+/* Returns whether the next frame waits for the second of two clients, who comes in time or
+ * never. */
 static bool waits_for_second(bool in_time)
 {
     begin(2);
@@ -130,7 +135,7 @@ static bool waits_for_second(bool in_time)
     return waits;
 }
 
-/* So many frames leave at once, and the next one waits: in vain or not. */
+/* Asserts that `at_once` frames leave at once, and that the next one waits, in vain or not. */
 static void ck_next_wait(unsigned at_once, bool in_time)
 {
     for (unsigned i = 0; i < at_once; i++)
@@ -156,7 +161,7 @@ START_TEST(wait_that_takes_too_long_is_in_vain)
     world_turn(10);
     ck_waits();
     submit(1, 1);
-    world_turn(3000); /* others had the processor */
+    world_turn(3000); /* other processes had the CPU */
     ck_frame(0, 2);
     answer_all();
     ck_next_wait(1, true);

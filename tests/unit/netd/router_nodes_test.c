@@ -1,9 +1,14 @@
-/* Calls while a bucket's replicas change. */
+/* Tests the router's calls while a bucket's replicas change: unanswered calls go to the successor
+ * of a replica that has gone, subscriptions (*follows*) move with the bucket, and reads prefer the
+ * node's zone. The test plays the remote replicas of one bucket, at first three. world_next_of
+ * takes the router's next message, and world_pass lets ms pass. router_hint names the leader by its
+ * node + 1. */
 #include "tests/unit/netd/router_world.h"
 #include "tests/unit/run.h"
 
 #define NEWCOMER 9U
 
+/* Tells the router that the bucket's replicas are now on these nodes. */
 static void hold_at(const uint32_t *nodes, uint32_t count)
 {
     struct router_nodes list = {.count = count};
@@ -69,8 +74,8 @@ START_TEST(subscriptions_follow_the_bucket)
 }
 END_TEST
 
-/* The supervisor calls a bucket down that doesn't run on its node. 0: another node is heard soon.
- * 1: none is. */
+/* The supervisor reports a bucket as down if it doesn't run on its node. In case 0 another node is
+ * heard soon, and in case 1 none is. */
 START_TEST(after_a_start_the_nodes_of_a_bucket_are_waited_for)
 {
     struct test_call append;

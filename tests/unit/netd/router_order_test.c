@@ -1,4 +1,12 @@
-/* What the router does for the order of all events: proposals, promises, whole buckets. */
+/* Tests the router's part in the global order. It *proposes* a position for each append, from a
+ * clock that needs a majority of the nodes' times, and learns from each bucket's `reached`. A
+ * *close* asks a leader to promise that it stores nothing more up to a position, so it must wait
+ * for the appends that were proposed up to there. Ordered scans and subscriptions concern a whole
+ * bucket.
+ *
+ * The test plays the three remote replicas of one bucket, and the wall clock stands at
+ * WORLD_WALL_NS. world_next_of takes the router's next message, and world_pass lets ms pass. The
+ * last argument of world_submit is a partition, or a close's position. */
 #include "tests/unit/netd/router_world.h"
 #include "tests/unit/run.h"
 
@@ -125,7 +133,8 @@ static unsigned count_unfollowed_buckets(void)
     return count;
 }
 
-/* _i: whether the whole bucket is followed. Older programs must not hear of that otherwise. */
+/* _i says whether the whole bucket is subscribed to. Otherwise FOLLOW_BUCKET must not be sent,
+ * because older versions don't know it. */
 START_TEST(a_whole_bucket_is_followed_at_one_replica)
 {
     const struct msg tail = {.tag = TAG_order_tail};

@@ -1,4 +1,11 @@
-/* What the router does with replicas that are slow, and with more calls than they can take. */
+/* Tests what the router does with slow replicas, and with more calls than they can take. It waits
+ * for a replica that shows signs of life, and asks slow ones last. The *credit* (scans in flight)
+ * and the size of a *frame* (batch of appends) follow the latency. Queued calls are shed with
+ * ERR_BUSY, sooner if clients give up, but an append that may be stored always fails with
+ * ERR_TIMEOUT.
+ *
+ * The test plays the three remote replicas of one bucket. world_next_of takes the router's next
+ * message, and world_pass lets ms pass. Calls expire after 30 s. */
 #include "netd/routing/internal.h"
 #include "tests/unit/netd/router_world.h"
 #include "tests/unit/run.h"
@@ -41,7 +48,7 @@ static void answer_scan(const struct sent *scan, size_t bytes)
     world_flush();
 }
 
-/* `each` is called before every tick. */
+/* Lets time pass in ticks, and calls `each` before every one. */
 static void pass(uint64_t ms, void (*each)(uint32_t node), uint32_t node)
 {
     for (uint64_t passed = 0; passed < ms; passed += TICK_MS) {
@@ -184,7 +191,7 @@ static void submit_many(void)
     world_flush();
 }
 
-/* Returns how many appends the frame had. */
+/* Answers the frame in flight after `ms`, and returns how many appends it had. */
 static unsigned answer_frame_after(uint64_t ms)
 {
     const unsigned count = world.router->routes[0].frame_pending;
@@ -269,7 +276,7 @@ static void keep_in_flight(const struct sent *sent)
 }
 
 static const struct {
-    void (*fates[2])(const struct sent *sent); /* of the copies that are sent */
+    void (*fates[2])(const struct sent *sent); /* what happens to each sent copy */
     enum err told;
 } histories[] = {
     {{NULL}, ERR_BUSY},

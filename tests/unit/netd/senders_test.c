@@ -1,6 +1,7 @@
-/* Threads that send: each client gets its own bytes in their order, whoever sends them, and nobody
- * touches anything once senders_send has returned. Made for ThreadSanitizer, and true without it.
- */
+/* Tests the threads that help netd send to its clients, on real socket pairs, with and without TLS.
+ * Each client gets its own bytes in their order, whichever thread sends them, and no thread touches
+ * anything once senders_send has returned. The tests are meant for ThreadSanitizer, but also hold
+ * without it. */
 
 #include <errno.h>
 #include <openssl/pem.h>
@@ -19,11 +20,11 @@
 #include "tests/unit/run.h"
 
 #define CLIENTS      40u
-#define LEAVES       1u /* this client does */
+#define LEAVES       1u /* the client that disconnects */
 #define TURNS        100u
 #define OUTPUT_MAX   40000u
 #define SOCKET_BYTES 8192
-#define PARTS        4u /* with 4 processors or more */
+#define PARTS        4u /* threads that send, with 4 CPUs or more */
 #define TOGETHER     (4u * PARTS)
 
 static struct tls_server server;
@@ -33,7 +34,7 @@ struct peer {
     int fds[2]; /* the client's end, netd's */
     SSL *client, *served;
     struct buf out;
-    uint64_t made, got; /* bytes */
+    uint64_t made, got; /* bytes produced, and received */
     bool gone;
 };
 
@@ -109,7 +110,7 @@ static struct sending sending_of(struct peer *peer)
     return (struct sending){.fd = peer->fds[1], .tls = peer->served, .bytes = buf_span(&peer->out)};
 }
 
-/* Byte `at` of what this client gets. */
+/* Returns byte `at` of what this client gets. */
 static uint8_t byte_of(unsigned client, uint64_t at)
 {
     return (uint8_t)((at * 2654435761u + client) >> 8);
@@ -123,7 +124,7 @@ static void make_output(struct peer *peer, unsigned client)
         to[i] = byte_of(client, peer->made++);
 }
 
-/* False: there is nothing more now. */
+/* Reads and checks some of a client's bytes. Returns false if there are none now. */
 static bool take_some(struct peer *peer, unsigned client)
 {
     uint8_t bytes[4096];
@@ -138,7 +139,8 @@ static bool take_some(struct peer *peer, unsigned client)
 
 /* --- Bytes --- */
 
-/* One of netd's turns. Returns how many sockets were full. */
+/* Sends all outputs, as one of netd's event-loop iterations does. Returns how many sockets were
+ * full. */
 static unsigned run_turn(struct senders *senders, struct peer *peers)
 {
     struct sending list[CLIENTS];
@@ -205,7 +207,8 @@ END_TEST
 
 /* --- Who sends --- */
 
-/* The first sends of a round wait for each other. */
+/* The first sends of a round wait for each other at a barrier, which proves that they run in
+ * parallel. */
 static struct {
     uv_barrier_t barrier;
     uv_thread_t netd;
@@ -227,7 +230,7 @@ static long meet(BIO *bio, int what, const char *bytes, size_t len, int number, 
     return result;
 }
 
-/* So many outputs, of which the first ones are sent at the same time. */
+/* Sends `count` outputs, of which the first `together` must be sent at the same time. */
 static void send_together(struct senders *senders, unsigned count, unsigned together)
 {
     struct peer peers[TOGETHER];

@@ -1,4 +1,6 @@
-/* Which numbers of nodes and buckets get advice, and what it says. */
+/* Tests the advice (*notes*) that `sierradb cluster status` gives if the number of buckets fits
+ * that of the nodes poorly, or if replicas or leaders are spread unevenly. Each row has a cluster's
+ * numbers and the exact text, which is empty if there is no advice. */
 #include "netd/cluster/size_notes.h"
 
 #include "tests/unit/run.h"

@@ -1,5 +1,7 @@
-/* How netd uses OpenSSL: what one client may cost, that all bytes arrive however they are cut, and
- * which certificates are served. */
+/* Tests netd's TLS for clients against a real OpenSSL client, on socket pairs: what one client may
+ * cost in time and memory, that all bytes arrive however they are fragmented, and which
+ * certificates are served. Each test starts with a valid key and certificate in a temporary folder.
+ * The server looks for changed files once a second, which tick() simulates. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -104,7 +106,7 @@ static void move_to_client(struct pair *pair)
         BIO_write(SSL_get_rbio(pair->client), bytes, (int)len);
 }
 
-/* Up to so many of the bytes that wait. */
+/* Sends up to `most` of the bytes that the client has written. */
 static void move_to_server(struct pair *pair, size_t most)
 {
     char bytes[65536];
@@ -182,7 +184,7 @@ START_TEST(an_idle_connection_gives_its_buffers_back)
     static SSL *served[PAIRS];
     struct pair pair;
     uint8_t bytes[TLS_RECORD_BYTES] = {0};
-    open_session(&pair); /* what only the first one takes */
+    open_session(&pair); /* the first session makes one-time allocations */
     close_pair(&pair);
     size_t before = mallinfo2().uordblks;
     for (unsigned i = 0; i < PAIRS; i++) {
@@ -251,7 +253,7 @@ END_TEST
 
 /* --- Bytes --- */
 
-/* Whatever sizes the client's writes have, and wherever the network cuts them. */
+/* The client's writes have random sizes, and the network cuts them at random. */
 START_TEST(all_bytes_arrive_however_they_are_cut)
 {
     static uint8_t sent[1 << 20], got[sizeof sent + TLS_RECORD_BYTES];
@@ -268,7 +270,8 @@ START_TEST(all_bytes_arrive_however_they_are_cut)
         move_to_server(&pair, (size_t)rand() % 60000 + 1);
         for (ssize_t n; (n = tls_read(pair.served, got + have, TLS_RECORD_BYTES)) >= 0;) {
             have += (size_t)n;
-            ck_assert_int_eq(SSL_pending(pair.served), 0); /* the poll knows nothing of these */
+            /* a poll wouldn't wake the server for buffered bytes */
+            ck_assert_int_eq(SSL_pending(pair.served), 0);
         }
         ck_assert_int_eq(errno, EAGAIN);
     }
@@ -320,7 +323,8 @@ START_TEST(output_may_move_and_grow)
 }
 END_TEST
 
-/* The server reads as long as a poll would wake it. Returns errno of the last read. */
+/* The client requests a key update, and the server reads as long as a poll would wake it. Returns
+ * the errno of the last read. */
 static int ask_for_new_keys(struct pair *pair)
 {
     uint8_t room[TLS_RECORD_BYTES];
@@ -358,7 +362,8 @@ START_TEST(keys_may_change_while_the_socket_is_full)
         move_to_server(&pair, SIZE_MAX);
         n = tls_read(pair.served, request, sizeof request);
         if (n < 0 && errno == EAGAIN)
-            n = tls_read(pair.served, request, sizeof request); /* it has sent its own update */
+            /* the server has sent its own key update */
+            n = tls_read(pair.served, request, sizeof request);
         ck_assert_int_eq(n, 4);
         move_to_client(&pair);
         while (have < sizeof got &&
@@ -383,7 +388,8 @@ START_TEST(unread_replies_to_key_updates_have_a_bound)
 }
 END_TEST
 
-/* A hello with some bytes changed, or cut off; then a record of a session. Each ends, or waits. */
+/* The server gets a hello, or a record of a session, with some bits flipped. It refuses most, and
+ * never returns data from them. */
 START_TEST(nonsense_is_refused)
 {
     unsigned refused = 0;
@@ -436,7 +442,7 @@ START_TEST(ends)
         move_to_server(&pair, SIZE_MAX);
         shutdown(pair.fds[0], SHUT_WR);
         ck_assert_int_eq(tls_read(pair.served, bytes, sizeof bytes), 0);
-        /* What was asked before is answered, and then the client is told. */
+        /* The server still answers earlier requests, and then tells the client that it closes. */
         ck_assert_int_eq(tls_write(pair.served, "+OK", 3), 3);
         tls_end(pair.served);
         tls_end(pair.served);
@@ -459,12 +465,12 @@ START_TEST(a_pair_that_fits_is_served)
     uint64_t expires_s = server.expires_s;
     tick();
     ck_assert_ptr_eq(server.context, context);
-    EVP_PKEY *key = write_key(key_path, "P-256", 0); /* half a pair */
+    EVP_PKEY *key = write_key(key_path, "P-256", 0); /* a new key without its certificate */
     tick();
     ck_assert_ptr_eq(server.context, context);
     write_cert(cert_path, key, 2 * 86400);
     EVP_PKEY_free(key);
-    tls_server_tick(&server, &config, &quiet, now_ms + 999); /* not yet */
+    tls_server_tick(&server, &config, &quiet, now_ms + 999); /* too early to look again */
     ck_assert_ptr_eq(server.context, context);
     tick();
     ck_assert_uint_ge(server.expires_s, expires_s + 86400);

@@ -1,4 +1,8 @@
-/* What a connection's watches remember, for which transaction, and at what cost. */
+/* Tests a connection's watched streams (WATCH): what they remember, for which transaction, and how
+ * much memory they take. A watch has a stream's `length`, and whether its events are `gone`. A
+ * stream whose WATCH failed is *missed*, and is remembered approximately, with false positives
+ * only. After a failed EXEC, the watches stay for a repeat of the same commands. `arrivals` counts
+ * the memory of all clients. */
 
 #include <stdio.h>
 
@@ -27,7 +31,7 @@ static void watch(const struct uuid *of, const char *name, uint64_t length, bool
                 &(struct watched){*of, span_str(name), length, gone}, 7);
 }
 
-/* MULTI, and one command with these two arguments. */
+/* Sends MULTI, and queues one command with these two arguments. */
 static void queue(const char *first, const char *second)
 {
     const struct resp_arg args[] = {

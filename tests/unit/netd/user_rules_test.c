@@ -1,4 +1,5 @@
-/* What each rule of a user's line does, and the limits of a users file, at their boundaries. */
+/* Tests the parser of the users file, which has Redis's ACL syntax: what each rule of a user's line
+ * does, which lines are refused and why, and each limit at its boundary. */
 #include <stdio.h>
 
 #include "netd/commands/command.h"
@@ -7,7 +8,8 @@
 
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 
-/* The line that ACL LIST shows for the first user, or the error, contains `part`. */
+/* Parses a users file, and asserts that `part` is in the line that ACL LIST shows for its first
+ * user, or in the error. */
 static void expect(const char *text, bool is_valid, const char *part)
 {
     struct buf said = {0};

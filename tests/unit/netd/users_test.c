@@ -1,6 +1,9 @@
-/* Users from the text of their file: rights, passwords, what a change takes away; and which
- * refusals are logged. The rights themselves are compared with redis-server's in
- * tests/wire/security/test_users.py. */
+/* Tests the users file, which has Redis's ACL syntax: permissions, passwords, errors and warnings,
+ * and which changes end a connection. The last test covers the rate limit on logged refusals. The
+ * permissions themselves are compared with redis-server's in tests/wire/security/test_users.py.
+ *
+ * An *act* is a command or a subcommand. A login's `mark` identifies the password that it has used.
+ * Unless the file has the user `default`, it is added with the password "common". */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -177,7 +180,7 @@ START_TEST(rules_of_redis_that_have_an_effect)
 }
 END_TEST
 
-/* With a 0 at its end; valid until the next call of parse. */
+/* Returns the file's warnings as a string, which is valid until the next call of parse. */
 static const char *warnings_of(const char *text)
 {
     struct users *users = parse(text);
@@ -250,7 +253,8 @@ START_TEST(a_pattern_of_their_own)
     ck_assert(user_may_pattern(a, span_str("order-?"), KEY_READ));
     ck_assert(!user_may_pattern(a, span_str("order-?"), KEY_WRITE));
     ck_assert(!user_may_pattern(a, span_str("log-*"), KEY_READ));
-    /* What matches less is no pattern of theirs all the same: nobody has to work out what it is. */
+    /* A narrower pattern doesn't count as the user's own, so nobody has to work out whether one
+     * pattern includes another. */
     ck_assert(!user_may_pattern(a, span_str("cart-1*"), KEY_READ));
     ck_assert(!user_may_pattern(a, span_str("*"), KEY_READ));
     ck_assert(user_may_pattern(find(users, "b"), span_str("anything*"), KEY_READ));
@@ -279,8 +283,7 @@ START_TEST(passwords)
 }
 END_TEST
 
-/* What a connection of `before` with the password x keeps when the line is changed to `now`. */
-/* It reaches the log. */
+/* Errors reach the log. */
 START_TEST(an_error_never_shows_a_password)
 {
     static const char *const lines[] = {"user a on S3cret", "user a on +S3cret",
@@ -295,6 +298,8 @@ START_TEST(an_error_never_shows_a_password)
 }
 END_TEST
 
+/* A connection has logged in under the line `before`, with the password x. `keeps` says whether it
+ * stays when the line is changed to `now`. */
 START_TEST(a_connection_ends_only_if_something_is_lost)
 {
     static const struct {
@@ -330,7 +335,7 @@ START_TEST(a_connection_ends_only_if_something_is_lost)
 }
 END_TEST
 
-/* What ACL LIST shows of a user is taken again, and means the same. */
+/* Asserts that the line that ACL LIST shows for a user can be parsed, and means the same. */
 static void expect_same_when_printed(const struct user *user)
 {
     struct buf printed = {0}, why = {0};
@@ -343,7 +348,7 @@ static void expect_same_when_printed(const struct user *user)
     buf_release(&why);
 }
 
-/* A text of words and pieces of words: whatever it is, it is taken or refused with a reason. */
+/* A random text of words and pieces of words must be accepted, or refused with a reason. */
 START_TEST(any_text_is_taken_or_refused)
 {
     static const char *const pieces[] = {
@@ -391,7 +396,7 @@ START_TEST(any_text_is_taken_or_refused)
         for (unsigned left = (unsigned)rand_r(&seed) % 12; left > 0; left--)
             buf_printf(&text, "%s",
                        pieces[(unsigned)rand_r(&seed) % (sizeof pieces / sizeof pieces[0])]);
-        /* Exactly as long as its memory: a sanitizer sees a step too far. */
+        /* The copy is exactly as long as the text, so that a sanitizer sees any read beyond it. */
         uint8_t *copy = malloc(text.len);
         ck_assert_ptr_nonnull(copy);
         memcpy(copy, text.ptr, text.len);
@@ -399,7 +404,7 @@ START_TEST(any_text_is_taken_or_refused)
         free(copy);
         ck_assert_int_eq(users == NULL, why.len > 0);
         for (uint32_t i = 0; users != NULL && i < users->count; i++)
-            if (users->list[i]->password_count == 0) { /* they aren't shown */
+            if (users->list[i]->password_count == 0) { /* passwords aren't shown */
                 expect_same_when_printed(users->list[i]);
                 taken++;
             }

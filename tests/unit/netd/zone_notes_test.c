@@ -1,9 +1,11 @@
-/* What `cluster status` says of zones, for one bucket. */
+/* Tests the advice (*notes*) that `sierradb cluster status` gives on zones, for one bucket: which
+ * nodes keep zones from counting, and the loss of which zone would cost the quorum. */
 #include "netd/cluster/zone_notes.h"
 #include "tests/unit/run.h"
 
-/* zones: a letter for each node, '.' for none. copies: 'v' a voter, 'l' a learner, 'g' a voter that
- * goes. */
+/* `zones` has a letter for each node, or '.' for none. `copies` has each node's replica: 'v' a
+ * voter, 'l' a learner, 'g' a voter that is being removed, '.' none. `wait` is why this node can't
+ * announce its zone yet. Each of the expected `notes` ends with '|'. */
 static const struct {
     const char *zones, *copies, *leader_zone, *wait, *notes;
 } cases[] = {

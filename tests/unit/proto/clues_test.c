@@ -1,5 +1,9 @@
-/* The index over filters never keeps an event from a filter that it passes, and spares the others.
- */
+/* Tests the filter index, which lets a new event be compared only with the readers' filters that
+ * may want it. A *clue* is something without which no event passes a filter: a tag, an event type
+ * (*name*), a literal part of a pattern, a key or a partition. A filter moves on to its next clue
+ * when one proves common. The index must never keep an event from a filter that it passes, and
+ * `compared` counts the filters that it had to try. clues_look shows it event i of a batch, and
+ * clues_allow tells whether a filter may want that event. */
 #include "proto/clues.h"
 
 #include <stdio.h>
@@ -21,7 +25,7 @@ static void add_word(struct buf *list, bool is_name, const char *text)
                          &(struct rec_filter_word){.is_name = is_name, .text = span_str(text)});
 }
 
-/* An item of a name, of tags, or of both. */
+/* Adds a query item that has a name, tags, or both. */
 static void add_item(struct buf *list, struct prng *prng)
 {
     static const char *const tags[] = {"", "a", "b", "b,a", "c"};
@@ -124,7 +128,7 @@ START_TEST(only_the_filter_that_is_meant_is_tried)
         enter(&clues, &all[i], &list);
     }
     clues_begin(&clues);
-    look(&clues, 0, "cart-none", ""); /* a prefix that all have is given up */
+    look(&clues, 0, "cart-none", ""); /* the filters give up a prefix that all share */
     clues.compared = 0;
     look(&clues, 0, "cart-00742-x", "");
     ck_assert_uint_eq(clues.compared, 1);

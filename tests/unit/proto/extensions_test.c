@@ -1,5 +1,6 @@
-/* A list of extensions gives back what was added, and other bytes are never read beyond their end.
- */
+/* Tests the encoding of an event's extensions, a list of tagged optional fields. A list gives back
+ * what was added, and truncated or changed bytes are never read beyond their end. A schedule is
+ * *content*, while outcomes and retention changes are *bookkeeping*, and no list may have both. */
 #include "proto/extensions.h"
 
 #include <stdlib.h>
@@ -29,7 +30,8 @@ START_TEST(what_is_added_is_found)
               uuid_equal(&changed.partition_key, &change.partition_key));
     ck_assert(!extensions_have_schedule(buf_span(&bookkeeping)));
 
-    /* An erasure couldn't take the one and leave the other. */
+    /* A mixed list is invalid, because an erasure couldn't remove the content and leave the
+     * rest. */
     buf_append_span(&content, buf_span(&bookkeeping));
     ck_assert(!extensions_are_valid(buf_span(&content)));
     buf_release(&content);

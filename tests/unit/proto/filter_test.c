@@ -1,4 +1,7 @@
-/* Filters: what passes, what is refused of a list that another process sent, and what they cost. */
+/* Tests event filters: what passes, which packed filters from another process are refused, and what
+ * they cost. A filter is a list of *words*. An event must match one of its stream patterns and one
+ * of its names (event types), where it has any. A query also has a partition key or *items*, and an
+ * event must then match one item: one of its names, and all of its tags. */
 #include "proto/filter.h"
 
 #include <stdio.h>
@@ -15,7 +18,7 @@ static void add(struct buf *list, bool is_name, const char *text)
                          &(struct rec_filter_word){.is_name = is_name, .text = span_str(text)});
 }
 
-/* The list isn't needed any more when the filter is there. */
+/* Makes the filter, and overwrites the list to show that the filter doesn't refer to it. */
 static struct filter *make(struct buf *list)
 {
     struct filter *filter;
@@ -47,7 +50,7 @@ START_TEST(any_pattern_and_any_name)
     ck_assert_uint_eq(filter->name_count, 2);
     ck_assert(span_equal(filter_names(filter)[0], span_str("Paid")));
 
-    /* As it travels it is the same. */
+    /* The packed form, which is sent to other processes, gives the same filter. */
     struct filter *copy;
     ck_assert_int_eq(filter_new(filter->packed, &copy), ERR_OK);
     filter_free(filter);
@@ -98,7 +101,7 @@ START_TEST(what_is_refused)
 }
 END_TEST
 
-/* Of few different characters, so that texts often begin with each other. */
+/* Draws a text of few different characters, so that texts often begin with each other. */
 static void draw(struct prng *prng, const char *characters, char text[static 8])
 {
     const uint64_t len = prng_below(prng, 7);
@@ -134,7 +137,7 @@ START_TEST(all_patterns_at_once_are_as_each_in_turn)
 }
 END_TEST
 
-/* Who asks for much in each event gets shorter chunks. */
+/* The cost matters because a scan with an expensive filter gets shorter chunks. */
 START_TEST(the_cost_grows_with_patterns_and_names)
 {
     struct buf list = {0};

@@ -1,5 +1,7 @@
-/* Gaps never cover an event that their filter wants, a quiet filter's gap keeps up with the log,
- * and the memory is bounded. */
+/* Tests *gaps*: the remembered ranges of a log in which a filter has found nothing, which later
+ * scans skip. A gap at the end of a log is *open*, and grows with each new event until one passes.
+ * Gaps must never cover an event that their filter wants, a quiet filter's gap keeps up with the
+ * log, and the memory is bounded. Each filter here wants one event type. */
 #include "proto/gaps.h"
 
 #include <stdio.h>
@@ -14,7 +16,7 @@
 
 static const char *const names[NAMES] = {"a", "b", "c", "d", "e", "f"};
 
-/* Index PARTITIONS is the order of all events. */
+/* The model has a log of event types for each partition. Index PARTITIONS is the global order. */
 struct world {
     struct gaps gaps;
     struct filter *filters[NAMES];
@@ -51,7 +53,8 @@ static void append(struct world *world, uint32_t partition, uint8_t name)
     world->log[PARTITIONS][world->end[PARTITIONS]++] = name;
 }
 
-/* As a reader does, up to the first event. Returns how many events it has skipped. */
+/* Scans as a reader does: skips a gap, reads up to `count` events or to the first match, and adds
+ * the new gap. Returns how many events it has skipped. */
 static uint64_t scan(struct world *world, uint32_t log, uint8_t name, uint64_t from, uint64_t count)
 {
     const struct gap_reader reader = {.filters = {world->filters[name]}};

@@ -1,4 +1,6 @@
-/* What keys name, and that each has one text. */
+/* Tests the parsing of keys in Redis's commands. A key names a stream, a partition ($partition-N),
+ * or events of all partitions: $all, a category of streams ($ce-) or an event type ($et-). Each key
+ * prints as one canonical text, and the last three kinds translate into filters. */
 #include "proto/key.h"
 
 #include "proto/filter.h"

@@ -1,4 +1,9 @@
-/* Any tree of restores, against a model that knows which store has written each event. */
+/* Tests a store's *lineage*, the list of *histories* to which each restore adds one. A reader's
+ * checkpoint names a position and a history, and lineage_shared tells up to which position this
+ * store has the same events. It must never claim too much, and must accept a checkpoint whose
+ * events are all there. The first test checks that for random trees of restores, against a model
+ * that knows which store has written each event. The others cover a backup that lacks the
+ * checkpoint's history. */
 #include "proto/lineage.h"
 
 #include "common/generation.h"
@@ -8,7 +13,7 @@
 #define STORES    8U
 #define POSITIONS 12U
 
-/* Its clock is so wrong that it uses the positions of lost events again. */
+/* A store of the model. Its clock is so wrong that it uses the positions of lost events again. */
 struct store {
     struct buf lineage;
     uint64_t writers[POSITIONS + 1];

@@ -1,5 +1,11 @@
-/* What a shelf answers is what a bucket would have answered, and nobody reads half an event while
- * it is written over. */
+/* Tests the *shelf*, the shared-memory read cache that a bucket writes and netd reads without
+ * locks. It has a ring of the newest events of the streams that it *shows*. A read may miss, but a
+ * hit must be what the bucket would have answered, also while the ring is overwritten or its limit
+ * changes.
+ *
+ * The test plays both sides. The *watermark* is the partition's next committed sequence, and the
+ * *level* is the time until which the replica counts as in sync. The third argument of a read is
+ * the current time. */
 #include "proto/shelf.h"
 
 #include <pthread.h>
@@ -12,7 +18,7 @@
 #include "tests/unit/run.h"
 
 #define STREAMS        40u
-#define BUDGET         (168u << 10) /* a ring of 160 KiB: it is written over all the time */
+#define BUDGET         (168u << 10) /* a ring of 160 KiB, which is overwritten all the time */
 #define PAGE           4096u
 #define TEXT_MAX       900u
 #define THREAD_WRITES  300000u
@@ -78,7 +84,8 @@ static void commit(const struct rec_stored_event *last)
     shelf_set_watermark(&shelf, 0, watermark);
 }
 
-/* Stores the next event as a bucket does: streams that were read to their end are shown. */
+/* Stores the next event as a bucket does. A stream enters the cache only if it was read to its
+ * end. */
 static void store(unsigned stream, uint64_t version, bool is_read)
 {
     char text[TEXT_MAX];
@@ -90,7 +97,7 @@ static void store(unsigned stream, uint64_t version, bool is_read)
     commit(&event);
 }
 
-/* As a commit does. first: the versions below it are trimmed with this event. */
+/* Adds an event as a commit does. The versions below `first` are trimmed with it. */
 static void append(unsigned stream, uint64_t version, uint64_t first)
 {
     char text[TEXT_MAX];
@@ -103,7 +110,7 @@ static void append(unsigned stream, uint64_t version, uint64_t first)
     commit(&event);
 }
 
-/* As the system does with what it is given back. */
+/* Zeroes the unused pages, as the system does with memory that it is given back. */
 static void return_memory(void)
 {
     for (struct span unused; (unused = shelf_take_unused(&shelf, PAGE)).len > 0;) {
@@ -120,7 +127,7 @@ static void change_limit(struct prng *prng)
     return_memory();
 }
 
-/* Events as wanted, and the numbers that say how to go on. */
+/* Asserts that the reply has the wanted events, and the numbers that say how to go on. */
 static void check_reply(const struct msg_scan_stream_req *req, const struct msg_events_reply *reply,
                         unsigned stream, uint64_t last)
 {
@@ -198,11 +205,11 @@ START_TEST(it_answers_only_what_it_may)
     ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
     req.need = 4;
     ck_assert(shelf_scan(&shelf, &req, 5, &events, &reply));
-    req.partition_key = keys[4]; /* the bucket has the right words for it */
+    req.partition_key = keys[4]; /* a wrong key is left to the bucket's error */
     ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
     req.partition_key = keys[3];
 
-    /* One replica of several: as long as it is level, and never for strong reads. */
+    /* One replica of several answers only while it is in sync, and never a strong read. */
     req.mode = READ_STRONG;
     ck_assert(shelf_scan(&shelf, &req, 5, &events, &reply));
     shelf_set_level(&shelf, 100);
@@ -212,7 +219,7 @@ START_TEST(it_answers_only_what_it_may)
     ck_assert(!shelf_scan(&shelf, &req, 100, &events, &reply));
     shelf_set_level(&shelf, UINT64_MAX);
 
-    /* A new process of the bucket. */
+    /* A new process of the bucket starts. */
     shelf_clear(&shelf);
     shelf_set_level(&shelf, UINT64_MAX);
     ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));

@@ -1,4 +1,7 @@
-/* A node fits its limit of open files, and the memory of its machine or cgroup. */
+/* Tests how a node fits its resource limits (its *allowance*). Too low a limit of open files is
+ * refused. Caches that the operator hasn't set are scaled to the memory at the start. The block
+ * cache then follows the free memory, between an *assured* size and its capacity. The last test
+ * reads the memory limits from a fake tree of cgroup files, in versions 1 and 2. */
 #include "supervisor/node/allowance.h"
 
 #include <stdio.h>
@@ -21,7 +24,7 @@ static bool says(struct buf *text, const char *words)
     return text->len > 0 && memmem(text->ptr, text->len, words, strlen(words)) != NULL;
 }
 
-/* key NULL: all is as by default. */
+/* Makes a configuration with this one setting, or with none if `key` is NULL. */
 static void configure(struct config *config, const char *key, const char *value)
 {
     struct buf error = {0};
@@ -87,11 +90,13 @@ START_TEST(an_index_cache_that_is_set_leaves_the_addition_to_the_other)
 }
 END_TEST
 
-/* Three nodes on 8 GiB, whose caches would take 4.5 GiB. Each acts on what it saw a step ago. */
+/* Three nodes share 8 GiB, and their caches would take 4.5 GiB. Each acts on what it saw a step
+ * ago. */
 START_TEST(caches_leave_the_machine_its_reserve)
 {
     static const struct {
-        uint64_t others_mib, least_mib, most_mib; /* the latter: of each cache in the end */
+        /* other programs' memory, and the range of each cache in the end */
+        uint64_t others_mib, least_mib, most_mib;
     } phases[] = {{1000, 1536, 1536}, {4000, 830, 940}, {7500, 128, 128}, {500, 1536, 1536}};
     const struct cache_range range = {.assured_bytes = 128 * MIB, .most_bytes = 1536 * MIB};
     uint64_t used = 0;

@@ -1,5 +1,7 @@
-/* Where a position cuts a log that has several segments, events without positions, and dead
- * entries. */
+/* Tests the search for the entry at which a position in the global order cuts a log, as backups and
+ * restores need it. The cut lies after the last transaction that begins at or below the position.
+ * The log has several segments, truncated (dead) entries, and events without positions before entry
+ * RUN_FIRST_STAMPED. run->positions and run->segments say where each entry lies in the files. */
 #include "bucketd/readonly/cut_point.h"
 #include "tests/unit/bucketd/wal_support.h"
 

@@ -1,11 +1,15 @@
-/* When `sierradb deletions` says that content is gone. */
+/* Tests the rows of `sierradb deletions`, which are made from the records in `$deletions`. Erased
+ * content is shown as gone only when every replica of its bucket reports an `erased_idx` that
+ * reaches the erasure's log entry. A row also shows a command that repeats the deletion, and
+ * deletes no more. A *receipt* is the number by which an erasure is compared with that progress. */
 #include "proto/deletion.h"
 #include "proto/receipts.h"
 #include "supervisor/client/deletion_row.h"
 #include "supervisor/operator/repeat.h"
 #include "tests/unit/run.h"
 
-/* An erasure in entry 812 of bucket 1. Node 0 has carried it out; these are of node 1. */
+/* The erasure is entry 812 of bucket 1, and node 0 has carried it out. A row has node 1's
+ * report. */
 static const struct {
     struct rec_report_node node;
     struct rec_report_replica replica;
@@ -55,7 +59,7 @@ START_TEST(every_copy_counts)
 }
 END_TEST
 
-/* A division has moved the erasure with the receipt 403 to the idx 92, or up to 500. */
+/* A division of the log has moved the erasure with the receipt 403 to the idx 92, or up to 500. */
 START_TEST(a_divided_log_confirms_old_receipts_only_with_its_last_mark)
 {
     const uint64_t marked = _i == 0 ? 92 : 500;

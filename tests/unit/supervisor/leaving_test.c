@@ -1,10 +1,13 @@
-/* When `sierradb cluster remove` says that a node holds nothing any more. */
+/* Tests when `sierradb cluster remove` says that a node holds no replica any more, from successive
+ * reports on the cluster. A live node is empty once it is known to have none. An unreachable one
+ * must also stay so for LEAVING_AWAY_MS, with all replicas known and none moving. `unheard` is 1 +
+ * a node whose replicas are still unknown after that time. */
 #include "supervisor/operator/leaving.h"
 #include "tests/unit/run.h"
 
 #define GOES 2U
 
-/* What a report says of node GOES, and of one copy. */
+/* A report's facts about node GOES, and about one replica. */
 struct told {
     struct rec_report_node node;
     struct rec_report_replica copy;
@@ -17,7 +20,7 @@ static void look(struct leaving *leaving, struct told told, uint64_t now_ms)
     struct buf replicas = {0};
     told.node.node = GOES;
     told.node.removed = 1;
-    if (told.node.alive || told.copy.node == GOES) /* else it isn't shown */
+    if (told.node.alive || told.copy.node == GOES) /* otherwise the report omits the node */
         rec_pack_report_node(&nodes, &told.node);
     rec_pack_report_replica(&replicas, &told.copy);
     leaving_look(leaving,
@@ -38,7 +41,7 @@ static const struct {
     {{{.alive = true}, {.known = false}, true}, true, true, 0},
     {{{.alive = true}, {.node = GOES, .change = COPY_GOES}, false}, false, false, 0},
     {{{.alive = true}, {.node = GOES, .change = COPY_STAYS}, false}, false, false, 0},
-    /* Its session has begun, and its gossip is on the way. */
+    /* The node's session has begun, and its gossip is on the way. */
     {{{.alive = true, .holds_unknown = 1}, {.known = true}, false}, false, false, 0},
     {{{.alive = false}, {.known = true}, false}, false, true, 0},
     {{{.alive = false}, {.node = GOES, .known = true, .change = COPY_GOES}, false},

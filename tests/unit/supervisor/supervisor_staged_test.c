@@ -1,4 +1,10 @@
-/* The supervisor's decisions: the staged replicas of a split. The store has four buckets. */
+/* Tests how the supervisor's core treats a *staged* replica: the process that builds a new bucket
+ * during a split, beside the buckets in service. It is linked to netd under a *slot* above the
+ * store's four buckets, is restarted like any child, and doesn't count for the node's readiness.
+ *
+ * The test plays the child processes, by their index: 0 is netd, and the next are the node's
+ * buckets. all_up() starts those. linked, ready and ended report a child's steps, take() returns a
+ * message to it, and `starts` and `kills` count what the supervisor `s` has done. */
 #include "tests/unit/run.h"
 #include "tests/unit/supervisor/supervisor_support.h"
 

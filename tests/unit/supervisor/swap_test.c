@@ -1,5 +1,12 @@
-/* A split in a real data directory: what meta.json keeps of it, and the swap with a crash before
- * each of its system calls. */
+/* Tests a split in a real data directory: what meta.json keeps of its plan, and the swap with a
+ * crash before each of its system calls. The split turns two buckets (*parents*) into four
+ * (*children*), which are *staged* in next/. The *switch* records the new count and generation in
+ * meta.json. The *swap* then moves the parents to previous/, and the children to buckets/; a start
+ * completes it after any crash. A *hello* from another node tells of a switch without the whole
+ * plan.
+ *
+ * This program replaces rename, mkdir and fsync, to make them fail. start(count, settings) opens
+ * the directory again, with that bucket.count configured. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -31,7 +38,8 @@ static char root[64];
 static struct config config;
 static struct meta *meta;
 static struct buf error;
-/* So many more changes of the directory succeed. A failed one leaves the same state as a crash. */
+/* The number of further changes of the directory that succeed. A failed one leaves the same state
+ * as a crash. */
 static unsigned changes_left = UINT32_MAX;
 
 BEFORE_SANITIZER static bool may_change(void)
@@ -268,7 +276,7 @@ START_TEST(a_single_node_expects_every_child)
 }
 END_TEST
 
-/* True: the switch and the swap were both completed within so many changes. */
+/* Returns whether the switch and the swap were both completed within so many changes. */
 static bool swap_until_crash(unsigned changes)
 {
     const struct msg_split_plan plan = plan_of(SPLIT_SWITCHED, NEXT);
@@ -281,7 +289,7 @@ static bool swap_until_crash(unsigned changes)
     return is_done;
 }
 
-/* A reader is refused, or finds exactly the buckets that meta.json describes. */
+/* Asserts that a reader is refused, or finds exactly the buckets that meta.json describes. */
 static void check_reader(bool has_parents, enum staged staged)
 {
     if (swap_check_complete(meta, &error) == ERR_AGAIN)

@@ -1,5 +1,6 @@
-/* Lookup tables whose checksums are right and whose entries are wrong: `verify` notices each one,
- * and a bucket survives it. */
+/* Tests lookup tables (which map the hashes of event ids to segments) whose checksums are right and
+ * whose entries are wrong. `sierradb verify` must notice each such edit, and a bucket must survive
+ * it. */
 #include "bucketd/core/bucket_internal.h"
 #include "supervisor/files/table_files.h"
 #include "tests/unit/bucketd/deletion_run.h"
@@ -63,7 +64,7 @@ START_TEST(verify_notices_wrong_entries)
     memcpy(bytes, &page, sizeof page);
     ck_assert_uint_eq(verify(run), 1);
 
-    /* A merge sees all that is wrong within the file. */
+    /* The next merge finds, and so repairs, the edits that make the file contradict itself. */
     fill(run, 5);
     ck_assert_uint_eq(verify(run), _i == OTHER_HASH || _i == OTHER_SEGMENT);
     bucket_run_free(run);

@@ -1,5 +1,8 @@
-/* Cuts through a transaction over several keys, and the division of its prepare. The commit key
- * lies in the same bucket as the two prepared ones. */
+/* Tests a restore whose cut falls inside a two-phase commit. The restore must add the missing
+ * *parts* (the prepared keys' events) from the backup if the commit event lies before the cut, and
+ * otherwise abort. The log is built entry by entry: a prepare, the commit, an unrelated event, two
+ * parts, of which the second is erased, and the settlement. The commit key lies in the same bucket
+ * as the two prepared ones. The last test divides a prepare among the buckets of a split. */
 #include "supervisor/backup/unsettled.h"
 
 #include "bucketd/core/split/share_prepare.h"
@@ -42,6 +45,7 @@ static void add_event(struct rewrite *rewrite, uint64_t idx)
     ck_assert_int_eq(rewrite_add_records(rewrite, span_of(bytes, len)), ERR_OK);
 }
 
+/* Writes the log's entries up to last_idx as a sealed segment. */
 static struct unsettled_log log_up_to(struct mem_disk *mem, uint64_t last_idx)
 {
     uint64_t next_seq[PARTITIONS] = {0};
@@ -67,7 +71,7 @@ static struct unsettled_log log_up_to(struct mem_disk *mem, uint64_t last_idx)
     return (struct unsettled_log){&mem->disk, &config, 1};
 }
 
-/* The added segment has the events from this idx on, and ends with the outcome. */
+/* Asserts that the added segment has the events from this idx on, and ends with the outcome. */
 static void expect_added(const struct unsettled_log *log, uint64_t idx, bool committed)
 {
     struct entries entries;

@@ -1,4 +1,7 @@
-/* Which positions `sierradb verify` accepts in a log. */
+/* Tests which positions (numbers in the global order) `sierradb verify` accepts in a log. They must
+ * ascend, and lie in the bucket's *lane*, its share of each *tick* of 4,096 numbers. They must also
+ * exceed the *bounds* of earlier terms: entries that record how far a leader may have promised to
+ * store nothing more. Once a log has positions, every event needs one. */
 #include "supervisor/files/verify_positions.h"
 #include "tests/unit/run.h"
 
@@ -8,10 +11,10 @@
 #define LATER (FIRST + POSITION_TICK)
 
 struct step {
-    uint64_t term, bound, position; /* a BOUND, or else an event */
+    uint64_t term, bound, position; /* a BOUND entry if `bound` isn't 0, or else an event */
 };
 
-/* Only the last step may be wrong. */
+/* Only the last step may be wrong. `wrong` is a part of the expected complaint. */
 static const struct {
     struct step steps[4];
     const char *wrong;
