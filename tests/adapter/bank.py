@@ -1,4 +1,8 @@
-"""The applications of the tests."""
+"""Defines two applications of Python's `eventsourcing` library, with which the tests exercise SierraDB's adapter for
+it.
+
+Bank stores accounts. Receipts follows Bank, and notes each deposit in a single ledger, so an event that is processed
+twice or never shows in the ledger's amounts."""
 
 from uuid import NAMESPACE_URL, uuid5
 

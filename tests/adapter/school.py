@@ -1,4 +1,7 @@
-"""The DCB application of the tests."""
+"""Defines the application with which the adapter's tests exercise dynamic consistency boundaries (DCB).
+
+In a DCB application of Python's `eventsourcing` library, a decision reads the events that match some tags, and its save
+fails if another match was stored since. Here students join a course that has PLACES places."""
 
 import sys
 

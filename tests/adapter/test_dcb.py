@@ -1,4 +1,8 @@
-"""What the library's DCB cases leave out: contention, odd tags, lost replies, erasure and projections."""
+"""Tests the adapter's recorder for dynamic consistency boundaries (DCB) where the `eventsourcing` library's own cases
+end: contention, odd tags, lost replies, limits, erasure and projections.
+
+A DCB append may have a condition: that no event after a position matches a query of types and tags. Each test is a new
+tenant, whose positions count from 1. `proxy` records commands and can lose replies."""
 
 import os
 import random
@@ -91,7 +95,7 @@ def test_a_condition_needs_no_lookup_after_a_read(proxy):
 
 
 def test_an_append_whose_reply_is_lost_is_stored_once(dcb_env, proxy):
-    """By then its own events match its condition, and so does another writer's."""
+    """At the retry, the append's own events match its condition, and so does another writer's."""
     recorder, other = School().recorder, School(dcb_env).recorder
     proxy.lose_reply_to = "EXEC"
     proxy.before_break = lambda: other.append([tagged("name:ann")])

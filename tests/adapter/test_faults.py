@@ -1,4 +1,7 @@
-"""Applications go on, and lose or repeat nothing, while their processes and the store's nodes are killed."""
+"""Tests that applications of the `eventsourcing` library, stored through the adapter, go on and lose or repeat nothing
+while their processes and the store's nodes are killed. A follower is a process that runs Receipts (bank.py), which
+notes each of Bank's deposits in a ledger. Each deposit's amount is the account's version, so the ledger must count
+up."""
 
 import os
 import random
@@ -34,7 +37,7 @@ def test_an_application_and_its_subscription_outlive_a_restart(own_store):
 
 
 def start_follower(env):
-    """Returns once it has processed a notification."""
+    """Starts a follower, and returns it once it has processed a notification."""
     follower = subprocess.Popen([sys.executable, "-c", "import bank; bank.follow()"], env={**os.environ, **env},
                                 cwd=os.path.dirname(__file__), stdout=subprocess.PIPE)
     if not (select.select([follower.stdout], [], [], DEADLINE_S)[0] and follower.stdout.readline()):

@@ -1,4 +1,6 @@
-"""The library's own test cases for a persistence module, unchanged."""
+"""Runs the `eventsourcing` library's own test cases for a persistence module, unchanged, on SierraDB's adapter. Each
+class inherits the cases, and only says how to make the object under test. Each test is a new tenant of a shared
+store."""
 
 import os
 
@@ -96,7 +98,7 @@ class TestExampleApplication(application.ExampleApplicationTestCase):
 
 
 class TestApplication(application.ApplicationTestCase):
-    # Each starts 100 threads.
+    # Each of these cases starts 100 threads.
     test_check_aggregate_fastforwarding_blocking = slow(
         application.ApplicationTestCase.test_check_aggregate_fastforwarding_blocking)
     test_check_aggregate_fastforwarding_nonblocking = slow(

@@ -1,4 +1,6 @@
-"""The package installs with pip into a new environment, and works there without the checkout."""
+"""Tests that the Python packages, the `eventsourcing` adapter and the client library, install with pip into a new
+environment, and work there without the checkout. The sources are a wheel, a source package, a git URL, and the commands
+that the READMEs print."""
 
 import os
 import re
@@ -61,7 +63,8 @@ def source_package(folder):
 
 
 def git_url(folder):
-    """A repository of its own, so that uncommitted changes are tested too. With the oldest redis-py that is allowed."""
+    """Returns pip's arguments for a new git repository, which has uncommitted changes too, and the oldest redis-py that
+    is allowed."""
     repository = folder / "repository"
     for folder in "adapters/python", "clients/python":
         shutil.copytree(f"{ROOT}/{folder}", repository / folder, True, shutil.ignore_patterns("__pycache__"))
@@ -107,7 +110,7 @@ def test_the_printed_installation_works_with_the_system_s_python(store, tmp_path
 
 @pytest.mark.parametrize("version", ["5.3.0", "6.4.0"])
 def test_the_client_library_passes_with_older_redis_py(tmp_path, version):
-    """Their connections differ from the newest. That is without hiredis, which the other tests have."""
+    """The connections of these versions differ from the newest. This run also lacks hiredis, which the others have."""
     run(tmp_path, sys.executable, "-m", "pip", "install", "--quiet", "--target", ".", f"redis=={version}")
     (tmp_path / "hiredis.py").write_text("raise ImportError")
     variables = os.environ | {"PYTHONPATH": f"{tmp_path}:{os.environ['PYTHONPATH']}"}

@@ -1,4 +1,5 @@
-"""An application moves in from another store: its followers miss nothing and repeat nothing."""
+"""Tests the migration program of docs/guides/moving.md, which copies applications of the `eventsourcing` library from
+SQLite to SierraDB. Receipts, which follows Bank's deposits, must miss none and repeat none across the move."""
 
 import re
 from pathlib import Path

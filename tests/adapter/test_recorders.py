@@ -1,4 +1,9 @@
-"""What the library's cases leave out: ranges, erasure, odd names, lost replies and mistakes in the settings."""
+"""Tests the adapter's recorders, through which the `eventsourcing` library stores in SierraDB, where the library's own
+cases end: ranges, erasure, odd names, lost replies and mistakes in the settings.
+
+Each test is a new tenant of a shared store, with a user who may touch only its applications' streams. The user with the
+suffix "-told" may also read of erasures. The store keeps one event in streams named snapshot-trimmed*. `store.admin`
+runs a command with all permissions, and `proxy` records commands and can lose replies."""
 
 import itertools
 import os

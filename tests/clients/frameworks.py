@@ -1,5 +1,6 @@
-"""Frameworks for Redis Streams, as PyPI has them: two workers share 200 messages, and each is handled once. Then a
-worker dies with 5 messages, and another one takes them over by the framework's own means.
+"""Tests that unmodified frameworks for Redis Streams, from PyPI, work with SierraDB's consumer groups. Two workers
+share 200 messages, and each must be handled once. Then a worker dies with 5 messages, and another one takes them over
+by the framework's own means.
 
     FRAMEWORK=NAME frameworks.py PORT STREAM"""
 
@@ -31,7 +32,8 @@ class Tally:
         self.workers: set[str] = set()
 
     def note(self, worker: str, number: int) -> None:
-        """A worker's first message takes until all have one: so none of them does it all alone."""
+        """Records a message. Each worker's first one waits until all workers have one, so that none does all the
+        work."""
         if worker not in self.workers:
             self.workers.add(worker)
             self.first_messages.wait()
@@ -105,8 +107,9 @@ class Walrus:
 
 
 class StreamQueue:
-    """Its connections belong to one event loop, and are shared by all clients with the same address. So does its lock,
-    which all clients of one class share. Each worker has a loop of its own here: so also an address and a class."""
+    """Drives redis-stream-queue, whose connections belong to one event loop, and are shared by all clients with the
+    same address. So does its lock, which all clients of one class share. Each worker has a loop of its own here, so it
+    also gets an address and a class of its own."""
 
     def __init__(self) -> None:
         import redis_stream_queue

@@ -1,5 +1,7 @@
-"""The program of docs/guides/go.md, as printed but for the port, while messages are lost and others change its account.
-Its four commands deposit 100, withdraw 70, repeat that withdrawal, and ask for another 70."""
+"""Tests the Go program of docs/guides/go.md, as printed but for the port, while a proxy loses its messages and another
+client changes its account. Each scenario checks what the program prints, and the amounts that are stored.
+
+The program's four commands deposit 100, withdraw 70, repeat that withdrawal, and ask for another 70."""
 
 import os
 import subprocess
@@ -22,7 +24,7 @@ PAGE_EVENTS = 100
 
 
 class Scene(Proxy):
-    """The program's way to its node, and another client of that node."""
+    """A proxy between the program and its node, together with another client of that node."""
 
     def __init__(self, program: Path, client: Client, node_port: int, port: int) -> None:
         self.program, self.client = program, client
@@ -30,7 +32,8 @@ class Scene(Proxy):
         super().__init__(node_port, port)
 
     def interrupt(self, command: str, after_reads: int, meanwhile: Callable[[], object]) -> None:
-        """That request is held back, and something happens before go-redis resends it."""
+        """Holds back the first such command from the program's n-th ESCAN on, and calls `meanwhile` before go-redis
+        resends it."""
         self.interruption, self.before_break = (after_reads, command), meanwhile
 
     def loses(self, request: list, transaction: list) -> bool:
@@ -44,7 +47,7 @@ class Scene(Proxy):
             self.client.ok("XADD", ACCOUNT, "*", "event_name", "Booked", "payload", amount)
 
     def expect(self, results: list[str], amounts: list[int]) -> None:
-        """Runs the program. amounts: what the account has afterwards."""
+        """Runs the program, and checks its output and the `amounts` that the account has afterwards."""
         printed = output_of(self.program).splitlines()
         assert printed == results, printed
         assert len(self.held) == bool(self.interruption[0]), "no request was held back"
@@ -149,7 +152,7 @@ def play(scenario: Callable[[Scene], None], program: Path, port: int) -> None:
 
 
 def trials(port: int) -> Iterator[tuple[str, Callable[[], None]]]:
-    """They need two ports from this one on."""
+    """Yields each test with its name. They need two ports from this one on."""
     with tempfile.TemporaryDirectory() as folder:
         program = Path(folder, "program")
         yield f"{DOCUMENT}, go vet and gofmt", partial(build, program, port)

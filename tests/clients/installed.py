@@ -1,4 +1,5 @@
-"""How programs find the clients that `install` has put below build/clients."""
+"""Gives the environment variables by which programs in JavaScript, Java and Go find the Redis clients and toolchains
+that tests/clients/install has put below build/clients."""
 
 import os
 from pathlib import Path
@@ -15,7 +16,7 @@ OLDER_JS = ENVIRONMENTS["js"] | {"NODE_PATH": str(BUILT / "js" / "older" / "node
 
 
 class Missing(Exception):
-    """The test counts as skipped."""
+    """A language's clients aren't installed, so the test counts as skipped."""
 
 
 def need(language: str) -> None:

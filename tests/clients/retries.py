@@ -1,4 +1,8 @@
-"""ECOMMIT from Redis clients with their default retries, while requests and replies are lost, doubled and delayed."""
+"""Tests that ECOMMIT takes effect once when Redis clients resend it by their default retries.
+
+A proxy loses the reply to the first copy, or holds that copy back until after the second. In between, another client
+may break one of the commit's guards, or submit the same command (a second "click"). The sender must be told the true
+outcome, and a copy that arrives late must get the same one."""
 
 import itertools
 import json
@@ -13,7 +17,7 @@ from support.proxy import Proxy
 from support.resp import Map
 from support.timing import DEADLINE_S
 
-# Each sends the command of each line, and prints its outcome or its error's code.
+# Each of these programs sends the command of each input line, and prints its outcome or its error's code.
 PYTHON = """
 import json, sys, redis
 db = redis.Redis(port=int(sys.argv[1]), protocol=2, decode_responses=True)

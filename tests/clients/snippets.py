@@ -1,5 +1,7 @@
-"""The documents' programs for Redis clients in JavaScript, Java and Go, as printed, with the pinned versions.
-Those that are marked no-run belong to failover.py and go_page.py."""
+"""Runs the documents' programs for Redis clients in JavaScript, Java and Go, as printed, with the pinned versions. A
+program that uses ECOMMIT runs once more through a proxy that loses its reply.
+
+Programs that are marked no-run belong to failover.py and go_page.py."""
 
 import contextlib
 import re

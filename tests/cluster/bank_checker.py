@@ -58,7 +58,7 @@ class Operation:
     outcome: Literal["done", "refused", "unknown"] = "unknown"
     done: float = math.inf
     answers: list[list[int]] = field(default_factory=list)  # the versions of its appends, from each try that told them
-    later_lengths: list[int] = field(default_factory=list)  # of their streams, at the node that has answered
+    later_lengths: list[int] = field(default_factory=list)  # stream lengths, read afterwards at the same node
     tries: int = 0
 
 
@@ -75,8 +75,8 @@ class History:
 
     accounts: list[str]
     operations: list[Operation] = field(default_factory=list)
-    events: list[Event] = field(default_factory=list)  # of the streams, in the end
-    feeds: dict[str, list[Event]] = field(default_factory=dict)  # all others who have read everything
+    events: list[Event] = field(default_factory=list)  # as the streams have them in the end
+    feeds: dict[str, list[Event]] = field(default_factory=dict)  # what each reader of `$all` has got
     restored: list[Restored] = field(default_factory=list)
 
 
@@ -177,7 +177,7 @@ class Checker:
             yield "G5: two transactions have the same id"
 
     def check_reactions(self) -> Iterator[str]:
-        """The process manager has reacted to each debit exactly once."""
+        """Checks that the process manager, a consumer group's worker, has reacted to each debit exactly once."""
         reactions = Counter(one.cause for one in self.effective if one.cause)
         reactions.subtract(event.name for event in self.history.events if event.kind == DEBITED)
         for name, surplus in reactions.items():
@@ -185,7 +185,7 @@ class Checker:
                 yield f"exactly once: the debit of {name} has {surplus:+} reactions"
 
     def check_restored(self) -> Iterator[str]:
-        """G6. Parts behind the cut may have new positions."""
+        """Checks G6. Events after the restore's position may have got new positions, so these aren't compared."""
         for until, events in self.history.restored:
             wanted = {event[1:] for parts in self.parts.values() if parts[0].position <= until for event in parts}
             differing = wanted ^ {event[1:] for event in events}

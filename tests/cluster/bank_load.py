@@ -21,9 +21,9 @@ from support.resp import Client, Error, as_dict
 from support.timing import DEADLINE_S
 
 TELLERS, WORKERS = 3, 2
-# Between two operations of one client. Without it, a snapshot would never be current.
+# The pause between two operations of one client. Without it, a snapshot would never be current.
 REST_S = 0.04
-# For the nodes: a worker's events soon go to another one, and none is ever parked.
+# With this configuration, a worker's events soon go to another one, and none is ever parked.
 CONFIG = {"groups.lease_ms": 1000, "groups.max_deliveries": 1000}
 GROUP = (f"$et-{DEBITED}", "receipts")
 NAMES = ("position", "stream_id", "stream_version", "event_name", "payload", "transaction_id", "transaction_events")
@@ -31,7 +31,8 @@ FIELDS = ("FIELDS", len(NAMES), *NAMES)
 
 
 def streams_named(prefix: str, count: int) -> list[str]:
-    """In each bucket in turn, and in the last partitions, which the workload of a Trial leaves alone."""
+    """Returns names of streams that lie in each bucket in turn, in the last partitions, which a Trial's own workload
+    leaves alone."""
     return [ids.stream_in_partition(f"bank-{prefix}", PARTITIONS - count + number) for number in range(count)]
 
 
@@ -95,7 +96,8 @@ class BankLoad(Load):
                 self.acked[BUCKET_OF[append.stream]] += 1
 
     def tell(self, number: int) -> None:
-        """A transaction with tokens is sent until it has an outcome, and some again later, at other nodes."""
+        """Runs one teller. A transaction with tokens is sent until it has an outcome, and some again later, at other
+        nodes."""
         chance = random.Random(f"{self.seed} {number}")
         amounts: dict[str, list[int]] = {account: [] for account in ACCOUNTS}
         with_tokens: list[Operation] = []
@@ -162,7 +164,7 @@ class BankLoad(Load):
         self.replies[reply.code] += 1
 
     def audit(self, visit: Visit) -> bool:
-        """A snapshot of all accounts, at the default level; then linearizable reads, one after the other."""
+        """Takes a snapshot of all accounts at the default consistency, and then reads each one linearizably."""
         snapshot = self.begin("snapshot")
         watched, *lengths = visit.client.pipeline([("WATCH", *ACCOUNTS), *(("XLEN", name) for name in ACCOUNTS)])
         if any(isinstance(reply, Error) for reply in (watched, *lengths)):
@@ -279,13 +281,13 @@ def scan(client: Client, key: str) -> Iterator[Event]:
 
 
 def holds(client: Client) -> set[bytes] | None:
-    """The transactions that hold keys; None while a bucket has no leader."""
+    """Returns the ids of the transactions that lock keys, or None while a bucket has no leader."""
     listed = client.ok("ETRANSACTIONS")
     return None if listed["unreachable"] else {hold["transaction_id"] for hold in listed["transactions"]}
 
 
 def is_at_rest(client: Client) -> bool:
-    """No debit is on its way or waits for the process manager, and then no reaction is on its way."""
+    """Tells whether no debit is under way or waits for the process manager, and then no reaction is under way."""
     if holds(client) != set():
         return False
     [group] = client.ok("XINFO", "GROUPS", GROUP[0])

@@ -1,4 +1,5 @@
-"""Deciders: each reads a query, and appends unless a match has come since. deciders_checker.py judges them.
+"""Runs deciders against a cluster. Each reads by a query, and appends unless a match has been stored since.
+deciders_checker.py judges them.
 
 Each decision is a transaction of EUNLESS conditions and appends, on keys that lie in different buckets. It enters the
 history before it is sent. The load itself checks that a repeat gets the same outcome, and that after a refusal a read
@@ -22,7 +23,7 @@ DECIDERS = 16
 KEYS = streams_named("decisions", BUCKETS)
 KINDS = ("Joined", "Left")
 TAGS = ("course:1", "course:2", "student:1", "student:2")
-# With these, a key soon has more events than a leader searches for a condition.
+# With this payload, a key soon has more events than a leader searches for a condition in one go.
 PADDING = "." * 2000
 REST_S = 0.05
 Command = tuple[object, ...]
@@ -39,7 +40,8 @@ class DecidersLoad(Load):
         self.deciders = [self.spawn(self.decide, number) for number in range(DECIDERS)]
 
     def decide(self, number: int) -> None:
-        """A decision with tokens is sent until it has an outcome, and some again later, at other nodes."""
+        """Runs one decider. A decision with tokens (idempotency keys) is sent until it has an outcome, and some again
+        later, at other nodes."""
         chance = random.Random(f"{self.seed} {number}")
         with_tokens: list[Decision] = []
 
@@ -140,7 +142,7 @@ def braced(key: str) -> str:
 
 
 def words_of(condition: Condition) -> list[object]:
-    """The arguments of its EQUERY, and of its EUNLESS."""
+    """Returns the arguments of the condition's EQUERY, which are also those of its EUNLESS."""
     words: list[object] = [braced(condition.key), "AFTER", condition.after]
     for number, (kind, tags) in enumerate(condition.items):
         words += [*(["OR"] if number else []), *(["EVENT", 1, kind] if kind else []), "TAGS", ",".join(sorted(tags))]

@@ -1,4 +1,8 @@
-"""What each process may still do in a container, with Docker's own rules around it (support/acts.c)."""
+"""Checks that the sandbox of each process holds in the Docker image, with Docker's own restrictions around it.
+
+The node runs with the spies of support/acts.c in its programs. On SIGUSR1, a process tries a list of operations
+("acts"), and logs which have worked. Only those in acts.ALLOWED may work, and those that only Landlock would deny if
+the container lacks Landlock."""
 
 import os
 import tempfile
@@ -10,7 +14,7 @@ from support.node import wait_for
 from support.report import Result
 
 SEEN = "/spied"
-# Of bucket 0, netd and webd.
+# This script signals netd, webd and the process of bucket 0.
 SIGNAL = """
 for pid in /proc/[0-9]*; do
     case $(tr '\\0' ' ' <$pid/cmdline) in

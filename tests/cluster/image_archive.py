@@ -1,4 +1,7 @@
-"""The shipped compose files lose all their volumes, and come back by one command without an edit."""
+"""Checks disaster recovery with the shipped compose files, in Docker.
+
+Each case stores 2,000 events, kills the containers and deletes their volumes. After a new start, one command, `sierradb
+archive restore`, must bring back the same events from the archive or a backup, without an edit of any file."""
 
 import json
 import os
@@ -29,33 +32,33 @@ class Project:
             self.variables[f"SIERRADB_HTTP_PORT{suffix}"] = "127.0.0.1:"
 
     def compose(self, *words: str) -> str:
-        """It must work."""
+        """Runs a compose command, which must succeed, and returns its output."""
         return str(run(*self.command, *words, env=self.variables))
 
     def says(self, *words: str) -> str:
-        """`sierradb WORDS` in the first node's container."""
+        """Runs `sierradb WORDS` in the first node's container, and returns its output."""
         done = run(*self.command, "exec", "-T", self.service, "sierradb", *words, env=self.variables, check=False)
         return str(done.stdout)
 
     def wait_says(self, text: str, *words: str) -> None:
-        """Until that command has this in its output."""
+        """Waits until `sierradb WORDS` has this text in its output."""
         wait_for(f"{words} says {text}", lambda: text in self.says(*words), every=0.5)
 
     def client(self) -> resp.Client:
-        """At the first node."""
+        """Connects to the first node, and logs in."""
         client = resp.Client(self.port)
         client.ok("AUTH", PASSWORD)
         return client
 
     def fill(self) -> list[Stored]:
-        """A new store."""
+        """Starts a new store, and returns the events that it is filled with."""
         self.compose("up", "-d")
         self.wait_says("nothing is wrong", "cluster", "status")
         with self.client() as client:
             return sorted(append(client, ((f"order-{number % 50}", "Placed") for number in range(2000))))
 
     def lose_and_restore(self, *source: str) -> list[Stored]:
-        """Returns the events that it then has."""
+        """Deletes all volumes, restores from `source` or the archive, and returns the store's events."""
         self.compose("kill")
         self.compose("down", "-v")
         self.compose("up", "-d")
@@ -67,7 +70,7 @@ class Project:
 
 
 def from_the_archive(project: Project, result: Result) -> None:
-    """It is encrypted."""
+    """Restores from an encrypted archive. A second restore, over the events, must be refused."""
     stored = project.fill()
 
     def is_archived() -> bool:
@@ -81,7 +84,7 @@ def from_the_archive(project: Project, result: Result) -> None:
 
 
 def from_a_backup(project: Project, result: Result) -> None:
-    """Without an archive."""
+    """Restores from a backup, on nodes without an archive."""
     stored = project.fill()
     made = re.search(r"/backups/[^:]+", project.says("backup", "/backups"))
     assert made is not None
@@ -89,7 +92,7 @@ def from_a_backup(project: Project, result: Result) -> None:
 
 
 def check(result: Result, name: str, port: int) -> None:
-    """It needs root, to give folders to the image's user."""
+    """Runs all cases. This needs root, to give folders to the image's user."""
     archiving = {"SIERRADB_ARCHIVE_URL": "/backups/archive", "SIERRADB_ARCHIVE_KEY_FILE": "/keys/archive"}
     for file, case, variables in (
         ("docker-compose.yml", from_the_archive, archiving),

@@ -1,4 +1,7 @@
-"""The shipped compose cluster with TLS, users and Sentinel mode, set up as docs/start/install.md says."""
+"""Checks the shipped compose cluster with TLS, users and Sentinel mode, set up as docs/start/install.md says.
+
+A redis-py client on the host must append before and after its node is killed. The command line must work from another
+container, and say so when a permission or TLS is missing."""
 
 import hashlib
 import os
@@ -19,7 +22,7 @@ PASSWORD = "password-of-the-shop"
 
 
 def make_keys(folder: Path) -> None:
-    """A certificate for localhost, and one user."""
+    """Writes a certificate for localhost, and a users file whose one user may touch only `order-*`."""
     Certificate(folder)
     digest = hashlib.sha256(PASSWORD.encode()).hexdigest()
     (folder / "users").write_text(f"user shop on #{digest} ~order-* +@all -@admin -@dangerous +estatus\n", "ascii")
@@ -29,14 +32,14 @@ def make_keys(folder: Path) -> None:
 
 
 def write_override(file: Path) -> None:
-    """The manual's lines, in each node's `environment`."""
+    """Writes a compose override that puts the manual's lines into each node's `environment`."""
     [lines] = (block.body for block in snippets("docs/start/install.md") if "compose file" in block.note)
     nodes = (f"  node{index}:\n    environment:\n{textwrap.indent(lines, ' ' * 6)}" for index in range(COUNT))
     file.write_text("services:\n" + "".join(nodes), "ascii")
 
 
 def use(project: Project, keys: Path, result: Result) -> None:
-    """As an application on the host."""
+    """Starts the cluster, and uses it as an application on the host would."""
     project.compose("up", "-d")
     project.wait_says("nothing is wrong", "cluster", "status")
     container = project.compose("ps", "-q", "node0")
@@ -71,7 +74,7 @@ def use(project: Project, keys: Path, result: Result) -> None:
 
 
 def check(result: Result, name: str, port: int) -> None:
-    """It needs root, to give files to the image's user."""
+    """Runs the check. This needs root, to give files to the image's user."""
     with tempfile.TemporaryDirectory(prefix="sierradb-image-") as base:
         keys, override = Path(base, "keys"), Path(base, "override.yml")
         make_keys(keys)

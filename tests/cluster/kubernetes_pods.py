@@ -1,4 +1,8 @@
-"""A control plane on the loopback interface, and in place of its kubelets a real node for each pod."""
+"""Runs a real Kubernetes control plane on the loopback interface, for kubernetes_run.py.
+
+There are no kubelets and no containers. `turn`, which the test calls in a loop, takes their place: it runs a SierraDB
+node as a local process for each pod of the StatefulSet, and reports its readiness. A pod whose image ends in "broken"
+never starts."""
 
 import json
 import os
@@ -76,7 +80,7 @@ class Kubernetes:
                 if any(condition["status"] == "True" for condition in pod["status"].get("conditions", []))}
 
     def turn(self) -> None:
-        """What kubelets do: nodes stop with their pods and start with new ones, and their readiness is reported."""
+        """Does what kubelets do: stops nodes with their pods, starts them with new ones, and reports readiness."""
         pods = {int(pod["metadata"]["labels"]["apps.kubernetes.io/pod-index"]): pod
                 for pod in json.loads(self.kubectl("get", "pods", "--output", "json"))["items"]}
         for ordinal, pod in self.pods.items():

@@ -1,4 +1,8 @@
-"""The life of a cluster on Kubernetes; see tests/cluster/kubernetes. Each case goes on from the one before."""
+"""Tests deploy/kubernetes.yaml and the upgrade script deploy/kubernetes-apply against a real control plane.
+
+tests/cluster/kubernetes starts this file. Pods are local nodes (kubernetes_pods.py), and image tags are only labels.
+The script must never replace a pod while another one isn't ready, and must refuse to scale in. Each case goes on from
+the one before: the first creates three pods, stores one event in order-17, and scales out to five."""
 
 import contextlib
 import shutil
@@ -30,7 +34,7 @@ def until(cluster, what, condition):
 
 @contextlib.contextmanager
 def applying(cluster, tag, replicas):
-    """Yields the script's process, and what reads its output."""
+    """Starts the upgrade script. Yields its process, and a function that reads its output."""
     log = cluster.base / "apply.log"
     cluster.replaced.clear()
     with open(log, "wb") as out, subprocess.Popen([APPLY, manifest(cluster, tag, replicas)], env=cluster.environment,
@@ -103,7 +107,8 @@ def comes_back_without_its_volumes(cluster, result):
 
 
 def plain_rollouts_do_not_wait(cluster, result):
-    """Why there is a script, and that this test would see what it prevents."""
+    """Shows that a plain rollout replaces a pod while another is down, so this test can see what the script
+    prevents."""
     cluster.broken.add(0)
     until(cluster, "pod 0 isn't ready", lambda: 0 not in cluster.ready())
     cluster.replaced.clear()

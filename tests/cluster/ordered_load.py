@@ -1,6 +1,14 @@
-"""Clients that depend on the order of all events, and the check of its guarantees, G1 to G5 (docs/guides/order.md).
+"""Runs clients that depend on the order of all events, and checks its guarantees (docs/guides/order.md).
 
-Writers send each transaction until it is acknowledged. Readers keep one number, and go on from it at any node."""
+An event's position is its number in that order. Writers send each transaction until it is acknowledged. Readers keep
+only their last position, and go on from it at any node. `OrderedLoad.finish` checks:
+
+- G1, G2: all nodes and readers have the same events in ascending order, at the positions that were acknowledged.
+- G3: an append lies after each position that its node had shown before it was sent.
+- G4: an end of the store covers all earlier acknowledgements, and later appends lie after it.
+- G5: a transaction's positions are consecutive.
+
+Other loads share the base class `Load`, and `shake`, which kills and pauses processes and makes clocks jump."""
 
 import bisect
 import itertools
@@ -22,7 +30,7 @@ WRITERS = 3
 PAGE = 200
 # A client gives a silent node up after this time, and asks another one.
 PATIENCE_S = 1.0
-# Spares the processors, which the nodes need.
+# This pause between requests spares the CPUs, which the nodes need.
 PACE_S = 0.005
 # A new netd waits so long at most to learn what its predecessor has shown.
 LEARNING_S = 2.0
@@ -38,7 +46,7 @@ Event = tuple[int, bytes]  # its position and its type
 
 
 class Append(NamedTuple):
-    """An acknowledged transaction. netds: all that it was sent to; the last one has answered."""
+    """An acknowledged transaction. `netds` are all that it was sent to, of which the last has replied."""
 
     begun: float
     done: float
@@ -73,7 +81,7 @@ class Visit:
             raise
 
     def ask(self, *words: object) -> Any:
-        """The reply, which is no error."""
+        """Returns the reply, or raises RefusedError for an error that allows a retry."""
         reply = self.client.cmd(*words)
         if isinstance(reply, Error):
             assert reply.code in RETRIED, f"{words}: {reply!r}"
@@ -90,7 +98,7 @@ class Highest:
         self.positions = [0, *itertools.accumulate((position for _, position in by_time), max)]
 
     def before(self, moment: float) -> int:
-        """0 if there was none."""
+        """Returns the highest position that was seen before this moment, or 0."""
         return self.positions[bisect.bisect_left(self.times, moment)]
 
 
@@ -113,7 +121,7 @@ class Load:
             thread.join()
 
     def spawn(self, work: Callable[..., None], *arguments: object) -> threading.Thread:
-        """A thread whose exception is one of the failures."""
+        """Starts a thread, whose exception becomes one of the failures."""
 
         def run() -> None:
             try:
@@ -139,7 +147,7 @@ class Load:
                 continue
 
     def wait_progress(self, when: str) -> None:
-        """Each bucket acknowledges a transaction."""
+        """Waits until each bucket has acknowledged a further transaction."""
         before = list(self.acked)
         wait_for(
             f"an append in every bucket {when}",
@@ -165,7 +173,7 @@ class OrderedLoad(Load):
         self.spawn(self.find_ends)
 
     def write(self, writer: int) -> None:
-        """Transactions of 1 to 3 events, to each bucket in turn."""
+        """Appends transactions of 1 to 3 events, to each bucket in turn."""
         number, begun, netds = 0, 0.0, []
 
         def send(visit: Visit) -> bool:
@@ -189,7 +197,7 @@ class OrderedLoad(Load):
         self.roam(f"writer {writer}", send)
 
     def find_ends(self) -> None:
-        """By EPOSITION."""
+        """Asks for the end of the store by EPOSITION, again and again."""
 
         def ask(visit: Visit) -> None:
             begun = time.monotonic()
@@ -200,7 +208,7 @@ class OrderedLoad(Load):
         self.roam("ends", ask)
 
     def read(self, way: Callable[[Visit, int], Iterator[list[Event]]]) -> None:
-        """All that it carries from one request to the next is the last position."""
+        """Runs a reader, which carries only the last position from one request to the next."""
         got = self.lists[way.__name__]
 
         def go_on(visit: Visit) -> None:
@@ -212,7 +220,7 @@ class OrderedLoad(Load):
         self.roam(way.__name__, go_on, 1 if way == self.by_esub else 10)
 
     def by_xrange(self, visit: Visit, last: int) -> Iterator[list[Event]]:
-        """A short page is the end of the store."""
+        """Reads one page. A short page also tells the end of the store."""
         begun = time.monotonic()
         events = of_entries(visit.ask("XRANGE", "$all", f"({id_of(last)}" if last else "-", "+", "COUNT", PAGE))
         if len(events) < PAGE:
@@ -220,7 +228,7 @@ class OrderedLoad(Load):
         yield events
 
     def by_xread(self, visit: Visit, last: int) -> Iterator[list[Event]]:
-        """It blocks."""
+        """Reads one page by a blocking XREAD."""
         reply = visit.ask("XREAD", "COUNT", PAGE, "BLOCK", 200, "STREAMS", "$all", id_of(last))
         yield of_entries(reply["$all"]) if reply else []
 
@@ -230,7 +238,7 @@ class OrderedLoad(Load):
         yield [(int(position), name) for position, name in page["events"]]
 
     def by_esub(self, visit: Visit, last: int) -> Iterator[list[Event]]:
-        """So short that it often goes from history to live events."""
+        """Subscribes so briefly that the reader often goes from history to live events."""
         visit.ask("ESUB", "$all", "FROM", last + 1, *FIELDS)
         for _ in range(PAGE * 2):
             push = visit.client.push()
@@ -257,7 +265,7 @@ class OrderedLoad(Load):
         return self.summary()
 
     def check_lists(self, stores: dict[str, list[Event]], end: int) -> Iterator[str]:
-        """G1, G2 and G5."""
+        """Checks G1, G2 and G5."""
         whole = next(iter(stores.values()))
         for who, got in (stores | self.lists).items():
             if differing := set(whole) ^ {event for event in got if event[0] <= end}:
@@ -297,7 +305,7 @@ class OrderedLoad(Load):
         return node_of
 
     def check_ends(self) -> Iterator[str]:
-        """G4."""
+        """Checks G4."""
         acked = Highest((append.done, append.positions[-1]) for append in self.appends)
         ended = Highest((end.done, end.position) for end in self.ends)
         for end in self.ends:
@@ -308,7 +316,7 @@ class OrderedLoad(Load):
                 yield f"G4: {append} is before the end {ended.before(append.begun)}"
 
     def summary(self) -> str:
-        """For people."""
+        """Returns a line of statistics for the test's output."""
         again = sum(len(append.netds) > 1 for append in self.appends)
         netds = len({append.netds[-1] for append in self.appends})
         return (
@@ -318,7 +326,9 @@ class OrderedLoad(Load):
 
 
 def shake(cluster: Cluster, load: Load, faults: int, seed: int) -> str:
-    """So many faults for each kind of process, every other one a kill. Returns what was done, for people."""
+    """Injects this many faults for each kind of process, kills and pauses in turn, and returns a summary.
+
+    Clocks jump before a quarter of the faults. After each, the load must make progress."""
     chance, done = random.Random(seed), Counter[str]()
     clocks = itertools.cycle(CLOCKS)
     for number, kind in itertools.product(range(faults), KINDS):
@@ -344,7 +354,7 @@ def shake(cluster: Cluster, load: Load, faults: int, seed: int) -> str:
 
 
 def kill(node: ClusterNode, which: str | int) -> None:
-    """Returns when the process runs again. A supervisor takes its children with it."""
+    """Kills a process, and returns when it runs again. A supervisor takes its children with it."""
     if which == "supervisor":
         node.kill()
         node.start(wait=True)
@@ -353,12 +363,12 @@ def kill(node: ClusterNode, which: str | int) -> None:
 
 
 def of_entries(entries: list[Any]) -> list[Event]:
-    """What XRANGE or XREAD has given."""
+    """Converts the entries of an XRANGE or XREAD reply."""
     return [(position_of(entry_id), bytes(as_dict(fields)["event_name"])) for entry_id, fields in entries]
 
 
 def stored_until(node: ClusterNode, end: int) -> list[Event]:
-    """All events in their order, which must agree with that of each partition."""
+    """Returns all events up to `end` in their order, which must agree with that of each partition."""
     events: list[Event] = []
     sequences: dict[int, int] = defaultdict(int)
     fields = ("FIELDS", 4, "position", "event_name", "partition_id", "partition_sequence")

@@ -1,4 +1,8 @@
-"""The archive while processes die and leaders change, and a cluster that is brought back from it."""
+"""Tests the archive while processes die and leaders change, and restores clusters from it.
+
+Leaders continuously upload ("ship") their logs to the archive, here a shared directory. Its cut is the position, which
+is also a time, up to which it has a consistent state of all buckets. A bank (bank_load.py) keeps transferring money.
+Each restore must have exactly the bank's transactions up to the cut, and the cut may lag only by seconds."""
 
 import json
 import os
@@ -29,30 +33,32 @@ HASTY = SMALL | {"archive.interval_ms": 50, "replication.election_timeout_ms": 3
 
 
 def url_of(trial: Trial) -> str:
-    """All nodes share it."""
+    """Returns the archive's directory, which all nodes share."""
     return os.path.join(trial.base, "archive")
 
 
 def archiving(trial: Trial) -> None:
-    """Also for nodes that join."""
+    """Turns the archive on, also for nodes that join later."""
     for config in trial.cluster.config, *(node.config for node in trial.cluster.nodes):
         config["archive.url"] = url_of(trial)
 
 
 def wait_cut(node: ClusterNode, unix_ms: int) -> None:
-    """Until the archive has all that was stored by then."""
+    """Waits until the archive has all that was stored by this time."""
     wait_for("a new cut", lambda: int(state_of(node).get("position") or 0) // PER_MS >= unix_ms, every=0.2)
 
 
 def expect_intact(trial: Trial, url: str) -> int:
-    """Returns the archive's cut."""
+    """Verifies the archive, and returns its cut."""
     done = trial.cluster.nodes[0].cli("verify", "--json", url, check=False)
     trial.expect(done.returncode == 0, f"verify: {done.stdout[-1500:]}{done.stderr}")
     return int(json.loads(done.stdout)["position"])
 
 
 def lose_all_disks(trial: Trial, loss_s_max: int) -> tuple[str, int]:
-    """Returns a copy of the archive of that moment, and its cut. The nodes go on, to tell what they had."""
+    """Kills all nodes, and returns a copy of the archive at that moment, with its cut.
+
+    The disks aren't really lost: the nodes start again, so that the test learns what they had."""
     for node in trial.cluster.alive():
         node.kill()
     lost_ms = now_ms()
@@ -65,7 +71,9 @@ def lose_all_disks(trial: Trial, loss_s_max: int) -> tuple[str, int]:
 
 
 def restore_bank(trial: Trial, url: str, history: History) -> list[Event]:
-    """A debit waits for the process manager exactly if its reaction isn't restored."""
+    """Restores a node from the archive, and returns the bank's events.
+
+    A debit must wait in the process manager's consumer group exactly if its reaction isn't restored."""
     folder = tempfile.mkdtemp(dir=trial.base)
     with Node(folder, trial.cluster.nodes[0].port, build=trial.cluster.build, wait=None) as node:
         node.cli("restore", url, "-d", node.dir)
@@ -87,7 +95,7 @@ def restore_bank(trial: Trial, url: str, history: History) -> list[Event]:
 
 
 def judge(trial: Trial, history: History, disasters: list[tuple[str, int]]) -> None:
-    """Each restore is a prefix of what the bank has seen, and the last one has all."""
+    """Checks that each restore is a prefix of what the bank has seen, and that the last one has everything."""
     wait_cut(trial.cluster.alive()[0], now_ms())
     trial.healed()
     trial.finish(down=[node.index for node in trial.cluster.nodes if node.process is None])
@@ -98,7 +106,7 @@ def judge(trial: Trial, history: History, disasters: list[tuple[str, int]]) -> N
 
 
 def run_kills(trial: Trial) -> None:
-    """On any number of nodes."""
+    """Kills random processes, and takes a copy of the archive after each 20 kills."""
     chance, disasters = random.Random(trial.seed), []
     with BankLoad(trial.cluster.nodes, trial.seed) as bank:
         wait_cut(trial.cluster.nodes[0], now_ms())
@@ -147,7 +155,9 @@ def archive_failovers(trial: Trial) -> None:
 
 
 def stop_in_a_merge(trial: Trial, node: ClusterNode) -> bool:
-    """It has written a merged object, and not yet deleted its parts. Then others lead, and it goes on."""
+    """Pauses a node when it has written a merged object, and lets it go on after others have taken the lead.
+
+    Returns whether the pause came before the node had deleted the object's parts."""
     folder = os.path.join(url_of(trial), "initial", f"{led_by(trial.cluster, node.index)[0]:05}")
     known = set(os.listdir(folder))
     wait_for("a merge", lambda: any(name.split("-")[5] != "0" for name in set(os.listdir(folder)) - known), every=0.002)
@@ -187,13 +197,13 @@ def archive_moves(trial: Trial) -> None:
 
 
 def is_well(cluster: Cluster) -> bool:
-    """As scripts ask for it."""
+    """Tells whether each node's `cluster status` has the phrase that scripts look for."""
     asked = (node.cli("cluster", "status", "-d", node.dir, check=False) for node in cluster.nodes)
     return all("nothing is wrong" in done.stdout for done in asked)
 
 
 def start_empty(nodes: list[ClusterNode]) -> None:
-    """With the settings that they had."""
+    """Restarts the nodes with empty disks and the settings that they had."""
     for node in nodes:
         node.kill()
         node.wipe()
@@ -204,7 +214,9 @@ def start_empty(nodes: list[ClusterNode]) -> None:
 
 
 def run_lost(trial: Trial) -> None:
-    """Twice, so that the second restore is of a restored cluster's generation."""
+    """Loses all disks and restores twice, so that the second restore is of a restored cluster's generation.
+
+    Then one empty node must rejoin by itself, and a restore must be refused while one node has its data."""
     cluster, first = trial.cluster, trial.cluster.nodes[0]
     trial.healed()
     trial.finish()

@@ -1,5 +1,8 @@
-"""Conditions (docs/guides/tags.md): deciders compete for few tags (deciders_load.py) while processes fail or nodes
-join."""
+"""Tests conditional appends (docs/guides/tags.md) while processes fail or nodes join.
+
+Deciders (deciders_load.py) compete for a few tags: each reads by a query, and appends unless a match has come since. In
+the end, each decision must be stored once or refused for a real match, and the checker must notice when the history is
+spoiled on purpose."""
 
 from pathlib import Path
 
@@ -17,7 +20,7 @@ DECIDERS = {"clocks": True, "config": RESTLESS | {"segment.size_bytes": 262144},
 
 
 def run_deciders(trial: Trial) -> None:
-    """On any number of nodes."""
+    """Runs the deciders while processes are killed and paused, and judges them."""
     with DecidersLoad(trial.cluster.nodes, trial.seed) as load:
         trial.say(shake(trial.cluster, load, trial.rounds(6, 100), trial.seed))
         history = load.finish()
@@ -26,7 +29,7 @@ def run_deciders(trial: Trial) -> None:
 
 
 def judge(trial: Trial, history: History) -> None:
-    """Ends the trial."""
+    """Ends the trial, and checks the history and the checker."""
     trial.healed()
     trial.finish()
     violations = list(Checker(history).violations())
@@ -48,12 +51,12 @@ def deciders_single(trial: Trial) -> None:
 
 
 def has_tag_indexes(node: ClusterNode) -> bool:
-    """A sealed segment of each bucket has one."""
+    """Tells whether each bucket has a sealed segment with an index of tags."""
     return len({path.parents[2] for path in Path(node.dir).glob("buckets/*/segments/*/tag.tidx")}) == BUCKETS
 
 
 def tagged(node: ClusterNode, tag: str) -> list[int]:
-    """Positions, from the indexes of this node's replicas."""
+    """Returns the positions of the events with this tag, from the indexes of this node's replicas."""
     with node.client() as client:
         client.ok("ECONSISTENCY", "LINEARIZABLE")
         return [position_of(entry_id) for entry_id, _ in client.ok("XRANGE", f"$tag-{tag}", "-", "+")]

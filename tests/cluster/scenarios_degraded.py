@@ -1,4 +1,8 @@
-"""What is half alive: a disk that hangs or crawls, one link of many that fails, links that are narrow."""
+"""Tests partial failures under load: a disk that hangs or is slow, one link of many that fails, and narrow links.
+
+The cluster must serve all buckets again within RECOVERY_S, by moving leadership away from the disk or by a detour
+through a third node, and its status must name the cause. On narrow links, a large event must cause no election and no
+needless copies. `trial.expect` checks a result, and `trial.goal` compares a time with its limit."""
 
 import itertools
 import os
@@ -68,7 +72,7 @@ def crawling_disk(trial: Trial) -> None:
 
 
 def serve_all(trial: Trial, index: int) -> None:
-    """The node names itself as the master, appends to each bucket and reads it, and reads the end of $all."""
+    """Checks that the node names itself as the master, appends to each bucket and reads it, and reads $all."""
     with Direct(trial.cluster.nodes[index]) as direct:
         for bucket in range(BUCKETS):
             stream = f"cut{trial.own}"
@@ -122,7 +126,7 @@ def bytes_by_link(cluster: Cluster) -> dict[tuple[int, int], int]:
 
 
 def copies_since(cluster: Cluster, before: dict[tuple[int, int], int], size: int) -> list[tuple[int, int]]:
-    """(sender, receiver) of each copy. Rounding for each link leaves out the other clients' appends."""
+    """Returns (sender, receiver) for each copy of `size` bytes. Rounding leaves out the other clients' appends."""
     return [link for link, sent in bytes_by_link(cluster).items() for _ in range(round((sent - before[link]) / size))]
 
 

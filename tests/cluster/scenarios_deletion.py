@@ -1,4 +1,8 @@
-"""Erased events leave all disks of a cluster (docs/guides/deletion.md)."""
+"""Tests that erased events leave all disks of a cluster within deletion.within_ms (docs/guides/deletion.md).
+
+Each event has a mark, a numbered string in its content, for which the nodes' files are searched. Mark n is version n //
+100 of stream n % 100. No mark that `sierradb deletions` calls gone may be on any disk, and all marks that weren't
+erased must stay."""
 
 import json
 import random
@@ -27,7 +31,7 @@ class Erasing:
         trial.cluster.wait_settled()
 
     def erase(self) -> None:
-        """One in a hundred."""
+        """Erases one event in a hundred."""
         with self.nodes[0].client() as client:
             self.marks.erase(client, self.chance.sample(sorted(self.marks.kept()), self.marks.count // 100))
 
@@ -36,7 +40,8 @@ class Erasing:
         return [json.loads(line) for line in done.stdout.splitlines()] if done.returncode == 0 else []
 
     def is_gone(self) -> bool:
-        """What `sierradb deletions` calls gone must be on no disk, not even on that of a node that is away."""
+        """Tells whether all erasures are called gone. Those that are must be on no disk, not even of a node that is
+        away."""
         gone = {
             version * len(PEOPLE) + PEOPLE.index(row["stream"])
             for row in self.rows()

@@ -1,4 +1,7 @@
-"""Without zones, the nodes of a new store hold and lead equally many buckets, however it has reached its size."""
+"""Tests that a store without zones is balanced, whether it began with ten nodes or has grown to them.
+
+"Even" means that the nodes' counts of replicas differ by at most one, and so do their counts of leaders. Clients work
+throughout, and may see only errors that allow a retry."""
 
 import time
 from collections import Counter

@@ -1,7 +1,10 @@
-"""Whether reads are as fresh as docs/guides/connecting.md says, while leaders are killed, paused and cut off.
+"""Tests that reads are as fresh as docs/guides/connecting.md says, while leaders are killed, paused and cut off.
 
 Each stream is a counter that only grows. So a history is linearizable if each read returns at least what any append or
-read had returned before it was sent, and at most what had been sent when it returned. That is checked as it goes."""
+read had returned before it was sent, and at most what had been sent when it returned. That is checked as it goes.
+
+A read at the level `node` only has to see what its own node had acknowledged. Some of these must turn out stale, which
+shows that the check can notice staleness."""
 
 import collections
 import contextlib
@@ -57,7 +60,7 @@ class Counters:
             self.acknowledged[node][p] = max(self.acknowledged[node][p], length)
 
     def wait_appends(self, when: str) -> None:
-        """To each stream, sent from now on."""
+        """Waits until each stream has had appends that were sent after this call."""
         before = dict(self.acknowledged_anywhere())
         wait_for(f"appends to every stream {when}",
                  lambda: all(length > before[p] + 2 for p, length in self.acknowledged_anywhere()))
@@ -128,7 +131,7 @@ class FreshLoad:
             thread.join(DEADLINE_S)
 
     def repeat(self, chance: random.Random, job: Callable[..., None], args: tuple[Any, ...]) -> None:
-        """Each time with a new connection."""
+        """Repeats the job until the load ends, each time with a new connection."""
         while not self.over.is_set():
             try:
                 job(chance, *args)
@@ -180,7 +183,7 @@ def kill_netd(_: Trial, __: FreshLoad, node: ClusterNode, ___: int) -> None:
 
 
 def pause(load: FreshLoad, node: ClusterNode, which: int | None) -> None:
-    """It wakes up as a leader that has been replaced, with reads waiting for it."""
+    """Pauses a leader, which wakes up deposed, with reads waiting for it."""
     with load.probing(node) as send:
         go_on = node.pause(which)
         try:

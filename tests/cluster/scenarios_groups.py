@@ -1,4 +1,9 @@
-"""Consumer groups while their workers, the buckets' processes and whole nodes are killed (docs/guides/groups.md)."""
+"""Tests consumer groups while their workers, the buckets' processes and whole nodes are killed.
+
+Two groups read the same orders (docs/guides/groups.md). Billing acknowledges in the transaction that stores its result,
+so each event must have exactly one result, in order. Shipping uses plain XACK and logs its steps: an event may come
+again, but never too early, and never after its XACK was answered. Further scenarios show that a group's state survives
+the loss of its leader, and of each disk in turn."""
 
 import collections
 import itertools
@@ -47,7 +52,7 @@ def bill(db: redis.Redis, name: str, _: Note) -> None:
 
 
 def ship(db: redis.Redis, name: str, note: Note) -> None:
-    """With plain XACK. It notes each step before it is taken, and each answer after it has come."""
+    """Handles events with plain XACK. Each step is noted before it is taken, and each reply after it has come."""
     note("asks", None)
     for _, events in db.xreadgroup("shipping", name, {KEY: ">"}, count=100, block=1000):
         places = [(event["stream_id"], int(event["stream_version"])) for _, event in events]
@@ -106,7 +111,7 @@ class Workers:
             self.end(process)
 
     def notes(self) -> Iterator[list[Any]]:
-        """A kill may have cut a worker's last one."""
+        """Yields the workers' notes. A kill may have cut off a worker's last one."""
         with open(self.path, encoding="utf-8") as file:
             for line in file:
                 try:
@@ -116,7 +121,8 @@ class Workers:
 
 
 def judge(notes: Iterator[list[Any]], stored: list[Event]) -> collections.Counter[str]:
-    """Counts what the notes of `ship` show."""
+    """Counts the events that the notes of `ship` show as missing, handled again, delivered too early, or delivered
+    after their acknowledgement ("forgotten")."""
     found: collections.Counter[str] = collections.Counter()
     asked: dict[str, int] = {}
     handled: set[Event] = set()
@@ -140,14 +146,15 @@ def judge(notes: Iterator[list[Any]], stored: list[Event]) -> collections.Counte
 
 
 def store(trial: Trial, events: list[Event]) -> None:
-    """Each until it is acknowledged."""
+    """Appends the events, and repeats that until all are acknowledged."""
     commands = [("XADD", stream, "IDMP", "shop", version, f"{version}-1", "a", "b") for stream, version in events]
     with trial.cluster.alive()[0].client() as client:
         wait_for("they are stored", lambda: not any(isinstance(r, Error) for r in client.pipeline(commands)))
 
 
 def kill(trial: Trial, number: int, chance: random.Random, crews: tuple[Workers, ...], events: list[Event]) -> None:
-    """While the workers are at these events, in turn: one of each group, the process of a bucket's leader, a node."""
+    """Stores the events, and kills while the workers handle them: by `number`, a worker of each group, the process of a
+    bucket's leader, or its whole node."""
     bucket = chance.randrange(BUCKETS)
     node = trial.cluster.nodes[trial.cluster.leader(bucket)]
     pid = node.child(bucket)

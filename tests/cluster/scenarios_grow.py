@@ -1,4 +1,8 @@
-"""Nodes come, leave and are replaced while clients write."""
+"""Tests changes of membership: nodes join, leave and are replaced while clients write.
+
+After each change, every bucket must have three voting replicas ("copies") on the expected nodes, and no node may keep
+the directory of another one (`wait_placed`). Clients may see only errors that allow a retry, and `trial.finish` checks
+that no event is lost or doubled. Other scenarios and the upgrade tests use this file's helpers."""
 
 import contextlib
 import json
@@ -55,19 +59,19 @@ class Joiner(ClusterNode):
 
 
 def give_port(cluster: Cluster) -> None:
-    """A single node's port for others is one of this run's. Before its start."""
+    """Gives a single node a cluster port of this run. Call this before the node starts."""
     cluster.nodes[0].config["network.cluster_address"] = f"127.0.0.1:{cluster.network.cluster_port(0)}"
 
 
 def join(cluster: Cluster, index: int, by: int = 0) -> Joiner:
-    """A new machine; it takes the place of one that had this index."""
+    """Starts a new node that joins through node `by`. It takes the place of any that had this index."""
     node = Joiner(cluster, index, by)
     cluster.nodes[index : index + 1] = [node]
     return node.start()
 
 
 def command(node: ClusterNode, *words: object) -> subprocess.CompletedProcess[str]:
-    """`sierradb cluster WORDS`, again where it meets a netd that is being started, or a cluster that is too young."""
+    """Runs `sierradb cluster WORDS`, and repeats it while netd is starting or the cluster has no leader yet."""
 
     def once() -> subprocess.CompletedProcess[str] | None:
         done = node.cli("cluster", *map(str, words), "-d", node.dir, check=False)
@@ -77,7 +81,7 @@ def command(node: ClusterNode, *words: object) -> subprocess.CompletedProcess[st
 
 
 def unplaced(report: Report | None, holders: set[int]) -> str:
-    """Why the copies aren't where they belong, all on these nodes and all with a vote; empty: they are."""
+    """Returns why the replicas aren't all on these nodes and all voting, or "" if they are."""
     if why := unsettled(report, holders):
         return why
     assert report is not None
@@ -96,7 +100,7 @@ def on_disk(node: ClusterNode) -> set[int]:
 
 
 def wait_placed(cluster: Cluster, *holders: int) -> float:
-    """All of these nodes say so, and have those directories and no others. Returns the seconds that it took."""
+    """Waits until these nodes report that they have all replicas, and their directories agree. Returns the seconds."""
     begin, why = time.monotonic(), [""]
 
     def placed() -> bool:
@@ -120,7 +124,7 @@ def wait_placed(cluster: Cluster, *holders: int) -> float:
 
 @contextlib.contextmanager
 def killing(trial: Trial) -> Iterator[None]:
-    """SIGKILL to a random process of a random node, each second."""
+    """Sends SIGKILL to a random process of a random node, each second."""
     stop, rng, kills = threading.Event(), random.Random(trial.seed), []
 
     def run() -> None:
@@ -142,7 +146,8 @@ def killing(trial: Trial) -> Iterator[None]:
 
 
 class Life:
-    """1, 3, 5 and 4 nodes. calm: nothing is killed but what is named here, so clients may notice nothing."""
+    """Takes a cluster through 1, 3, 5 and 4 nodes. If `calm`, nothing else is killed, so clients must see no error
+    while the first nodes join."""
 
     def __init__(self, trial: Trial, calm: bool) -> None:
         self.trial, self.cluster, self.calm = trial, trial.cluster, calm
@@ -210,7 +215,7 @@ class Life:
         self.trial.say(f"five nodes after {wait_placed(self.cluster, 0, 1, 2, 3, 4):.1f} s")
 
     def remove_without_room(self, words: list[str]) -> bool:
-        """False: the command met a netd that was being started."""
+        """Removes node 2 of three, which must wait until a fourth joins. Returns False if netd was just starting."""
         with subprocess.Popen(words, env=self.first.environment(), stdout=subprocess.PIPE, text=True) as remove:
             assert remove.stdout is not None
             try:
@@ -396,7 +401,7 @@ def grow_replaced(trial: Trial) -> None:
 
 
 def first_full_report(node: ClusterNode, others: set[int]) -> Report:
-    """The first one since its netd has heard what these nodes hold."""
+    """Returns the node's first status report since its netd has heard what the other nodes hold."""
 
     def full() -> Report | None:
         report = node.report()

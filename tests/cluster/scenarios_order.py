@@ -1,4 +1,7 @@
-"""The order of all events (ordered_load.py) while processes fail and clocks are wrong."""
+"""Tests the order of all events while processes fail, clocks are wrong, or a bucket has no leader.
+
+An event's position is its number in that order, and about the time of its append in nanoseconds. The first scenario
+uses the clients and checks of ordered_load.py. The nodes take their time from the majority of their clocks."""
 
 import itertools
 import random
@@ -13,7 +16,7 @@ from support.ordered import id_of, of_entries, pushed
 from support.resp import Client, Error
 from trial import Trial
 
-# Beside the ordered load.
+# A Trial's own clients, which run beside the ordered load.
 LIGHT = {"writers": 4, "readers": 1, "subscribers": 1, "probers": 0}
 
 
@@ -24,7 +27,7 @@ def append_to(client: Client, bucket: int, name: str = "Probed") -> int:
 
 
 def metric(node: ClusterNode, name: str) -> float:
-    """One without labels."""
+    """Returns the value of a metric that has no labels."""
     return float(re.findall(rf"^sierradb_{name} (\S+)$", node.cli("metrics", "-d", node.dir).stdout, re.MULTILINE)[0])
 
 
@@ -39,7 +42,7 @@ def order_faults(trial: Trial) -> None:
 
 
 def set_wrong_clocks(trial: Trial) -> None:
-    """Before the nodes start."""
+    """Sets the clocks before the nodes start."""
     for node, offset in zip(trial.cluster.nodes, ("+0", "+1y", "-3"), strict=True):
         node.clock.set(offset)
 

@@ -1,4 +1,9 @@
-"""Transactions over several keys: a bank (bank_load.py) while processes fail, and a deciding bucket that is away."""
+"""Tests transactions over several partition keys, which are two-phase commits.
+
+A bank (bank_load.py) transfers money while processes fail, and bank_checker.py judges its history and restores of its
+backups. A hold is the lock that a prepared transaction has on its keys; holds must end soon after a fault. The deciding
+bucket is the one that stores a transaction's commit record. While that has no quorum, the hold must be visible to
+clients and operators, and its return must settle the transaction atomically."""
 
 import json
 import os
@@ -23,14 +28,14 @@ from trial import Trial
 HOLD_S_MAX = 5.0  # from when all buckets have leaders
 RETURN_S_MAX = 3.0  # from when the deciding bucket's processes go on
 ALERT_S = 10  # of TransactionHeld
-# Beside the bank.
+# A Trial's own clients, which run beside the bank.
 LIGHT = {"writers": 2, "readers": 1, "subscribers": 1, "probers": 0}
 BANK = {"clocks": True, "config": RESTLESS | bank_load.CONFIG | {"segment.size_bytes": 262144}, **LIGHT}
 DECIDING = BUCKETS - 1
 
 
 class InspectedBank(BankLoad):
-    """Right after some faults, while their holds are open, it is backed up, or its holds are timed."""
+    """A bank that is backed up, or has its holds timed, right after some faults, while their holds are open."""
 
     def __init__(self, trial: Trial) -> None:
         super().__init__(trial.cluster.nodes, trial.seed)
@@ -40,7 +45,8 @@ class InspectedBank(BankLoad):
         self.holds_s: list[float] = []
 
     def wait_progress(self, when: str) -> None:
-        """The other faults follow each other without a wait for holds, so that they also hit the recovery."""
+        """Runs after each fault. Most faults follow each other without a wait for holds, so that they hit the
+        recovery."""
         self.faults += 1
         if self.faults % 5 == 1:
             self.time_holds()
@@ -49,7 +55,7 @@ class InspectedBank(BankLoad):
         super().wait_progress(when)
 
     def time_holds(self) -> None:
-        """Those that are there when all buckets have leaders."""
+        """Times the end of the holds that exist when all buckets have leaders."""
         node = self.chance.choice(self.nodes)
 
         def listed() -> list[set[bytes]]:
@@ -65,7 +71,7 @@ class InspectedBank(BankLoad):
         self.holds_s.append(time.monotonic() - begun)
 
     def back_up(self) -> dict[str, Any] | None:
-        """None while the node isn't ready for it."""
+        """Makes a backup at a random node. Returns None while that isn't ready for it."""
         node = self.chance.choice(self.nodes)
         done = node.cli("backup", self.folder, "-d", node.dir, "--json", "--rate", "0", check=False)
         made = json.loads(done.stdout) if done.returncode == 0 else {}
@@ -73,7 +79,7 @@ class InspectedBank(BankLoad):
 
 
 def restore_all(trial: Trial, backups: list[dict[str, Any]], history: History) -> Iterator[Restored]:
-    """Each backup as it is, and the last one up to just before and at the commit of a transfer."""
+    """Restores each backup as it is, and the last one up to just before and at the commit of a transfer."""
     last = backups[-1]
     transfers = [one for one in history.events if one.transaction_events > 1 and one.position <= int(last["position"])]
     name = random.Random(trial.seed).choice(transfers).name
@@ -90,7 +96,7 @@ def restore_all(trial: Trial, backups: list[dict[str, Any]], history: History) -
 
 
 def run_bank(trial: Trial) -> None:
-    """On any number of nodes."""
+    """Runs the bank under faults, and judges it and its backups."""
     with InspectedBank(trial) as bank:
         trial.say(shake(trial.cluster, bank, trial.rounds(6, 200), trial.seed))
         bank.time_holds()
@@ -117,12 +123,12 @@ def bank_single(trial: Trial) -> None:
 
 
 def transfer(*streams: str) -> list[tuple[str, ...]]:
-    """Its commands."""
+    """Returns the commands of a transaction that appends to these streams."""
     return [("MULTI",), *(("XADD", stream, "*", "event_name", "Moved") for stream in streams), ("EXEC",)]
 
 
 def oldest_hold_s(node: ClusterNode) -> float:
-    """The alert's metric, of bucket 0."""
+    """Returns bucket 0's value of the metric behind the alert TransactionHeld."""
     text = node.cli("metrics", "-d", node.dir).stdout
     return float(re.findall(r'^sierradb_oldest_hold_seconds\{bucket="0"\} (\S+)$', text, re.MULTILINE)[0])
 
@@ -140,7 +146,7 @@ def without_quorum(trial: Trial, nodes: list[ClusterNode]) -> Iterator[None]:
 
 
 def check_held(trial: Trial, here: ClusterNode, client: Client, streams: list[str]) -> None:
-    """What clients and operators see while a transfer from the first stream to the last one is undecided."""
+    """Checks what clients and operators see while a transfer from the first stream to the last is undecided."""
     source, free, target = streams
     [hold] = map(json.loads, here.cli("transactions", "--json", "-d", here.dir).stdout.splitlines())
     listed = hold["bucket"], hold["deciding_bucket"], hold["streams"]
@@ -160,7 +166,9 @@ def check_held(trial: Trial, here: ClusterNode, client: Client, streams: list[st
 
 
 def lose_quorum(trial: Trial, here: ClusterNode, prefix: str) -> bool:
-    """False: the node had noticed the loss before it sent the commit, so nothing was held."""
+    """Takes the deciding bucket's quorum away during a transfer, and checks the hold and its end.
+
+    Returns False if the node had noticed the loss before it sent the commit, so that nothing was held."""
     streams = [ids.stream_in_partition(prefix, PARTITIONS - back) for back in (BUCKETS, 2 * BUCKETS, 1)]
     source, _, target = streams
     others = [node for node in trial.cluster.nodes if node is not here]

@@ -1,4 +1,7 @@
-"""Nodes in three zones: placement follows them, and any one zone may fail."""
+"""Tests placement by availability zones, under load. Node i is in zone i % 3.
+
+Once all nodes have a zone, and no sooner, each bucket must get one replica in each zone. Leaders must move to
+cluster.leader_zone, remote reads must stay in the reader's zone, and appends must go on when any one zone fails."""
 
 import os
 import time
@@ -37,7 +40,7 @@ def holdings(report: Report) -> set[tuple[int, int]]:
 
 
 def wait_zones(cluster: Cluster, count: int) -> None:
-    """All nodes know the zones of the first so many, and of no others."""
+    """Waits until all nodes know the zones of the first `count` nodes, and of no others."""
     wanted = [zone_of(node.index) if node.index < count else "" for node in cluster.nodes]
 
     def known() -> bool:
@@ -47,7 +50,7 @@ def wait_zones(cluster: Cluster, count: int) -> None:
 
 
 def wait_spread(trial: Trial) -> Report:
-    """Each bucket has a voter in each zone, and no other replica."""
+    """Waits for the placement, and checks that each bucket has a voter in each zone, and no other replica."""
     cluster = trial.cluster
     wait_zones(cluster, len(cluster.nodes))
     wait_placed(cluster, *range(len(cluster.nodes)))
@@ -110,7 +113,7 @@ def give_zones(trial: Trial) -> None:
 
 
 def append(direct: Direct, partition: int, payload: bytes = b"") -> None:
-    """Until it is stored. The partition is not one of the load's."""
+    """Appends until the event is stored. The partition is not one of the load's."""
     words = "EAPPEND", f"zones-{partition}", "Tried", "PARTITION_KEY", key_of(partition), "PAYLOAD", payload
     wait_for(f"an append to partition {partition}", lambda: isinstance(direct.cmd(*words), dict))
 

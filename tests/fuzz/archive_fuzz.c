@@ -1,6 +1,8 @@
-/* All that the archive's storage and its operator supply: each input is tried as a name, a URL, a
- * file of credentials or of keys, a reply of the storage or of a provider, and as the entries and
- * the blocks of an object. Objects get a right tag, as anybody can make without a key. */
+/* Fuzzes the parsers of all that the archive's storage and its operator supply. Each input is tried
+ * as a name, a URL, a file of credentials or of keys, a reply of the storage or of a provider of
+ * credentials, and as the entries and the blocks of an object. None may crash. A name that parses
+ * must print as it was, and no accepted URL or credential may have characters that would break out
+ * of an HTTP request. Objects get a valid checksum (tag), as anybody can make one without a key. */
 #include <stdlib.h>
 
 #include "archived/object/object.h"
@@ -43,7 +45,7 @@ static void try_text(const char *text)
         ASSERT(strpbrk(proxy.address, "?#@% \r\n") == NULL);
 }
 
-/* All this goes into headers or into a path. */
+/* Credentials, tokens and role names go into HTTP headers or into a path. */
 static void try_credentials(struct span input)
 {
     struct credentials credentials;
@@ -92,7 +94,8 @@ static void try_blocks(struct span blocks)
     object_reader_release(&reader);
 }
 
-/* As one run of literals. */
+/* Wraps the input in an LZ4 block as one run of literals, so that the parser of entries gets
+ * exactly these bytes. */
 static void try_entries(struct span entries)
 {
     struct buf blocks = {0};

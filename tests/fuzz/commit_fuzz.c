@@ -1,5 +1,7 @@
-/* The grammars of ECOMMIT, EERASE and a projection's ESCAN: a result or an error text, never both.
- * The first byte chooses one. The rest are its arguments, separated by blanks. */
+/* Fuzzes the argument parsers of ECOMMIT, EERASE and a projection's ESCAN. Each must either consume
+ * all arguments and give a result within its limits, or give an error text, never both. The first
+ * byte chooses the parser: 'e' for EERASE, 'p' for ESCAN, and any other for ECOMMIT. The rest are
+ * its arguments, separated by blanks. */
 #include "common/assert.h"
 #include "common/limits.h"
 #include "netd/commands/args/commit.h"

@@ -1,6 +1,10 @@
-/* Lists of words as another process may send them. Whatever filter_new accepts judges an event's
- * name and tags as a plain walk over the words does. The input is tried as a list, and as a recipe
- * for one: two bytes for the event, and one for each word. */
+/* Fuzzes event filters, which another process sends as a packed list of words. A query's words form
+ * items, and an event matches an item if it has all its tags and, if it names types, one of those.
+ * Whatever filter_new accepts must judge an event as a plain walk over the items does, or more
+ * strictly if the filter also has other words.
+ *
+ * The first two bytes choose the event's tags and type. The rest is tried as a packed list, and as
+ * a recipe for a valid one, with one byte for each word. */
 #include "common/assert.h"
 #include "common/event_tags.h"
 #include "proto/filter.h"

@@ -1,4 +1,7 @@
-/* Any bytes as changes of consumer groups: the state that they leave is saved and made again. */
+/* Fuzzes groups_apply, which replays the changes of consumer groups that a log entry holds. The
+ * input follows a valid change that creates a group, and may be refused. Whatever state it leaves
+ * must survive a round trip: saved as changes and applied to an empty state, it must save to the
+ * same bytes. */
 #include "bucketd/core/groups/state.h"
 #include "common/assert.h"
 

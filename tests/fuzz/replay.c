@@ -96,7 +96,8 @@ static void mutate(struct prng *prng, struct buf *input)
     }
 }
 
-/* From a block of exactly its size, so that a sanitizer sees a read past its end. */
+/* Runs the target on a copy of exactly the input's size, so that a sanitizer sees a read past its
+ * end. */
 static void run(struct span input)
 {
     uint8_t *exact = malloc(input.len);

@@ -1,8 +1,10 @@
-/* Files of sorted runs with any bytes: reading, checking and erasing never go beyond a buffer, and
- * end.
+/* Fuzzes the files of sorted runs, the copies of sealed segments in which a stream's events lie
+ * together as a slice. Slices are stored in slots, each with a CRC. Reading, checking and erasing
+ * must end, and never go beyond a buffer. A file that passes the check must still pass it after an
+ * erasure.
  *
- * The first byte chooses: raw bytes as a slot, or edits of a whole file, each {offset u16, value}.
- * The file is signed again, so that the edits get past its CRCs. */
+ * The first byte chooses: raw bytes as a slot, or up to 7 edits of a valid file, each {offset u16,
+ * value}. The file's CRCs are computed again, so that the edits get past them. */
 #include "bucketd/core/log/decode.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/runs/erase.h"
@@ -41,7 +43,8 @@ static void read_slot(struct span slot)
     buf_release(&out);
 }
 
-/* The i-th stream has i copies and an address. Every second one is compressed. */
+/* Writes a valid file. The i-th stream has copies of i events, and the address of one more. Every
+ * second stream is compressed. */
 static struct run_file *write_file(struct disk *disk, struct run_erasures *batch)
 {
     struct run_writer writer = {.header = {.id = {.to = 2}, .has_copies = 1}};

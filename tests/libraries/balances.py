@@ -1,4 +1,7 @@
-"""The projection of test_bank.py: `balances.py PATH URL...`. An event that is applied twice changes the sums."""
+"""Keeps account balances in SQLite, as the projection of test_bank.py: `balances.py PATH URL...`.
+
+Each batch is stored in one transaction with its checkpoint, so the process may be killed at any time. The table has no
+key, on purpose: an event that is applied twice changes the sums."""
 
 import sqlite3
 import sys

@@ -1,4 +1,5 @@
-"""Each library's node from a container. tests/libraries/containers runs this file, with an engine and the image."""
+"""Tests each library's helper that starts a node in a container, by appending an event there and erasing it.
+tests/libraries/containers runs this file, with a container engine and the image."""
 
 import subprocess
 

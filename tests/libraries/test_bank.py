@@ -1,5 +1,6 @@
-"""One bank in three languages: Java's commands debit, TypeScript's worker credits, and Python keeps the balances.
-The nodes and the three programs are killed and frozen in turn."""
+"""Tests that the three client libraries work together, and that each transfer takes effect exactly once. One bank in
+three languages: Java's commands debit, TypeScript's worker credits, and Python keeps the balances. The nodes and the
+three programs are killed and frozen in turn."""
 
 import contextlib
 import itertools
@@ -22,12 +23,12 @@ from support.timing import DEADLINE_S
 
 ACCOUNTS, OPENING = [f"account-{number}" for number in range(40)], 500
 SECONDS, IN_FLIGHT = 60, 32
-# Longer than the worker's lease; longer than a socket's timeout.
+# A program is frozen for longer than the worker's lease, and a node for longer than a socket's timeout.
 PROGRAM_FREEZE_S, NODE_FREEZE_S = 2, 6
 
 
 class Program:
-    """`lines` gets what it prints, and "start" at each start."""
+    """A child process. `lines` gets what it prints, and "start" at each start."""
 
     def __init__(self, *command):
         self.command, self.lines = command, queue.SimpleQueue()
@@ -54,7 +55,8 @@ class Program:
 
 
 def disturb(store, programs):
-    """Each program meets both faults at least once, however slow the machine is."""
+    """Kills and freezes nodes and programs, and returns the number of faults. Each program meets both kinds at least
+    once, however slow the machine is."""
     until = time.monotonic() + SECONDS
     for number in itertools.count():
         if number >= 2 * len(programs) and time.monotonic() >= until:
@@ -70,7 +72,8 @@ def disturb(store, programs):
 
 
 def submit(commands, faults):
-    """A new process gets all that is unanswered again. Returns each transfer's answers."""
+    """Feeds transfers to the Java program until the faults end, and returns each transfer's answers. A new process gets
+    all unanswered ones again."""
     chance, unanswered, answers = random.Random(1), {}, {}
     while unanswered or not faults.done():
         answer, *rest = commands.lines.get(timeout=2 * DEADLINE_S).split()

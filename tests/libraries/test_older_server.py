@@ -1,4 +1,5 @@
-"""Release 0.4.0 lacks what the libraries for TypeScript and Java are built on."""
+"""Tests that the libraries for TypeScript and Java refuse a server of release 0.4.0, which lacks the commands that they
+are built on. Each kind of call must name the version that it needs."""
 
 import pytest
 from driver import TESTED, Driver, RemoteClient

@@ -1,4 +1,6 @@
-"""The packages as a new user gets them: built by their READMEs from the source alone, and put into empty projects."""
+"""Tests the TypeScript and Java packages as a new user gets them. They are built from the source alone, by the commands
+in their READMEs, and installed into empty projects. There the examples of the READMEs, the guides and examples/school
+must compile, and print what the documents show."""
 
 import http.server
 import os
@@ -81,7 +83,7 @@ def url():
 
 @pytest.fixture(scope="module")
 def checkout(tmp_path_factory):
-    """Has only what a clone would have."""
+    """Returns a copy of the libraries that has only what a clone would have."""
     folder = tmp_path_factory.mktemp("checkout")
     for name in tidy.files():
         if name.startswith(("clients/", "examples/school/")):
@@ -157,7 +159,7 @@ def test_typescript_s_readme(node_project, url, kind):
 
 @pytest.mark.parametrize("source", ["git", "folder"])
 def test_typescript_from_its_source(url, tmp_path, source):
-    """Neither has been built before."""
+    """Installs from a git URL and from a folder, neither of which has been built before."""
     origin, project = tmp_path / "origin", tmp_path / "project"
     for name in tidy.files():
         if name.startswith("clients/typescript/"):
@@ -205,7 +207,7 @@ def test_java_s_readme_and_reference(dependencies, url, tmp_path):
 @pytest.mark.parametrize("version, starter", [
     ("3.3.13", "starter"), ("3.5.16", "starter-json"), ("4.0.11", "starter-jackson"), ("4.2.1", "starter")])
 def test_spring_boot(dependencies, url, tmp_path, version, starter):
-    """Only the third has Jackson 3. The test of the codec shows that each version reads and writes alike."""
+    """Only the third case has Jackson 3. The test of the codec shows that each version reads and writes alike."""
     example = printed("clients/java/README.md", "java")
     write(tmp_path / "pom.xml", POM.format(
         parent=element("parent", BOOT, "spring-boot-starter-parent", version),

@@ -1,4 +1,8 @@
-"""Hooks for MkDocs. The pages are written for a forge, and these adapt what Python-Markdown reads differently."""
+"""Defines the hooks with which MkDocs builds the manual's website.
+
+The pages are written for a code host such as GitHub (a forge), and the hooks adapt what Python-Markdown reads
+differently: lists, tabs, tables, and links that leave docs/. They warn of dead links, of markup that wasn't rendered,
+and of anything that a page would load from another host."""
 
 import logging
 import posixpath

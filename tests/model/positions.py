@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The rules behind the order of all events (docs/guides/order.md), in all their interleavings.
+"""Checks a model of the rules behind the order of all events (docs/guides/order.md), in all their interleavings.
 
 tests/model/positions.py [--trace RULE]
 
@@ -11,7 +11,13 @@ an entry of its own term. A new leader may have any log that was ever written an
 that seemed lost can come back. It has none of its predecessor's memory: that is also a crash and restart of a single
 replica. A deposed leader never learns of it, and goes on taking appends and answering. A reader gets any committed
 prefix, as from a follower that lags. A node's time is any of the scene's times, anew for each append.
-Not modelled: the median of clocks (no guarantee rests on it), filters, damage, splitting, restore."""
+Not modelled: the median of clocks (no guarantee rests on it), filters, damage, splitting, restore.
+
+A position is an event's number in that order. A node proposes one from its clock, and the bucket's leader takes the
+next free one in its lane, its share of each tick of numbers, above `high`, the highest that it has used or closed. To
+close a position is to promise a reader that no further event will lie at or below it. A bound is the log entry that
+makes such promises outlast the leader. The reader delivers up to the lowest frontier of all buckets. Old events, from
+before an upgrade, have computed positions below FLOOR. `Model.check` has the guarantees."""
 import argparse
 import random
 import sys
@@ -216,7 +222,7 @@ class Model:
         return s._replace(leaders=put(s.leaders, b, put(s.leaders[b], term, leader)))
 
     def reader(self, s):
-        """It is on node 0."""
+        """Yields the steps of the reader, which is on node 0."""
         head = max(last(committed(ls[-1])) for ls in s.leaders)
         targets = {max(head, FLOOR - 1) if self.scene.upgrade else head}
         targets |= set() if self.rule("no_clock") else set(self.scene.times)
@@ -234,7 +240,7 @@ class Model:
         yield from self.deliver(s)
 
     def close(self, s, b, term, leader, target):
-        """close_req: first it has its effects, then it is answered, if ever."""
+        """Yields the next step of a close_req, which first has its effects, and then is answered, if ever."""
         after = leader._replace(high=max(leader.high, target)) if self.rule("raise_high") else leader
         if target > max(bound(leader.log), last(leader.log)) and self.rule("bound"):
             after = after._replace(log=leader.log + (Bound(target + WINDOW),))
@@ -294,7 +300,7 @@ class Model:
 
 
 def explore(model):
-    """Breadth first. Returns the number of states, and the shortest trace to a violation or None."""
+    """Explores all states breadth first. Returns their number, and the shortest trace to a violation or None."""
     start = model.start()
     came, queue = {start: None}, deque([start])
     while queue:
@@ -315,7 +321,8 @@ def explore(model):
 
 
 def wander(model, seed):
-    """Random steps until none is left, which also shows that an idle store comes to rest. Then the reader has all."""
+    """Takes random steps until none is left, which shows that an idle store comes to rest. The reader must then have
+    all events."""
     dice, state = random.Random(seed), model.start()
     for taken in range(RANDOM_STEPS_MAX):
         model.check(state)

@@ -1,5 +1,10 @@
 #!/usr/bin/env python3
-"""The two-phase commit of transactions over several keys (docs/guides/transactions.md), in all its interleavings.
+"""Checks a model of the two-phase commit over several keys (docs/guides/transactions.md), in all its interleavings.
+
+netd prepares a transaction's keys bucket by bucket in ascending order. A prepare locks its keys with a hold, and other
+requests for them wait in the leader's line. Storing the part of the last written key, the commit key, commits the
+transaction. Settle requests then store the other parts and end the holds. For an overdue hold, any netd asks the commit
+key's bucket, which either has the commit or closes its deadline for good. The shelf is netd's read cache.
 
 tests/model/transactions.py [--deep] [--trace RULE]
 
@@ -197,7 +202,7 @@ class Model:
         return any(key in self.parts(hold) for hold in s.holds)
 
     def stored_by(self, s: State, t: int, key: int) -> int | None:
-        """Who has stored an event with the id that t has in this key."""
+        """Returns the transaction that has stored an event with the id that t has in this key, or None."""
         return next((u for u in s.streams[key] if self.txs[u].token == self.txs[t].token), None)
 
     def is_repeat(self, s: State, t: int) -> bool:
@@ -235,7 +240,7 @@ class Model:
         return None
 
     def decide(self, s: State, request: Request, ahead: tuple[Waiter, ...]) -> tuple[State, str | None]:
-        """The answer None: it waits in the line."""
+        """Returns the new state and the leader's answer, which is None if the request waits in the line."""
         duplicate = self.duplicate(s, request)
         if duplicate and self.rule("duplicates_first"):
             return s, duplicate
@@ -449,7 +454,7 @@ class Model:
 
 
 def explore(model: Model) -> tuple[list[State], list[str] | None]:
-    """Breadth first. Returns the states, and the shortest trace to a violation or None."""
+    """Explores all states breadth first. Returns them, and the shortest trace to a violation or None."""
     came: dict[State, Step | None] = dict.fromkeys(model.starts())
     queue = deque(came)
     while queue:

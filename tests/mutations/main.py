@@ -1,4 +1,6 @@
-"""Draws mutations, and finds out which of them the quick tests catch.
+"""Draws one-line mutations of the product's C code, and finds out which of them the quick tests catch. All are compiled
+into one build, each behind a switch. The run fails if the tests catch under 90%, not counting the survivors that
+equivalent.txt lists as harmless.
 
 Each test runs with all mutations on that haven't been caught. If it fails, those that it has reached are tried in
 halves. A mutation is caught only if a test fails with it alone, and passes without any."""
@@ -19,7 +21,7 @@ from . import tree
 from .source import Mutation, digest, mutations_of, one_line
 
 CAUGHT_SHARE_MIN = 0.9
-# Each gets the same share of a draw.
+# Each subject gets the same share of a draw.
 SUBJECTS = {
     "durability": {"bucketd/core": "log/* raft/* events/commit", "bucketd": "flusher"},
     "deletion": {"bucketd/core": "deletion/* deleting write/deletes write/erase_ids write/expiry write/max_age"
@@ -54,7 +56,8 @@ def mutations_in(patterns: list[str]) -> list[Mutation]:
 
 
 def shuffled(mutations: list[Mutation], seed: int) -> list[Mutation]:
-    """One of each statement. They are sorted by hashes, so a seed draws nearly the same after the code has changed."""
+    """Returns one mutation of each statement, sorted by hashes, so a seed draws nearly the same after the code
+    changes."""
     by_statement = {each.statement: each for each in sorted(mutations, key=lambda each: digest(seed, each.id))}
     return sorted(by_statement.values(), key=lambda each: digest(seed, each.statement))
 

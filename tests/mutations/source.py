@@ -1,4 +1,8 @@
-"""The one-line mutations of a C file. It relies on the project's layout: a function's braces are in column 0."""
+"""Finds the one-line mutations of a C file, for mutation testing.
+
+Comments, strings and preprocessor lines are masked, and each function's body is split into conditions, values and
+statements with an effect. Each may have an operator or a constant swapped (SWAPS). A condition may also become false,
+and a statement be deleted. This is no C parser: it relies on a function's braces being in column 0."""
 
 import collections
 import hashlib
@@ -12,7 +16,7 @@ BETWEEN_STATEMENTS = re.compile(r"(?:[\s{};]|else\b|do\b|case [^:]*:|\w+:)*")
 # A keyword or a macro that governs the next statement.
 HEAD = re.compile(r"(if|while|for|switch|\w*EACH\w*) ?\(")
 DECLARATION = re.compile(r"\w+ \**\w|\w+ \(\*")
-# What decides nothing: checks of ourselves, logs, metrics, and the release of memory, which sanitizers judge.
+# These statements decide nothing: assertions, logs, metrics, and the release of memory, which sanitizers judge.
 BOOKKEEPING = re.compile(r"(\(void\))?(ASSERT|UNREACHABLE|_Static_assert|log_(debug|info|warn|error|event)|buf_printf"
                          r"|snprintf|(\w+_)?(free|release))\(|\(void\)\w+$|\S*\b(counts|stats)(\.|->)"
                          r"|(static|break|continue|goto)\b|return$", re.S)
@@ -73,8 +77,8 @@ def mutations_of(path: str, text: str) -> Iterator[Mutation]:
 
 
 def parts(code: str, at: int, end: int) -> Iterator[tuple[str, int, int]]:
-    """Of a function's body: each condition, each value that is returned or initialises a variable, and each statement
-    that is there for its effect."""
+    """Yields the kind, start and end of each part of a function's body: each condition, each value that is returned or
+    initialises a variable, and each statement that is there for its effect."""
     while (at := BETWEEN_STATEMENTS.match(code, at, end).end()) < end:
         if head := HEAD.match(code, at):
             stop = find_outside_brackets(code, head.end(), ")")

@@ -1,5 +1,7 @@
-/* Included in each mutated file. All processes of a test share a file with two bytes for each
- * mutation: whether it is on, and whether one of them has reached it. */
+/* Switches mutations on at run time, so that one build serves all of a mutation test. Each mutated
+ * file includes this header, and asks mutation_is_on at each mutation. All processes of a test map
+ * a file with two bytes for each mutation: whether it is on, and whether any of them has reached
+ * it. Without that file, all mutations are off. */
 #pragma once
 
 #include <fcntl.h>
@@ -12,7 +14,7 @@ static volatile struct {
     bool is_on, is_reached;
 } * mutation_switches;
 
-/* Before main, which may close the sandbox. */
+/* Maps the file before main, which may enter a sandbox. */
 __attribute__((constructor)) static void mutation_map_switches(void)
 {
     const int fd = open("/run/mutations", O_RDWR);

@@ -1,5 +1,7 @@
-"""A copy of the project in build/mutations, with all drawn mutations compiled in, each behind a switch (switch.h). So
-one build serves them all. It has no sanitizers: what only they would notice counts as survived."""
+"""Builds and tests a copy of the project in build/mutations, for mutation testing.
+
+All drawn mutations are compiled in, each behind a switch (switch.h), so one build serves them all. Each test runs in a
+sandbox with its own file of switches. The build has no sanitizers: what only they would notice counts as survived."""
 
 import glob
 import json
@@ -25,9 +27,9 @@ LIMITS = "ulimit -t 30 -c 0 -d 6000000"
 UNIT_LIMITS = "ulimit -t 5"
 # From this address, tests play a client on another machine.
 NETWORK = "ip address add 192.0.2.1/32 dev lo; ip route add default dev lo src 192.0.2.1"
-# It may also hang, once for each step of the search for it.
+# A mutation may also hang a test, once for each step of the search for it.
 SHORTER_DEADLINE = b"DEADLINE_S = 120.0", b"DEADLINE_S = 25.0"
-# They download or build something, or replay inputs for the sanitizers.
+# These steps download or build something, or replay inputs for the sanitizers.
 LEFT_OUT = "platforms-install", "redis-suite", "clients", "fuzz-replay"
 
 
@@ -46,7 +48,7 @@ class Tree:
         self.mutations = mutations
 
     def copy(self) -> None:
-        """Files that are the same keep their time, so that little is compiled again."""
+        """Updates the copy. Files that are the same keep their time, so that little is compiled again."""
         listing = ["git", "ls-files", "--cached", "--others", "--exclude-standard"]
         for name in {*subprocess.check_output(listing, cwd=ROOT, text=True).splitlines(), ".venv", ".git"}:
             source, target = Path(ROOT, name), COPY / name
@@ -77,7 +79,8 @@ class Tree:
         return f'#include "tests/mutations/switch.h"\n#line 1\n{text}'.encode()
 
     def run(self, test: Test, on: set[Mutation]) -> Result:
-        """Up to its first failure. It has its own network, processes and /tmp, and can write nowhere else."""
+        """Runs a test up to its first failure. It has its own network, processes and /tmp, and can write nowhere
+        else."""
         with tempfile.NamedTemporaryFile(buffering=0) as switches:
             switches.write(b"".join(bytes([each in on, False]) for each in self.mutations))
             env = os.environ | {"SIERRADB_BUILD": str(BUILD), "CSIM": str(BUILD / "tests/sim/csim"), "JOBS": "1",
@@ -111,7 +114,8 @@ def ninja(*targets: str) -> None:
 
 
 def build(tests: list[Test]) -> None:
-    """Only programs: the build's check of the cores would refuse the switches."""
+    """Builds only the programs that these tests need, because the build's check of the cores would refuse the
+    switches."""
     targets = [f"tests/{test.name}" for test in tests if test.name.startswith("unit/")]
     if any(test.name.startswith("sim") for test in tests):
         targets += [f"tests/sim/{name}" for name in ("csim", "nodes-sim", "archive-sim")]
@@ -126,7 +130,7 @@ def introspect(what: str) -> list | dict:
 
 
 def quick_tests() -> list[Test]:
-    """Those of tests/run in small parts, with the parts first that fail soonest."""
+    """Returns the tests of the short run in small parts, with the parts first that fail soonest."""
     programs = [test["cmd"][0] for test in introspect("tests") if "sierradb:unit" in test["suite"]]
     variables = "SIERRADB_TEST_QUICK=1 CK_TAP_LOG_FILE_NAME=- CK_TIMEOUT_MULTIPLIER=30"
     tests = [Test(f"unit/{os.path.basename(program)}",

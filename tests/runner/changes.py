@@ -1,4 +1,7 @@
-"""tests/run --changed: which steps a change touches."""
+"""Implements `tests/run --changed`, which runs only the steps that a change touches.
+
+Git lists the changed paths, and the table TOUCHES maps each to names of steps. A path that it doesn't know selects all
+steps, so a gap in the table skips nothing. The wire tests can be narrowed to single files."""
 
 import fnmatch
 import glob
@@ -76,11 +79,11 @@ TOUCHES = [
 
 
 class NoRevision(Exception):
-    """git doesn't know it."""
+    """git doesn't know the revision."""
 
 
 def changed_since(revision: str) -> list[str]:
-    """The paths that differ from it, committed or not; both names of a file that has moved."""
+    """Returns the paths that differ from the revision, committed or not, with both names of a file that has moved."""
     paths = set()
     differing = ["diff", "--name-only", "--no-renames", revision, "--"]
     for words in differing, ["ls-files", "--others", "--exclude-standard"]:
@@ -93,7 +96,7 @@ def changed_since(revision: str) -> list[str]:
 
 
 def touched_by(path: str) -> list[str] | None:
-    """Names of steps, and paths of files of wire tests; None: all steps."""
+    """Returns the names of the steps and the files of wire tests that a path touches, or None for all steps."""
     if re.fullmatch(r"tests/wire/(\w+/)?test_\w+\.py", path):
         return [path] if os.path.exists(os.path.join(ROOT, path)) else []
     names = next((names for pattern, names in TOUCHES if fnmatch.fnmatch(path, pattern)), None)

@@ -1,5 +1,8 @@
-"""The steps of tests/run --full, in jobs that can pass and be repeated by themselves. A job should take at most
-JOB_MINUTES_MAX (main.py) on 2 CPUs, with its builds. .github/workflows/full.yml lists them, too."""
+"""Lists the steps of `tests/run --full`, grouped into jobs that can pass and be repeated by themselves.
+
+Each function in JOBS is a job. A step is one command, and `on(BUILD, ...)` makes one that uses that build's programs. A
+job should take at most JOB_MINUTES_MAX (main.py) on 2 CPUs, with its builds. .github/workflows/full.yml lists the jobs,
+too."""
 
 import random
 

@@ -1,4 +1,8 @@
-"""Runs steps side by side, each in a session of its own, with its output in build-logs/STEP.log."""
+"""Runs the steps of tests/run side by side, each in a session of its own, with its output in build-logs/STEP.log.
+
+Each step declares its load in CPUs, and starts when the steps that it needs have passed and the sum of the loads leaves
+room. Background steps run at a low priority on what is left. A step that has failed only by timeouts is run once more,
+alone, after the others."""
 
 import contextlib
 import math
@@ -47,12 +51,12 @@ class Lanes:
             self.stop()
 
     def stop(self) -> None:
-        """After Ctrl-C: the steps aren't in the terminal's session, so they haven't seen it."""
+        """Ends the running steps. They aren't in the terminal's session, so they haven't seen a Ctrl-C."""
         with self.changed:
             processes.end(self.sessions, signal.SIGINT, CLEANUP_S)
 
     def run_waiting(self) -> None:
-        """Until no step runs, and none can begin."""
+        """Starts steps until none runs, and none can begin."""
         with self.changed:
             while True:
                 passed = {step.name for step in self.steps if step.state == "passed"}
@@ -115,7 +119,7 @@ class Lanes:
             *["    | " + line for line in tail if not line.startswith(("PASSED ", "ok "))][-TAIL_LINES:])
 
     def execute(self, step: Step, words: list[str]) -> int | None:
-        """The exit code; None if it took too long."""
+        """Runs the step's command. Returns its exit code, or None if it took too long and was killed."""
         in_background = step.load is Load.BACKGROUND
         nice = ["nice", "-n", str(BACKGROUND_NICE)] if in_background else []
         with open(step.log, "wb") as log, self.changed:

@@ -39,7 +39,7 @@ def parser() -> argparse.ArgumentParser:
 
 
 def choose(every: list[Step], options: argparse.Namespace) -> list[Step]:
-    """The steps that the options name, with those that they need."""
+    """Returns the steps that the options name, with those that they need."""
     wanted = [step for step in every if not step.is_named("install") and not step.is_named("build")]
     if options.only:
         if unknown := [name for name in options.only if not any(step.is_named(name) for step in every)]:

@@ -1,4 +1,7 @@
-"""Ends steps with all that they have started. Nodes have sessions of their own, so a signal to a group misses them."""
+"""Ends steps of tests/run together with all processes that they have started.
+
+Nodes have sessions of their own, so a signal to a step's process group misses them. All descendants are therefore
+listed first, and killed once the step has had time to clean up."""
 
 import contextlib
 import os

@@ -1,4 +1,5 @@
-"""What a step's log says of its tests, and the table at the end.
+"""Judges each step of tests/run by its log and its exit code, and prints the table at the end. A step also fails for a
+sanitizer's report, or if it should have tests and ran none.
 
 A test is counted where a line names it: `PASSED name`, `FAILED name - why` and `SKIPPED name - why`, as pytest and
 support/report.py print them, or `ok 1 - name`, as Check does."""
@@ -41,7 +42,7 @@ def sanitizer_reports(step: Step) -> int:
 
 
 def judge(step: Step, code: int | None, under_ci: bool) -> None:
-    """code: of its command; None if it was killed."""
+    """Fills in the step's tests and its problem. `code` is the command's exit code, or None if it was killed."""
     log = read(step.log)
     step.tests = [] if step.kind is Kind.CHECK else tests_in(log)
     if under_ci:
@@ -59,13 +60,13 @@ def judge(step: Step, code: int | None, under_ci: bool) -> None:
 
 
 def only_timed_out(step: Step) -> bool:
-    """Nothing was wrong but that it, or some of its tests, met a deadline."""
+    """Tells whether the step, or some of its tests, met a deadline, and nothing else was wrong."""
     failed = [test for test in step.tests if test.outcome == "failed"]
     return bool(step.is_late if step.problem else failed) and all(TIMED_OUT.search(test.why) for test in failed)
 
 
 def fail_reruns(step: Step) -> None:
-    """Its first result counts: a hang that doesn't repeat is still a hang."""
+    """Lets the first result of each rerun test count: a hang that doesn't repeat is still a hang."""
     names = {test.name for test in step.reruns}
     step.tests = [test for test in step.tests if test.name not in names] + step.reruns
 

@@ -1,4 +1,4 @@
-"""One step of tests/run: a command, and what came of it."""
+"""Defines a step of tests/run: one command, what it needs, the load that it puts on the CPUs, and its result."""
 
 import enum
 import math
@@ -40,9 +40,14 @@ class Test(NamedTuple):
 
 @dataclass
 class Step:
-    """command: `{port}` is the first of its ports. selection: arguments that name its tests; others may replace them.
-    needs: steps that must have passed. minutes: then it counts as hung. goal_factor: see support/timing.py; by default
-    that of the run's mode."""
+    """A command, and its result.
+
+    - command: `{port}` in it stands for the first of its ports.
+    - selection: the arguments that name its tests, which a rerun or --changed may replace. None: it can't run a part.
+    - needs: the steps that must have passed before.
+    - minutes: the time after which it counts as hung.
+    - goal_factor: by how much its tests may miss their time goals (support/timing.py). The run's mode sets the
+      default."""
 
     name: str
     kind: Kind

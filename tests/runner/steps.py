@@ -1,5 +1,7 @@
-"""The steps of tests/run; those of --full are in jobs.py. What others need comes first, then the longest, so that no
-CPU is idle at the end."""
+"""Lists the steps of the short run of tests/run and of its smaller modes. Those of --full are in jobs.py.
+
+A step is one command, and `on(BUILD, ...)` makes one that uses that build's programs. Steps start in the order of their
+list. What others need comes first, then the longest, so that no CPU is idle at the end."""
 
 import os
 
@@ -105,7 +107,7 @@ def adapter(name: str, build: str, options: str = "") -> Step:
 
 
 def library_builds(build: str) -> list[Step]:
-    """With their linters and their own tests."""
+    """Returns the steps that build the libraries, with their linters and their own tests."""
     return [step for name in LANGUAGES for step in (
         Step(f"build-{name}", CHECK, f"tests/libraries/build {name}", needs=("install-packages",)),
         Step(f"libraries-lint-{name}", CHECK, f"tests/libraries/build {name} --lint", needs=(f"build-{name}",)),

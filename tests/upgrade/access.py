@@ -1,5 +1,8 @@
-"""What stands in a released version's example files means the same to today's program. And who could log in to a node,
-by RESP or in the console, still can after its upgrade, and nobody else."""
+"""Checks that an upgrade changes neither the meaning of a configuration nor who can log in.
+
+A released version and today's program both read the release's example files, and must show the same settings. Both then
+run one data directory in turn, under each kind of password protection. Each login attempt, by RESP or in the console,
+must have the same outcome."""
 
 import http.client
 import itertools
@@ -51,7 +54,7 @@ LOGINS = [
 
 
 def environments(deploy: str, secrets: str) -> Iterator[tuple[str, dict[str, str]]]:
-    """What each container is told; `secrets`: a folder in place of theirs."""
+    """Yields the environment of each container in the examples. `secrets` replaces their folders of secrets."""
 
     def filled(variables: dict[str, Any]) -> dict[str, str]:
         texts = {name: re.sub(r"\$\{\w+:-(.*)\}", r"\1", str(value)) for name, value in variables.items()}
@@ -69,7 +72,7 @@ def environments(deploy: str, secrets: str) -> Iterator[tuple[str, dict[str, str
 
 
 def check_files(old: str, build: str, result: Result) -> None:
-    """Each key has the value that it had, from where it had it."""
+    """Checks that each key has the value that it had, from the same source."""
     programs = [os.path.join(folder, "supervisor", "sierradb") for folder in (old, build)]
     deploy = os.path.join(os.path.dirname(old), "source", "deploy")
     with tempfile.TemporaryDirectory(prefix="sierradb-secrets-") as secrets:
@@ -98,8 +101,8 @@ def outcome(reply: Any) -> str:
 
 
 def attempts(node: Node) -> dict[str, str]:
-    """How a node answers each of them, and a command behind it. Where no password is needed, only the command counts:
-    today's version takes any login there, as Redis does."""
+    """Returns the outcome of each login attempt, and of a command after it. Where no password is needed, only the
+    command counts: today's version takes any login there, as Redis does."""
     found = {}
 
     def right(text: str) -> str:
@@ -127,7 +130,7 @@ def listens(port: int) -> bool:
 
 
 def answers(folder: str, port: int, build: str, protection: dict[str, Any]) -> dict[str, str]:
-    """Of a node that one version runs; the other one has it before or after."""
+    """Starts this build on the folder, which the other version uses before or after, and tries all logins."""
     config = {"bucket.count": 1, "http.address": f"127.0.0.1:{port + 1}", **protection}
     with Node(os.path.join(folder, "data"), port, config, build, wait=None) as node:
         node.start(wait=False)

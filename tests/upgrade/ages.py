@@ -1,4 +1,8 @@
-"""Retention by age across an upgrade and a downgrade. The records of ages need no newer data format."""
+"""Tests retention by age across an upgrade and a downgrade, with a clock that the test advances.
+
+A released version stores one event under a policy of 30 days. Today's version, started 100 days later, must count the
+event's age from the upgrade. It writes records of ages into the log, which need no newer data format: the release must
+still read the log on day 20, and after the second upgrade the event must be trimmed by day 38."""
 
 import tempfile
 from pathlib import Path

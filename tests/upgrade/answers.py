@@ -1,5 +1,7 @@
-"""What a node has stored, as questions with their answers: taken from an older program, and compared with what a newer
-one answers. A newer one may say more, never less or something else."""
+"""Captures all that a node has stored as a list of read commands with their replies, for the upgrade tests.
+
+The list is taken from an older program, and compared with what a newer one replies. A newer one may add fields to a
+map, but never drop or change anything."""
 
 import hashlib
 from collections.abc import Iterator
@@ -14,7 +16,7 @@ Answer = tuple[list[str], Any]  # what was asked: the words; and the reply
 
 
 def plain(value: Any) -> Any:
-    """A reply as JSON: a text's bytes one by one, a long text's length and sum."""
+    """Converts a reply to JSON. A string keeps its bytes as Latin-1, and a long one becomes its length and checksum."""
     if isinstance(value, resp.Error):
         return "-" + value.code
     if isinstance(value, bytes):
@@ -28,7 +30,7 @@ def plain(value: Any) -> Any:
 
 
 def difference(old: Any, new: Any, where: str = "") -> str:
-    """What the new answer lacks or has changed, in words; empty: nothing."""
+    """Describes what the new reply lacks or has changed, or returns ""."""
     if isinstance(old, dict) and isinstance(new, dict):
         pairs = [(name, item, new.get(name, "nothing")) for name, item in old.items()]
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
@@ -47,7 +49,7 @@ def corrected(words: list[str], old: Any, new: Any) -> Any:
 
 
 def ask(client: resp.Client, words: list[str]) -> Any:
-    """The reply as JSON; the words are as `plain` has made them."""
+    """Sends a command whose words are Latin-1, as `plain` makes them, and returns the reply as JSON."""
     reply = plain(client.cmd(*[word.encode("latin-1") for word in words]))
     if words[0] == "SCAN" and isinstance(reply, list):
         reply[1].sort()

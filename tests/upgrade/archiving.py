@@ -1,5 +1,7 @@
-"""Each node gets today's version and archive.url in one restart, under load. Meanwhile the status names the buckets
-that an older node leads. In the end a restore has what the cluster has."""
+"""Tests turning the archive on during a rolling upgrade, under load.
+
+Each node gets today's version and archive.url in one restart. Only leaders upload ("ship") to the archive, so meanwhile
+the status must name the buckets that a node without it leads. In the end a restore must have what the cluster has."""
 
 import os
 
@@ -14,7 +16,7 @@ from workload import ACTIVE
 
 
 def names_the_unshipped(node: ClusterNode, upgraded: int) -> bool:
-    """The nodes up to this index ship."""
+    """Tells whether the status names exactly the buckets whose leader isn't among the nodes up to `upgraded`."""
     report = node.report() or {}
     if "archive" not in report or len(leaders := leaders_of(report)) < BUCKETS:
         return False
@@ -24,7 +26,7 @@ def names_the_unshipped(node: ClusterNode, upgraded: int) -> bool:
 
 
 def expect_restored(trial: Trial, url: str, build: str) -> None:
-    """The trial has finished, so its nodes are stopped."""
+    """Checks that a restore has the cluster's events. The trial has finished, so its nodes are started again."""
     first = trial.cluster.start().nodes[0]
     wait_archived(first)
     stored = scan(first, range(ACTIVE))

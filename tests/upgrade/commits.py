@@ -1,5 +1,8 @@
-"""An application with today's Python client, while its cluster is upgraded to ECOMMIT node by node. An older leader
-would skip guards, so nothing newer is stored until the last node is upgraded."""
+"""Tests an application with today's Python client, while its cluster is upgraded to ECOMMIT node by node.
+
+An older leader would skip ECOMMIT's guards. So until the last node is upgraded, the newer commands must be refused, the
+data format must stay, and the client must fall back on older commands. At each stage and at each node, every command of
+the application must take effect exactly once."""
 
 import sys
 import tempfile
@@ -38,7 +41,7 @@ class Application:
         self.result, self.payments, self.checkpoint, self.projected = result, 0, "0", []
 
     def work(self, db):
-        """One more payment, and all earlier requests again."""
+        """Makes one more payment, and repeats all earlier requests."""
         self.payments += 1
         numbers = list(range(self.payments))
         repeats = [db.decide(pay, f"pay {number}").is_repeat for number in numbers]

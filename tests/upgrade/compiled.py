@@ -1,6 +1,7 @@
-"""A release's folder has programs on its libraries for TypeScript and Java, and what each printed then. They still
-compile, and print the same with either server and either library. A released library is compiled from the git history,
-with the compilers and dependencies that tests/libraries/build has installed."""
+"""Checks that applications in TypeScript and Java survive an upgrade of the server or of the library. A release's
+folder has programs on its libraries for TypeScript and Java, and what each printed then. They still compile, and print
+the same with either server and either library. A released library is compiled from the git history, with the compilers
+and dependencies that tests/libraries/build has installed."""
 
 import io
 import os

@@ -1,6 +1,9 @@
-"""Data directories that a released version wrote (make_directories.py): today's program gives back every event, in
-every way that it can be asked for; knows appends that are sent again; and goes on where the old one ended. Single
-nodes then grow, and the new nodes answer the same. In the end, streams are deleted from the old files."""
+"""Opens the data directories that released versions wrote (make_directories.py) with today's program.
+
+Each is a tar file, here called an archive, which also has the old version's replies to reads (answers.ndjson) and to
+repeated appends (again.ndjson). Today's program must give the same replies, and append where the old one ended. The old
+version must then read the result. Single nodes grow, and the new nodes must reply the same. In the end, streams are
+deleted from the old files. Some tar files hold a backup, or the product's own archive, which is restored first."""
 
 import glob
 import itertools
@@ -34,15 +37,19 @@ FILLING = "." * 20000
 
 
 def archives(release: Release) -> Iterator[tuple[str, str]]:
-    """Their names and paths."""
+    """Yields the name and the path of each of the release's tar files."""
     for path in sorted(glob.glob(os.path.join(HERE, release.version, "*.tar.xz"))):
         yield os.path.relpath(path, HERE).removesuffix(".tar.xz"), path
 
 
 def about(archive: str) -> dict[str, Any]:
-    """config, nodes: how to start it. joined: nodes that came later. format: of its data. unacknowledged: ids by the
-    key of each group. marks_kept: those of support/marks.py that aren't erased. placed: the replicas' nodes and
-    their zones. schedules: how many wait. archive: its key, if the data comes from one."""
+    """Returns a tar file's description, with these keys:
+
+    - config, nodes: how to start it. joined: the nodes that came later. format: its data format.
+    - unacknowledged: event ids, by the key of each group. schedules: how many wait.
+    - marks_kept: the marks (support/marks.py) that aren't erased.
+    - placed: the replicas' nodes and their zones.
+    - archive: the encryption key, if the data comes from the product's archive."""
     with tarfile.open(archive) as file:
         return {"format": 1, "joined": [], "unacknowledged": {}} | json.load(file.extractfile("about.ndjson"))
 
@@ -82,7 +89,7 @@ def live_on_mixed(archive: str, release: Release, build: str, port: int, result:
 
 
 class Directory:
-    """One archive, unpacked. builds: of its nodes, in turn."""
+    """An unpacked tar file and its cluster. The nodes get the programs in `builds` in turn."""
 
     def __init__(self, archive: str, builds: list[str], port: int, result: Result) -> None:
         self.base, self.result = tempfile.mkdtemp(prefix="sierradb-old-"), result
@@ -115,7 +122,7 @@ class Directory:
         self.result.expect(not problems, f"{what}: {len(problems)} problems{shown}")
 
     def open(self) -> None:
-        """Everything is as the old version left it."""
+        """Starts the nodes, and checks that everything is as the old version left it."""
         self.restore()
         self.verify("as it was written")
         self.start()
@@ -132,7 +139,7 @@ class Directory:
         self.drain_groups()
 
     def drain_groups(self) -> None:
-        """Each event that wasn't acknowledged is pending, parked, or still comes; once."""
+        """Checks that each unacknowledged event is pending, parked or still delivered, exactly once."""
         with self.cluster.nodes[0].client() as client:
             for key, wanted in self.about["unacknowledged"].items():
                 group = Group(client, key)
@@ -143,7 +150,7 @@ class Directory:
                 client.ok("XGROUP", "DELCONSUMER", key, group.name, "drain")  # one that got nothing is in no log
 
     def finish_erasures(self) -> None:
-        """Those that the old version left waiting."""
+        """Checks that today's version finishes the erasures that the old one left waiting."""
         if "marks_kept" not in self.about:
             return
         node = self.cluster.nodes[0]
@@ -154,7 +161,7 @@ class Directory:
         self.result.expect(sorted(on_disk(node.dir)) == self.about["marks_kept"], "only erased content is gone")
 
     def go_on_and_back(self, release: Release) -> list[Answer]:
-        """Returns what the nodes answer then."""
+        """Appends, and then downgrades. Returns the replies from before the downgrade."""
         self.go_on()
         self.cluster.wait_settled(lag_max=0)
         with self.cluster.nodes[-1].client() as client:
@@ -187,7 +194,7 @@ class Directory:
             self.expect_none(wrong if names and kept else ["nothing to compare"], "events in the files")
 
     def grow(self, answers: list[Answer]) -> None:
-        """The first node is away when the others are asked: they have the events, and the votes."""
+        """Adds two nodes. They are asked while the first is away, so they must have the events and the votes."""
         cluster, first = self.cluster, self.cluster.nodes[0]
         first.build = cluster.build
         give_port(cluster)
@@ -245,7 +252,7 @@ class Directory:
         self.stop("back at the old version")
 
     def restore(self) -> None:
-        """Where it is a backup or an archive. The restored node doesn't ship."""
+        """Restores the data, if it is a backup or the product's archive. The restored node uploads nothing."""
         node = self.cluster.nodes[0]
         sources, config = glob.glob(os.path.join(self.base, "backups", "2*")), node.config
         if "archive" in self.about:
@@ -282,7 +289,7 @@ class Directory:
             self.result.expect(clean, f"sierradb verify, {when}: {output}")
 
     def compare(self, node: Node, answers: list[Answer], whose: str, is_older: bool = False) -> None:
-        """is_older: the node runs an older version than the one that gave the answers."""
+        """Checks the node's replies against `answers`. With `is_older`, it runs an older version than gave them."""
         problems = []
         with node.client() as client:
             for words, old in answers:

@@ -1,4 +1,6 @@
-"""Entries of all kinds that an event store has to keep, as the commands that store them."""
+"""Generates the test data of make_directories.py: entries of all kinds that an event store has to keep.
+
+Each item is a unit: the list of commands that are stored together. A token is an event id or an idempotency key."""
 
 import hashlib
 import itertools
@@ -17,12 +19,12 @@ def noise(name: str, size: int) -> bytes:
 
 
 def is_repeatable(unit: list[Command]) -> bool:
-    """Sent again, it is stored once."""
+    """Tells whether the unit is stored only once if it is sent again."""
     return all(any(token in command for token in TOKENS) for command in unit if len(command) > 1)
 
 
 def entries() -> Iterator[list[Command]]:
-    """Each is what must be stored together: a command, or a transaction's."""
+    """Yields all units, each a single command or the commands of a transaction."""
     yield from (*events(), *tokens(), *redis_entries(), *transactions())
 
 
@@ -166,7 +168,7 @@ def transactions() -> Iterator[list[Command]]:
 
 
 def filling(partition_key: str, size: int) -> Iterator[list[Command]]:
-    """For ever: events that fill segments where nothing is compressed, with small ones between them."""
+    """Yields without end events that fill uncompressed segments, with small ones between them."""
     for number in itertools.count():
         yield [
             [

@@ -1,5 +1,8 @@
-"""An upgrade alone moves no replica, even if nodes are replaced for it, and can be undone. `cluster rebalance` waits
-for the last old node, and then makes the cluster even under load."""
+"""Tests `cluster rebalance` on five nodes of a version that placed replicas unevenly.
+
+An upgrade alone must move no replica, even if nodes are replaced for it, and can be undone. The command is refused
+until the last old node is gone. Then it must even out replicas and leaders under load, and raise the data format, which
+the old version refuses."""
 
 import shutil
 
@@ -14,7 +17,7 @@ from trial import Trial
 
 EVEN_FORMAT = 17
 NODES = 5
-PROBATION_S = 60.0  # of a node that has restarted three times
+PROBATION_S = 60.0  # how long a node that has restarted three times waits to lead
 
 
 def steps(trial: Trial, release: Release, build: str) -> None:

@@ -1,5 +1,7 @@
-"""A newer data format: names of streams over 64 bytes, which 0.1.0 can't read. Each program says by name what it can't
-read, and which version can. Filters are stored nowhere, but 0.1.0 would pass over them."""
+"""Tests the rise of the data format against 0.1.0, by stream names over 64 bytes, which need format 2.
+
+While any node runs 0.1.0, newer commands must be refused. That includes filters, which are stored nowhere, but which
+0.1.0 would ignore. After the rise, each program must say by name what it can't read, and which version can."""
 
 import json
 import os
@@ -125,7 +127,7 @@ class Story:
         self.read_from_the_future(away)
 
     def begin_old(self) -> None:
-        """A store that today's version begins has the newest format at once."""
+        """Lets 0.1.0 create the store, because one that today's version creates has the newest format at once."""
         for build in self.old, self.new:
             self.cluster.stop()
             for node in self.cluster.nodes:
@@ -134,7 +136,7 @@ class Story:
             self.append(0, "short")
 
     def join_too_old(self, node: ClusterNode) -> None:
-        """Its own directory is old enough for 0.1.0, but the cluster's data isn't."""
+        """Checks that a node of 0.1.0 is refused when its own directory is old enough, but the cluster's data isn't."""
         node.build = self.old
         node.start()
         other = self.cluster.nodes[0]
@@ -151,7 +153,7 @@ class Story:
             self.result.expect(client.cmd("XLEN", LONG) == 2, f"node {node.index} has the long names")
 
     def start_too_old(self, node: ClusterNode) -> None:
-        """Its directory holds what 0.1.0 can't read: it doesn't start, and today's version goes on."""
+        """Checks that 0.1.0 doesn't start on a directory of format 2, and that today's version then does."""
         node.stop()
         node.build = self.old
         node.start()
@@ -164,7 +166,7 @@ class Story:
         self.append(node.index, LONG)
 
     def read_from_the_future(self, node: ClusterNode) -> None:
-        """Today's version is the old one some day."""
+        """Checks that today's version refuses the data of a future one, and names that version."""
         node.stop()
         path = os.path.join(node.dir, "meta.json")
         with open(path, encoding="utf-8") as file:

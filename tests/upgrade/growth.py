@@ -1,5 +1,6 @@
-"""What 0.1.0 made can grow. Its cluster refuses a new node while one of its nodes is old; it is upgraded
-under load, and then grows from three nodes to five. directories.py grows the directories of single nodes."""
+"""Tests that a cluster made by 0.1.0 can grow. It must refuse changes of membership while one of its nodes is old. It
+is upgraded under load, and then grows from three nodes to five without an error for clients. directories.py grows the
+directories of single nodes."""
 
 from history import now
 from loaded import RETRIED, SMALL, trial_of

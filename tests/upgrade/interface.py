@@ -1,5 +1,6 @@
-"""What people and programs use of SierraDB, as a list of facts, a line each: commands, options, configuration keys,
-figures, routes, errors, exit codes, fields of JSON, and what deploy/ promises.
+"""Checks that the public interface of each release still exists. The interface is a list of facts, one a line:
+commands, options, configuration keys, metrics ("figures"), routes, errors, exit codes, fields of JSON, and what deploy/
+promises.
 
 A program tells most of them itself; the list of a released version lies in its folder (interface.txt). What
 a list says must stay true. More may come."""
@@ -93,7 +94,7 @@ JSON_OF = [
 
 
 def facts(source: str, build: str, port: int) -> Iterator[str]:
-    """Of the program in `build`; `source`: where it was built from."""
+    """Yields the facts of the program in `build`, which was built from `source`."""
     program = os.path.join(build, "supervisor", "sierradb")
     with tempfile.TemporaryDirectory(prefix="sierradb-facts-") as folder:
         yield from command_line(program)
@@ -149,7 +150,7 @@ def command_line(program: str) -> Iterator[str]:
 
 
 def options(command: str, text: str) -> Iterator[str]:
-    """`  -c, --config FILE   configuration file`"""
+    """Yields the options in a help text, whose lines look like `-c, --config FILE  configuration file`."""
     for letter, name, value in re.findall(r"^ +(?:(-\w), )?--([\w-]+)(?: (\S+))?(?:  |$)", text, re.MULTILINE):
         takes = f" {value}" if "|" in value else " VALUE" if value else ""
         yield f"operator: sierradb{command} --{name}{takes}"
@@ -167,7 +168,7 @@ def exits(program: str, lines: Iterable[str], folder: str) -> Iterator[str]:
 
 
 def configuration(program: str, folder: str) -> Iterator[str]:
-    """Each key from the environment, and all of them from a file."""
+    """Yields each key's default, and shows that it can be set from the environment and from a file."""
     environment = {}
     for key, value, _, _ in shown(run(program, "config show").stdout):
         environment["SIERRADB_" + key.replace(".", "_").upper()] = "" if value in ('""', "[]") else value
@@ -181,7 +182,7 @@ def configuration(program: str, folder: str) -> Iterator[str]:
 
 
 def shown(text: str) -> list[list[str]]:
-    """The table of `config show`."""
+    """Parses the table of `config show` into rows of key, value, default and origin."""
     return [line.split(None, 3) for line in text.splitlines()[1:]]
 
 
@@ -213,7 +214,7 @@ def commands(client: resp.Client) -> Iterator[str]:
 
 
 def figures(text: str) -> Iterator[str]:
-    """Their types, and the labels of those that have values."""
+    """Yields the metrics' types, and the labels of those that have values."""
     yield from (f"figure: {name}, {kind}" for name, kind in re.findall(r"^# TYPE (\w+) (\w+)", text, re.MULTILINE))
     yield from (f"figure: {name}, label {label}" for name, label in re.findall(r"^(\w+){(\w+)=", text, re.MULTILINE))
 
@@ -242,7 +243,7 @@ def json_lines(text: str) -> list[Any]:
 
 
 def paths(value: Any, where: str = "") -> Iterator[str]:
-    """The names in JSON, with those that they stand in."""
+    """Yields the dotted path of each field in a JSON value."""
     if isinstance(value, list):
         for item in value:
             yield from paths(item, where + "[]")
@@ -256,7 +257,7 @@ def paths(value: Any, where: str = "") -> Iterator[str]:
 
 
 def errors(source: str) -> Iterator[str]:
-    """Their numbers travel between nodes."""
+    """Yields the errors with their numbers, which travel between nodes."""
     with open(os.path.join(source, "common", "err.def"), encoding="utf-8") as file:
         for number, (_, row) in enumerate(rows(file.read(), "ERR")):
             yield f"error: {number} {row[0]}, -{row[1]}, {row[2]}"
@@ -310,12 +311,12 @@ def kubernetes(part: dict[str, Any]) -> Iterator[str]:
 
 
 def stable(lines: Iterable[str]) -> list[str]:
-    """Each once, without what differs from run to run."""
+    """Returns each fact once, without what differs from run to run."""
     return sorted({re.sub(r"(bucket)_?\d+", r"\1N", line) for line in lines})
 
 
 def check(build: str, port: int, result: Result) -> None:
-    """Nothing of the released lists is gone."""
+    """Checks that each fact of each release is still true."""
     now = set(stable(facts(ROOT, build, port)))
     for version in sorted(os.listdir(HERE)):
         path = os.path.join(HERE, version, "interface.txt")

@@ -1,4 +1,6 @@
-"""The compaction of 0.4.0 leaves trimmed content in sorted runs. A start takes it out, once.
+"""Tests the cleanup after a bug of 0.4.0, whose compaction leaves trimmed content in sorted runs, the merged copies of
+sealed segments. Today's version must rebuild such runs at its first start only, and again after a downgrade. Each event
+has a mark, a numbered string for which the files are searched.
 
 `python3 tests/upgrade/leftovers.py BUILD PORT`, with tests/ in PYTHONPATH and a build of 0.4.0, records the store."""
 
@@ -32,7 +34,7 @@ def wait_merged(node: Node) -> None:
 
 
 def compact(node: Node, marks: range) -> None:
-    """Trims them, and waits until the log has lost the one in the middle."""
+    """Trims the streams of these marks, and waits until the log has lost the one in the middle."""
     with node.client() as client:
         send(client, [("XTRIM", f"session-{mark}", "MAXLEN", 0) for mark in marks])
     wait_for("compaction", lambda: marks[len(marks) // 2] not in in_log(node), every=0.2)

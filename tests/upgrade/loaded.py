@@ -1,4 +1,4 @@
-"""A cluster under load, for the tests that have nodes of two versions."""
+"""Sets up a Trial, the cluster under checked load of tests/cluster, for the tests that have nodes of two versions."""
 
 import contextlib
 import shutil
@@ -10,14 +10,14 @@ from network import Loopback
 from support.report import Result
 from trial import Trial
 
-# What a client may be told, and then sends the same again.
+# The errors that a client may get, after which it sends the same again.
 RETRIED = {"TRYAGAIN", "CLUSTERDOWN", "READONLY", "LOADING", "TIMEOUT", "no answer"}
 SMALL = {"segment.size_bytes": 256 << 10}
 
 
 @contextlib.contextmanager
 def trial_of(port: int, seed: int, result: Result, nodes: int = 3, **options: Any) -> Iterator[Trial]:
-    """It hasn't begun yet. Its directories are kept if it fails."""
+    """Yields a Trial that hasn't begun yet. Its directories are kept if it fails."""
     base, is_good = tempfile.mkdtemp(prefix="sierradb-upgrade-"), False
     with Trial(base, Loopback(nodes, port), seed, result, **options) as trial:
         try:

@@ -1,4 +1,7 @@
-"""Data directories of a version that is released, which all later ones must open (directories.py)."""
+"""Records the data directories of a version that is being released, which all later ones must open (directories.py).
+
+`tests/upgrade/run --record` calls `make`. Each recipe stores one kind of data, and packs the stopped or killed nodes'
+directories into a tar file, with the replies that they gave. Its docstring names the data format that it exercises."""
 
 import glob
 import itertools
@@ -50,7 +53,7 @@ class Maker:
         shutil.rmtree(self.base)
 
     def store(self, units: Iterable[list[Command]]) -> None:
-        """Appends them; those with tokens twice, and the second answer is kept."""
+        """Appends the units. Those with idempotency tokens are sent twice, and the second reply is kept."""
         with self.cluster.alive()[0].client() as client:
             for unit in units:
                 replies = [client.ok(*words) for words in unit]
@@ -66,8 +69,7 @@ class Maker:
             return list(everything(client))
 
     def pack(self, name: str, answers: list[Answer], folders: Iterable[str] = ("n0",), **more: object) -> None:
-        """An archive of these folders, of what a node says about them, and of how to start it. more: see `about` in
-        directories.py."""
+        """Packs the folders with the replies and a description. `about` in directories.py lists the keys of `more`."""
         path = os.path.join(self.folder, name + ".tar.xz")
         about = {"config": self.config, "nodes": self.cluster.count, "format": self.cluster.nodes[0].data_format()}
         about |= more
@@ -82,12 +84,12 @@ class Maker:
 
 
 def in_json(words: Command) -> list[str]:
-    """The words' bytes one by one."""
+    """Converts a command's words to Latin-1 strings, so that JSON keeps their bytes."""
     return [(word if isinstance(word, bytes) else word.encode()).decode("latin-1") for word in words]
 
 
 def archived(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
-    """Of nobody, and without what belongs to one run of a node."""
+    """Filters a tar entry: clears its owner and time, and leaves out what belongs to one run of a node."""
     if entry.name.endswith(("/run", "/lock")):
         return None
     entry.uid = entry.gid = entry.mtime = 0
@@ -481,7 +483,7 @@ def vaults(build: str, port: int, folder: str) -> None:
 
 
 def archive_config(base: str, key: str | None) -> dict[str, object]:
-    """For a node that ships to the archive in this folder, or restores from it."""
+    """Returns the configuration of a node that uploads to the archive in this folder, or restores from it."""
     config = {"archive.url": os.path.join(base, VAULT), "archive.interval_ms": QUICK["archive.interval_ms"]}
     if key is None:
         return config
@@ -492,7 +494,7 @@ def archive_config(base: str, key: str | None) -> dict[str, object]:
 
 
 def placement(node: ClusterNode) -> list[list[list[object]]]:
-    """Of each bucket, the nodes that should hold it, with their zones. The first one should lead."""
+    """Returns for each bucket the nodes that should hold it, with their zones. The first one should lead."""
     report = wait_for("a report", node.report)
     zones = {each["node"]: each["zone"] for each in report["nodes"]}
     return [[[each["node"], zones[each["node"]]] for each in bucket["replicas"]] for bucket in report["buckets"]]

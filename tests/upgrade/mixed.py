@@ -1,4 +1,5 @@
-"""Scenarios of tests/cluster on nodes of both versions: what they tell each other when something fails."""
+"""Runs fault scenarios of tests/cluster on a cluster in which some random nodes, but not all, run a released version.
+This tests what the two versions tell each other when something fails."""
 
 import random
 

@@ -1,5 +1,7 @@
-"""Positions in a store of a released version. They begin when a command asks for one, and not before. Old events get
-computed ones, which are the same on all replicas."""
+"""Tests how positions, the numbers that order all events, begin in a store of a version that had none.
+
+They begin when a command asks for one, and not before, which raises the data format. Old events get computed positions
+below FLOOR, which are the same on all replicas. New events get stored ones from FLOOR on."""
 
 from answers import Answer
 from directories import Directory
@@ -22,7 +24,7 @@ def computed(answers: list[Answer]) -> list[int]:
 
 
 def begin_in(archive: str, build: str, port: int, result: Result) -> None:
-    """An old directory: its answers stay, its events come first, and new ones follow."""
+    """Begins positions in an old directory. Its replies must stay, its events come first, and new ones follow."""
     with Directory(archive, [build], port, result) as directory:
         directory.restore()
         directory.start()
@@ -47,13 +49,13 @@ def begin_in(archive: str, build: str, port: int, result: Result) -> None:
 
 
 def is_on(node: ClusterNode) -> bool:
-    """As INFO says it."""
+    """Tells whether INFO says that positions are on."""
     with node.client() as client:
         return b"positions:on" in client.ok("INFO", "server")
 
 
 def upgrade(trial: Trial, release: Release, build: str) -> None:
-    """Node by node. The second one has lost its disk."""
+    """Upgrades node by node, and checks that positions are refused meanwhile. The second node loses its disk."""
     first = trial.cluster.nodes[0]
     for node in trial.cluster.nodes:
         if first.build == build:

@@ -1,5 +1,6 @@
-"""A release's folder has a program that uses its Python client (program.py), that client (client.zip), and what the
-program printed then (program.txt). It prints the same with either server and either client."""
+"""Checks that a Python application survives an upgrade of the server or of the client. A release's folder has a program
+that uses its Python client (program.py), that client (client.zip), and what the program printed then (program.txt). It
+prints the same with either server and either client."""
 
 import difflib
 import os
@@ -26,13 +27,13 @@ def has_program(release: Release) -> bool:
 
 
 def output(folder: Path, client: Path, build: str, port: int) -> str:
-    """Of the folder's program. client: where Python finds the package."""
+    """Returns the output of the folder's program. `client` is where Python finds the package."""
     variables = {"PYTHONPATH": str(client), "PYTHONDONTWRITEBYTECODE": "1"}
     return printed_by([sys.executable, folder / "program.py"], variables, build, port)
 
 
 def printed_by(command: Sequence[str | Path], variables: Mapping[str, str], build: str, port: int) -> str:
-    """The command gets the URL of a new node as its last argument."""
+    """Runs the command with the URL of a new node as its last argument, and returns its output."""
     with (
         tempfile.TemporaryDirectory(prefix="sierradb-program-") as base,
         Node(os.path.join(base, "data"), port, CONFIG, build) as node,

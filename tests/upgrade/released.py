@@ -15,14 +15,14 @@ class Release(NamedTuple):
     commit: str
 
     def why_not(self) -> str:
-        """Why it can't be built here; empty: it can."""
+        """Returns why the release can't be built here, or "" if it can."""
         words = ["git", "cat-file", "-e", self.commit + "^{commit}"]
         done = subprocess.run(words, cwd=ROOT, capture_output=True, check=False)
         return "" if done.returncode == 0 else f"the git history doesn't reach {self.version}: git fetch --unshallow"
 
     def build(self, optimised: bool = False) -> str:
-        """The build folder; what is there already isn't built again. Optimised, it takes three times as long: that is
-        for who measures it."""
+        """Builds the release unless that is done, and returns the build folder. An optimised build takes three times as
+        long, and is meant for benchmarks."""
         kind = "release" if optimised else "plain"
         folder = os.path.join(ROOT, "build", "released", f"{self.commit[:7]}-{kind}")
         source, target, done = (os.path.join(folder, name) for name in ("source", "build", "done"))

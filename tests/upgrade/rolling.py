@@ -1,6 +1,6 @@
-"""A cluster of a released version under load: its nodes are replaced one by one by today's program, and then by the
-released one again. Nothing is lost, doubled or moved (tests/cluster/checker.py), and a retry overcomes each error that
-clients see. Prints the longest pause of their appends."""
+"""Tests a rolling upgrade and downgrade under load. The nodes of a released version are replaced one by one by today's
+program, and then by the released one again. Nothing may be lost, doubled or moved (tests/cluster/checker.py), and a
+retry must overcome each error that clients see. The longest pause of their appends is compared with PAUSE_S_MAX."""
 
 import re
 
@@ -16,8 +16,8 @@ PAUSE_S_MAX = 1.5  # on a machine that does nothing else
 
 
 def replace(trial: Trial, nodes: list[ClusterNode], build: str, name: str, release: Release) -> tuple[int, int]:
-    """Each node in turn, as docs/operate/upgrading.md says. One has lost its disk, and gets everything from nodes of
-    both versions. Returns when it began and ended."""
+    """Replaces each node in turn, as docs/operate/upgrading.md says. Node 1 loses its disk, and gets everything from
+    nodes of both versions. Returns the times at which that began and ended."""
     begin = now()
     for node in nodes:
         trial.fault(f"node {node.index} becomes {name}")

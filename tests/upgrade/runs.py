@@ -1,5 +1,8 @@
-"""Sorted runs in a cluster of two versions. An older program's compaction doesn't know them, so they hold only
-addresses for as long as it may come back."""
+"""Tests sorted runs, which are merged copies of sealed segments, in a cluster of two versions.
+
+An older program's compaction doesn't know runs, and would leave erased content in them. So they must hold only the
+addresses of events for as long as such a program may come back. They get content, and the data format rises, only when
+runs.content asks for it and all nodes are new. Each event has a mark, a string for which the files are searched."""
 
 import glob
 import os
@@ -18,7 +21,7 @@ CONFIG = {"bucket.count": 1, "segment.size_bytes": 128 << 10, "segment.compressi
 
 
 def copied(node: ClusterNode) -> set[int]:
-    """The marks in its runs."""
+    """Returns the marks in the node's runs."""
     return {mark for path in glob.glob(os.path.join(node.dir, "buckets/*/segments/runs")) for mark in on_disk(path)}
 
 

@@ -1,5 +1,6 @@
-"""Tags and conditions in a cluster of two versions. An older leader would pass over both and store the event, so they
-are refused, and leave nothing behind, until the last node is upgraded."""
+"""Tests tags and append conditions in a cluster of two versions. An older leader would ignore both and store the event,
+so they must be refused, and leave nothing behind, until the last node is upgraded. Their first use then raises the data
+format, on which the old version doesn't start."""
 
 import glob
 import os
@@ -40,20 +41,20 @@ NEWER: list[list[tuple[object, ...]]] = [
 
 
 def ask(node: ClusterNode, commands: list[tuple[object, ...]]) -> Any:
-    """The last reply, on a connection of their own."""
+    """Sends the commands on a connection of their own, and returns the last reply."""
     with node.client() as client:
         return client.pipeline(commands)[-1]
 
 
 def stored_tags(node: ClusterNode) -> list[list[bytes]]:
-    """Of each event of each stream."""
+    """Returns the tags of each event of each stream."""
     with node.client() as client:
         pages = [client.ok("ESCAN", stream, "-", "+", "FIELDS", 1, "tags") for stream in STREAMS]
     return [[tags for (tags,) in page["events"]] for page in pages]
 
 
 def ask_in_vain(cluster: Cluster, release: Release, old_format: int, result: Result) -> None:
-    """At each upgraded node. Events without tags are stored and read meanwhile, whichever node leads."""
+    """Checks the refusals at each upgraded node. Events without tags must work meanwhile, whichever node leads."""
     old = [node.index for node in cluster.nodes if node.build == release.build()]
     wanted = {f"TRYAGAIN node {index} runs {release.version}: upgrade it first" for index in old}
     for node in (node for node in cluster.nodes if node.index not in old):

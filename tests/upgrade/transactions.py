@@ -1,5 +1,6 @@
-"""Transactions over several keys in a cluster of two versions. They are refused, and leave nothing behind, until the
-last node is upgraded."""
+"""Tests transactions over several partition keys in a cluster of two versions. They must be refused, and leave nothing
+behind, until the last node is upgraded. Their first use then raises the data format, on which the old version doesn't
+start."""
 
 import glob
 import json
@@ -26,20 +27,20 @@ def execute(node: ClusterNode, streams: list[str], watched: tuple[str, ...] = ()
 
 
 def lengths(node: ClusterNode) -> list[int]:
-    """Of all streams."""
+    """Returns the length of each stream."""
     with node.client() as client:
         return [client.ok("XLEN", stream) for stream in STREAMS]
 
 
 def entry_kinds(node: ClusterNode) -> set[str]:
-    """In the logs of a node that runs today's version."""
+    """Returns the kinds of entries in the logs of a node that runs today's version."""
     paths = glob.glob(os.path.join(node.dir, "buckets/*/segments/*/data.evts"))
     lines = (line for path in paths for line in node.cli("dump", "--json", path, check=False).stdout.splitlines())
     return {line["kind"] for line in map(json.loads, lines) if line["type"] == "entry"}
 
 
 def ask_in_vain(cluster: Cluster, release: Release, old_format: int, result: Result) -> None:
-    """At each upgraded node. Transactions of one key go on, so no key is held."""
+    """Checks the refusals at each upgraded node. Transactions of one key must go on, so no key is left locked."""
     old = [node.index for node in cluster.nodes if node.build == release.build()]
     wanted = {f"TRYAGAIN node {index} runs {release.version}: upgrade it first" for index in old}
     for node in (node for node in cluster.nodes if node.index not in old):

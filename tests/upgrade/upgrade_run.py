@@ -1,4 +1,6 @@
-"""See tests/upgrade/run."""
+"""Tests upgrades from the released versions, and downgrades to them. Each part is a list of cases, which open recorded
+data, or run nodes of an old version, built from the git history, beside today's. A case is skipped if the history lacks
+its release. With --record, this records the data of a new release instead."""
 
 import argparse
 import functools
@@ -44,7 +46,7 @@ BEFORE_ORDER = BEFORE_ZONES = BEFORE_TRANSACTIONS = BEFORE_TAGS = BY_VERSION["0.
 BEFORE_RUNS = BEFORE_WORKERS = BY_VERSION["0.3.0"]
 BEFORE_COMMITS = BY_VERSION["0.4.0"]
 BEFORE_EVEN = BEFORE_SPLITS = BY_VERSION["0.5.0"]
-# Its name, the release that it must build, and what it does.
+# A case is its name, the release that it must build, and the function that runs it.
 Case = tuple[str, Release | None, Callable[[], None]]
 
 

@@ -1,5 +1,7 @@
-"""Schedules, delays, settings and retention in a cluster of two versions. An older leader would pass over them, so they
-are refused until the last node is upgraded. Then they hold while each node is restarted, as in the next upgrade."""
+"""Tests schedules, delays, group settings and retention in a cluster of two versions.
+
+An older leader would ignore them, so they must be refused until the last node is upgraded. Then they must hold while
+each node is restarted, as in the next upgrade. The store begins with two jobs, both pending for the consumer ann."""
 
 import tempfile
 

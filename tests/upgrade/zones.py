@@ -1,5 +1,6 @@
-"""A cluster is upgraded under load, and each node gets node.zone with the new version. Until the last one runs it, the
-others say what they wait for, and the data stays as the old version reads it."""
+"""Tests a rolling upgrade under load in which each node gets node.zone with the new version. Until the last one runs
+it, the others must say what they wait for, no replica may move, and the data format must stay. Then each bucket must
+get a replica in each zone."""
 
 from growth import upgrade
 from loaded import RETRIED, SMALL, trial_of

@@ -1,4 +1,7 @@
-"""Driving the console in a page, and checking what it shows."""
+"""Has the helpers with which the tests drive the web console in a Playwright page, and check what it shows.
+
+A screen is addressed by the URL's fragment. axe is a checker of accessibility. LOOKS runs a test in a wide light
+window, and in a dark one of a phone's width."""
 
 from pathlib import Path
 from typing import Any
@@ -22,7 +25,7 @@ def log_in(page, user, password):
 
 
 def open_event(page, stream, row=0):
-    """A row of a stream's events, opened."""
+    """Opens a row of a stream's events, and returns it."""
     go(page, f"streams/{stream}")
     page.wait_for_selector(f"h2:text-is('{stream}')")
     event = page.locator("details.event").nth(row)
@@ -36,13 +39,14 @@ def table_rows(page: Any) -> list[list[str]]:
 
 
 def findings(page, rules):
-    """What axe finds; rules: only these, or all."""
+    """Returns the violations that axe finds of these rules, or of all rules."""
     axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="axe-playwright-python isn't in .venv")
     found = axe.Axe().run(page, options={"runOnly": rules} if rules else {}).response["violations"]
     return [(violation["id"], [node["html"][:120] for node in violation["nodes"]]) for violation in found]
 
 
 def check_screen(page: Any, picture: Path) -> None:
+    """Saves a screenshot, and checks that the screen is accessible and needs no horizontal scrolling."""
     page.screenshot(path=picture)
     assert findings(page, None if page.viewport_size["width"] > 390 else ["scrollable-region-focusable"]) == []
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")

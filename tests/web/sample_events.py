@@ -1,4 +1,4 @@
-"""Events for the console to show."""
+"""Appends sample events for the web console's tests. A parked event is one that its consumer group has given up on."""
 
 import json
 
@@ -11,7 +11,7 @@ def append(client, stream, name, payload, tags=""):
 
 
 def park_orders(group: Group, *orders: int) -> list[str]:
-    """An event of each order is parked, and a second one waits behind it. Returns their ids."""
+    """Parks an event of each order, and appends a second one that waits behind it. Returns the parked ids."""
     parked = []
     for number in orders:
         payment = json.dumps({"amount": -number, "currency": "EUR"})

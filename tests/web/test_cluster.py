@@ -1,4 +1,5 @@
-"""The screen Cluster while nodes come and go, and with zones."""
+"""Tests the console's screen Cluster in a browser, while nodes join, leave and fail, get zones, and split their
+buckets. `findings` lists violations of accessibility, and a Gate holds a split up until it is opened."""
 
 import os
 import re

@@ -1,4 +1,7 @@
-"""What the console shows of erased events, and of deleted and trimmed streams."""
+"""Tests in a browser what the console shows of erased events, and of deleted and trimmed streams.
+
+Four streams begin with five events each. Then person-8 has two erased, sensor-3 is trimmed to two, and person-70 is
+deleted. person-7, a prefix of that name, stays untouched."""
 
 import pytest
 from browser import findings, go

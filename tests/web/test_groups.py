@@ -1,4 +1,7 @@
-"""The console's screen Groups: what it shows of stuck groups, and its buttons."""
+"""Tests the console's screen Groups in a browser: what it shows of consumer groups that are stuck, and its buttons.
+
+A parked event is one that its group has given up on, and it blocks the later events of its order. `findings` lists
+violations of accessibility."""
 
 import os
 import subprocess
@@ -17,7 +20,10 @@ BILLING = "groups/%24ce-order%20billing"
 
 
 def fill(client: Client) -> list[str]:
-    """Three groups, of which billing is stuck."""
+    """Makes three groups, and returns the ids of the parked events.
+
+    billing has 3 parked events, 3 behind them, and 1 pending. senders has read 10 of 1,200 mails. search-index has read
+    none of all 1,207 events."""
     billing = Group(client, "$ce-order", "billing").create()
     Group(client, "$all", "search-index").create()
     parked = park_orders(billing, 17, 18, 19)

@@ -1,4 +1,7 @@
-"""Transactions over several keys in the console."""
+"""Tests in a browser that the console lists a transaction over several keys while it is undecided and locks its keys.
+
+`held_transfer` keeps a transfer open that locks SOURCE in bucket 0, and is decided by bucket 1. Afterwards the row must
+go, and the stored event must show its transaction's size."""
 
 from browser import findings, go
 from support.command_line import json_lines

@@ -1,4 +1,7 @@
-"""The screen Live: the node sends only what is asked for, and the address keeps what was typed."""
+"""Tests the console's screen Live in a browser, which shows the newest 50 stored events and then follows new ones.
+
+Filters by stream, type and tag must be applied by the node, and kept in the page's address. No event may be missed or
+shown twice, also across a reconnect. Refusals and hanging buckets must be explained."""
 
 import json
 import os
@@ -115,7 +118,7 @@ def test_begins_with_the_newest_of_all_streams(start: Callable[..., Console], op
 
 
 def test_in_the_global_order(start: Callable[..., Console], open_page: Callable[..., object]) -> None:
-    """The timestamps run against it. What is stored while the page has no connection isn't missed."""
+    """The timestamps run against the order. What is stored while the page has no connection must not be missed."""
     def store(numbers: range) -> None:
         with node.client() as client:
             client.pipeline([("EAPPEND", f"s-{i}", "E", "TIMESTAMP", 1000 - i, "PAYLOAD", i) for i in numbers])
@@ -152,7 +155,7 @@ def test_looking_does_not_turn_positions_on(start: Callable[..., Console], open_
 
 
 def test_events_of_one_stream(shop: Console, open_page: Callable[..., object]) -> None:
-    """Those that were stored before, too; with a * in it, a name is looked for in the page."""
+    """Stored events are shown too. An event type with a * in it is matched by the page, not by the node."""
     with shop.client() as client:
         for i in range(9):
             client.ok("EAPPEND", "told/one?", EVENTS[i % 3], "PAYLOAD", f"number {i}")
@@ -174,7 +177,7 @@ def test_what_is_typed_is_text(shop: Console, open_page: Callable[..., object]) 
 
 
 def test_why_the_node_refuses(shop: Console, open_page: Callable[..., object]) -> None:
-    """In a cluster with an older node, and where something is wrong with a pattern."""
+    """The page shows the refusal of a cluster with an older node, which is faked here, and of a bad pattern."""
     page = open_page(shop.url)
     answer = {"error": "TRYAGAIN node 2 runs 0.1.0: upgrade it first"}
     page.route("**/api/run", lambda route: route.fulfill(content_type="application/json", body=json.dumps(answer)))

@@ -1,4 +1,5 @@
-"""The console knows the past: Find, the latest streams, a stream's state, Events, Figures, and writing an event."""
+"""Tests in a browser the console's views of stored history: the search, the latest streams, a stream's merged state at
+each version, event types, and the metrics of past days. It also tests saving a payload and appending an event."""
 
 import datetime
 import json

@@ -1,4 +1,7 @@
-"""Tags in the console: shown, followed, found and written."""
+"""Tests in a browser how the console shows tags, lists and finds events by them, and appends events with them.
+
+`node` has 120 order events. Event n has the payload n, the tags shop:oslo and customer:(n % 3), and the type Paid if n
+is odd. Each tag in ODD is on one event of its own, and all are on the event of the stream "odd"."""
 
 import os
 import subprocess

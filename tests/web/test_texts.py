@@ -1,4 +1,6 @@
-"""The console shows and finds what users store, as they stored it."""
+"""Tests in a browser that the console shows, copies and finds what users store exactly as they stored it. That includes
+JSON with large numbers or repeated keys, long and binary payloads, plain Redis entries, invisible characters, and
+stream names that look like markup or patterns."""
 
 import re
 from urllib.parse import unquote

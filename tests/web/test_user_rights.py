@@ -1,4 +1,5 @@
-"""The console for a user with few rights: each screen works, or says which right is missing."""
+"""Tests the console in a browser for users with few permissions. Each screen must work or name the missing permission,
+and must show nothing of other streams. A changed password must lead to a new login."""
 
 import pytest
 from browser import log_in

@@ -1,4 +1,8 @@
-"""The console with a group's settings and delays, scheduled events, and a stream's retention."""
+"""Tests in a browser what the console shows of a group's settings and delays, of scheduled events, and of retention.
+
+In `shop`, the group billing has three pending events, two of which wait after a failure. The group senders has got six
+mails: two are acknowledged and deleted, one is parked, and three are pending. Two schedules wait, for 2.5 and 5 hours.
+`check_screen` checks a screen's accessibility and width."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path

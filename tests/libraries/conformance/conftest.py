@@ -1,4 +1,8 @@
-"""Fixtures of the conformance suite. A test that uses `connect` or `db` runs once for each library under test."""
+"""Defines the fixtures of the conformance suite, which every client library must pass.
+
+A test that uses `connect` or `db` runs once for each library under test. The library runs in a process of its own, its
+driver, behind the interface of Python's blocking client. `store` comes from support.tenants: a running store that the
+tests share, so each uses a random `name` for its streams."""
 
 import functools
 import uuid
@@ -21,7 +25,7 @@ def drivers():
 
 @pytest.fixture(params=[pytest.param(name, marks=[pytest.mark.slow] * (name == "asyncio")) for name in TESTED])
 def library(request, drivers):
-    """Makes a client. test_python*.py replace it by Python's clients in their own process."""
+    """Returns the class that makes clients. test_python*.py override this fixture, to use Python's in-process."""
     return functools.partial(RemoteClient, drivers(request.param))
 
 
@@ -40,7 +44,8 @@ def connect(library, store):
 
 @pytest.fixture
 def db(connect, store, request):
-    """Beside a proxy, it uses the proxy's node: a command's first read may lack what was stored through another."""
+    """Returns a client. In a test with a proxy, that stays at the proxy's node, because a command's first read there
+    may lack what was stored through another node."""
     return connect(store.urls()[0], routes=False) if "lossy" in request.fixturenames else connect()
 
 
@@ -51,7 +56,8 @@ def name():
 
 @pytest.fixture
 def lossy(store):
-    """A proxy, and the URL that leads through it."""
+    """Yields a proxy to the first node, which can lose, delay or replace messages, and the URL that leads through
+    it."""
     node = store.nodes[0]
     with Proxy(node.port, target_host=node.listen, certificate=store.certificate) as proxy:
         yield proxy, store.url("127.0.0.1", proxy.port)

@@ -1,4 +1,7 @@
-"""Lets one test, and one driver, serve both of Python's clients."""
+"""Wraps Python's AsyncClient in the interface of the blocking Client, so that one test or driver serves both.
+
+Each method call runs on an event loop in a background thread, and is waited for. A function among the arguments, such
+as a decision, is a blocking one: it runs in a further thread, with a view whose reads go back to the loop."""
 
 import asyncio
 import inspect

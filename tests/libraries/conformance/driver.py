@@ -1,4 +1,9 @@
-"""A library in another process, behind the interface of Python's blocking client."""
+"""Lets the conformance suite use a client library of any language as if it were Python's blocking client.
+
+The library runs in a child process, its driver, which exchanges lines of JSON with this file. Each line has the `id` of
+its call, so calls may be concurrent. A method call is a line with `do`, and ends with `ok` or `error`. A function among
+its arguments stays here: the driver asks for it by a `call` line, the function's reads through its view go back to the
+library, and it ends with `decided` or `fail`. An iterator's items are pulled with `next`."""
 
 import contextlib
 import functools
@@ -16,7 +21,7 @@ from sierradb import NewEvent, Park, RetryLater, UnavailableError
 from support.node import ROOT
 from support.timing import DEADLINE_S
 
-# `plants` names a changed copy.
+# The script `plants` sets this variable to a copy of the libraries that has a planted mistake.
 CLIENTS = Path(os.environ.get("SIERRADB_TEST_CLIENTS") or Path(ROOT, "clients"))
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
         "-cp", ":".join(f"{CLIENTS}/java/target/{part}" for part in ("classes", "test-classes", "dependency/*"))]
@@ -69,7 +74,7 @@ class Driver:
 
 
 class RemoteView:
-    """One call of a function."""
+    """The view through which one call of a test's function reads, by requests to the driver."""
 
     def __init__(self, driver, id):
         self.driver, self.id, self.last_error = driver, id, None

@@ -1,4 +1,9 @@
-"""The Python library's driver: `driver_python.py blocking|asyncio`. It asserts nothing."""
+"""Runs the Python library for the conformance suite: `driver_python.py blocking|asyncio`. It asserts nothing.
+
+The suite sends lines of JSON on stdin, each with the `id` of its call. A line with `do` calls that method of a client
+in a new thread, which replies with `ok` or `error`; later lines with the same id go to its inbox. A function among the
+arguments lives in the suite: `call_back` announces each call, serves its reads, and returns its decision or raises what
+it has asked for."""
 
 import collections
 import itertools
@@ -30,7 +35,7 @@ def say(id, **line):
 
 
 def fold(view, source, every, schema, is_reversed):
-    """The state is the list of the payloads. Beside it, how many events were folded."""
+    """Folds a stream into the list of its payloads. Returns that, and how many events were folded."""
     folded = []
     evolve = (lambda state, event: folded.append(1) or [event.text, *state]) if is_reversed else \
         (lambda state, event: folded.append(1) or [*state, event.text])
@@ -71,7 +76,7 @@ def connect(client, urls, options):
 
 
 def tracing(client):
-    """Only these tests pay for the imports."""
+    """Returns hooks that record spans. The imports are here, so that only the tests of tracing pay for them."""
     from opentelemetry.sdk.trace import TracerProvider
     from opentelemetry.sdk.trace.export import SimpleSpanProcessor
     from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter

@@ -1,4 +1,9 @@
-"""The values in the lines between the conformance suite and a driver (clients/SCENARIOS.md)."""
+"""Converts the Python library's values and errors to and from the JSON that the conformance suite exchanges with a
+driver, the process that runs a library under test (clients/SCENARIOS.md).
+
+A value that JSON lacks becomes an object whose "$" names its type. A function can't travel, so it is sent as a
+placeholder, which decodes to the builtin `callable` as a sentinel. An Event is rebuilt from a row in the order of
+EVENT_FIELDS, with its type, tags and id as bytes and `due` in milliseconds."""
 
 import dataclasses
 from datetime import UTC, datetime, timedelta
@@ -20,7 +25,7 @@ def tagged(kind, value, *names):
 
 
 def encode(value):
-    """Integers that a double would round are tagged too."""
+    """Returns the value as JSON data. Integers that a double would round are tagged too."""
     match value:
         case bytes():
             return {"$": "bytes", "value": value.hex()}
@@ -52,7 +57,7 @@ def encode(value):
 
 
 def decode(fields):
-    """For json.loads, as its object_hook."""
+    """Decodes one object, as the object_hook of json.loads."""
     kind, value = fields.pop("$", None), fields.get("value")
     match kind:
         case None:
@@ -82,7 +87,7 @@ def decode(fields):
 
 
 def encode_error(error):
-    """Any other kind is the function's own."""
+    """Encodes an exception. One that isn't in ERRORS has the kind "own": the test's own function has raised it."""
     kind = next((name for name, known in ERRORS.items() if isinstance(error, known)), "own")
     return {"error": kind, "message": f"{type(error).__name__}: {error}",
             **{name: getattr(error, name) for name in ERROR_FIELDS if hasattr(error, name)}}

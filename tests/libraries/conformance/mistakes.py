@@ -1,5 +1,8 @@
-"""The mistakes that a client library is prone to, for `plants`: a module, its right text, and the wrong one.
-A fourth item selects the tests that should find it."""
+"""Lists mistakes that a client library is prone to. The script `plants` makes each in a copy of the library, to show
+that the conformance suite finds it.
+
+An entry is a module, a piece of its source, and the wrong text that replaces it. A fourth item selects, by a part of
+their names, the tests that should find the mistake."""
 
 PYTHON = {
     "a new key on a retry": ("session", "pause_s = min(2 * pause_s, PAUSE_S_MAX)",

@@ -1,4 +1,8 @@
-"""Three releases of a service, for Python's driver. clients/SCENARIOS.md describes them."""
+"""Implements three releases of a payment service, with which Python's driver tests changes of an event's schema.
+
+Release 0 knows only `Payment`, in euros. Release 1 renames that to `Paid`, in cents, and reads both, but still writes
+the old form, so that it can run beside release 0. Release 2 writes the new form. The other libraries' drivers have the
+same service (clients/SCENARIOS.md)."""
 
 from dataclasses import dataclass
 
@@ -55,6 +59,7 @@ class Payments:
         self.db, self.release, self.codec = db, release, codec_of(release)
 
     def pay(self, stream, cents):
+        """Appends a payment, and returns the stream's total in cents before it."""
         def decide(view):
             before[:] = [view.fold(stream, 0, self.codec.evolver(add), Snapshots(int, 5, "cents 1"))]
             return self.codec.encode(stream, Paid(cents, "tea") if self.release else Payment(cents // 100))
@@ -64,6 +69,7 @@ class Payments:
         return before[0]
 
     def tally(self, key, prefix):
+        """Returns the cents paid in those streams of `key` whose names contain `prefix`."""
         events = [item for batch in self.db.project(key, follow=False, erasures=False) for item in batch.items
                   if prefix in item.stream]
         for event in events:
@@ -71,6 +77,7 @@ class Payments:
         return sum(add(0, paid) for event in events if (paid := self.codec.decode(event, Payment, Paid)))
 
     def store_incomplete(self, stream, how):
+        """Tries to append an event that wouldn't read back as it was given, which the codec must refuse."""
         event, metadata = (Wrapped(Gift(1, "", "ann")), None) if how == "field" else \
             (Snapshot(""), {"schema_version": 7})
         self.db.append(self.codec.encode(stream, event, metadata=metadata))

@@ -1,5 +1,8 @@
-"""An application of the client library: transfers, enrolments, a read model and a worker.
-`shop.py LIBRARY ROLE PATH URL...` runs one of the last two, and prints a line whenever it has done something."""
+"""Provides the application that the conformance suite runs on each client library: transfers, enrolments, a read model
+and a worker. A decision is a function that reads through a view, and returns the events to append or raises Refusal.
+
+`shop.py LIBRARY ROLE PATH URL...` runs the read model or the worker, and prints a line whenever it has done
+something."""
 
 import sqlite3
 import sys
@@ -40,7 +43,7 @@ def enrol(student, course):
 
 
 def commands(name):
-    """Each with a stream that it appends to, and how many events."""
+    """Returns one decision of each kind, with a stream that it appends to and the number of events there."""
     def guarded(view):
         view.read(f"{name}-rules")
         return NewEvent(name, "Noted", 0)
@@ -54,7 +57,7 @@ def commands(name):
 
 
 def project(db, path, follow):
-    """A second application of an event fails on the primary key."""
+    """Keeps the read model in SQLite. Applying an event twice fails on the primary key."""
     sql = sqlite3.connect(path)
     sql.executescript("PRAGMA synchronous = OFF; PRAGMA secure_delete = ON;"
                       "CREATE TABLE IF NOT EXISTS mail (stream, version, address, PRIMARY KEY (stream, version));"
@@ -72,7 +75,7 @@ def project(db, path, follow):
 
 
 def welcomer():
-    """Its letters are numbered. It reads only those that it hasn't seen."""
+    """Returns a handler that sends numbered letters. To count them, it reads only those that it hasn't seen."""
     count = 0
 
     def welcome(view, event):

@@ -1,4 +1,9 @@
-"""The conformance suite: each library, through its driver. The numbers are those of clients/SCENARIOS.md."""
+"""Tests the basics of each client library: reads, guarded appends, retries, projections, workers, erasure and TLS.
+
+Each test runs for each library, which `db` and `connect` drive in another process through the interface of Python's
+blocking client. `name` is a new stream name. `db.decide(f)` calls f with a view, and appends its events unless what it
+has read has changed. `lossy` is a proxy that loses the reply to a chosen command. A number in a docstring is that of a
+scenario in clients/SCENARIOS.md."""
 
 import contextlib
 import time

@@ -1,4 +1,12 @@
-"""Guards, late requests, snapshots and what is stored. The numbers are those of clients/SCENARIOS.md."""
+"""Tests how each client library commits: guards, requests that arrive late, snapshots, error codes, and stored bytes.
+
+Each test runs for each library, which `db` and `connect` drive in another process through the interface of Python's
+blocking client. `name` is a new stream name. `db.decide(f)` calls f with a view, and appends its events unless what it
+has read has changed, in which case f runs again.
+
+The proxy breaks the connection at a chosen command, and calls `before_break` first. With `lose_reply_to` the node has
+got the request. With `hold_back` it gets it only at `deliver_late`. `replies` are given in the node's place. A number
+in a docstring is that of a scenario in clients/SCENARIOS.md."""
 
 import contextlib
 import json
@@ -18,7 +26,7 @@ from vectors import VECTORS
 
 @pytest.fixture
 def proxied(connect, lossy):
-    """The proxy, and a client behind it. Each of its connections must ask for linearizable reads."""
+    """Yields the proxy, and a client behind it. Each of its connections must ask for linearizable reads."""
     proxy, url = lossy
     yield proxy, connect(url, routes=False)
     for session in proxy.sessions:
@@ -28,7 +36,7 @@ def proxied(connect, lossy):
 
 @pytest.fixture(params=["stream", "query"])
 def source(request, name):
-    """It has what `rule` makes."""
+    """Returns a stream or a query that has the events which `rule` makes."""
     return f"{name}-rules{{school}}" if request.param == "stream" else \
         Query("school", tags=[name], match=[shop.SCHOOL], elsewhere=True)
 
@@ -225,7 +233,8 @@ def test_a_stream_that_was_trimmed_to_nothing_does_not_begin_anew(db, name, coun
 
 
 def folded(db, stream, schema=1):
-    """The state, and how many events it took."""
+    """Folds the stream's payloads into a string, with a snapshot each 3 events. Returns it, and how many events it
+    read."""
     found = []
     db.decide(lambda view: found.append(view.fold(stream, 3, schema)))
     return "".join(found[-1][0]), found[-1][1]

@@ -1,4 +1,8 @@
-"""A library's connections: names, full nodes and slow buckets. The numbers are those of clients/SCENARIOS.md."""
+"""Tests each client library's connections: name lookups that hang, names with several addresses, nodes at their limit
+of clients, idle connections, and a stopped bucket, which must not hold up the calls to another.
+
+Each test runs for each library, which `db` and `connect` drive in another process through the interface of Python's
+blocking client. `name` is a new stream name. A number in a docstring is that of a scenario in clients/SCENARIOS.md."""
 
 import contextlib
 import itertools
@@ -25,7 +29,8 @@ FULL = b"-ERR max number of clients reached\r\n"
 
 @pytest.fixture
 def with_names(library, tmp_path):
-    """A driver whose resolver is names.c."""
+    """Yields a driver in which "silent.test" never resolves, and "several.test" is 127.0.0.21 and 127.0.0.1
+    (names.c)."""
     subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", tmp_path / "names.so",
                     Path(__file__).with_name("names.c")], check=True)
     driver = Driver(library.args[0].name, LD_PRELOAD=str(tmp_path / "names.so"))
@@ -72,7 +77,7 @@ def test_idle_connections_are_closed(connect, store, name):
 
 
 def streams_in(bucket, count):
-    """The suite's stores have 256 partitions in 2 buckets."""
+    """Returns names of streams in this bucket. The suite's stores have 256 partitions in 2 buckets."""
     names = (f"order-{number}" for number in itertools.count())
     return list(itertools.islice((name for name in names if partition_of(name, 256) % 2 == bucket), count))
 

@@ -1,4 +1,8 @@
-"""The client library while nodes and its own processes fail. The numbers are those of clients/SCENARIOS.md."""
+"""Tests each client library while nodes and its own processes are killed, frozen, split or restored.
+
+Each command and each handled event must take effect exactly once, and each error must be true: UnavailableError means
+that nothing was stored. `connect` drives the library in another process, `nodes` is a new store of one or three nodes,
+and shop.py has the application. A number in a docstring is that of a scenario in clients/SCENARIOS.md."""
 
 import contextlib
 import os

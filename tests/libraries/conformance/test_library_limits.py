@@ -1,4 +1,8 @@
-"""The client library's deadlines, its connections, and contention. The numbers are those of clients/SCENARIOS.md."""
+"""Tests each client library's limits: calls end at their deadline, the pool of connections is bounded and recovers from
+dead ones, and commands that conflict take turns instead of retrying without end.
+
+Each test runs for each library, which `db` and `connect` drive in another process through the interface of Python's
+blocking client. `name` is a new stream name. A number in a docstring is that of a scenario in clients/SCENARIOS.md."""
 
 import contextlib
 import socket
@@ -19,7 +23,10 @@ GREETINGS = b"AUTH", b"CLIENT", b"ECONSISTENCY", b"PING"
 
 @contextlib.contextmanager
 def broken_node(fault):
-    """Yields its URL and its connections. It never completes the reply to a request."""
+    """Runs a fake node that never completes the reply to a request, and yields its URL and its connections.
+
+    A "frozen" one says nothing at all, a "silent" one answers only greetings, and one that "trickles" sends a reply
+    byte by byte."""
     accepted = []
 
     def serve(sock):

@@ -1,4 +1,9 @@
-"""Typed events, also during a rolling deployment. The numbers are those of clients/SCENARIOS.md."""
+"""Tests typed events in each client library: nothing is lost or misread silently, also during a rolling deployment.
+
+`connect(release=N)` gives a payment service on the library. Release 0 writes `Payment` in euros, release 1 also reads
+`Paid` in cents but writes the old form, and release 2 writes `Paid`. `pay` returns the stream's total before the
+payment, and keeps a snapshot each 5 events. `name` is a new stream name. A number in a docstring is that of a scenario
+in clients/SCENARIOS.md."""
 
 import itertools
 import random

@@ -1,4 +1,8 @@
-"""Subscriptions, repeated answers and traces. The numbers are those of clients/SCENARIOS.md."""
+"""Tests what services need of each client library: following a stream, projecting from now on, finding the events of a
+command that is repeated, and traces that span two libraries.
+
+Each test runs for each library, which `db` and `connect` drive in another process through the interface of Python's
+blocking client. `name` is a new stream name. A number in a docstring is that of a scenario in clients/SCENARIOS.md."""
 
 import uuid
 

@@ -1,4 +1,8 @@
-"""How workers run, fail and stop. The numbers are those of clients/SCENARIOS.md."""
+"""Tests how each client library's workers run concurrently, survive what handlers throw, and shut down.
+
+A shutdown must wait for running handlers until its timeout, and give all other events back to the group. Leases last an
+hour here, so no test passes because one has expired. `db` drives the library in another process, `other` is a Python
+client, and `name` is a new stream name. A number in a docstring is that of a scenario in clients/SCENARIOS.md."""
 
 import contextlib
 import os
@@ -29,7 +33,7 @@ def other(store):
 
 
 def leased(db, key):
-    """A released event has no consumer."""
+    """Returns the pending events that a consumer holds. A released event has no consumer."""
     return [row for row in db.execute(["XPENDING", key, "g", "-", "+", 1000])[0] if row[1]]
 
 

@@ -1,4 +1,8 @@
-"""The scenarios of clients/SCENARIOS.md that need a node of their own."""
+"""Tests each client library in the scenarios that need a node of their own: snapshots in a store that was copied event
+by event, and a full disk, which must be reported as "not stored".
+
+`connect` drives the library in another process. A number in a docstring is that of a scenario in
+clients/SCENARIOS.md."""
 
 import os
 import subprocess
@@ -16,7 +20,7 @@ DELETES = {"bucket.count": 2, "deletion.streams": "*"}
 
 @pytest.fixture
 def start(tmp_path_factory):
-    """Only one of its nodes runs at a time."""
+    """Returns a function that starts a new node. All have the same port, so only one may run at a time."""
     port = first_port(9140) + 50
     return lambda config, **options: Node(tmp_path_factory.mktemp("node") / "data", port, config, **options)
 

@@ -1,4 +1,8 @@
-"""Which events a worker of the client library holds. The numbers are those of clients/SCENARIOS.md."""
+"""Tests which events a worker of each client library holds, and what becomes of them when its handler hangs, fails, is
+stopped or has lost its lease.
+
+`db` drives the library in another process. `other` is a Python client, and a test that uses it begins with the five
+jobs 0 to 4 in the new stream `name`. A number in a docstring is that of a scenario in clients/SCENARIOS.md."""
 
 import signal
 import threading
@@ -106,6 +110,7 @@ def test_a_plain_redis_entry_has_its_fields(db, name, source):
 
 
 def reasons(db, key, *consumer):
+    """Returns the recorded reason of failure of each pending event, or of those that one consumer holds."""
     return [row[4].decode() for row in db.execute(["XPENDING", key, "g", "REASONS", "-", "+", 9, *consumer])[0]]
 
 

@@ -1,4 +1,8 @@
-"""What only the Python library has: its types, helpers, forks and tasks. The rest is in test_library*.py."""
+"""Tests what only the Python library has: its types, error messages, test helpers, forks and asyncio tasks.
+
+Here `db` and `connect` give the blocking and the asyncio client in this process, on a shared store. `name` is a new
+stream name, and `lossy` a proxy that loses chosen replies. test_library*.py have what all libraries share. A number in
+a docstring is that of a scenario in clients/SCENARIOS.md."""
 
 import asyncio
 import contextlib
@@ -82,7 +86,7 @@ def test_mistakes_are_named(db, connect, store, name):
 
 
 def test_the_caller_s_own_exception_is_no_tls_error(connect, lossy, name):
-    """Python makes it the context of each error that is raised meanwhile."""
+    """Python makes the caller's exception the context of each error that is raised while it is handled."""
     proxy, url = lossy
     for version, word in enumerate(["ECONSISTENCY", "ECOMMIT"]):
         proxy.lose_reply_to = word

@@ -1,4 +1,6 @@
-"""Python's codec reads an event back whole, or refuses it."""
+"""Tests that Python's codec, which stores dataclasses as JSON, refuses to encode a value that wouldn't read back
+intact. No server is needed. LOSSES lists a field's declared type, a value that would lose something in it, and the path
+that the error must name."""
 
 import enum
 import uuid

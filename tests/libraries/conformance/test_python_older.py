@@ -1,5 +1,9 @@
-"""The Python library's markers, and its older path, here for a user who may not run ECOMMIT. tests/upgrade runs it
-against older servers."""
+"""Tests the Python library's older path, on which it commits by WATCH, MULTI, EAPPEND and XADD instead of ECOMMIT.
+
+Here the user "older", who may not run ECOMMIT, forces that path; tests/upgrade runs it against older servers. A command
+or an idempotency key must count once across both paths and across library versions. A marker is an event in a stream of
+its own that records a command's id. A probe is a request by which the older path asks whether a key is stored. `lossy`
+is a proxy that loses, delays or replaces chosen messages, and `name` a new stream name."""
 
 import contextlib
 import itertools

@@ -1,6 +1,12 @@
-/* The users of a simulated netd who make transactions over several keys, with the real
- * netd/transactions. They repeat them, borrow tokens from earlier ones, and read the streams that
- * these are about to write. */
+/* Simulates the users of a netd who make transactions over several partition keys ("crosses"),
+ * through the real netd/transactions. They invent transactions, repeat acknowledged ones, borrow
+ * parts of earlier ones with their tokens (idempotency keys), and read the streams that a
+ * transaction is about to write. The oracle hears of each submission and each outcome.
+ *
+ * A key lies in the real bucket or in the neighbour, the store's second, modelled bucket. In a
+ * peaceful run, which has no faults, a probe also checks that the locks of transactions (holds)
+ * don't delay a close_req, by which readers have a bucket promise a position. Chances are in
+ * millionths. */
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
 
@@ -127,7 +133,7 @@ static void begin(struct cl_client *client, struct cross *cross, bool has_tokens
 
 /* --- making them up --- */
 
-/* Two of its keys write streams of the same name in one partition. */
+/* Tells whether two keys of the transaction write streams of the same name in one partition. */
 static bool has_name_twice(const struct model *model, const struct cross *cross)
 {
     uint32_t taken = 0;
@@ -194,7 +200,8 @@ static void add_real_key(struct cl_client *client, struct cross *cross, bool wri
         (struct cross_key){.tx = tx->index, .key = tx->key, .writes = writes};
 }
 
-/* Parts of stored transactions take the place of its own: of one transaction, or of two. */
+/* Replaces parts of a new transaction with those that acknowledged transactions have stored under
+ * the same keys. Consecutive borrowed parts come from different lenders. */
 static void borrow(struct cl_client *client, struct cross *cross)
 {
     const struct cross *last = NULL;
@@ -227,14 +234,15 @@ static struct cross *draw_acked(struct cl_client *client)
 
 /* --- calls --- */
 
-/* Some time while the transaction is under way. */
+/* Draws a delay that is likely to end while the transaction is under way. */
 static uint64_t draw_delay_ns(struct cl_client *client)
 {
     const struct cl_swarm *swarm = &client->cluster->swarm;
     return prng_below(&client->cross.prng, 4 * (swarm->delay_ns_max + swarm->disk.sync_ns_max));
 }
 
-/* In the end, an allowance that begins with a millisecond must have time to double enough. */
+/* Returns a call's timeout. At the end of a run, a transaction whose time allowance begins at a
+ * millisecond must be able to double it often enough. */
 static uint64_t patience_ns(const struct cl_client *client)
 {
     const uint64_t usual_ns = client->workload->patience_ns;
@@ -291,7 +299,7 @@ static void submit(struct cl_cross_call *call)
         sched_after(&cluster->sched, draw_delay_ns(client), on_restart_time, client, 0);
 }
 
-/* lists: events, guards, deletes, conditions. */
+/* Packs one key's events, guards, deletes and conditions into `lists`, in this order. */
 static void pack_key(const struct cl_client *client, const struct cross_key *key,
                      struct buf lists[static KEY_LISTS])
 {

@@ -1,7 +1,8 @@
-/* A replica is gone for good, at the worst moment that there is. The leader has just written that a
- * newcomer votes. Nobody else knows that yet, and nobody hears this leader any more. The others
- * elect another one. Only the newcomer hears that one, and then it is gone. All voters but one
- * live, so a leader must be found without it.
+/* Stages one scenario in the cluster simulator: a replica is gone for good at the worst moment of a
+ * membership change. The leader has just written the CONFIG, the log entry that names the voters,
+ * by which a learner (the newcomer) votes. Nobody else has that entry yet, and the leader is cut
+ * off. The others elect a second leader. Only the newcomer hears that one, and then it is gone. All
+ * voters but one live, so the run fails unless they find a leader within LEADER_BOUND.
  *
  * In some cases the newcomer's log has lost segments meanwhile that nothing can mend: it asks to be
  * let go, and still votes. In others the newcomer, too, knows that it votes; then the end of its
@@ -136,7 +137,8 @@ static void on_look(void *ctx, uint64_t unused)
     (void)unused;
     if (cluster->over)
         return;
-    if (gone->harm != GONE_UNHARMED && gone->step != GONE_GONE) /* that would be too much */
+    /* A harmed newcomer beside a lost node would be more than a bucket must survive. */
+    if (gone->harm != GONE_UNHARMED && gone->step != GONE_GONE)
         harm_newcomer(cluster);
     if (gone->step == GONE_CUT_OFF && now - gone->since_ns > ELECTION_MAX) {
         cl_net_heal(cluster);
@@ -168,7 +170,7 @@ static void harm_newcomer(struct cluster *cluster)
     cl_node_start_after(newcomer, MS);
 }
 
-/* It has the CONFIG, and something behind it. */
+/* Tells whether the newcomer has the CONFIG, and a durable entry after it. */
 static bool is_told(const struct cl_node *newcomer, uint64_t config_idx)
 {
     const struct wal *wal = newcomer->node.bucket->wal;
@@ -188,7 +190,8 @@ static void go(struct cluster *cluster)
     cluster->totals.gone++;
 }
 
-/* When the others have a leader, the node has been away long enough. */
+/* Starts the lost node again once the others have a leader, and fails the run if that takes too
+ * long. */
 static void await_leader(struct cluster *cluster)
 {
     struct cl_gone *gone = &cluster->gone;

@@ -4,18 +4,18 @@
 #include "proto/groups.h"
 #include "tests/sim/cluster/model.h"
 
-/* Each has the name CL_GROUP_NAME, and begins with the first event. */
+/* Each group has the name CL_GROUP_NAME, and begins with the first event of its key. */
 enum cl_group {
     CL_GROUP_OF_ALL,
     CL_GROUP_OF_CATEGORY,  /* the streams long-... */
-    CL_GROUP_OF_PARTITION, /* that of the model's first stream */
+    CL_GROUP_OF_PARTITION, /* the partition of the model's first stream */
     CL_GROUP_OF_STREAM,    /* that stream: the only group without order and leases */
     CL_GROUP_OF_TAG,       /* only in seeds with tags */
     CL_GROUPS
 };
 
 #define CL_GROUP_NAME "workers"
-/* Before the number of a tag. */
+/* The prefix of a simulated tag, which a number follows. */
 #define CL_TAG_HEAD "t:"
 
 static inline uint32_t cl_group_count(const struct model *model)

@@ -1,8 +1,11 @@
-/* Other nodes are wanted, again and again. This file does what the nodes' netds and supervisors do
- * then: each node hears of a change at its own time and tells its bucket; a leader's node has the
- * bucket started where it is wanted; a copy that is released isn't started again.
+/* Changes the simulated bucket's target placement (the "wanted" nodes) again and again, so that its
+ * replicas must move. This file does what the nodes' netds and supervisors do then: each node hears
+ * of a change at its own time and tells its bucket; a leader's node has the bucket started ("held")
+ * where it is wanted; a replica (copy) that is released isn't started again. In the end, exactly
+ * the wanted nodes must have a replica. A bucket's "birth" is its first set of nodes.
  *
- * In some seeds one node ends while the voters change, and never comes back. */
+ * In some seeds one node ends while the voters change, and never comes back. `grow.lost` is its
+ * index plus 1, or 0. */
 #include "bucketd/core/bucket_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
 
@@ -48,7 +51,7 @@ void cl_grow_strike(struct cluster *cluster, struct prng *prng)
     publish(cluster);
 }
 
-/* One node more, one fewer, or another one. */
+/* Adds a node to the list, removes one, or replaces one. */
 static void change(struct cluster *cluster, struct prng *prng, struct cl_nodes *nodes)
 {
     uint64_t way = nodes->count < WANTED_MIN ? 0 : prng_below(prng, 4);
@@ -91,7 +94,8 @@ void cl_grow_end(struct cluster *cluster)
     cluster->grow.published = false;
 }
 
-/* A cluster gets its first list when its logs have begun. */
+/* Lets all nodes hear of the target placement. A cluster gets its first membership list only when
+ * its logs have begun. */
 static void publish(struct cluster *cluster)
 {
     if (cluster->grow.published || oracle_fewest_voters(cluster->oracle) == 0)

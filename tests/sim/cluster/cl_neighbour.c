@@ -1,6 +1,13 @@
-/* The second bucket of a store with positions. It is a model that never fails: one list of events,
- * each committed when it arrives. So readers have something to merge, the real bucket has to
- * promise positions that it hasn't reached, and causes lie in another log than their effects. */
+/* Models the "neighbour", the second bucket of a simulated store whose events have positions, the
+ * numbers that order all events. The model never loses anything: it is one list of events, each
+ * committed when it arrives. Its purpose is that readers have something to merge, that the real
+ * bucket has to promise positions that it hasn't reached, and that causes lie in another log than
+ * their effects.
+ *
+ * Each simulated netd has a link to it, which delays requests and replies at random. `high` is the
+ * highest position that it has used or closed; to close a position is to promise that no further
+ * event will lie at or below it. In seeds with transactions it may be "away", and then requests
+ * wait. */
 #include "tests/sim/cluster/cl_neighbour.h"
 
 #include <stdlib.h>
@@ -26,6 +33,7 @@ static uint64_t position_at(const struct cl_neighbour *neighbour, uint64_t seque
     return BUF_ITEMS(uint64_t, &neighbour->positions)[sequence];
 }
 
+/* Returns the last event's position. An empty bucket has reached at most POSITION_OLD_END. */
 static uint64_t reached(const struct cl_neighbour *neighbour)
 {
     const uint64_t count = event_count(neighbour);
@@ -211,7 +219,8 @@ uint64_t neighbour_store(struct cl_neighbour *neighbour, uint64_t proposal,
     return sequence;
 }
 
-/* In place of events, the request has their causes. */
+/* Stores one event. In place of events, the request carries a struct order_causes for the
+ * oracle. */
 static void append(struct neighbour_link *link, const struct msg_append_req *req)
 {
     struct cl_neighbour *neighbour = link->neighbour;

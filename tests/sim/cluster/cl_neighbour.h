@@ -1,5 +1,6 @@
-/* What the two halves of the second bucket share: cl_neighbour.c has its links and its events,
- * cl_neighbour_holds.c its part in transactions over several keys. */
+/* Declares the state of the neighbour, the modelled second bucket of the cluster simulator, for its
+ * two source files. cl_neighbour.c has its links and its events, and cl_neighbour_holds.c its part
+ * in transactions over several keys, whose locks are called holds. */
 #pragma once
 
 #include "tests/sim/cluster/cl_internal.h"
@@ -7,7 +8,7 @@
 struct neighbour_link {
     struct cl_neighbour *neighbour;
     struct buf requests, replies; /* on their way */
-    uint64_t number;              /* of its netd: what was planned for an earlier one is void */
+    uint64_t number;              /* counts its netd's starts; older timers are void */
     bool follows;
 };
 
@@ -17,8 +18,8 @@ struct cl_neighbour {
     uint64_t high;
     struct buf positions; /* uint64_t, by sequence */
     struct neighbour_link links[CL_CLIENTS_MAX];
-    /* Of transactions. */
-    uint64_t away_until_ns; /* it takes no requests before */
+    /* The rest serves transactions. */
+    uint64_t away_until_ns; /* no request is taken before this time */
     uint64_t lengths[NEIGHBOUR_KEYS];
     struct buf holds, line, parts;
     uint64_t holds_begun;
@@ -30,12 +31,12 @@ uint64_t neighbour_next_position(const struct cl_neighbour *neighbour, uint64_t 
 /* Stores an event at the next position, and returns its sequence. */
 uint64_t neighbour_store(struct cl_neighbour *neighbour, uint64_t proposal,
                          struct order_causes causes);
-/* No event will lie at or below the position. */
+/* Promises that no further event will lie at or below the position. */
 void neighbour_close(struct cl_neighbour *neighbour, uint64_t position);
 
 /* --- cl_neighbour_holds.c --- */
 void neighbour_holds_release(struct cl_neighbour *neighbour);
-/* False: the request isn't about transactions. */
+/* Handles a request about transactions. Returns false for any other. */
 bool neighbour_holds_on_request(struct neighbour_link *link, const struct msg *msg);
-/* Decides what need not wait any longer. */
+/* Decides the queued requests that need not wait any longer. */
 void neighbour_holds_advance(struct cl_neighbour *neighbour);

@@ -1,6 +1,13 @@
-/* The second bucket's part in transactions over several keys: a model that decides each request in
- * one step. It loses nothing, but it may be away for a while, or unable to settle a hold, so that
- * transactions stay open while much else happens in the real bucket. */
+/* Models the part that the neighbour, the cluster simulator's second bucket, takes in two-phase
+ * commits. It decides each request in one step. It loses nothing, but it may be away for a while,
+ * or unable to settle a hold, so that transactions stay open while much else happens in the real
+ * bucket.
+ *
+ * A prepare locks its keys with a hold, and a settle_req stores the hold's events or drops them. A
+ * part is the one event that a transaction writes to a key. A request that needs a key which
+ * another transaction holds, or for which an earlier request waits, queues in `line`. A deadline is
+ * a position, not a time. A hold that outlasts its allowance is reported to some netd each second,
+ * so that any netd can finish its transaction. */
 #include "tests/sim/cluster/cl_neighbour.h"
 
 struct neighbour_hold {
@@ -10,7 +17,7 @@ struct neighbour_hold {
     uint64_t position;
     struct uuid events[NEIGHBOUR_KEYS];
     uint32_t event_count;
-    uint64_t stuck_until_ns; /* it is neither settled nor reported before */
+    uint64_t stuck_until_ns; /* no settling and no report before this time */
 };
 
 struct neighbour_part {
@@ -18,7 +25,7 @@ struct neighbour_part {
     uint64_t sequence, version, position;
 };
 
-/* An append_req of any kind, without views. */
+/* A prepare, commit or look-up, decoded so that it can wait after its message's bytes are gone. */
 struct neighbour_ask {
     struct neighbour_link *link;
     uint64_t link_number;
@@ -201,7 +208,8 @@ static bool must_wait(const struct neighbour_ask *ask, uint32_t waiting_keys)
     return (ask->keys & taken & ~(own != NULL ? own->keys : 0)) != 0;
 }
 
-/* False: it has to wait. */
+/* Replies to the request, or returns false if it has to wait. A stored part is reported first, then
+ * a missed deadline, and then, once the keys are free, a watched stream that has changed. */
 static bool decide(const struct neighbour_ask *ask, uint32_t waiting_keys)
 {
     struct cl_neighbour *neighbour = ask->link->neighbour;

@@ -1,15 +1,27 @@
-/* Transactions over several keys while they are under way: what buckets are asked, what they
- * answer, and what users are told. cl_oracle_serial.c judges what has come of them. */
+/* Checks transactions over several partition keys ("crosses") while they are under way: what
+ * buckets are asked, what they reply, and what users are told. cl_oracle_serial.c judges the final
+ * logs.
+ *
+ * A try is one attempt at a transaction, with its own id. A part is what it writes to one key, and
+ * a hold is the lock of a prepare. Keys lie in the real bucket or in the neighbour, a modelled one.
+ * These must hold:
+ * - No try is both committed and aborted. An acknowledged part is stored as the reply says.
+ * - An invalid transaction is refused, and so is one that borrows a stored part, unless it merely
+ *   repeats that part. Any other refusal needs a reason.
+ * - A prepare is committed before its reply, and replicas have the same holds at the same index.
+ * - A peaceful run, which has no faults, has no deadlock.
+ *
+ * inside_fail reports what no client could see. A crippled run has lost events for good. */
 #include "bucketd/core/bucket_internal.h"
 #include "netd/transactions/coordinator.h"
 #include "tests/sim/cluster/cl_internal.h"
 #include "tests/sim/cluster/cl_oracle.h"
 
-/* After so long, an election or an absence has no effects any more. */
+/* An election, or an absence of the neighbour, has no effects after this time. */
 #define STEADY_NS (3 * SECOND)
 /* In a peaceful run, some transaction takes a step in less than this, or none can. */
 #define STALL_NS (700 * MS)
-/* To the checks of groups, a transaction is the tx of its index plus this. */
+/* The checks of groups know a transaction as the tx number of its index plus this offset. */
 #define CROSS_EFFECTS 1000000U
 
 static void on_waits(struct oracle *oracle, const struct oracle_op *op);
@@ -52,7 +64,8 @@ static bool is_own(const struct oracle *oracle, const struct cross *cross,
     return key->tx != NO_TX && oracle->model.txs[key->tx]->cross == cross->index;
 }
 
-/* False: it acknowledges nothing. */
+/* Reads the transaction's acknowledgement of a group's event into `op`. Returns false if it has
+ * none. */
 static bool read_acks(struct oracle *oracle, struct cross *cross, struct oracle_op *op)
 {
     oracle_acks_arrive(oracle, op, buf_span(&cross->acks));
@@ -158,7 +171,7 @@ void oracle_on_cross_request(struct oracle *oracle, const struct msg_append_req 
                     cross->events, req->events_in_all);
     if ((req->flags & APPEND_PREPARES) != 0 || cross->invalid || cross->borrows)
         return;
-    /* From the moment that its commit arrives, and no sooner, a part may show itself. */
+    /* A part may become visible from the moment that its commit arrives, and no sooner. */
     for (uint32_t i = 0; i < cross->key_count; i++) {
         if (is_own(oracle, cross, &cross->keys[i]))
             oracle->model.txs[cross->keys[i].tx]->possible = true;
@@ -247,7 +260,7 @@ bool oracle_holds_keys(struct oracle *oracle)
 
 /* --- the real bucket --- */
 
-/* Holds are a function of the log. */
+/* Holds are a function of the log, so all replicas must have the same ones at the committed idx. */
 void oracle_holds_step(struct oracle *oracle, uint32_t node, uint64_t idx)
 {
     const struct holds *holds = &cluster_bucket(oracle->cluster, node)->holds;
@@ -409,7 +422,7 @@ static void on_parts(struct oracle *oracle, const struct oracle_op *op, struct s
     }
 }
 
-/* It is judged like the answer to an append that was sent again. */
+/* Judges a stored part like the reply to an append that was sent again. */
 static void on_part(struct oracle *oracle, uint32_t node, uint32_t tx,
                     const struct msg_append_reply *reply)
 {

@@ -1,6 +1,11 @@
-/* What replies show of deletions. A replica that has committed an erasure never shows the content,
- * and none shows an event without its content that nobody has deleted.
- * Where streams begin is judged with the reads (cl_oracle_read.c). */
+/* Checks what the replies of simulated replicas show of deletions. A replica that has committed an
+ * erasure never shows the content, and none shows an event without its content ("emptied") that
+ * nobody has deleted. All replies agree on what a deletion has deleted, and retention by age trims
+ * no event early. Where streams begin is judged with the reads (cl_oracle_read.c).
+ *
+ * Times such as `erased_at` are watermarks: counts of a partition's committed events. Each event
+ * keeps the highest watermark at which it was seen intact (`whole_at`) and the lowest at which it
+ * was seen emptied. A deletion is itself an event, whose metadata is called its report. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -102,7 +107,7 @@ uint64_t oracle_delete_reported_idx(const struct tx *tx)
 
 /* --- answers --- */
 
-/* As far as the log is known. */
+/* Compares how the event was shown with its deletion, as far as the log is known. */
 static void judge_shown(struct oracle *oracle, const struct tx *tx, uint32_t i)
 {
     const struct tx_event *event = &tx->events[i];
@@ -120,7 +125,7 @@ static void judge_shown(struct oracle *oracle, const struct tx *tx, uint32_t i)
                     event->emptied_node, tx->partition, tx->first_seq + i, event->emptied_at);
 }
 
-/* The metadata names its entry, and where the stream begins behind it. */
+/* A deletion's metadata must name its log entry, and the stream's first version afterwards. */
 static void judge_report(struct oracle *oracle, const struct tx *tx)
 {
     const struct oracle_partition *p = &oracle->partitions[tx->partition];
@@ -145,8 +150,8 @@ static void judge_report(struct oracle *oracle, const struct tx *tx)
 
 /* --- rules by age --- */
 
-/* No event goes that is younger than its rule says, whatever the wall clocks say. Monotonic clocks
- * that jump or run fast make it seem older by that. */
+/* Retention must trim no event that is younger than its policy says, whatever the wall clocks say.
+ * Monotonic clocks that jump or run fast make an event seem older, and that much is allowed. */
 static void judge_age(struct oracle *oracle, const struct tx *tx)
 {
     const struct model *model = &oracle->model;

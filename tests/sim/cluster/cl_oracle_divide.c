@@ -1,6 +1,9 @@
-/* `restore --buckets`, tried on what a run has left: a copy of each replica's disk is divided, and
- * the children must hold what it holds. All logs are read by a pass over their files, which the
- * division doesn't use. */
+/* Tests the division of a bucket's log, which `restore --buckets` uses, on what a simulated run has
+ * left. In one seed of SEED_SHARE, a copy of each replica's disk (the parent) is divided into 2 to
+ * 8 children. Each child must have the parent's transactions of its partitions, in order and
+ * unchanged but for the log index that a deletion names. It must also have valid positions, and the
+ * parent's locks (holds) and consumer groups for those partitions. All logs are read by a pass over
+ * their files, which the division doesn't use. */
 #include "tests/sim/cluster/cl_oracle.h"
 
 #include "bucketd/core/division.h"
@@ -116,7 +119,8 @@ static void divide(struct oracle *oracle, struct whole_log *parent, uint32_t chi
 
 /* --- reading a log --- */
 
-/* Returns what is wrong, here and below; NULL: nothing. */
+/* Reads a whole log into memory, and replays its groups. Like the comparisons below, this returns
+ * what is wrong, or NULL. */
 static const char *read_log(struct whole_log *log)
 {
     struct disk *disk = sim_disk_interface(log->disk);
@@ -189,7 +193,8 @@ static void release_log(struct whole_log *log)
 
 /* --- entries --- */
 
-/* The child has its share of them in their order. It has no other transaction. */
+/* The child must have its share of the parent's entries in their order, and no other
+ * transaction. */
 static const char *compare_entries(const struct whole_log *parent, const struct whole_log *child)
 {
     const struct live_entry *olds = BUF_ITEMS(struct live_entry, &parent->entries);
@@ -252,7 +257,8 @@ static const char *compare_events(struct span old, struct span own, uint64_t idx
     return old.len == 0 && own.len == 0 ? NULL : "a transaction has other events";
 }
 
-/* Without their content both are the same bytes. */
+/* Tells whether two deletion events are the same, except that the child's metadata names `idx` as
+ * its entry. Their headers are compared by writing both without content. */
 static bool is_renumbered(struct event_read *old, struct event_read *own, uint64_t idx)
 {
     struct event_read *events[] = {old, own};
@@ -283,7 +289,7 @@ static bool is_renumbered(struct event_read *old, struct event_read *own, uint64
     return same;
 }
 
-/* As `sierradb verify` does. */
+/* Checks the child's positions as `sierradb verify` does. */
 static const char *check_positions(const struct whole_log *child)
 {
     struct verify_positions positions = {
@@ -310,7 +316,8 @@ static bool is_of_child(const struct whole_log *child, uint64_t partition)
     return partition % child->config.bucket_count == child->config.bucket;
 }
 
-/* Appends the child's keys of a prepare as they stand there; false: it has none. */
+/* Appends a prepare's keys to `out`: those of the child, or all. Returns false if there are
+ * none. */
 static bool print_keys(const struct prepare *prepare, const struct whole_log *child, bool all,
                        struct buf *out)
 {
@@ -325,7 +332,8 @@ static bool print_keys(const struct prepare *prepare, const struct whole_log *ch
     return out->len > before;
 }
 
-/* Where the child's keys are held and freed among its transactions, and with which outcome. */
+/* Prints where the child's keys are locked and freed among its transactions, and with which
+ * outcome. */
 static void print_holds(const struct whole_log *log, const struct whole_log *child, struct buf *out)
 {
     struct buf open = {0};

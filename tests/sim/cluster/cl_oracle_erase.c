@@ -1,9 +1,11 @@
-/* What deletions leave on disks. A replica that says that it has carried out an erasure has the
- * event's mark nowhere on its disk. Once all say so, it gets onto no disk again, be that new or
- * repaired. At the end all replicas say so, in time.
+/* Checks that deleted content leaves the simulated disks. Events carry marks, unique bytes in their
+ * content, for which this file searches. A replica that says that it has carried out an erasure
+ * (`erased_idx`, a log index) has the event's mark nowhere on its disk. Once all say so
+ * (`gone_idx`), the mark gets onto no disk again, be that new or repaired. At the end, when clients
+ * rest, all replicas say so in time, and retention by age empties its streams.
  *
- * A trimmed event that a replica's log has lost is in none of its runs: nobody could find it there.
- */
+ * A trimmed event that a replica's log has lost is in none of its sorted runs: nobody could find
+ * it there. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,9 +13,11 @@
 #include "tests/sim/cluster/cl_internal.h"
 #include "tests/sim/cluster/cl_oracle.h"
 
-/* Beyond erase_within_ns: what a replica may need for each file that it writes anew. */
+/* The syncs that a replica may need for each file that it compacts, in addition to
+ * erase_within_ns. */
 #define SYNCS_PER_FILE 12U
-/* Repairs come first. One of the newest segment needs a start, which may wait for a minute. */
+/* Repairs precede compaction. A repair of the newest segment needs a restart, which may wait for a
+ * minute. */
 #define REPAIR_NS   (70 * SECOND)
 #define REPAIR_FILE REWRITE_DIR "/data.evts"
 #define QUARANTINED "damaged-"
@@ -183,8 +187,9 @@ static void learn_deletions(struct oracle *oracle)
     }
 }
 
-/* What `sierradb deletions` calls gone: all that have a log, even a quarantined one, have said so.
- * Old copies of disks bring content back, as backups do. */
+/* Advances `gone_idx`, which `sierradb deletions` calls gone: all nodes that have a log, even a
+ * quarantined one, have reported the erasure, and no older message is still in the network. Seeds
+ * that put back old copies of disks are exempt, since these bring content back, as backups do. */
 static void learn_gone(struct oracle *oracle)
 {
     const struct cluster *cluster = oracle->cluster;
@@ -221,7 +226,8 @@ static void note_quarantined(void *ctx, const char *path, uint64_t size)
     *(bool *)ctx |= strncmp(path, QUARANTINED, sizeof QUARANTINED - 1) == 0;
 }
 
-/* Of the entry with this deletion, if somebody has read it; else the commit that had it tells. */
+/* Returns the range in which the log index of a deletion lies. That is exact if somebody has read
+ * the deletion's metadata. Otherwise it spans the commit that included the deletion. */
 static struct idx_range idx_of(const struct oracle *oracle, uint32_t partition, uint64_t sequence)
 {
     const struct oracle_partition *p = &oracle->partitions[partition];
@@ -244,7 +250,7 @@ static struct idx_range idx_of(const struct oracle *oracle, uint32_t partition, 
     return (struct idx_range){low > 0 ? p->marks[low - 1].idx + 1 : 1, p->marks[low].idx};
 }
 
-/* The idx of the last one up to idx_max; 0: there is none. */
+/* Returns the log index of the last erasure up to idx_max, or 0 if there is none. */
 static uint64_t newest_erasure(const struct oracle *oracle, uint64_t idx_max)
 {
     uint64_t newest = 0;
@@ -291,6 +297,8 @@ static void search_marks(const struct search *search, const char *path, struct s
     }
 }
 
+/* Fails if a sorted run, which is a copy of sealed segments, has a trimmed event that the log has
+ * lost. */
 static void compare_runs(struct oracle *oracle, uint32_t node)
 {
     struct sim_disk *disk = oracle->cluster->nodes[node].node.disk;
@@ -348,8 +356,8 @@ static int compare_marks(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
-/* A simulated disk has hundreds of small files, and few seconds for them. Clocks may be a tenth
- * too slow. */
+/* Returns how long a node may take for its erasures. A simulated disk has hundreds of small files,
+ * and few seconds for them. Clocks may be a tenth too slow. */
 static uint64_t time_allowed(const struct oracle *oracle, uint32_t node)
 {
     const struct cl_swarm *swarm = &oracle->cluster->swarm;

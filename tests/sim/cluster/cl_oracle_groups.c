@@ -52,7 +52,7 @@ static uint64_t hash_of(const struct groups *groups);
 static void judge_order(struct oracle *oracle, const struct giving *giving);
 static void judge_rest(struct oracle *oracle, enum cl_group group, uint32_t partition);
 
-/* What groups had done may be lost with the events. */
+/* Tells whether the run has lost events, and with them perhaps what the groups had done. */
 static bool is_blind(const struct oracle *oracle)
 {
     return oracle->rewound || oracle->cluster->crippled;
@@ -201,7 +201,8 @@ void oracle_group_failed(struct oracle *oracle, const struct oracle_op *op,
                     (const char *)reply->text.ptr);
 }
 
-/* Events of a partition that were committed before the request came. A leader has them all. */
+/* Counts the partition's events that were committed before the request came. A leader has them
+ * all. */
 static uint64_t committed_at(const struct oracle *oracle, uint32_t partition,
                              const struct oracle_op *op)
 {
@@ -275,7 +276,8 @@ static void judge_given(struct oracle *oracle, const struct oracle_op *op, struc
     judge_lease(oracle, op, place);
 }
 
-/* Between two requests that get an event lies a lease. Clocks may run a tenth too fast. */
+/* A lease must pass between two requests that get the same event. Clocks may run a tenth too
+ * fast. */
 static void judge_lease(struct oracle *oracle, const struct oracle_op *op, struct group_place place)
 {
     const struct cl_swarm *swarm = &oracle->cluster->swarm;

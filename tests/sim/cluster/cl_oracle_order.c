@@ -1,7 +1,13 @@
-/* The order of all events (docs/guides/order.md). Every position that shows itself is binding for
- * ever. So is every gap: a range of positions of which a leader has promised, or a reader was
- * shown, that it has no event. A gap is compared with the events that are known, and with each
- * later one. */
+/* Checks the global order of events in the cluster simulator (docs/guides/order.md). An event's
+ * position is its number in that order. Every position that a reply shows is binding for ever. So
+ * is every gap: a range of positions of which a leader has promised, or a reader was shown, that it
+ * has no event. A gap is compared with the events that are known, and with each later one.
+ *
+ * Positions must also be unique, follow each partition's sequences, exceed what the sender had been
+ * told (its causes), and lie in the bucket's lane, which is its share of the numbers. A log's
+ * `high` is its highest position or promised bound: a promise must be committed, and replicas agree
+ * on `high`. Some events are those of the neighbour, a modelled second bucket. Events that were
+ * stored without a position (UNSTAMPED) have computed ones. */
 #include "tests/sim/cluster/cl_oracle.h"
 
 #include "bucketd/core/bucket_internal.h"
@@ -40,7 +46,8 @@ void oracle_order_release(struct oracle *oracle)
     buf_release(&oracle->order.gaps);
 }
 
-/* What is left of the events shows itself again. */
+/* Forgets all positions after old copies of the disks were put back. The events that are left will
+ * be seen again. */
 void oracle_order_rewind(struct oracle *oracle)
 {
     oracle_order_release(oracle);
@@ -66,7 +73,7 @@ void oracle_order_appended(struct oracle *oracle, struct tx *tx, struct span eve
         see_position(oracle, tx, i, event.position);
 }
 
-/* No transaction here is larger than a lane, so the positions of each are consecutive (G5). */
+/* No transaction here is larger than a lane, so the positions of each are consecutive. */
 static void see_position(struct oracle *oracle, struct tx *tx, uint32_t i, uint64_t position)
 {
     const uint64_t first = position != 0 ? position - i : UNSTAMPED;
@@ -140,7 +147,7 @@ static void check_pipeline(struct oracle *oracle, size_t at)
     }
 }
 
-/* The first one at or above the position. */
+/* Returns the index of the first known event at or above the position. */
 static size_t find_event(const struct oracle *oracle, uint64_t position)
 {
     size_t low = 0, high = event_count(oracle);
@@ -315,7 +322,8 @@ void oracle_order_step(struct oracle *oracle, uint32_t node)
                     high, node, oracle->log[idx].high - 1);
 }
 
-/* A start, and each search for a position, rely on what it says of the older segments. */
+/* Checks the position that the checkpoint records for the older segments. A start relies on it, and
+ * so does each search for a position. */
 static void check_checkpoint(struct oracle *oracle, uint32_t node, const struct wal *wal)
 {
     const struct bucket_config *config = &oracle->cluster->swarm.config;

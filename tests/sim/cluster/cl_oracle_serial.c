@@ -85,7 +85,9 @@ void oracle_serial_at_rest(struct oracle *oracle)
 
 /* --- all or nothing --- */
 
-/* Where old copies were put back, the neighbour has begun anew, and knows nothing. */
+/* Tells whether the commit record is stored, and checks that all other parts agree. Where old
+ * copies of the disks were put back, the neighbour (the modelled second bucket) has begun anew, and
+ * knows nothing. */
 static bool is_committed(struct oracle *oracle, struct cross *cross)
 {
     const struct cross_key *last = cross_commit_key(cross);

@@ -1,8 +1,12 @@
-/* Queries and conditions, compared with a search of the whole committed log at the end. A page has
- * exactly the matches of what it has covered, and no match is stored at or below its `position`
- * later. No transaction is stored against a condition. That none is refused without a match is
- * judged with the other refusals (model_claim_holds). Inside, the index of tags must have no
- * events that were cut. */
+/* Checks queries by tags and append conditions in the cluster simulator. Each page, the reply to a
+ * query, is recorded, and compared with a search of the whole committed log at the end. A page has
+ * exactly the matches of the range that it has covered, and no match is stored at or below its
+ * `position` later. No transaction is stored against a condition. That none is refused without a
+ * match is judged with the other refusals (model_claim_holds). The replicas' indexes of tags must
+ * have no events that were truncated from the log.
+ *
+ * A position is an event's number in the global order, and a watermark is a count of a partition's
+ * committed events. */
 #include "bucketd/core/bucket_internal.h"
 #include "tests/sim/cluster/cl_oracle.h"
 #include "tests/sim/cluster/model_tags.h"
@@ -13,7 +17,8 @@ struct page {
     const struct filter *filter;
     bool reverse, more;
     uint64_t from, to, next, position, watermark;
-    /* A deletion among so many events counts for certain, or perhaps. */
+    /* The page must reflect the deletions below the first watermark, and may reflect those below
+     * the second. */
     uint64_t deleted_least, deleted_most;
     size_t found_at, found_count; /* in oracle_tags.found */
 };
@@ -56,7 +61,7 @@ void oracle_on_page(struct oracle *oracle, const struct oracle_op *op,
 
 void oracle_judge_conditions(struct oracle *oracle, const struct tx *tx, uint64_t k)
 {
-    /* Its netd may have read in a history that was lost. */
+    /* The transaction's netd may have read in a history that was lost. */
     if (tx->condition_count == 0 || oracle_tx_of(oracle, tx->index)->old)
         return;
     const uint64_t match = model_find_conflict(&oracle->model, tx, k).certain;
@@ -85,7 +90,7 @@ void oracle_tags_at_rest(struct oracle *oracle)
         check_indexes(oracle, oracle->cluster->wanted.list[i]);
 }
 
-/* Between two positions of the page's range, in its direction. */
+/* Tells whether a position lies between the page's start and `last`, in the page's direction. */
 static bool is_within(const struct page *page, uint64_t position, uint64_t last)
 {
     return page->reverse ? position <= page->from && position >= last
@@ -124,7 +129,8 @@ static void judge_page(struct oracle *oracle, const struct page *page)
     }
 }
 
-/* A reader gets on, and a decider isn't refused for what it has read. */
+/* An incomplete page must advance. A complete forward page must report the partition's last
+ * position, so that an append conditioned on it isn't refused for an event that was read. */
 static void judge_end(struct oracle *oracle, const struct page *page)
 {
     const struct model *model = &oracle->model;
@@ -153,7 +159,8 @@ static bool was_found(const struct oracle *oracle, const struct page *page, uint
     return false;
 }
 
-/* As `sierradb verify` does. Files that can't be opened are being replaced. */
+/* Checks a node's index files as `sierradb verify` does. Files that can't be opened are being
+ * replaced. */
 static void check_indexes(struct oracle *oracle, uint32_t node)
 {
     const struct segments *segments = &cluster_bucket(oracle->cluster, node)->segments;

@@ -13,9 +13,10 @@
 #define YEAR_NS (365ULL * 24 * 3600 * SECOND)
 /* A little less than a new netd waits for its buckets. Beyond that, causes rest on the clock. */
 #define CLOCK_WAIT_NS (1900 * MS)
-/* See `late_in_lanes`. */
+/* A lane is a bucket's share of each tick of positions. In seeds with `late_in_lanes`, clocks show
+ * only times that are this far from a lane's end. */
 #define LANE_LEFT 3u
-/* Of a turn. */
+/* These chances are in millionths, for each turn of a client. */
 #define JUMP_CHANCE    5000u
 #define GOSSIP_CHANCE  200000u
 #define RESTART_CHANCE 50000u
@@ -79,7 +80,8 @@ bool positions_are_idle(const struct cl_client *client)
     return true;
 }
 
-/* As in netd/cluster/positions.c, a netd also begins when it has heard of a position. */
+/* Turns positions on when their time has come. As in netd/cluster/positions.c, a netd also begins
+ * when it has heard of a position. */
 static void begin_if_due(struct cl_client *client)
 {
     struct cl_positions *own = &client->positions;

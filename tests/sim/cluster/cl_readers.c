@@ -1,11 +1,13 @@
-/* The users of a simulated netd who read in the order of positions, with the real netd/order:
- * ranges in both directions, a reader that follows, and searches for the end of the store. They
- * tell the oracle each event that they get, and each range in which they get none. */
+/* Simulates the users of a netd who read events by position, their number in the global order,
+ * through the real netd/order. They read ranges in both directions, follow live events, and ask for
+ * the end of the store. They tell the oracle each event that they get, and each range in which they
+ * get none (a gap). This file itself checks that events come in order and pass the filter, and that
+ * the end is at or above each position that was acknowledged before the question. */
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
 #include "tests/sim/cluster/model_tags.h"
 
-/* Of a turn. */
+/* These chances are in millionths, for each turn of a client. */
 #define BEGIN_CHANCE 100000u
 #define QUIT_CHANCE  10000u
 
@@ -95,7 +97,8 @@ static void begin(struct cl_reader *reader, bool follows)
     take_events(reader);
 }
 
-/* Among the old events, at an event that is known, or some time before that. */
+/* Draws a position among the events that were stored before positions began, at a known event, or
+ * some time before that. */
 static uint64_t draw_position(struct cl_client *client)
 {
     struct prng *prng = &client->positions.prng;
@@ -152,7 +155,8 @@ static void take(struct cl_reader *reader, const struct rec_stored_event *event)
     reader->left--;
 }
 
-/* It has got no event from `next` up to here. */
+/* Reports that the reader has got no event from `next` up to `last`. Beyond `covered`, events may
+ * still come. */
 static void pass(struct cl_reader *reader, uint64_t last)
 {
     const bool reverse = reader->reader.config.range.reverse;
@@ -164,7 +168,7 @@ static void pass(struct cl_reader *reader, uint64_t last)
     reader->next = last + 1;
 }
 
-/* As EPOSITION does. */
+/* Asks for the end of the store, as EPOSITION does. */
 static void find_end(void *ctx)
 {
     struct cl_client *client = ctx;

@@ -1,5 +1,10 @@
-/* The users of a simulated netd who work with tags. They put tags on events, read by queries, and
- * decide: they append under the condition that nothing which matches has come since they read. */
+/* Simulates the users of a netd who work with tags, in the cluster simulator. They put tags on
+ * events, read by queries, and decide: they append under the condition that no matching event has
+ * come since they read. This file only generates the load, which cl_oracle_tags.c judges.
+ *
+ * A "reading" is a finished query, kept as the condition that a later append to its key uses. A
+ * query has items, of which an event must match one. A name is an event type, a position is an
+ * event's number in the global order, and chances are in millionths. */
 #include "common/position.h"
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
@@ -8,7 +13,8 @@
 #define COMMON_TAGS 3U
 #define NAMES       4U
 #define ITEMS_MAX   3U
-/* Of an event, to match the condition of its transaction: so deciders compete. */
+/* The chance that an event matches the condition of its own transaction, so that deciders
+ * compete. */
 #define SELF_CHANCE   600000U
 #define MARK_CHANCE   300000U
 #define DECIDE_CHANCE 700000U
@@ -24,7 +30,7 @@ static struct span draw_name(struct cl_client *client);
 static void match_first_item(const struct filter *filter, struct span *name, struct buf *tags);
 static void decide(void *ctx, uint64_t stream);
 
-/* The format of tags comes behind that of positions. */
+/* Tags need a later data format than positions, so they wait until positions are on. */
 static bool has_tags(const struct cl_client *client)
 {
     return client->model->has_tags && client->positions.are_on;
@@ -102,7 +108,7 @@ void tags_add_to_event(struct cl_client *client, struct tx *tx, uint32_t i)
 struct tx *tags_copy_with_others(struct cl_client *client, const struct tx *original)
 {
     struct prng *prng = &client->tags.prng;
-    /* Of a deleted event only the id can be compared. */
+    /* The bucket can compare only the id of a deleted event, so it might miss the difference. */
     if (!has_tags(client) || client->workload->delete_chance > 0 || !prng_chance(prng, 500000))
         return NULL;
     struct tx *tx = model_add_tx(client->model, original->events[0].stream, original->count);
@@ -123,7 +129,8 @@ void tags_pack_conditions(const struct tx *tx, struct buf *out)
                                                    .filter = tx->conditions[i].filter->packed});
 }
 
-/* From a reading that has served before, from the beginning, or from some event on. */
+/* Adds a condition that counts from a reading that was used before, from the beginning, or from
+ * some event on. */
 static void add_condition(struct cl_client *client, struct tx *tx, uint32_t stream)
 {
     struct prng *prng = &client->tags.prng;
@@ -137,7 +144,7 @@ static void add_condition(struct cl_client *client, struct tx *tx, uint32_t stre
     condition->after = prng_chance(prng, 400000) ? 0 : draw_position(client, tx->partition);
 }
 
-/* The newest; NULL: there is none. */
+/* Returns the key's newest reading that is used or unused, as asked, or NULL. */
 static struct cl_reading *find_reading(struct cl_client *client, const struct uuid *key,
                                        bool is_used)
 {
@@ -150,7 +157,7 @@ static struct cl_reading *find_reading(struct cl_client *client, const struct uu
     return NULL;
 }
 
-/* At a committed event or just before it, often at one of the last. */
+/* Draws a position at a committed event or just before it, often at one of the last four. */
 static uint64_t draw_position(struct cl_client *client, uint32_t partition)
 {
     struct prng *prng = &client->tags.prng;
@@ -181,7 +188,7 @@ const struct filter *tags_invent_filter(struct cl_client *client, struct prng *p
     return filter;
 }
 
-/* Over the key of this stream. */
+/* Invents a query over the partition key of this stream. */
 static const struct filter *invent_query(struct cl_client *client, uint32_t stream)
 {
     struct prng *prng = &client->tags.prng;
@@ -216,7 +223,7 @@ static void add_items(struct cl_client *client, struct buf *words)
     buf_release(&tag);
 }
 
-/* Some are the beginning of others. */
+/* Prints a random tag. Some tags are prefixes of others. */
 static void print_tag(struct cl_client *client, struct buf *out)
 {
     struct prng *prng = &client->tags.prng;
@@ -224,7 +231,7 @@ static void print_tag(struct cl_client *client, struct buf *out)
     buf_printf(out, CL_TAG_HEAD "%lu", prng_below(prng, count));
 }
 
-/* The first is the most frequent, and the last one is a tag, too. */
+/* Draws an event type. The first is the most frequent, and the last one is also a tag. */
 static struct span draw_name(struct cl_client *client)
 {
     static const char *const names[NAMES] = {"Joined", "Left", "Join", CL_TAG_HEAD "1"};
@@ -285,7 +292,8 @@ struct cl_request *tags_invent_query(struct cl_client *client)
     return request_new_scan(client, stream, &scan);
 }
 
-/* Who decides without having read on relies on `position` all the same. */
+/* Keeps a forward page as a reading, and often decides on it. Now and then that is an incomplete
+ * page, whose `position` must be just as reliable. */
 void tags_on_page(struct cl_request *request, const struct msg_events_reply *page)
 {
     struct cl_client *client = request->client;

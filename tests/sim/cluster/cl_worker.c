@@ -1,6 +1,8 @@
-/* A client's consumer. It takes events from all groups, and does with them what workers do: it
- * acknowledges them, alone or with an append, gives them back, forgets them, takes those of others.
- * When all else has ended, it acknowledges whatever is left. */
+/* Simulates a client's consumer in the cluster simulator, with one request in flight at a time. It
+ * takes events from all consumer groups, and acknowledges them alone or with an append, gives them
+ * back, forgets them, or claims those of others. It creates a group that it finds missing. When all
+ * other work has ended, it drains the groups one by one, and acknowledges whatever is left. This
+ * file only generates the load, which cl_oracle_groups.c judges. */
 #include <stdlib.h>
 
 #include "common/limits.h"
@@ -44,7 +46,7 @@ void worker_turn(struct cl_client *client)
         read_group(client);
         return;
     }
-    /* As many as the client has other requests. */
+    /* The worker gets as many turns as the run has other requests. */
     if (client->finish != FINISH_NOT || worker->turns++ > client->cluster->swarm.ops)
         return;
     worker->group = (enum cl_group)prng_below(&client->prng, cl_group_count(client->model));
@@ -98,6 +100,8 @@ static void on_answer(struct call *call, const struct msg *reply)
     }
 }
 
+/* Of ten replies, three are acknowledged whole, two in part, one is rejected in part, three have
+ * their first event committed with an append, and one is forgotten. */
 static void on_events(struct cl_client *client, const struct msg_group_reply *reply)
 {
     struct cl_worker *worker = &client->worker;

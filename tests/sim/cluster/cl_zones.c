@@ -1,5 +1,9 @@
-/* Nodes get zones one by one, and placement decides where the bucket belongs. Each node has a list
- * and ranks of its own, as its netd has, and gossip levels them; cl_grow.c does the rest.
+/* Tests placement by zones in the cluster simulator. Nodes are given their zone (the "key"
+ * node.zone) one by one, and the real placement decides on which nodes the bucket is wanted. As in
+ * netd, each node has its own membership list (roster) and ranks, which say whether a node is
+ * wanted or has been silent for too long. Gossip spreads both, and cl_grow.c moves the replicas. No
+ * replica may move by zones until all nodes have one. From then on, each bucket must be in three
+ * zones while each zone has a wanted node.
  *
  * After the last storm, placement settles. Then a whole zone ends, and never comes back. */
 #include <stdlib.h>
@@ -147,7 +151,8 @@ static void tick_node(struct cluster *cluster, uint32_t node)
         place(cluster, node);
 }
 
-/* True: its list has changed. */
+/* Lets `node` hear the gossip of `other`, perhaps. Returns true if its membership list has
+ * changed. */
 static bool hear(struct cluster *cluster, uint32_t node, uint32_t other)
 {
     struct member *to = &cluster->zones->members[node];
@@ -236,7 +241,8 @@ bool cl_zones_finish(struct cluster *cluster)
     return zones->step == STEP_DONE;
 }
 
-/* The nodes that have no key yet get it, each when the one before is known everywhere. */
+/* Tells whether all nodes know all zones, and the replicas and votes are where they belong. The
+ * nodes that have no zone yet get it here, each when that of the one before is known everywhere. */
 static bool has_settled(struct cluster *cluster, struct buf *why)
 {
     const struct member *members = cluster->zones->members;
@@ -259,7 +265,8 @@ static bool has_settled(struct cluster *cluster, struct buf *why)
     return why->len == 0;
 }
 
-/* All that run want the same nodes, and none that is lost. That is cluster->wanted then. */
+/* Tells whether all running nodes want the same nodes, and none that is lost. If so, these become
+ * cluster->wanted. */
 static bool all_agree(struct cluster *cluster, struct buf *why)
 {
     const struct cl_nodes *first = NULL;
@@ -281,7 +288,7 @@ static bool all_agree(struct cluster *cluster, struct buf *why)
     return why->len == 0;
 }
 
-/* Any that leaves a majority of the nodes: a minority replaces nobody. */
+/* Ends a random zone that leaves a majority of the nodes, since a minority replaces nobody. */
 static void end_zone(struct cluster *cluster)
 {
     const uint32_t count = cluster->swarm.nodes;

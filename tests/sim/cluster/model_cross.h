@@ -1,4 +1,6 @@
-/* Transactions over several keys, as their users made them up. What one does with a key of the real
+/* Describes the simulated users' transactions over several partition keys ("crosses"), for the
+ * cluster simulator's oracles. A key lies in the real bucket or in the neighbour, a modelled second
+ * bucket. A part is what a transaction writes to one key. What it does with a key of the real
  * bucket is a `struct tx` of the model, which has no events where the key is only watched. */
 #pragma once
 
@@ -11,7 +13,7 @@ struct cross_key {
     uint32_t tx; /* NO_TX: the key is the neighbour's; it has one stream, and a part is one event */
     struct uuid key;
     bool writes;
-    /* Of the neighbour's: */
+    /* The rest is used only for a key of the neighbour. */
     bool watches;
     uint64_t length;
     struct uuid event_id;
@@ -32,7 +34,7 @@ struct cross {
     bool old;            /* made before old copies of the disks were put back */
     uint64_t refused_ns; /* when the last call began that was refused for what is stored */
     bool committed;      /* as the logs show at the end */
-    /* Its commit: the time, and the real bucket's committed idx then. 0: not known. */
+    /* The time of the commit, and the real bucket's committed idx then. 0: not known. */
     uint64_t commit_ns, commit_idx;
     struct uuid winner; /* the transaction id that its events have */
 };
@@ -50,15 +52,16 @@ static inline struct cross *model_cross(const struct model *model, uint64_t inde
     return BUF_ITEMS(struct cross *, &model->crosses)[index];
 }
 
-/* NULL: it has no such key. */
+/* Returns NULL if the transaction has no such key. */
 struct cross_key *cross_find_key(struct cross *cross, const struct uuid *key);
-/* The last key with events, by bucket and then by value. */
+/* Returns the key whose part is the commit record: the last with events, by bucket and then
+ * value. */
 struct cross_key *cross_commit_key(struct cross *cross);
 
 /* The neighbour's keys, and ids of events that name their key and their transaction. */
 struct uuid neighbour_key(uint32_t bucket, uint32_t number);
 struct uuid neighbour_event_id(const struct uuid *key, uint32_t cross);
-/* Of a key or an event's id. */
+/* Returns the number of the neighbour's key, given that key or the id of one of its events. */
 static inline uint32_t neighbour_key_number(const struct uuid *id)
 {
     return id->bytes[1];

@@ -1,5 +1,12 @@
-/* What the model knows of deletions. Each event keeps the watermark from which on it is trimmed or
- * erased, so an answer can be judged for any moment of the past. */
+/* Applies deletions to the cluster simulator's model of the log, as the reference for the oracles.
+ * A trim moves a stream's first version, and an erasure removes the content of events. Each event
+ * keeps the watermark, a count of its partition's events, from which on it is trimmed or erased. A
+ * reply can thus be judged for any moment of the past.
+ *
+ * An "ask" is one requested deletion, and a rule is a retention policy. Deletions are events in
+ * each partition's stream $deletions; the model adopts those that a leader writes by itself. An
+ * event is doubtful if a history that was lost may have deleted it. A mark is a unique pattern in
+ * an event's content, which an oracle can find on disks. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -195,7 +202,8 @@ struct tx *model_next_mark(const struct model *model, struct span *bytes, uint32
     return NULL;
 }
 
-/* Of the streams that have a rule by age. If it trims another one, reads of that one fail. */
+/* Parses the trims in a deletion's metadata, for the streams that have a policy by age. If the
+ * deletion trims another stream, reads of that one fail the run. */
 static void read_asks(const struct model *model, struct span metadata, uint32_t partition,
                       struct buf *asks)
 {
@@ -222,6 +230,7 @@ static void read_asks(const struct model *model, struct span metadata, uint32_t 
     buf_release(&head);
 }
 
+/* Returns a stream's first version after the ask, given its first and next versions before. */
 static uint64_t first_asked(const struct tx_ask *ask, uint64_t first, uint64_t next)
 {
     switch (ask->kind) {
@@ -238,7 +247,7 @@ static uint64_t first_asked(const struct tx_ask *ask, uint64_t first, uint64_t n
     return first;
 }
 
-/* Returns the number of events that went. */
+/* Trims the stream below version `first`. Returns the number of events that this removes. */
 static uint64_t trim(struct model *model, uint32_t stream, uint64_t first, uint64_t watermark)
 {
     uint64_t before = model_stream_first(model, stream, watermark);

@@ -1,5 +1,6 @@
-/* What filters, queries and conditions mean (docs/guides/tags.md), by brute force. Nothing here
- * uses the evaluation of proto/filter.c, which is under test. */
+/* Evaluates filters, queries and append conditions (docs/guides/tags.md) by brute force, as the
+ * reference for the cluster simulator's oracles. Nothing here uses the evaluation of
+ * proto/filter.c, which is under test. */
 #pragma once
 
 #include "tests/sim/cluster/model.h"

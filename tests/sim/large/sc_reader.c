@@ -1,4 +1,6 @@
-/* One client follows all events in the order of their positions, at its node's netd/order. */
+/* Measures the latency of live delivery in the simulator of large clusters. One client follows all
+ * new events in the global order, directly at its node's netd/order, and adds the time from each
+ * append to its delivery to the samples. A reader that fails or ends fails the run. */
 #include <stdlib.h>
 
 #include "netd/order/reader.h"

@@ -1,4 +1,10 @@
-/* Commands and replies of a client (actor.h). */
+/* Implements a client ("actor") of the simulator of whole nodes. Each runs its role, a function, on
+ * a fiber. It sends RESP commands over a simulated socket, and yields until the reply comes or its
+ * patience ends, in which case it disconnects. A malformed reply fails the run, and so do the
+ * errors ERR, INVALIDARG and READERR, which no fault excuses.
+ *
+ * Each wait has a number, so that only the first of its wake-ups counts. The payloads of simulated
+ * events begin with "stream:token", two numbers that identify the event to the oracle. */
 #include "tests/sim/nodes/actor.h"
 
 #include <stdarg.h>
@@ -34,7 +40,7 @@ static void on_news(void *ctx)
     sched_after(&actor->world->sched, world_latency(actor->world), resume, actor, actor->waits);
 }
 
-/* Or until there is news on its socket. */
+/* Yields until this time, or until there is news on the actor's socket. */
 static void wait_until(struct actor *actor, uint64_t time_ns)
 {
     struct sched *sched = &actor->world->sched;
@@ -169,7 +175,7 @@ bool actor_got(const struct actor *actor, const char *code)
            memcmp(item.text.ptr, code, strlen(code)) == 0;
 }
 
-/* The digits that *text begins with; it goes on behind the next byte. */
+/* Parses the digits that *text begins with, and moves *text past them and one separator. */
 static uint64_t take_number(struct span *text)
 {
     size_t len = 0;

@@ -1,4 +1,6 @@
-/* A client. It runs on a fiber, so its role reads like a program that blocks. */
+/* Declares a client ("actor") of the simulator of whole nodes. It speaks RESP to one node at a
+ * time, in virtual time. It runs on a fiber, so its role, the function that it executes, reads like
+ * a program that blocks. */
 #pragma once
 
 #include "proto/resp_reply.h"
@@ -12,12 +14,12 @@ struct actor {
     struct prng prng;
     actor_role *role;
     struct fiber *fiber;
-    uint64_t waits; /* numbers them, so that a late wake-up is void */
+    uint64_t waits; /* numbers the waits, so that a late wake-up is void */
     uint32_t number, node;
-    bool is_dismissed;             /* it waits for no reply any more */
+    bool is_dismissed;             /* the actor waits for no reply any more */
     uint64_t patience_ns;          /* for a reply */
     struct socket *socket;         /* NULL: the next command connects */
-    uint64_t seen[ORACLE_STREAMS]; /* lengths, on this connection */
+    uint64_t seen[ORACLE_STREAMS]; /* stream lengths seen on this connection */
     struct buf reply;
     struct buf items; /* struct resp_item: the last reply, flat */
 };
@@ -37,7 +39,7 @@ void actor_disconnect(struct actor *actor);
 void actor_send(struct actor *actor, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Waits for the next reply. False: it is an error, or none came and the connection is gone. */
 bool actor_read(struct actor *actor);
-/* Both. */
+/* Sends a command, and waits for the next reply. */
 #define actor_ask(actor, ...) (actor_send((actor), __VA_ARGS__), actor_read(actor))
 /* The last reply is an error with this code. */
 bool actor_got(const struct actor *actor, const char *code);

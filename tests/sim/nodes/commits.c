@@ -1,5 +1,13 @@
-/* Clerks that submit the same commands by ECOMMIT, and send each request until it is answered. A
- * projection counts what they have stored. */
+/* Tests ECOMMIT in the simulator of whole nodes. Clients ("clerks") compete to submit the same
+ * commands, and send each request again until it is answered. These must hold:
+ * - A transfer between two wallets is committed by at most one request, right after the versions
+ *   that it expected. Later requests are told that they repeat it.
+ * - A decision on content that was erased since the read is refused. A late copy of an erasure
+ *   takes no newer event.
+ * - An acknowledgement with the ticket of an earlier delivery is refused, so each task has one
+ *   result.
+ * - A projection that reads by checkpoints finds both events of a transfer exactly once, or
+ *   neither. */
 #include <stdio.h>
 
 #include "tests/sim/nodes/roles.h"
@@ -7,7 +15,7 @@
 #define WALLETS  5U
 #define WORD_LEN 64U
 
-/* It has one event in each of two wallets. Their token is its index. */
+/* A transfer has one event in each of two wallets. Their payload is its index. */
 struct transfer {
     bool is_done;     /* somebody was told so */
     bool has_winner;  /* somebody was told `committed` */
@@ -54,7 +62,8 @@ static struct stream_state read_state(struct actor *actor, const char *kind, uin
                                  word_of(*actor_value(actor, "token"))};
 }
 
-/* Frees the clauses. Now and then it hangs up, so that two copies are under way. */
+/* Sends an ECOMMIT until it is answered, and frees the clauses. Now and then the client hangs up,
+ * so that two copies of the request are under way. */
 static enum answer commit(struct actor *actor, struct buf *clauses, bool *ret_has_copies)
 {
     const uint64_t id = prng_below(&actor->prng, UINT32_MAX) << 8 | actor->number;
@@ -126,7 +135,7 @@ static void submit(struct actor *actor, uint64_t number)
     transfer->is_doubtful |= answer == ANSWER_CONFLICT && has_copies;
 }
 
-/* To the clerk's own stream. Returns the version. */
+/* Appends an event to the clerk's own stream of this kind, and returns its version. */
 static struct word append(struct actor *actor, const char *kind)
 {
     struct buf clauses = {0};
@@ -136,7 +145,8 @@ static struct word append(struct actor *actor, const char *kind)
     return word_of(actor_value(actor, "versions")[1]);
 }
 
-/* An erasure and an append between a read and its commit, and then a late copy of the erasure. */
+/* Puts an erasure and an append between a read and its commit, and then sends a late copy of the
+ * erasure. */
 static void decide_on_erased(struct actor *actor)
 {
     const char *how = prng_chance(&actor->prng, 500000) ? "THROUGH" : "VERSIONS";
@@ -155,7 +165,8 @@ static void decide_on_erased(struct actor *actor)
         trace_fail(&actor->world->trace, "a copy of an erasure takes a newer event");
 }
 
-/* Of the one event that its group has. Returns the ticket. */
+/* Waits for the one open event of the clerk's group. Returns the ticket, which names this
+ * delivery. */
 static struct word await_delivery(struct actor *actor)
 {
     for (;; pause_and_move(actor)) {
@@ -171,7 +182,8 @@ static struct word await_delivery(struct actor *actor)
     }
 }
 
-/* After XNACK SILENT the consumer and the count of deliveries are the same again. */
+/* Has a task delivered twice, and commits with both tickets. After XNACK SILENT the consumer and
+ * the count of deliveries are the same again, so only the ticket tells the two apart. */
 static void handle_twice(struct actor *actor)
 {
     const struct word task = append(actor, "task");

@@ -1,4 +1,7 @@
-/* Clients that come in crowds, and count what they complete (lasting.c). */
+/* Generates the load with which lasting.c, in the simulator of whole nodes, measures throughput. A
+ * crowd is any number of clients that repeat one kind of operation until they are dismissed. Each
+ * adds what it completes to world->crowd_work: a count of operations, or the bytes of replies for
+ * far loads and pages of `$all`. A stream is "far" from a node that has no replica of it. */
 #include <stdio.h>
 
 #include "tests/sim/nodes/roles.h"
@@ -6,7 +9,8 @@
 #define FILLER_BYTES 10000U
 #define READ_TRIES   20U
 #define ID_LEN       48U
-/* After an error, as a client's library would; and so that quick replies cost little. */
+/* The pause between operations. A client library would pause after an error, and quick replies
+ * would be costly to simulate. */
 #define PAUSE_NS (20 * MS)
 
 /* One operation. Returns the work that it has completed. */
@@ -81,7 +85,8 @@ static uint64_t work_in_group(struct actor *actor)
     return actor_ask(actor, "XACK %s crowd %s", name, id);
 }
 
-/* Fails the run unless both work. The read may be refused while other readers fetch the event. */
+/* Appends a large event and reads it at any node, or fails the run. The read may be refused while
+ * other readers fetch the event. */
 static uint64_t move_large_event(struct actor *actor)
 {
     struct world *world = actor->world;

@@ -1,4 +1,10 @@
-/* Clients that schedule events, replace and cancel them. No copy comes early, twice or never. */
+/* Tests scheduled events in the simulator of whole nodes. Each client has streams of its own. It
+ * schedules an event in one, replaces the schedule, or cancels it by a plain append or a trim. A
+ * schedule is stored as an event `$scheduled`, and when it fires, a copy of type `Due` follows.
+ *
+ * A copy must directly follow its own schedule, so none comes twice or after a cancellation, and it
+ * must not come early. In the end no schedule may still wait, and no acknowledged event may be
+ * missing from a stream that wasn't trimmed. */
 #include <stdlib.h>
 
 #include "tests/sim/nodes/roles.h"
@@ -8,7 +14,7 @@
 #define RECENT 4U
 
 struct deadline {
-    uint64_t length; /* that was acknowledged */
+    uint64_t length; /* of the stream, as acknowledged */
     bool may_be_trimmed;
 };
 

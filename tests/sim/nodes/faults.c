@@ -1,13 +1,21 @@
-/* A storm of short faults, a calm, and then perhaps one that lasts (lasting.c). */
+/* Draws and injects the faults of one seed in the simulator of whole nodes. A run begins with a
+ * storm: up to 24 short faults at random nodes, with a repair of all links and disks now and then.
+ * If the seed splits its buckets, that split must end next. A calm follows, and then any lasting
+ * faults or overloads that the seed has drawn (lasting.c), each with another calm.
+ *
+ * The code relies on the order of enum fault_class, which is that of fault_names. Classes before
+ * slow-link occur in storms, those from hung-disk to corrupt can last, and those after split come
+ * only with one. */
 #include "tests/sim/nodes/world.h"
 
-/* Until the last process of a storm is back, and has caught up. */
+/* A calm lasts until the last process of a storm is back, and has caught up. */
 #define CALM_NS     (6 * SECOND)
 #define DOWN_NS_MAX (2 * SECOND)
-/* Often long enough for a detour, so that the next strikes meet one. */
+/* A cut link often lasts long enough for a detour, so that the next strikes meet one. */
 #define HALF_ALIVE_NS_MAX (5 * SECOND)
 #define FAST_BYTES_PER_S  125000000U
-/* Seeds in a million that have a lasting fault; and an overload, which takes long to simulate. */
+/* These count the seeds in a million that have a certain lasting fault, a certain overload, or a
+ * split. Overloads take long to simulate. */
 #define LASTING_CHANCE  30000U
 #define OVERLOAD_CHANCE 2000U
 #define SPLIT_CHANCE    150000U

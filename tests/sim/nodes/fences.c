@@ -1,4 +1,13 @@
-/* The invariants of a split (fences.h). */
+/* Checks the invariants of a split in the simulator of whole nodes, after each turn of a replica. A
+ * split builds new buckets (children, whose replicas are staged) from the old ones (parents). Each
+ * child's first replica, the divider, copies its share of the parent's log. Each parent's log has a
+ * step, and is fenced against writes while that is odd. Bucket 0 commits each step first, and its
+ * last step switches the store to the children.
+ *
+ * `fences->logs` keeps the most that any replica of each log has committed, at the index bucket
+ * count + bucket. Against that, a step must never fall or run ahead of bucket 0, and a fenced log
+ * must commit no event. At the switch, each parent must be fenced, and each child must have all its
+ * events and its highest position. */
 #include "tests/sim/nodes/fences.h"
 
 #include "bucketd/core/bucket_internal.h"

@@ -1,5 +1,7 @@
-/* The invariants of a split (proto/split.h), checked in the logs after each turn of a replica. Most
- * violations would reach a client only after a further fault, and rarely even then.
+/* Checks the invariants of a split (proto/split.h) in the simulated logs, after each turn of a
+ * replica. Most violations would reach a client only after a further fault, and rarely even then. A
+ * split builds new buckets (children) from the old ones (parents), and a divider is the replica
+ * that fills a child. A log is fenced against writes while its step, a counter, is odd.
  *
  *   - A log's committed step never falls, whatever restarts.
  *   - No log has a step before bucket 0 has committed it.
@@ -22,11 +24,12 @@ struct known_log {
     uint32_t step;
 };
 
-/* It begins as zero. */
+/* A zeroed struct is the initial state. */
 struct fences {
     struct known_log logs[2 * ORACLE_PARTITIONS]; /* by bucket count + bucket */
     uint64_t rounds;
 };
 
-/* After a turn of this replica. True: it is the first to commit a step of bucket 0. */
+/* Call this after each turn of a replica. Returns true if it is the first to commit a step of
+ * bucket 0. */
 bool fences_on_turn(struct fences *fences, const struct node *replica);

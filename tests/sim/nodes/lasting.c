@@ -1,12 +1,20 @@
-/* What is half alive for a long time, and what must hold meanwhile: probes get on (roles.c), a
- * crowd of clients completes nearly as much as before, leaders stay, and the status names the
- * cause. */
+/* Injects one lasting fault or overload into the simulator of whole nodes, and checks that the
+ * cluster copes while it lasts. Probes, the clients of roles.c that append and read in turn, must
+ * make progress whenever `judged_since_ns` is set, except where `queued_reads` or `queued_appends`
+ * lets a node's probe wait. A crowd is a set of clients that count what they complete.
+ *
+ * - With a hung or slow disk, the crowd keeps 70% of its rate, and leadership doesn't flap.
+ * - A leader whose reads hang gives up its leadership.
+ * - The status names a bad disk or link.
+ * - A corrupt leader gives clients no read error.
+ * - Under overload, 10 or 100 times the clients that saturate the cluster keep 80% of their
+ *   rate. */
 #include <stdio.h>
 
 #include "bucketd/core/stalls.h"
 #include "tests/sim/nodes/roles.h"
 
-/* For the cluster to adapt to a fault or a load; and for each measurement. */
+/* These are the times for the cluster to adapt to a fault, and for each measurement. */
 #define ADAPT_NS   (5 * SECOND)
 #define MEASURE_NS (8 * SECOND)
 #define BRIEF_NS   (2 * SECOND)
@@ -20,7 +28,8 @@
 #define TRIES_MAX        3U
 #define STEADY_CLIENTS   5U
 #define FLIP_STEP_BYTES  (16U << 10)
-/* With a leader: the one before the fault, and the one after the handover. */
+/* A bucket may have two terms with a leader: the one before the fault, and the one after the
+ * handover. */
 #define TERMS_MAX 2U
 /* A replica may take twice as long to catch up as an overload lasts. Its link is as fast as the one
  * that has carried those appends to the quorum, and half of what it gets may be sent again. */
@@ -162,7 +171,8 @@ static void hang_reads(struct world *world)
     }
 }
 
-/* From a leader to a follower. The detour must stay, although each new connection works. */
+/* Lets the link from a leader to a follower lose large frames. The detour must stay, although each
+ * new connection works. */
 static void lower_mtu(struct world *world)
 {
     const uint32_t from = leader_of_first_bucket(world);
@@ -212,7 +222,8 @@ static void corrupt_leader(struct world *world)
     world_pass(world, ADAPT_NS + MEASURE_NS);
 }
 
-/* To this node, or to the next one that must read some orders elsewhere. Returns that. */
+/* Slows the links to this node, or to the next one that must read some orders elsewhere. Returns
+ * that node. */
 static uint32_t narrow_links_to_one(struct world *world, uint32_t node)
 {
     for (uint32_t stream = 0; !crowd_is_far(world, node, stream % ORACLE_ORDERS); stream++)
@@ -234,7 +245,7 @@ static void narrow_all_links(struct world *world)
     world->queued_reads = world->queued_appends = ALL_NODES;
 }
 
-/* As if the store were far larger than the memory. */
+/* Slows all cold reads, as if the store were far larger than the memory. */
 static void chill_disks(struct world *world, uint32_t node)
 {
     crowd_fill(world, node);
@@ -256,8 +267,9 @@ static void slow_down_syncs(struct world *world)
     }
 }
 
-/* `few` clients saturate it. Probes may wait in the same queues. A bucket that goes back to its
- * preferred leader uses other links from then on, so the comparison is made again. */
+/* Compares the rate of `few` clients, which saturate the bottleneck, with that of many. Probes may
+ * wait in the same queues. A bucket that goes back to its preferred leader uses other links from
+ * then on, so the comparison is made again. */
 static void overload(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t few)
 {
     const uint32_t many = few * (uint32_t)PICK(&world->prng, 10, 100);
@@ -342,7 +354,7 @@ static uint64_t last_idx_of(const struct replica *replica)
     return state.last_idx;
 }
 
-/* What the crowd completes in a second. */
+/* Lets this time pass, and returns what the crowd has completed per second. */
 static uint64_t measure(struct world *world, uint64_t ns)
 {
     const uint64_t before = world->crowd_work;
@@ -382,7 +394,7 @@ static bool mentions(struct span text, const char *words)
     return memmem(text.ptr, text.len, words, strlen(words)) != NULL;
 }
 
-/* One of the node's problems or notes has both. */
+/* Fails the run unless one problem or note in the node's status has both strings. */
 static void expect_status(struct world *world, uint32_t node, const char *first, const char *second)
 {
     struct msg_report_reply report;

@@ -1,4 +1,10 @@
-/* A node: what its supervisor does, and the env, the turns and the ticks of its netd. */
+/* Simulates one node ("machine") for the simulators of whole nodes. It runs netd's real core, gives
+ * it clocks and random bytes, and schedules its ticks and its turns (event-loop iterations). It
+ * also stands in for the supervisor: it starts and kills processes, and acts on netd's requests to
+ * raise the data format, store the membership list (roster) or run a bucket ("hold").
+ *
+ * struct machine has what survives a restart, and struct process is one incarnation of netd. A
+ * process is never freed, so its timers may still fire, and check `has_ended`. */
 #include <stdlib.h>
 
 #include "common/config_keys.h"
@@ -8,9 +14,10 @@
 #include "tests/sim/nodes/world.h"
 #include "tests/sim/planted/planted.h"
 
-/* Boots are made from the time of day, in microseconds. */
+/* A boot is the number of a process's incarnation. It is made from the time of day, in
+ * microseconds. */
 #define BOOT_FIRST (NODE_EPOCH_MS * 1000)
-/* How often a loop looks for events that doesn't wait for them. */
+/* The interval at which a netd that polls, instead of sleeping, looks for events. */
 #define POLL_NS (10 * US)
 
 static void empty_disk(struct machine *machine);
@@ -63,7 +70,8 @@ static void log_line(void *ctx, enum log_level level, const char *line)
     trace_line(&machine->world->trace, "n%u: log %s", machine->index, line);
 }
 
-/* The defaults, but with so little room that segments end and caches miss. */
+/* Makes a node's configuration: the defaults, but with sizes so small that segments end and caches
+ * miss. */
 void machine_configure(const struct machine *machine, struct config *ret_config)
 {
     const struct world *world = machine->world;
@@ -331,7 +339,8 @@ static void raise_format(void *ctx, uint64_t format)
     process_wake(machine->process);
 }
 
-/* The list and its format reach the disk in one write. The processes hear of that later. */
+/* The membership list and its data format reach the disk in one write. The processes hear of that
+ * later. */
 static void store_list(struct machine *machine, struct span records)
 {
     struct world *world = machine->world;

@@ -1,4 +1,7 @@
-/* The command line, as tests/sim/run uses it. Each run has a process of its own. */
+/* Implements the command line of the simulator of whole nodes, which tests/sim/run starts. It runs
+ * a range of seeds, and prints their failures and totals. Each run has a process of its own,
+ * because a run frees no memory and may crash. With --plant, a known bug is switched on, and the
+ * program succeeds if some seed finds it. */
 #include <getopt.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,7 +12,7 @@
 #include "tests/sim/planted/planted.h"
 #include "tests/sim/nodes/world.h"
 
-/* Each planted bug must be found within so many. */
+/* Each planted bug must be found within so many seeds. */
 #define PLANT_SEEDS 100U
 
 static const char *const plant_names[] = {
@@ -27,7 +30,7 @@ struct command_line {
     bool checks_determinism;
 };
 
-/* Shared with the run's process. */
+/* A run's process writes this into shared memory. */
 struct outcome {
     struct totals totals;
     char failure[sizeof((struct trace *)0)->failure];

@@ -1,4 +1,11 @@
-/* What the store must hold, by its replies (oracle.h). */
+/* Keeps what the store must hold according to its replies, in the simulator of whole nodes. Each
+ * event that a client sends gets a token, its number from 1, which travels in the payload. The run
+ * fails if a reply shows an event that wasn't sent to that stream or was refused, one event at two
+ * versions, or two events at one version. In the end, each bank transfer must have both its events,
+ * and each must build on its account's previous balance.
+ *
+ * The file also tracks outages, in which faults keep a replica from a quorum. Only a long outage
+ * permits stale reads. */
 #include "tests/sim/nodes/oracle.h"
 
 #include <stdio.h>
@@ -9,7 +16,7 @@
 #define STALE_AFTER_NS (10 * SECOND)
 /* A fault may strike a bucket that is still electing a leader. */
 #define ELECTION_NS SECOND
-/* After a fault: for the last slow sync, the links and an election. */
+/* An outage outlasts its fault by this time, for the last slow sync, the links and an election. */
 #define RECOVERY_NS (5 * SECOND)
 
 void oracle_init(struct oracle *oracle, struct trace *trace)

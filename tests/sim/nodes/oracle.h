@@ -1,5 +1,6 @@
-/* Each event that a client has sent, by a token in its payload, and what replies have told of it.
- * Replies that contradict each other fail the run. */
+/* The oracle of the simulator of whole nodes records each event that a client has sent, by a unique
+ * token in its payload, and what replies have told of it. Replies that contradict each other fail
+ * the run. */
 #pragma once
 
 #include "common/buf.h"
@@ -19,7 +20,7 @@ struct sent {
     bool is_refused;
     uint64_t other;          /* the second event of its transfer; 0: none */
     int64_t amount, balance; /* of an account: by this event, and after it */
-    /* In the group. */
+    /* The rest concerns the consumer group. */
     bool is_handled;          /* its XACK was sent */
     uint64_t acknowledged_ns; /* when that was answered; 0: it wasn't */
 };
@@ -43,23 +44,24 @@ struct oracle {
 };
 
 void oracle_init(struct oracle *oracle, struct trace *trace);
-/* Returns its token. */
+/* Records a new event that is about to be sent, and returns its token. */
 uint64_t oracle_send(struct oracle *oracle, uint32_t stream);
-/* Valid until the next oracle_send. */
+/* The result is valid until the next oracle_send. */
 struct sent *oracle_find(struct oracle *oracle, uint64_t token);
 /* The token at this version; 0: not seen yet. */
 uint64_t oracle_at(const struct oracle *oracle, uint32_t stream, uint64_t version);
-/* As far as anybody has seen. */
+/* Returns the stream's length, as far as any client has seen it. */
 uint64_t oracle_length(const struct oracle *oracle, uint32_t stream);
 
-/* A reply shows it. False: the run has failed. */
+/* Records that a reply shows the event at this version. Returns false if that fails the run. */
 bool oracle_see(struct oracle *oracle, uint32_t stream, uint64_t version, uint64_t token);
 void oracle_acknowledge(struct oracle *oracle, uint64_t token, uint64_t version, uint32_t node);
 void oracle_refuse(struct oracle *oracle, uint64_t token);
 /* Faults keep the node's replica of this partition from a quorum now. */
 void oracle_on_outage(struct oracle *oracle, uint32_t partition, uint32_t node, uint64_t now_ns);
-/* An outage has lasted so long that the manual allows stale reads of the partition. */
+/* Tells whether an outage has lasted so long that the manual allows stale reads of the
+ * partition. */
 bool oracle_allows_stale(const struct oracle *oracle, uint32_t partition, uint64_t now_ns);
-/* All events were seen: transfers are whole, and each has built on the balance before it. Returns
- * their number. */
+/* Call this when all events were seen. It checks that transfers are whole, and that each has built
+ * on the balance before it. Returns their number. */
 uint64_t oracle_check_bank(struct oracle *oracle);

@@ -1,5 +1,9 @@
-/* Queues that are trimmed with ACKED in every way, and two groups that fail some of their jobs.
- * Each group gets each job, and none before its delay has ended. */
+/* Tests job queues in the simulator of whole nodes. Producers add jobs to streams, and trim these
+ * in every way that has the option ACKED, which spares what a consumer group still needs. Each job
+ * belongs to two groups, whose consumers fail some jobs with a delay, and sometimes crash.
+ *
+ * Each group must get each acknowledged job, and none before its delay has ended. In the end, a
+ * trim must empty every queue. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -11,7 +15,8 @@
 #define DRAIN_NS     (60 * SECOND)
 #define NAME_LEN     48U
 
-/* One on each stream, and one on their category. */
+/* A job's two groups: an unordered one on its stream, and an ordered one on the streams'
+ * category. */
 enum group { GROUP_OF_STREAM, GROUP_ORDERED, GROUPS };
 
 struct queued_job {
@@ -109,7 +114,8 @@ static void fail(struct actor *actor, enum group group, const char *key, const s
     attempt->until_ms = until_ms;
 }
 
-/* False: its stream must wait, or the consumer has crashed. */
+/* Handles or fails one job. Returns false if the rest of the batch must be left: the job's stream
+ * must wait, or the consumer has crashed. */
 static bool work(struct actor *actor, enum group group, const char *key, const struct delivery *job)
 {
     struct attempt *attempt = &job_of(actor->world, job->token)->by[group];
@@ -165,7 +171,8 @@ void queues_consume(struct actor *actor)
     }
 }
 
-/* Returns their count if each group has handled each. */
+/* Returns the first stored job that some group hasn't handled, or the number of jobs if there is
+ * none. */
 static uint64_t first_unhandled(struct world *world)
 {
     uint64_t token = 0;

@@ -1,4 +1,11 @@
-/* A bucket's process as bucketd/main.c runs it, and netd/routing/links.h between it and netd. */
+/* Runs a bucket's real core in the simulators of whole nodes, as bucketd/main.c does, and
+ * implements netd/routing/links.h between it and netd. Messages wait in buffers, and arrive after a
+ * random latency. A process that ends is started again after 5 to 200 ms, if the bucket is still
+ * placed on its node.
+ *
+ * The relay carries a replica's traffic with other nodes through netd, and the shelf is the read
+ * cache that it shares with netd. A staged replica belongs to a new bucket of a split, and serves
+ * no clients. netd addresses replicas by slot: first the buckets, then the staged ones. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -49,7 +56,8 @@ static bool is_healthy(const struct replica *replica)
            disk->sync_ns_max <= HEALTHY_DISK.sync_ns_max;
 }
 
-/* By the faults alone: most replicas are healthy, and it has links to all of those. */
+/* Judges by the injected faults alone: a majority of the replicas is healthy, and this one has
+ * links to all of those. */
 static bool may_reach_quorum(const struct replica *replica)
 {
     const struct world *world = world_of(replica);
@@ -165,7 +173,7 @@ static void on_peer_frame(void *ctx, uint32_t to, struct span frame)
     send_by(replica, relay_peer(&replica->relay, to), frame);
 }
 
-/* What it has sent still arrives. */
+/* Handles the end of a bucket's process. What it has sent to netd still arrives. */
 static void on_end(void *ctx, enum node_end end)
 {
     struct replica *replica = ctx;
@@ -236,7 +244,8 @@ static struct shelf *shelf_of(struct replica *replica)
     return &replica->shelf;
 }
 
-/* A node with a list runs the buckets that have a directory, and waits to be asked for others. */
+/* A node with a membership list runs the buckets that have a directory, and waits to be asked for
+ * others. */
 void replica_enter_service(struct replica *replica)
 {
     const struct machine *machine = replica->machine;
@@ -331,7 +340,7 @@ void replica_on_netd(struct replica *replica)
     }
 }
 
-/* Tells netd of it, and links the two if it runs. */
+/* Tells netd the replica's state, and links the two if the replica runs. */
 static void introduce(struct replica *replica)
 {
     struct process *process = replica->machine->process;

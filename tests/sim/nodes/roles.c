@@ -1,5 +1,15 @@
-/* What clients do, and what their replies must be. Writers end with the faults. Readers go on until
- * they have the whole store. */
+/* Defines what the clients of the simulator of whole nodes do, and what their replies must be. Each
+ * role is a function that runs on its own fiber. Writers end with the faults, and readers go on
+ * until they have the whole store. Each event has a token in its payload, by which the oracle
+ * compares all replies.
+ *
+ * - keep_orders loads a stream, and appends at the expected version. Reads must be gapless and
+ *   fresh.
+ * - keep_accounts moves money between two accounts with WATCH and MULTI.
+ * - probe must make progress within PROGRESS_NS whenever `judged_since_ns` is set.
+ * - follow_stream and follow_all must get each event once and in order.
+ * - consume works in a consumer group, which must deliver each stream in order.
+ * - audit reads all streams in the end, and must find every event that anybody has seen. */
 #include "tests/sim/nodes/roles.h"
 
 #include <stdio.h>
@@ -11,7 +21,8 @@
  */
 #define PROGRESS_NS       (5 * SECOND)
 #define PROBE_PATIENCE_NS SECOND
-/* Longer than the end of a run waits for a delivery, so that only the bucket's news can end it. */
+/* This is longer than the end of a run waits for a delivery, so that only a wake-up by the bucket
+ * can end a blocked read in time. */
 #define LONG_BLOCK_MS 20000U
 #define ID_LEN        48U
 
@@ -25,7 +36,8 @@ void roles_think(struct actor *actor, uint64_t ns_max)
     actor_sleep(actor, prng_below(&actor->prng, PICK(&actor->prng, MS, ns_max)));
 }
 
-/* Its large replies would take a changing share of the link or disk that a crowd is measured by. */
+/* Pauses a client during an overload. Its large replies would take a changing share of the link or
+ * disk whose throughput is being measured. */
 static void make_way(struct actor *actor)
 {
     while (actor->world->is_overloaded)
@@ -62,7 +74,8 @@ static uint64_t due_length(const struct actor *actor, uint32_t stream)
                    world->oracle.streams[stream].acknowledged[actor->node]);
 }
 
-/* The last reply has these versions in a row, from *next on. Moves that behind them. */
+/* Checks that the last reply has consecutive versions from *next on, and advances *next past
+ * them. */
 static void take_entries(struct actor *actor, uint32_t stream, uint64_t *next)
 {
     struct entry entry;
@@ -86,7 +99,7 @@ static void expect_fresh(struct actor *actor, uint32_t stream, uint64_t length, 
                    actor->number, length, stream, due);
 }
 
-/* Returns its length; UINT64_MAX: the read has failed. */
+/* Reads and checks a whole stream. Returns its length, or UINT64_MAX if the read has failed. */
 static uint64_t load(struct actor *actor, uint32_t stream)
 {
     const uint64_t due = due_length(actor, stream);
@@ -156,7 +169,8 @@ static bool read_balance(struct actor *actor, uint32_t stream, int64_t *ret_bala
     return true;
 }
 
-/* False: it may have left watches behind. */
+/* Tries one transfer. Returns false after an error, which may have left watches on the
+ * connection. */
 static bool transfer(struct actor *actor, const uint32_t accounts[static 2])
 {
     struct oracle *oracle = &actor->world->oracle;
@@ -209,7 +223,7 @@ static void keep_accounts(struct actor *actor)
 
 /* --- liveness --- */
 
-/* *since_ns: when it last got on. */
+/* Fails the run if a probe has waited too long. *since_ns is the time of its last progress. */
 static void judge_progress(struct actor *actor, uint64_t *since_ns, bool gets_on, const char *what)
 {
     struct world *world = actor->world;
@@ -222,7 +236,8 @@ static void judge_progress(struct actor *actor, uint64_t *since_ns, bool gets_on
                    waited_ns / MS, what);
 }
 
-/* As a client in Sentinel mode: it stays as long as its node names itself. */
+/* Acts like a client in Sentinel mode, which stays as long as its node names itself as the
+ * master. */
 static void ask_for_master(struct actor *actor)
 {
     if (actor_ask(actor, "SENTINEL get-master-addr-by-name sierradb") &&
@@ -263,7 +278,7 @@ static void probe(struct actor *actor)
 
 /* --- readers --- */
 
-/* From the end of a stream on, for a while. */
+/* Follows random streams from their end, each for a while. */
 static void follow_stream(struct actor *actor)
 {
     for (; actor->world->phase == PHASE_WORK; roles_think(actor, 100 * MS), roles_wander(actor)) {
@@ -292,7 +307,7 @@ static bool has_all(const struct world *world, const uint64_t next[static ORACLE
     return has;
 }
 
-/* Each event once, and those of a stream in their order. */
+/* Follows `$all`, which must have each event once, and those of a stream in their order. */
 static void follow_all(struct actor *actor)
 {
     struct world *world = actor->world;
@@ -323,8 +338,8 @@ bool roles_have_handled_all(struct world *world)
     return is;
 }
 
-/* An event comes after the one before it was handled, or together with it; and not again once it
- * is acknowledged. Appends their ids and tokens. */
+/* Checks a group's reply, and appends its events' ids and tokens. An event must come after the one
+ * before it was handled, or together with it, and not again once it is acknowledged. */
 static void take_deliveries(struct actor *actor, uint64_t asked_ns, struct buf *ids,
                             struct buf *tokens)
 {
@@ -377,7 +392,7 @@ static void consume(struct actor *actor)
     }
 }
 
-/* Nothing is lost. */
+/* Checks in the end that nothing is lost. */
 static void audit(struct actor *actor)
 {
     struct world *world = actor->world;

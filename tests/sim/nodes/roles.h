@@ -1,4 +1,5 @@
-/* What the roles of roles.c, crowds.c and the workers' files share. */
+/* Declares the helpers that the clients of the simulator of whole nodes share. A role is the
+ * function that a client (actor) runs. Streams are numbered as in the oracle. */
 #pragma once
 
 #include <stdlib.h>
@@ -23,19 +24,21 @@ static inline const char *name_of(const struct actor *actor, uint32_t stream)
     return actor->world->oracle.streams[stream].name;
 }
 
-/* They lie in all buckets, and nobody loads them whole before the audit. */
+/* Picks one of the probes' streams. These lie in all buckets, and nobody loads them whole before
+ * the audit. */
 static inline uint32_t probe_stream(uint64_t number)
 {
     return ORACLE_ORDERS + ORACLE_ACCOUNTS + (uint32_t)(number % ORACLE_PROBES);
 }
 
 void roles_think(struct actor *actor, uint64_t ns_max);
-/* Now and then it moves to another node. */
+/* Moves the client to a random node, now and then. */
 void roles_wander(struct actor *actor);
 uint32_t roles_bucket_of(const struct world *world, uint32_t stream);
-/* A text that doesn't compress, to be freed. */
+/* Returns a string that doesn't compress. The caller frees it. */
 char *roles_padding(struct actor *actor, size_t len);
-/* id: "*", or the expected version. */
+/* Appends one event and tells the oracle. `id` is "*", or names the expected version. Returns true
+ * if the append was acknowledged. */
 bool roles_append(struct actor *actor, uint32_t stream, const char *id, size_t padding);
 
 actor_role commits_submit, commits_project, secrets_keep;

@@ -1,12 +1,14 @@
-/* A client that erases events during a split, and waits for each receipt. Once EERASED confirms
- * one, no disk may have the content: no replica, no staged child and no replaced parent. */
+/* Tests erasure during a split, which copies the buckets (parents) into new ones (children), in the
+ * simulator of whole nodes. A client appends random secrets, and erases each with EERASE, whose
+ * receipt is a log index. Once EERASED reports that index, no disk may have the content: no
+ * replica, no staged child and no replaced parent. Each receipt must be confirmed in the end. */
 #include <stdio.h>
 
 #include "common/partition_map.h"
 #include "tests/sim/nodes/roles.h"
 
 #define SECRET_LEN 48U
-/* For the last receipts, after the split has ended. */
+/* The time that the last receipts may take, after the split has ended. */
 #define GONE_NS (60 * SECOND)
 
 struct secret {

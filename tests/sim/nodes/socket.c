@@ -1,4 +1,7 @@
-/* Clients' sockets. Now and then one takes only a part of what is read or written. */
+/* Simulates the sockets between clients and a netd, by implementing netd/clients/io.h on two
+ * buffers for each connection. netd is polled after a random latency whenever a socket is ready for
+ * something that netd watches. Now and then a read or a write moves only some of its bytes, as on a
+ * real socket. Sockets are never freed, so a timer that fires late is harmless. */
 #include "tests/sim/nodes/socket.h"
 
 #include <errno.h>
@@ -47,7 +50,7 @@ struct socket *socket_connect(struct machine *machine, void (*on_news)(void *ctx
     return socket;
 }
 
-/* What it is ready for, of what it is watched for. */
+/* Returns the events that the socket is ready for, among those that netd watches. */
 static int events_of(const struct socket *socket)
 {
     int ready = CLIENT_WRITABLE;

@@ -1,4 +1,5 @@
-/* A client's connection to a node: netd/clients/io.h on one side, and these on the other. */
+/* Declares a simulated connection from a client to a node. netd uses it through netd/clients/io.h.
+ * The client appends to `to_node`, consumes `to_client`, and calls these functions. */
 #pragma once
 
 #include "tests/sim/nodes/world.h"
@@ -10,13 +11,13 @@ struct socket {
     struct buf to_node, to_client;
     bool is_closed; /* by the client */
     bool plans_poll;
-    /* Bytes have come for the client, or the end. */
+    /* Called when bytes have come for the client, or netd has closed the connection. */
     void (*on_news)(void *ctx);
     void *ctx;
 };
 
-/* NULL: no netd runs there. */
+/* Returns NULL if no netd runs on the machine. */
 struct socket *socket_connect(struct machine *machine, void (*on_news)(void *ctx), void *ctx);
-/* After bytes were appended to to_node. */
+/* Call this after appending to `to_node`. */
 void socket_flush(struct socket *socket);
 void socket_close(struct socket *socket);

@@ -1,5 +1,8 @@
-/* The supervisor's part in a split. The decisions are the real ones
- * (supervisor/node/split_rules.h), and this file stands for the shell that acts on them.
+/* Simulates the supervisor's part in a split, which replaces the buckets (parents) with more of
+ * them (children). The supervisor stores the plan that netd offers, runs its children as staged
+ * replicas, swaps them in at the switch, and removes what is left over. The decisions are the real
+ * ones (supervisor/node/split_rules.h), and this file stands for the shell that acts on them. A
+ * generation identifies one set of buckets.
  *
  * A write of meta.json is atomic, so a machine has only the durable state. Each chore waits for the
  * supervisor's next turn, which a fault may put off for seconds. So nodes store a plan, delete
@@ -184,7 +187,8 @@ static void do_chore(struct machine *machine)
     }
 }
 
-/* Begins a removal unless one is running. Some take long, as those of large stores do. */
+/* Begins a removal unless one is running, and returns true when it has ended. Some take long, as
+ * those of large stores do. */
 static bool has_removed(struct machine *machine)
 {
     struct world *world = machine->world;

@@ -1,6 +1,7 @@
-/* netd/peers/wire.h on simulated paths. As with TCP, frames arrive in order or not at all, take the
- * time of their bytes, and wait while either direction is cut. As with TLS, each side knows who the
- * other one is. Nobody joins, and nobody is found by multicast DNS. */
+/* Implements netd/peers/wire.h, the connections between nodes, on the simulator's paths. As with
+ * TCP, frames arrive in order or not at all, take the time of their bytes, and wait while either
+ * direction is cut. A frame that is stuck for USER_TIMEOUT_NS ends its connection. As with TLS,
+ * each side knows who the other one is. Nobody joins, and nobody is found by multicast DNS. */
 #include "netd/peers/wire.h"
 
 #include <stdio.h>
@@ -10,7 +11,8 @@
 
 #define SOCKET_BYTES (256U << 10)
 #define SMALL_MTU    1400U
-/* As in netd/peers/wire.c and dial.c: for bytes that nobody acknowledges, and between tries. */
+/* These times are as in netd/peers/wire.c and dial.c: for bytes that nobody acknowledges, and
+ * between tries to connect. */
 #define USER_TIMEOUT_NS (2 * SECOND)
 #define DIAL_NS         SECOND
 #define PAUSE_NS        (100 * MS)
@@ -63,6 +65,8 @@ static uint32_t index_of(const struct peer_wire *wire)
     return wire->process->machine->index;
 }
 
+/* A machine without power is silent, whereas the kernel of one with killed processes refuses
+ * connections. */
 static bool is_dark(const struct machine *machine)
 {
     return machine->is_off && !machine->is_killed;
@@ -192,7 +196,7 @@ static bool is_current(const struct peer_source *connection)
            connection->from->nodes[index_of(connection->to)].connection == connection;
 }
 
-/* Of the first frame. */
+/* Delivers the connection's first frame, or tries again later if it is stuck. */
 static void on_arrival(void *ctx, uint64_t unused)
 {
     struct peer_source *connection = ctx;

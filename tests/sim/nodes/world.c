@@ -1,9 +1,12 @@
-/* One seed: draws a cluster, lets clients work through its faults, and waits for their end. */
+/* Runs one seed of the simulator of whole nodes, in virtual time. It draws a cluster, starts the
+ * clients, and lets them work through the seed's faults. Then the writers must end, an audit reads
+ * the whole store, the readers must reach its end, and every node's status must become free of
+ * problems. The first violation is kept in world->trace, and stops the simulation. */
 #include "tests/sim/nodes/world.h"
 
 /* An append whose client has given up is stored by then, or never. */
 #define SETTLE_NS (15 * SECOND)
-/* Longer than a lease. */
+/* Consumers must get an event within this time, which is longer than a lease. */
 #define DELIVERY_NS (5 * SECOND)
 /* A link that has failed again and again is left alone for 32 s. */
 #define HEALTH_NS (40 * SECOND)
@@ -76,7 +79,7 @@ static void wait_for_none(struct world *world, const uint32_t *count, const char
         trace_fail(&world->trace, "%u %s don't come to their end", *count, who);
 }
 
-/* No node's status has a problem. */
+/* Waits until no node's status has a problem. */
 static void wait_for_health(struct world *world)
 {
     const uint64_t until_ns = world->sched.now_ns + HEALTH_NS;

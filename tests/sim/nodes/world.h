@@ -37,7 +37,7 @@
 
 #define MACHINES_MAX NODE_PEERS_MAX
 #define PARTITIONS   ORACLE_PARTITIONS
-/* At the start, and after splits. */
+/* The most buckets at the start, and after splits. */
 #define FIRST_BUCKETS_MAX 4U
 #define BUCKETS_MAX       PARTITIONS
 #define LARGE_EVENT_BYTES (8U << 20)
@@ -48,7 +48,8 @@
                           .sync_ns_max = 2 * MS,                                                   \
                           .threads = 4})
 
-/* A seed draws some for its storm, and now and then one that lasts. --with asks for both. */
+/* A seed draws some classes for its storm of short faults, and now and then one that lasts. --with
+ * asks for both. */
 enum fault_class {
     FAULT_KILL_BUCKET,
     FAULT_KILL_NETD,
@@ -232,7 +233,7 @@ bool world_run(struct world *world, const struct options *options);
 void world_pass(struct world *world, uint64_t ns);
 /* After a calm: if the group has events, its consumers get some. */
 void world_expect_deliveries(struct world *world);
-/* Of a wake-up, or a message within a machine. */
+/* Draws the latency of a wake-up, or of a message within a machine. */
 static inline uint64_t world_latency(struct world *world)
 {
     return prng_range(&world->prng, 5 * US, 100 * US);
@@ -240,16 +241,16 @@ static inline uint64_t world_latency(struct world *world)
 
 /* --- faults.c --- */
 void faults_draw(struct world *world);
-/* Lets time pass through all of them. Afterwards nothing is broken. */
+/* Lets time pass through all faults of the seed. Afterwards nothing is broken. */
 void faults_run(struct world *world);
-/* One of a storm. Returns how long it should last. */
+/* Injects one fault of a storm. Returns how long it should last. */
 uint64_t faults_strike(struct world *world, enum fault_class fault, uint32_t node);
 /* FAULT_HUNG_DISK or FAULT_HUNG_READS, for that time; or FAULT_SLOW_DISK. */
 void faults_break_disk(struct world *world, enum fault_class fault, uint32_t node,
                        uint64_t hang_ns);
-/* To some other node, in one direction or both. */
+/* Cuts the link to some other node, in one direction or both. */
 void faults_cut_link(struct world *world, uint32_t node);
-/* In this direction, and perhaps in the other. */
+/* Lets the link lose large frames in this direction, and perhaps in the other. */
 void faults_lower_mtu(struct world *world, uint32_t from, uint32_t to);
 
 /* --- lasting.c --- */
@@ -279,7 +280,7 @@ void staging_on_power_cut(struct machine *machine);
 void machine_init(struct world *world, uint32_t index);
 void machine_configure(const struct machine *machine, struct config *ret_config);
 struct child_args machine_next_args(struct machine *machine, uint32_t index);
-/* Its processes end, and are started again after that time. */
+/* These end netd or all processes, which are started again after that time. */
 void machine_kill_netd(struct machine *machine, uint64_t down_ns);
 void machine_cut_power(struct machine *machine, uint64_t down_ns);
 /* All its processes end, until machine_start. */
@@ -306,15 +307,15 @@ static inline struct process *process_of(struct netd_env *env)
     return (struct process *)((char *)env - offsetof(struct process, env));
 }
 
-/* Something has happened in it: a turn follows. */
+/* Schedules a turn, because something has happened in the process. */
 void process_wake(struct process *process);
 
 /* --- replica.c --- */
 /* The buckets of a store with this count, on empty disks. None is placed yet. */
 struct replica *replicas_new(struct machine *machine, uint32_t bucket_count);
-/* It is one of machine->replicas from now on, and starts soon if it belongs on this node. */
+/* Makes it one of machine->replicas. It starts soon if it belongs on this node. */
 void replica_enter_service(struct replica *replica);
-/* It is one of machine->staged, and starts now. */
+/* Makes it one of machine->staged, the children of a split, and starts it now. */
 void replica_stage(struct replica *replica);
 /* Kills its process, which isn't started again. */
 void replica_retire(struct replica *replica);
@@ -341,9 +342,9 @@ void roles_audit(struct world *world);
 /* --- crowds.c --- */
 /* So many more clients count what they complete in world->crowd_work. */
 void crowd_grow(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t count);
-/* They close their connections at once. */
+/* Dismisses the crowd's clients, which close their connections at once. */
 void crowd_disperse(struct world *world);
 /* The node has no replica of the stream's bucket. */
 bool crowd_is_far(const struct world *world, uint32_t node, uint32_t stream);
-/* Gives them something to load, whatever the storm has left. */
+/* Appends events for a crowd to load, whatever the storm has left. */
 void crowd_fill(struct world *world, uint32_t node);
