@@ -1,4 +1,6 @@
-/* The rate limiter that all merges of a bucket share. It is pure.
+/* The rate limiter that all background merges of a bucket share: those of its lookup tables of ids
+ * and of tags (terms), and those of its sorted runs. Each of the three is a *class*. It does no
+ * I/O.
  *
  * A merge works in pieces, and is charged for the bytes that each has read. The rate is:
  *

@@ -1,6 +1,6 @@
 /* The source of all events of a bucket, the last stored one first (backwards.h). It serves searches
- * through all events. A source's number is the address of its current event, segment << 32 |
- * offset, and only falls.
+ * through all events. A *source* is an iterator that tells a reader where the next event lies. This
+ * one's number is the address of its current event, segment << 32 | offset, and only falls.
  *
  * The catalog divides the log into *parts*: segments, or the intact stretches of a corrupt one. The
  * source takes the parts from the last to the first. Within a part, it merges the partitions' lists

@@ -1,4 +1,6 @@
-/* The search for an event id (by_id.h). It goes from the newest segment to the oldest:
+/* Finds an event by its id in a bucket's whole log, as the check for duplicate appends needs. A
+ * *lookup table* maps ids' hashes to offsets across many sealed segments, and a *summary* is a
+ * filter over a group of segments. The search goes from the newest segment to the oldest:
  *
  * 1. Segments that no lookup table covers are asked through their summaries and indexes.
  * 2. A table (tables/tables.h) names the segments that may have the id's hash, and rules out all

@@ -1,5 +1,6 @@
-/* The search behind an append's condition (match.h). Other appends wait for it, so it has a budget,
- * and never rests.
+/* The search behind an append's condition: does the partition have an event above the position
+ * `after` that passes a filter? Other appends wait for it, so it has a budget, and never pauses in
+ * their favour. A *candidate* is an event that the indexes don't rule out.
  *
  * 1. If the request names an event as a hint, and that event matches, the search is done.
  * 2. find_floor probes the partition backwards from its end, for an event at or below `after`. That

@@ -1,11 +1,12 @@
-/* Merges the partitions' old events (old.h). These were stored without a position, and lie before
- * all others in the log. Their computed positions sort by sequence, and then by partition, which
- * isn't the order of the log.
+/* Yields a bucket's *old* events in the global order, for ordered.c, by merging its partitions. Old
+ * events were stored without a position in that order, and lie before all others in the log. Their
+ * computed positions sort by sequence, and then by partition, which isn't the order of the log.
  *
  * 1. find_ends locates the first event with a stored position. Each partition's sequences before
  *    that place are old.
  * 2. A heap holds each partition's next old position within the range.
- * 3. The partition at the heap's top is read through an ordinary source of a partition.
+ * 3. The partition at the heap's top is read through an ordinary source (iterator) of a
+ *    partition.
  *
  * The set of old events is final: a bucket is read in order only after a position or a bound is
  * committed, and from then on every new event stores a position. old_check compares each fetched

@@ -1,6 +1,7 @@
-/* The source of a bucket's events in the order of their positions (ordered.h). Positions below
- * POSITION_FLOOR are the computed ones of old events, and old.c serves them. For the others, the
- * log is sorted by position:
+/* The *source* (an iterator that tells a reader where the next event lies) of a bucket's events in
+ * the global order, which is that of their positions. *Old* events were stored without a position.
+ * They have computed ones below POSITION_FLOOR, and old.c serves them. For the others, the log is
+ * sorted by position:
  *
  * 1. seek_position finds the events on both sides of the range's beginning.
  * 2. From there, merged.c yields the offsets of one *part* after the other, in the log's order. A
@@ -13,7 +14,8 @@
  *    ERR_CORRUPT.
  * 2. Corruption never leaves a silent gap. The scan starts before any corrupt event that may be in
  *    the range, and crosses from one part to the next only if no event is missing between them.
- * 3. The range ends at the watermark, so only committed events are returned.
+ * 3. The range ends at the watermark, the last committed position, so only committed events are
+ *    returned.
  *
  * A step leaves its first and last event as *landmarks*, known locations of positions, with which
  * the next chunk finds its start without a search. */

@@ -1,5 +1,7 @@
 /* Gives appends priority over readers that examine much and find nothing, but never so far that a
- * reader falls behind the log.
+ * reader falls behind the log. A *chunk* is the events of one reply, and has a budget of work
+ * (`cost_max`). `gentle` says that the requesting node has appends, which also makes the bucket
+ * count as busy.
  *
  * 1. A bucket is *busy* for BUSY_NS after a filtered chunk has noticed new events.
  * 2. While it is busy, a chunk that has found nothing ends at a quarter of its usual budget.

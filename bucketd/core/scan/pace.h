@@ -1,5 +1,7 @@
-/* Decides how much work a filtered reader may do for one chunk, and when it rests in favour of
- * appends. pace.c has the rules. */
+/* Gives appends priority over filtered readers that examine much and find nothing. While appends
+ * arrive, such a reader ends its *chunk* (the events of one reply) early, and *rests* before it
+ * replies. Budgets grow with the rate of appends, so that a reader still catches up with the log.
+ * Pacing changes when a chunk ends, never which events it has. */
 #pragma once
 
 #include "bucketd/core/scan/reader.h"

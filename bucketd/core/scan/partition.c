@@ -1,13 +1,14 @@
-/* The source of a partition's events, in the order of their sequences (partition.h). The log
- * consists of *parts*: segments, or the intact stretches of a corrupt one. Each part's index lists
- * the offsets of a run of consecutive sequences.
+/* The *source* (an iterator that tells a reader where the next event lies) of a partition's events,
+ * in the order of their sequences. The log consists of *parts*: segments, or the intact stretches
+ * of a corrupt one. Each part's index lists the offsets of a run of consecutive sequences.
  *
- * To find a sequence, the segments' checkpoints give an upper bound for its part. The parts below
- * that are asked from the newest to the oldest, until one begins at or before the sequence.
- * listed.c then takes the offsets from that part's list.
+ * To find a sequence, the segments' checkpoints, which have each partition's first sequence, give
+ * an upper bound for its part. The parts below that are asked from the newest to the oldest, until
+ * one begins at or before the sequence. listed.c then takes the offsets from that part's list.
  *
- * Sequences have no gaps, so each one below the watermark was stored. If no part has it, or its
- * offset leads to another event, the result is ERR_CORRUPT, never ERR_NOTFOUND. */
+ * Sequences have no gaps, so each one below the *watermark*, the end of the visible events, was
+ * stored. If no part has it, or its offset leads to another event, the result is ERR_CORRUPT, never
+ * ERR_NOTFOUND. */
 #include "bucketd/core/scan/partition.h"
 
 #include "bucketd/core/scan/listed.h"

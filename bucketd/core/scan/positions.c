@@ -1,5 +1,6 @@
-/* Scans a partition by positions (positions.h), with a source that counts sequences. Both ascend
- * together.
+/* Scans a range of a partition that is given in *positions* (places in the global order), with a
+ * source (iterator) that counts the partition's sequences. Both ascend together, but only an
+ * event's own record has its position.
  *
  * 1. positions_begin converts the range's first position into a sequence. For an old event, which
  *    stores no position, that is arithmetic. Otherwise seek_position finds the place in the log,

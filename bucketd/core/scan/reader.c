@@ -1,13 +1,18 @@
-/* The loop behind every read (reader.h). For each event, reader_next does this:
+/* The loop behind every read of a bucket's events: scans, queries, subscriptions, consumer groups
+ * and conditions. A *source* is an iterator over the locations of events, in some order. A reader
+ * delivers one *chunk* of them, up to `count` events within a budget of work. It works in *steps*,
+ * between which it waits for the disk. A *query* is a filter with tags or a partition key, and its
+ * *candidates* are the events that the indexes don't rule out. For each event, reader_next does
+ * this:
  *
  * 1. `advance` moves the source to the next event that must be read. With a filter, it skips what
- *    the indexes rule out: by the index of names, or by the candidates of a query (candidates.h).
+ *    the indexes rule out: by the index of event types (names), or by the candidates of a query.
  * 2. The source fetches the event, and checks that it is the expected one.
  * 3. An uncommitted event ends a forward scan, and a backward scan passes over it.
  * 4. The filter judges the event itself. An index only ever proposes.
  * 5. The source moves on, and the event is delivered if it is wanted.
  *
- * The source moves past an event only after steps 2 to 4 have succeeded. So any of them may return
+ * The source moves past an event only after 2 to 4 have succeeded. So any of them may return
  * ERR_AGAIN, and be repeated after the disk has delivered, without losing or repeating an event.
  * ERR_CHANGED means that an index was rebuilt or the source has moved, and restarts the loop.
  *

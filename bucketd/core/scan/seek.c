@@ -1,5 +1,6 @@
-/* Finds a position in the log by binary search (seek.h). The log is sorted by position, but only an
- * event's own record has its position, so each comparison reads an event.
+/* Finds where a position of the global order lies in the log, by binary search, so that a scan can
+ * begin there. The log is sorted by position, but only an event's own record has its position, so
+ * each comparison reads an event.
  *
  * A *landmark* is an event whose position and location are known. The *bracket* is the closest
  * landmark below the wanted position, and the closest at or above it. A *part* is a segment, or an

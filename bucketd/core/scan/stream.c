@@ -1,5 +1,5 @@
-/* The source of a stream's events, in the order of their versions (stream.h). Two structures know
- * where they lie:
+/* The *source* (an iterator that tells a reader where the next event lies) of a stream's events, in
+ * the order of their versions. Two structures know where they lie:
  * - Each segment's index lists the stream's offsets in it. Such a list is the cursor's *part*.
  * - Sorted runs cover the older segments. A run has one *slice* for each stream: its range of
  *   versions, and for the newest ones an *item*, which is a copy of the event or its address.

@@ -1,4 +1,5 @@
-/* Decides which files of lookup tables a start uses, and removes all others.
+/* Decides which files of lookup tables a start uses, and removes all others (the *sweep*). A lookup
+ * table maps the hashes of event ids, or of tags, to events in the sealed segments from..to - 1.
  *
  * A crash may have left the inputs of a merge beside its output, or a file that was being written.
  * A start uses a file only if all of these hold:

@@ -1,4 +1,6 @@
-/* Reads the file of one lookup table (format.h), on any disk and in any thread. No byte is used
+/* Reads the file of one lookup table, on any disk and in any thread. The table maps the hashes of
+ * event ids, or of tags, to events in a range of sealed segments. Its entries lie in sorted pages,
+ * and a page's *fence* is its first key. Entries with one key form a *group*. No byte is used
  * before its checksum is verified.
  *
  * The functions return ERR_CORRUPT, or an error of the disk. */

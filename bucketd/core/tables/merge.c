@@ -1,7 +1,9 @@
-/* Writes a lookup table by a k-way merge (merge.h; format.h has the layout). The inputs are
- * adjacent tables or segments, each sorted by hash. The work is cut into pieces, which run as jobs:
+/* Writes a lookup table, which maps the hashes of event ids or tags to events in a range of sealed
+ * segments, by a k-way merge. The inputs are adjacent tables or segments, each sorted by hash. The
+ * work is cut into pieces, which run as jobs:
  *
- * 1. The first piece opens the inputs, and sizes the fences and the filter by their entries.
+ * 1. The first piece opens the inputs, and sizes the fences (each page's first key) and the Bloom
+ *    filter by their entries.
  * 2. Each piece fills pages from the input with the lowest hash, and of those the oldest. So the
  *    output is sorted by hash and then by segment. A *group*, the entries with one hash in one
  *    segment, is never split across pages.

@@ -1,4 +1,6 @@
-/* Chooses the next merge of lookup tables. It is a pure function of their ranges:
+/* Chooses the next merge of lookup tables, each of which indexes the event ids or tags of a range
+ * of sealed segments. A table's *width* is its number of segments, and a *gap* is a range without a
+ * table. The choice is a pure function of the ranges:
  *
  *   1. Segments without a table get one, a few at a time. The newest gap comes first.
  *   2. Adjacent tables are merged until each is TABLE_RATIO times as wide as the next. So 1,300

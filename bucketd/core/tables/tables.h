@@ -1,6 +1,7 @@
-/* A bucket's lookup tables of one kind. They tell in a few reads where a key is, or that it is
- * nowhere, however many segments there are. They are organised as an LSM tree: new segments get a
- * small table, and neighbours are merged until each is several times as wide as the next.
+/* A bucket's lookup tables of one kind. They tell in a few reads where a key (an event id or a tag)
+ * is, or that it is nowhere, however many segments there are. They are organised as an LSM tree:
+ * new segments get a small table, and neighbours are merged until each is several times as wide as
+ * the next.
  *
  * Invariants (tables_check_invariants):
  *   - The tables ascend, don't overlap, and cover only sealed segments. There may be gaps.

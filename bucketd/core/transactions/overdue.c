@@ -1,5 +1,6 @@
 /* Watches the ages of a leader's *holds*, the open prepares of two-phase commits, which lock their
- * keys. The netd that has prepared a transaction may be gone, so:
+ * keys. A transaction is coordinated by a netd, the process that serves clients. That netd may be
+ * gone, so:
  *
  * 1. A hold that outlasts the time allowed by its prepare is *overdue*. The leader reports it to
  *    its own netd each second. That netd asks for the outcome, and settles the hold.

@@ -1,5 +1,6 @@
 /* The first phase of a two-phase commit, on a bucket's leader. A prepare has several partition
- * keys, each with its events (its *part*), guards and conditions.
+ * keys, each with its events (its *part*), guards and conditions. Once it is in the log, it is a
+ * *hold*, which locks those keys until it is settled (committed or aborted).
  *
  * 1. A repeated prepare finds its own hold, and gets its first reply.
  * 2. Each key is validated, and looked up for duplicates, as an append of that key alone would be.

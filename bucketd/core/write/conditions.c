@@ -7,7 +7,8 @@
  * - No event matches, and the condition holds.
  * - An event matches. The refusal, ERR_CHANGED, waits for a proof that this replica still leads.
  * - The search has spent its budget, which exists because all other appends wait meanwhile. The
- *   reply is ERR_FAR. netd then reads the range itself, and asks again with a later `after`.
+ *   reply is ERR_FAR. netd, the process that serves the client, then reads the range itself, and
+ *   asks again with a later `after`.
  * - Something can't be read. That is an error, and never counts as "no match". */
 #include "bucketd/core/write/write.h"
 

@@ -1,5 +1,6 @@
-/* Serves timers on the leader: schedules (schedules.c) and trims by MAXAGE (max_age.c). Each kind
- * has a heap by due time, a clock, and a function that serves one timer.
+/* Serves timers on the leader: schedules, which are events that fire at a time (schedules.c), and
+ * trims by MAXAGE (max_age.c). Each kind has a heap by due time, a clock, and a function that
+ * serves one timer.
  *
  * firing_turn serves the due timers in their order, one small batch at a time. The next batch waits
  * until the last one is durable, so appends go on between them. Nothing runs while none is due.

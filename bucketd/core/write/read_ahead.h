@@ -1,9 +1,11 @@
-/* Appends are checked one after the other, in their order. If each waited for its own pages, a
- * bucket would have one cold lookup at the disk at a time, with all other appends behind it.
+/* Prefetches the index pages that queued appends will need. Appends are checked one after the
+ * other, in their order. If each waited for its own pages, a bucket would have one cold lookup at
+ * the disk at a time, with all other appends behind it.
  *
- * So when a check misses a page, its attempt (pager.h) goes on to make the lookups of the appends
- * that are queued behind it. One job then reads the pages that all of them miss. The results of
- * these lookups are dropped: each append is checked in its turn, against the log as it is then. */
+ * So when a check misses a page, the same non-blocking attempt (pager.h) goes on to make the
+ * lookups of the appends that are queued behind it. One job then reads the pages that all of them
+ * miss. The results of these lookups are dropped: each append is checked in its turn, against the
+ * log as it is then. */
 #pragma once
 
 #include "bucketd/core/write/write.h"
