@@ -20,8 +20,9 @@ struct netd_loop {
     uint64_t spare_min; /* memory that isn't in use and can't be given back */
 };
 
-/* Errors as of netd_init. */
+/* Returns the errors of netd_init. */
 enum err netd_loop_init(struct netd_loop *loop, uv_loop_t *uv, struct config *config,
                         const struct log *log, const struct child_args *args) MUST_CHECK;
-/* Uses the shelves that stand from this descriptor on, one for each bucket that may run here. */
+/* Maps the read caches ("shelves") from this descriptor on, one for each bucket that may run
+ * here. */
 void netd_map_shelves(struct netd *netd, int fd, unsigned count);

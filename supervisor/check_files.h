@@ -4,7 +4,8 @@
 
 #include "common/config.h"
 
-/* The users file and the data directory; secrets and the certificate are checked when the
- * configuration is loaded. Prints errors and warnings to stderr. False: a node would not start, or
- * would let nobody in for an error in a file. config: completed from meta.json. */
+/* Checks the users file and the data directory; secrets and the certificate are checked when the
+ * configuration is loaded. Prints errors and warnings to stderr, and completes `config` from
+ * meta.json. Returns false if a node wouldn't start, or would let nobody in because of an error in
+ * a file. */
 bool check_files(struct config *config);

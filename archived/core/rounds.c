@@ -1,4 +1,9 @@
-/* A round takes a cut as a backup does (supervisor/backup/align.h):
+/* The state machine of archived's main thread. It does no I/O: rounds_next names an action, the
+ * caller (ship/daemon.c) asks the supervisor, and passes the reply to rounds_on_*. Each round ends
+ * with "news" for the shippers, which upload one bucket each.
+ *
+ * A *cut* is a position in the store's global order at which a restore can end, and a *point* is a
+ * leader's term and commit index. A round takes a cut as a backup does (supervisor/backup/align.h):
  *
  * 1. It notes the commit index of each bucket that the node leads: the first points.
  * 2. It asks for the store's position. All events up to the first points are at or below it.
@@ -15,20 +20,25 @@
  *    confirmed after the position was told. Other cuts ship the entries, but no restore ends there.
  * 2. A shipper is told of an erasure only when all replicas have compacted it, because any of them
  *    may lead next and would upload what it has.
- * 3. Staged buckets get neither a position nor an erasure: both are those of their parents, and a
- *    restore takes a position as the proof of the switch (succession.h). */
+ * 3. Staged buckets, which a split is still building, get neither a position nor an erasure: both
+ *    are those of their parents, and a restore takes a position as the proof of the switch
+ *    (succession.h).
+ *
+ * An empty node that waits for its data ships nothing. Its rounds only probe whether the archive's
+ * prefix is in use. */
 #include "archived/core/rounds.h"
 
 #include <stdlib.h>
 
-#define ROUND_MS_MAX   5000 /* also between cuts, so that a change of leader is noticed */
+/* The longest pause between rounds, also between cuts, so that a change of leader is noticed. */
+#define ROUND_MS_MAX   5000
 #define YOUNG_MS       10000
-#define YOUNG_ROUND_MS 200U /* while the node starts */
-#define STOP_ROUND_MS  50   /* while this node or another one stops */
+#define YOUNG_ROUND_MS 200U /* the pause between cuts in the first YOUNG_MS, until one succeeds */
+#define STOP_ROUND_MS  50   /* the pause while this node or another one stops */
 #define RECUT_MS       1000
 #define POLL_MS        20
 #define POLLS_MAX      10
-#define STAGED_MS_MAX  1000U /* between uploads that the switch of a split waits for */
+#define STAGED_MS_MAX  1000U /* the longest pause between uploads that a split waits for */
 
 static void take_first_points(struct rounds *rounds, struct span points, int64_t now_ms);
 static bool takes_cut(const struct rounds *rounds);

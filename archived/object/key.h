@@ -1,5 +1,6 @@
-/* The key of archive.key_file, and all that is derived from it. It heads a list, whose other keys
- * are those of archive.old_keys_file. Zeroed is no key. Pure. */
+/* The archive's encryption key, from archive.key_file, and all that is derived from it. That key
+ * heads a list, whose other keys are those of archive.old_keys_file. A zeroed struct means no
+ * encryption. The module is pure. */
 #pragma once
 
 #include "common/buf.h"
@@ -10,17 +11,18 @@
 struct archive_key {
     uint64_t id; /* in the names of objects; 0: there is no key */
     uint8_t secret[ARCHIVE_KEY_BYTES];
-    const struct archive_key *next; /* it only decrypts; may be NULL */
+    const struct archive_key *next; /* an old key, which only decrypts; may be NULL */
 };
 
-/* text: the file, whose white space and byte order mark don't count. False: it is too short. */
+/* Parses a key file's text, whose white space and byte order mark don't count. Returns false if it
+ * is too short. */
 bool archive_key_parse(struct span text, struct archive_key *ret_key);
-/* text: a key on each line, but for empty lines and those that begin with #. Replaces *keys by
+/* Parses one key from each line, except empty lines and those that begin with #. Replaces *keys by
  * them (struct archive_key), each linked to the next. Returns 0, or the number of a wrong line. */
 unsigned archive_key_parse_list(struct span text, struct buf *keys);
-/* The key of this id in the list that `first` heads. NULL: the list has none. */
+/* Returns the key with this id in the list that `first` heads, or NULL. */
 const struct archive_key *archive_key_find(const struct archive_key *first, uint64_t id);
-/* Each object has its own. */
+/* Derives one object's secret from its salt. */
 void archive_key_derive(const struct archive_key *key, struct span salt,
                         uint8_t ret_secret[static ARCHIVE_KEY_BYTES]);
 /* A hash in a name would confirm a guess at the content, so with a key it is a MAC. */

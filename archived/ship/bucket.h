@@ -1,5 +1,6 @@
-/* Carries out one bucket's plan, with its log and a storage. Its caller holds the bucket's
- * lock, which is released while a step waits for the storage or for the rate limit. */
+/* Carries out the steps that the planner (archived/core/plan.h) chooses for one bucket, with its
+ * log and a storage. The caller holds the bucket's lock, which is released while a step waits for
+ * the storage or for the rate limit. */
 #pragma once
 
 #include <pthread.h>

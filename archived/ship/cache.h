@@ -1,13 +1,15 @@
-/* DIR/archive/BUCKET: which objects were compared with which editions of the segments. Without it,
- * a new process reads the whole log again after the next deletion, and can't tell an
- * archive that has vanished from a new one. It may be lost at any time. */
+/* The file DIR/archive/BUCKET remembers which archived objects were compared with which versions of
+ * the bucket's segment files. Without it, a new process reads the whole log again after the next
+ * deletion, and can't tell an archive that has vanished from a new one. It may be lost at any
+ * time. */
 #pragma once
 
 #include "archived/ship/local.h"
 
 #define CACHE_DIR "archive"
 
-/* Both are empty before. They stay so unless the file is intact, and of this URL and generation. */
+/* Fills the log's segments and the listing, which must be empty. They stay so unless the file is
+ * intact, and of this URL and generation. */
 void cache_read(const struct config *config, uint64_t generation, struct local_log *log,
                 struct listing *listing);
 void cache_write(const struct config *config, uint64_t generation, const struct local_log *log,

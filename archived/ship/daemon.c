@@ -1,5 +1,14 @@
-/* The actions of the rounds, as requests to the supervisor. The rounds share the dispatch with the
- * workers, so each call of them is made under the workers' lock, and no request is. */
+/* The main thread of archived beside a running node. It carries out the actions of the rounds
+ * (archived/core/rounds.c), which are mostly requests to the supervisor for the buckets' commit
+ * points, the store's position or the cluster's state. Its reports carry what the other threads
+ * have found: the workers that upload, the peer reader that checks another node's object, and the
+ * recorder of the cluster's members.
+ *
+ * The rounds share the dispatch, the workers' mailboxes, with the workers. So each call of the
+ * rounds is made under the workers' lock, and no request is.
+ *
+ * The process exits when a stop is complete, or the supervisor is lost. It asks for a restart if
+ * daemon_stamp changes, because its sandbox was set up for the earlier state. */
 #include "archived/ship/daemon.h"
 
 #include <poll.h>
@@ -27,7 +36,7 @@
 
 struct daemon {
     struct access *access;
-    const struct msg_split_plan *plan; /* NULL: it uploads the buckets that are in service */
+    const struct msg_split_plan *plan; /* a split's; NULL: upload the buckets in service */
     const struct log *log;
     struct control_client *control;
     struct workers *workers;
@@ -36,8 +45,8 @@ struct daemon {
     struct buf members; /* the archive_members that an empty node has found */
     int wake_fd, signal_fd;
     struct rounds rounds;
-    bool can_ship;                  /* It has read the key, and named any predecessor. */
-    char error[STORAGE_ERROR_SIZE]; /* of this thread */
+    bool can_ship;                  /* The key is read, and any predecessor is named. */
+    char error[STORAGE_ERROR_SIZE]; /* the last error of this thread */
     char key_problem[STORAGE_ERROR_SIZE];
     int64_t report_at_ms; /* the workers' next change is reported no sooner */
     bool has_logged_failure;
@@ -51,7 +60,7 @@ struct daemon {
 struct probe {
     struct storage *storage;
     enum archive_prefix prefix;
-    struct members_folder folder; /* of the newest generation */
+    struct members_folder folder; /* the members of the newest generation */
 };
 
 static void carry_out(struct daemon *daemon, enum round_action action);
@@ -70,6 +79,8 @@ static int64_t now_ms(void)
     return (int64_t)clock_monotonic_ms();
 }
 
+/* Returns a number that changes when the archive's directory is replaced or meta.json appears, or 0
+ * if that directory can't be examined. */
 uint64_t daemon_stamp(const struct config *config)
 {
     struct stat info = {.st_ino = 1};
@@ -168,7 +179,8 @@ static void carry_out(struct daemon *daemon, enum round_action action)
     workers_unlock(daemon->workers);
 }
 
-/* Credentials that were read before still serve. */
+/* Loads the keys and credentials. If that fails in a later round, those that were read before still
+ * serve. */
 static void begin_round(struct daemon *daemon)
 {
     struct buf error = {0};
@@ -187,7 +199,9 @@ static void begin_round(struct daemon *daemon)
     workers_unlock(daemon->workers);
 }
 
-/* The marker precedes all objects of a split's generation, so no reader takes them for a store. */
+/* Stores the marker that names the generation (the store's folder in the archive) which a split
+ * continues. It precedes all objects of the new generation, so no reader takes them for a separate
+ * store. */
 static bool name_predecessor(struct daemon *daemon)
 {
     const struct storage_key key =
@@ -229,7 +243,7 @@ static void *run_probe(void *ctx)
     return NULL;
 }
 
-/* False: the thread still runs. */
+/* Waits up to PROBE_REPORT_S for the thread. Returns false if it still runs. */
 static bool join_soon(pthread_t thread)
 {
     struct timespec until;
@@ -238,8 +252,9 @@ static bool join_soon(pthread_t thread)
     return pthread_timedjoin_np(thread, NULL, &until) == 0;
 }
 
-/* A listing may take all of archive.timeout_ms. Reports go on meanwhile, or the supervisor would
- * blame this process. */
+/* Finds out whether the archive already has a store, for an empty node. A listing may take all of
+ * archive.timeout_ms. Reports go on meanwhile, or the supervisor would take this process for
+ * hung. */
 static void probe_prefix(struct daemon *daemon)
 {
     struct probe probe = {.storage = storage_open(daemon->access)};
@@ -345,7 +360,8 @@ static void pack_checks(struct daemon *daemon, const struct peer_check *peer, st
     rec_pack_archive_checks(out, &checks);
 }
 
-/* Returns the archive_reply. Without one the process exits: later answers would be out of step. */
+/* Sends a report to the supervisor, and returns its archive_reply. Without one the process exits:
+ * later answers would be out of step. */
 static struct msg report(struct daemon *daemon, bool wants_points)
 {
     struct buf buckets = {0};
@@ -416,7 +432,8 @@ static void log_trouble(struct daemon *daemon, const char *error, struct span bu
     }
 }
 
-/* At most one line per interval, since many buckets may take turns in having the latest. */
+/* Logs at most one line per interval, since many buckets may take turns in having the latest
+ * damage. */
 static void log_damage(struct daemon *daemon)
 {
     const int64_t unit_ms = (int64_t)shipper_unit_ms(daemon->access->config->archive.interval_ms);

@@ -1,4 +1,5 @@
-/* A bucket's committed entries, read from its files while it works. */
+/* Reads a bucket's committed entries from its segment files while its process writes to them, for
+ * the steps of archived's planner. It also notices segments that compaction has rewritten. */
 #pragma once
 
 #include "archived/core/plan.h"
@@ -9,7 +10,7 @@
 
 struct local_segment {
     uint64_t after; /* the entry before its first */
-    uint64_t stamp; /* changes when it is written anew; 0: its front can't be read */
+    uint64_t stamp; /* changes when it is rewritten; 0: its header or checkpoint can't be read */
     uint64_t begun_ms;
     bool is_rewritten;
 };
@@ -28,20 +29,20 @@ struct local_log {
     bool is_reading[PLAN_SLOTS];
 };
 
-/* What a reading is for. */
+/* The arguments and results of local_read. */
 struct local_reading {
     const struct step *step;
     uint64_t bytes_max;
     struct object_writer *writer;
     void (*on_read)(void *ctx, uint64_t bytes); /* may wait, while others use the log */
     void *ctx;
-    /* What came of it; chains are plain. */
+    /* The remaining fields are the results. Their hash chains aren't hidden by a key. */
     struct wal_point before, last;
     bool is_complete, lacks_parts;
     uint64_t damaged_segment; /* after an error */
 };
 
-/* In place. */
+/* Initialises *log where it is. */
 void local_open(struct local_log *log, const struct config *config, const struct uuid *cluster_id,
                 uint32_t bucket);
 void local_close(struct local_log *log);
@@ -49,7 +50,7 @@ void local_set_end(struct local_log *log, struct lsn durable);
 /* Looks at the segments with these entries, and tells the plan of those that were written anew.
  */
 void local_look(struct local_log *log, uint64_t after, uint64_t last, struct plan *plan);
-/* See struct log_facts. */
+/* Returns the last entry of the last rewritten segment, or 0 if there is none. */
 uint64_t local_rewritten_idx(const struct local_log *log);
-/* The entries of a step. The errors of history.h. */
+/* Reads the entries of a step into the writer. The errors are those of history.h. */
 enum err local_read(struct local_log *log, struct local_reading *reading) MUST_CHECK;

@@ -7,8 +7,8 @@
 struct recorder;
 
 struct recorder *recorder_new(struct access *access);
-/* record: the archive_members that the archive is to have. Empty: that isn't this node's task now.
- * With a record, `access` must have its key. */
+/* `record` is the archive_members that the archive is to have, or empty if that isn't this node's
+ * task now. With a record, `access` must have its key. */
 void recorder_tell(struct recorder *recorder, struct span record);
 /* Copies the error of the last attempt, which is empty after a success. */
 void recorder_get_error(struct recorder *recorder, char error[static STORAGE_ERROR_SIZE]);

@@ -7,12 +7,12 @@
 
 struct workers;
 
-/* wake_fd: an eventfd, which is raised when there is something to report. */
+/* `wake_fd` is an eventfd, which is raised when there is something to report. */
 struct workers *workers_new(struct access *access, const struct uuid *cluster_id, int wake_fd);
 /* Starts the threads, unless they run. They never end. `access` must have its key by now. */
 void workers_start(struct workers *workers);
 /* The dispatch may be used until workers_unlock, which lets the threads see its news. */
 struct dispatch *workers_lock(struct workers *workers);
 void workers_unlock(struct workers *workers);
-/* A bucket that the node leads has an object with this key. The caller holds no lock. */
+/* Whether a bucket that the node leads has an object with this key. The caller holds no lock. */
 bool workers_need_key(struct workers *workers, uint64_t key_id);

@@ -6,7 +6,7 @@
 
 #include "archived/storage/storage.h"
 
-/* It keeps its connection between requests. */
+/* A client, which keeps its connection between requests. */
 struct http {
     CURL *curl;
     struct storage *storage; /* has the settings, and gets the errors */
@@ -15,14 +15,14 @@ struct http {
 
 struct http_request {
     const char *method, *url;
-    struct span peer;    /* its name in errors */
+    struct span peer;    /* the server's name in errors */
     struct span headers; /* each ends with a NUL */
     struct span body;    /* of a PUT or a POST */
     bool is_direct;      /* it bypasses archive.proxy */
     uint64_t timeout_ms; /* each MiB that is transferred adds as much */
     const char *if_late; /* the advice if time runs out; NULL: see archive.timeout_ms */
     struct buf *to;      /* is replaced by the reply's body */
-    uint64_t bytes_max;  /* of a longer body more than these arrive, but not all */
+    uint64_t bytes_max;  /* a longer body is cut somewhere beyond this */
 };
 
 struct http_reply {
@@ -40,7 +40,7 @@ void http_release(struct http *http);
 /* A reply of any status is ERR_OK. The errors are those of storage.h. */
 enum err http_send(struct http *http, const struct http_request *request,
                    struct http_reply *ret_reply) MUST_CHECK;
-/* Of the last reply, until the next request. "": it has none. */
+/* Returns a header of the last reply, valid until the next request, or "" if it has none. */
 const char *http_header(const struct http *http, const char *name);
 
 static inline bool http_is_success(long status)

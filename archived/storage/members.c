@@ -1,4 +1,9 @@
-/* A writer reads the folder, and merges its own list into what it has read. Unless the highest
+/* Reads and writes GENERATION/members/, the folder in which the archive records a cluster's
+ * membership list, so that a restore knows which nodes may still run the store. A generation is one
+ * store's folder; one that a split has begun falls back on its predecessor's list until it has its
+ * own. Each object has a whole list, and its rank is mainly a number in its name.
+ *
+ * A writer reads the folder, and merges its own list into what it has read. Unless the highest
  * object already has the result, under the present key, it uploads the result with a higher rank.
  * Only then does it delete the lower objects of its listing.
  *
@@ -104,8 +109,9 @@ enum err members_read(struct storage *storage, uint64_t generation, struct membe
     return err;
 }
 
-/* An object that is corrupt, cold or under an unknown key is no error, but the folder's problem. So
- * is a missing one, for which this returns ERR_NOTFOUND. */
+/* Merges one object into the folder. One that is corrupt, in cold storage or under an unknown key
+ * is no error, but is noted in folder->problem. So is a missing one, for which this returns
+ * ERR_NOTFOUND. */
 static enum err read_object(struct storage *storage, uint64_t generation,
                             const struct members_name *name, struct members_folder *folder)
 {

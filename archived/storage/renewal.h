@@ -6,6 +6,7 @@
 /* The credentials for the next request, renewed first if that is due. Old ones serve while a
  * renewal fails. ERR_AGAIN: there have never been any. */
 enum err renewal_take(struct storage *storage, struct credentials *ret_credentials) MUST_CHECK;
-/* The storage has refused *credentials. True: they are replaced by others, so the request is worth
- * repeating at once. False: storage->error says why the renewal failed, if it did. */
+/* Call it when the storage has refused *credentials. Returns true if they are replaced by others,
+ * so that the request is worth repeating at once. Otherwise storage->error says why the renewal
+ * failed, if it did. */
 bool renewal_replace(struct storage *storage, struct credentials *credentials);

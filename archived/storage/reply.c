@@ -273,13 +273,13 @@ static bool walk_xml(struct span xml, element_fn *on_element, void *ctx)
     return is_xml;
 }
 
-/* NULL: it isn't JSON. */
+/* Returns NULL if the body isn't JSON. */
 static json_t *load_json(struct span body)
 {
     return body.len > 0 ? json_loadb((const char *)body.ptr, body.len, 0, NULL) : NULL;
 }
 
-/* "": there is no such string, or no object. */
+/* Returns "" if there is no such string, or no object. */
 static const char *json_text(const json_t *object, const char *name)
 {
     const char *text = json_string_value(json_object_get(object, name));

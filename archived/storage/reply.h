@@ -1,4 +1,5 @@
-/* What S3 and the providers of credentials answer, in XML or JSON. Pure. */
+/* Parses the replies of S3 and of the providers of credentials, in XML or JSON. The module is
+ * pure. */
 #pragma once
 
 #include "archived/storage/credentials.h"
@@ -38,7 +39,8 @@ void reply_parse_error(struct span body, struct span secret, struct reply *reply
 void reply_parse_refusal(struct span body, struct span secret, struct reply *reply);
 /* Empties a `code` or `message` that quotes a piece of a further secret. */
 void reply_hide(struct reply *reply, struct span secret);
-/* Of any provider. *ret_end_ms: when they expire, since 1970. False: a part is missing or wrong. */
+/* Parses any provider's credentials. *ret_end_ms is when they expire, since 1970. Returns false if
+ * a part is missing or wrong. */
 bool reply_parse_credentials(struct span body, struct credentials *credentials,
                              uint64_t *ret_end_ms);
 /* The first line of IMDS's list of roles. Empty: that is no role's name. */

@@ -1,8 +1,9 @@
-/* When a command repeats a failed request. The daemon doesn't: its planner has its own backoff.
+/* Decides when a command repeats a failed request to the storage. The daemon doesn't repeat any:
+ * its planner has its own backoff.
  *
  * Only ERR_AGAIN is repeated, with exponential backoff and jitter. Until some request of the
- * process has succeeded, the settings may be wrong, so a request gives up after 3 s of errors,
- * or when it has missed a long deadline twice. From then on the storage is known to exist, and a
+ * process has succeeded, the settings may be wrong, so a request gives up after 3 s of errors, or
+ * when it has missed a long deadline twice. From then on the storage is known to exist, and a
  * request outlasts 10 minutes of errors. */
 #pragma once
 

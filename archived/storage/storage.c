@@ -1,4 +1,11 @@
-/* The archive's folders, on either kind of storage. */
+/* Gives the rest of archived one interface to the archive, whether that is a directory or S3. Each
+ * request goes through storage->ops, and is repeated as retry.c decides; a repeated listing starts
+ * afresh. The file also knows the archive's layout:
+ *
+ * - GENERATION/ is one store's folder. A restore or a split begins a new generation.
+ * - GENERATION/NNNNN/ has the objects of one bucket.
+ * - GENERATION/follows/OLDER is a marker which says that a split has made it from that
+ *   predecessor. */
 #include "archived/storage/storage.h"
 
 #include <inttypes.h>
@@ -85,7 +92,8 @@ enum err storage_remove(struct storage *storage, const char *key)
     return err;
 }
 
-/* Other threads may be writing to this folder. */
+/* A writer's listing removes unfinished files. This one must not, because other threads may be
+ * writing to the folder. */
 enum err storage_list(struct storage *storage, const char *folder, storage_each_fn *each,
                       struct buf *found)
 {

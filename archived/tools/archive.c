@@ -1,4 +1,14 @@
-/* Opens a generation, and fetches its objects. */
+/* The part that the command line's tasks on an archive share, such as restore and verify. A
+ * generation is one store's folder in the archive, and an object holds a range of one bucket's log
+ * entries. A task takes these steps, and each prints its failure to stderr:
+ *
+ * 1. archive_choose picks the generation: the named one, the only one, or among those that splits
+ *    have made of one store.
+ * 2. archive_list lists each bucket's objects. Their names alone show gaps, and the cut: the latest
+ *    position in the global order that all buckets have.
+ * 3. archive_identify checks the keys, and reads the store's id and counts from one object's
+ *    header.
+ * 4. archive_fetch downloads and authenticates an object, and archive_next reads its entries. */
 #include "archived/tools/archive.h"
 
 #include <inttypes.h>
@@ -7,9 +17,10 @@
 #include "common/cli/time_text.h"
 #include "common/data_format.h"
 
-/* A listing in pages may miss both a merged object and its parts. */
+/* A listing with a gap is repeated, because one in pages may miss both a merged object and those
+ * that it replaces. */
 #define LISTINGS_MAX 3U
-/* The storage may refuse single objects, but so many refusals are about all of them. */
+/* The storage may refuse single objects, but after this many refusals it is taken to refuse all. */
 #define REFUSALS_MAX  4U
 #define DOWNLOADS_MAX 5U
 
@@ -52,7 +63,8 @@ bool archive_choose(struct archive *archive)
     return chosen != GENERATION_NONE;
 }
 
-/* The newest generation of a single store comes from a split, which saves listing the others. */
+/* Chooses among several generations, if they are all of one store. The newest then comes from a
+ * split; if it doesn't, the others needn't be listed. */
 static bool choose_among_splits(struct archive *archive, const uint64_t *all, size_t count,
                                 uint64_t *ret_chosen)
 {
@@ -105,6 +117,7 @@ bool archive_list(struct archive *archive)
         storage_read_buckets(archive->storage, archive->generation, &folders) == ERR_OK;
     for (size_t i = 0; i < BUF_COUNT(uint32_t, &folders) && is_listed; i++) {
         const uint32_t bucket = BUF_ITEMS(uint32_t, &folders)[i];
+        /* The number of buckets is a power of two. */
         while (archive->bucket_count <= bucket && bucket < BUCKET_COUNT_MAX)
             set_bucket_count(archive, (uint32_t)max_u64(2ULL * archive->bucket_count, 1));
         is_listed = bucket >= BUCKET_COUNT_MAX ||
@@ -179,7 +192,8 @@ static enum err read_any_head(struct archive *archive, struct archive_text *ret_
     return err;
 }
 
-/* With a key, an object without one could be anybody's. */
+/* Checks that each object's key is configured. With a key, an unencrypted object is refused,
+ * because anybody could have written it. */
 static bool check_keys(const struct archive *archive)
 {
     const uint64_t own = archive->access->key.id;

@@ -1,12 +1,11 @@
 /* Records which objects a bucket's log was made of, so that a restore can resume.
  *
- * A resumed restore must give what a fresh one would. The hash chain can't prove that, because an
- * erasure changes the content of entries and keeps their chain. So before entries are written, a
- * record notes their range and a fingerprint of the objects that a restore chooses there. The next
- * run computes each fingerprint again, from its own listing and options. It keeps the log only up
- * to the first that differs. This notices another archive, a replaced or merged object, `--end`,
- * and
- * `--until` wherever they matter, and nowhere else.
+ * A resumed restore must give what a fresh one would. The log's hash chain can't prove that,
+ * because an erasure changes the content of entries and keeps their chain. So before entries are
+ * written, a record notes their range and a fingerprint of the objects that a restore chooses
+ * there. The next run computes each fingerprint again, from its own listing and options. It keeps
+ * the log only up to the first that differs. This notices another archive, a replaced or merged
+ * object, `--end`, and `--until` wherever they matter, and nowhere else.
  *
  * The file is never synced. A record that is lost or torn vouches for nothing, and its entries are
  * downloaded again. */

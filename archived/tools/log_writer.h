@@ -23,7 +23,7 @@ struct log_writer {
     struct wal_config wal;
     struct boundaries *boundaries;
     const struct archive_key *keys;
-    uint64_t kept_idx; /* The place of this entry is wanted; 0: of none. */
+    uint64_t kept_idx; /* the entry to record in facts.kept, or 0 */
 
     struct log_facts facts;
     uint64_t bytes;             /* These are the plain bytes of all entries. */

@@ -1,4 +1,5 @@
-/* Downloads one bucket's log from its objects, or the part of it that an earlier run hasn't. */
+/* Rebuilds one bucket's log from its archived objects, for a restore. It downloads only the part
+ * that an earlier run hasn't. */
 #pragma once
 
 #include "archived/tools/fetcher.h"
@@ -10,11 +11,12 @@ struct rebuilding {
     struct fetcher *fetcher;
     uint32_t bucket;
     const char *dir;
-    /* Entries come from the highest object, or else from the one with the most content. */
+    /* If set, an entry comes from the object with most of its content, not from that of highest
+     * rank. */
     bool undoes_deletions;
-    uint64_t kept_idx; /* The place of this entry is wanted; 0: of none. */
-    /* It gets plain bytes, in the rebuilding thread. is_kept: an earlier run has downloaded them.
-     */
+    uint64_t kept_idx; /* the entry to record in log.kept, or 0 */
+    /* Reports uncompressed bytes, in the rebuilding thread. is_kept means that an earlier run has
+     * downloaded them. */
     void (*on_progress)(void *ctx, uint64_t bytes, bool is_kept);
     void *ctx;
 

@@ -1,7 +1,16 @@
-/* The first half of `sierradb restore URL`: finds the cut, and rebuilds all logs side by side. Each
- * log gets all its entries, because settling a transaction at the cut may need later ones.
+/* The first half of `sierradb restore URL`: turns an archive into an ordinary backup in task->dir,
+ * which the supervisor's restore then cuts and installs.
  *
- * A resumed restore decides all of this again. Only the logs are kept (journal.h). */
+ * 1. It chooses the generation (the store's folder), and refuses a bucket with two histories, or
+ *    with a gap unless --truncate names it.
+ * 2. It finds the cut: the latest position in the global order that all buckets have. Without
+ *    --until or --all, it refuses to drop events that lie far beyond that.
+ * 3. THREADS threads rebuild the logs (rebuild.c). Each log gets all its entries, because settling
+ *    a transaction at the cut may need later ones.
+ * 4. It writes backup.json and meta.json. ARCHIVE_TASK_DESCRIBE skips step 3 and backup.json.
+ *
+ * A resumed restore decides all of this again. Only the logs are kept (journal.h). After a failure,
+ * EXIT_NOT_RUN tells the caller that the download is worth keeping. */
 #include <jansson.h>
 
 #include "archived/tools/forks.h"
@@ -24,7 +33,7 @@ struct unpacking {
     uint64_t cut; /* 0: with --all */
     struct rebuilding *buckets;
     bool is_interrupted;  /* The storage or the disk has failed. */
-    pthread_mutex_t lock; /* of the rest */
+    pthread_mutex_t lock; /* guards the remaining fields */
     uint32_t next_bucket;
     struct progress progress;
 };
@@ -117,7 +126,7 @@ static bool check_buckets(const struct unpacking *unpacking)
     return is_whole && !has_fork;
 }
 
-/* A bucket that is given up in part doesn't hold the others back. */
+/* Step 2. A bucket with a gap, which --truncate gives up in part, doesn't hold the others back. */
 static bool find_cut(struct unpacking *unpacking)
 {
     const struct archive *archive = unpacking->archive;
@@ -155,7 +164,8 @@ static bool find_cut(struct unpacking *unpacking)
     return true;
 }
 
-/* The position of an event in the bucket's last object, or in that of its latest cut. */
+/* Returns how far the bucket reaches, from at most one download: the position of its latest cut, or
+ * of a later event in its last object. */
 static uint64_t peek_reached(const struct archive *archive, uint32_t bucket)
 {
     const struct listing *listing = &archive->listings[bucket];
@@ -197,7 +207,8 @@ static bool check_beyond(const struct unpacking *unpacking, uint32_t bucket, uin
 
 /* --- The logs --- */
 
-/* Kept bytes would spoil the rate, so they leave the total instead. */
+/* Bytes that an earlier run has downloaded would spoil the rate, so they leave the total
+ * instead. */
 static void on_progress(void *ctx, uint64_t bytes, bool is_kept)
 {
     struct unpacking *unpacking = ctx;
@@ -235,8 +246,9 @@ static void *rebuild_some(void *ctx)
     return NULL;
 }
 
-/* What follows a log's last event is kept only if a cut vouches for it, and not with an earlier
- * --until: it may be the mistake that is to be undone. */
+/* Returns the entry up to which the restore keeps the log even after its last event, such as
+ * changes of consumer groups. Those are kept only if a cut vouches for them, and not with an
+ * earlier --until: they may be the mistake that is to be undone. */
 static uint64_t find_kept_idx(const struct unpacking *unpacking, uint32_t bucket)
 {
     const struct listing *listing = &unpacking->archive->listings[bucket];
@@ -320,7 +332,7 @@ static bool check_results(struct unpacking *unpacking)
 
 /* --- What the rest of the restore is told --- */
 
-/* Takes the JSON. */
+/* Writes the file, and releases `json`. */
 static bool write_json(const struct unpacking *unpacking, const char *name, json_t *json)
 {
     struct buf error = {0};
@@ -369,7 +381,7 @@ static json_t *note_on_older_copy(const struct rebuilding *bucket)
                                        "the latest ones before clients connect");
 }
 
-/* Each of them makes the restored data incomplete. */
+/* Returns the bucket's warnings, each of which makes the restored data incomplete. */
 static json_t *warnings_of(const struct unpacking *unpacking, const struct rebuilding *bucket)
 {
     struct archive_text problem = bucket->problem;

@@ -4,6 +4,6 @@
 
 #include "netd/services.h"
 
-/* False: there is no further question to send. */
+/* Takes the next question for the supervisor. Returns false if there is none. */
 bool status_take_question(struct services *services, struct msg_inquiry_req *ret_question);
 void status_on_reply(struct services *services, const struct msg_inquiry_reply *reply);

@@ -1,4 +1,5 @@
-/* netd's env in a real process: a libuv loop, and Linux. */
+/* The real implementation of struct netd_env, from which netd's core gets clocks and random bytes.
+ * It uses a libuv loop and Linux. */
 #pragma once
 
 #include <uv.h>
@@ -6,10 +7,10 @@
 #include "netd/env/env.h"
 
 struct netd_env_posix {
-    struct netd_env env; /* first */
+    struct netd_env env; /* must be the first member */
     uv_loop_t *loop;
 };
 
 void netd_env_posix_init(struct netd_env_posix *posix, uv_loop_t *loop);
-/* For the real sockets, which exist only with this env. */
+/* Returns the loop, for the real sockets. `env` must be of this implementation. */
 uv_loop_t *netd_env_loop(struct netd_env *env);

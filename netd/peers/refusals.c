@@ -1,4 +1,13 @@
-/* Who isn't let in, who isn't there, and how the log says so. */
+/* Records and logs why other nodes have no session with this one. There are three cases:
+ *
+ * - A node's hello shows settings that don't fit, or a machine claims another node's index. The
+ *   explanation is kept with the node, and logged when it changes, or again after PEER_WARNING_MS.
+ * - A connection can't prove to be of this cluster. It is logged at a limited rate.
+ * - A member has been silent for PEER_ABSENT_MS.
+ *
+ * If a refused node has a restored store, its settings are kept as peers->model. The supervisor
+ * gets its generation (the store's identity since that restore), so that an empty node can follow
+ * it. */
 #include "common/assert.h"
 #include "common/generation.h"
 #include "netd/peers/internal.h"
@@ -21,7 +30,7 @@ uint64_t peers_generation(const struct peers *peers)
     return peer_settings_have_generation(own) ? own->generation : GENERATION_NONE;
 }
 
-/* Takes the text. */
+/* Keeps the explanation, and takes ownership of `text`. */
 static void keep_refusal(struct peer_node *node, struct buf text, bool refuses_us,
                          const char *event)
 {
@@ -89,7 +98,8 @@ void peers_take_rival(struct peer_node *node, const char *ip)
     keep_refusal(node, text, false, "peer.index_taken");
 }
 
-/* It says hello several times a second as long as it runs with those settings. */
+/* Whether the refusal is current. The node says hello several times a second as long as it runs
+ * with those settings. */
 bool peers_is_refused(const struct peer_node *node)
 {
     const struct peers *peers = node->peers;
@@ -132,7 +142,7 @@ bool peers_is_absent(const struct peer_node *node, uint64_t now_ms)
     return node->peers != NULL && !node->alive && now_ms - node->changed_ms >= PEER_ABSENT_MS;
 }
 
-/* "peer.absent count=3 nodes=4,7-8": a line, however many they are. */
+/* Logs all absent nodes in one line, such as "peer.absent count=3 nodes=4,7-8". */
 void peers_mention_absent(struct peers *peers, uint64_t now_ms)
 {
     struct buf nodes = {0};

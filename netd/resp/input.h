@@ -1,11 +1,11 @@
-/* Bytes of a connection that are read and not yet used up. */
+/* The buffer for the bytes of a connection that have been read, and not yet parsed. */
 #pragma once
 
 #include "common/buf.h"
 
 struct input {
     struct buf bytes;
-    size_t start; /* used up so far */
+    size_t start; /* the bytes before this offset are consumed */
 };
 
 static inline uint8_t *input_at(const struct input *input)
@@ -18,10 +18,10 @@ static inline size_t input_left(const struct input *input)
     return input->bytes.len - input->start;
 }
 
-/* Capacity that is kept when a large request is through. */
+/* The capacity that is kept after a large request. */
 #define INPUT_KEEP_BYTES (64u << 10)
 
-/* Room for at least `want` further bytes; *ret_len: how much there is. */
+/* Returns space for at least `want` further bytes, and sets *ret_len to its size. */
 uint8_t *input_room(struct input *input, size_t want, size_t *ret_len);
-/* The memory of a large request goes back, as far as the rest and `want` bytes can do without. */
+/* Frees the memory of a large request, except what the unread bytes and `want` more need. */
 void input_shrink(struct input *input, size_t want);

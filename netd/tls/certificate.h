@@ -10,12 +10,12 @@ struct certificate {
     /* In plain PEM, whatever the files look like, each with a 0 at its end. */
     struct buf chain_text, key_text;
     X509 *own;
-    STACK_OF(X509) * chain; /* of those who vouch for it, its issuer first; may be empty */
+    STACK_OF(X509) * chain; /* the CAs' certificates, its issuer first; may be empty */
     EVP_PKEY *key;
     uint64_t begins_s, expires_s; /* since 1970 */
 };
 
-/* What a look at both files shows; zeroed before the first one. */
+/* The status of both files at the last check. It is zeroed before the first. */
 struct certificate_look {
     struct {
         uint64_t device, inode, bytes, changed_ns;
@@ -23,13 +23,13 @@ struct certificate_look {
 };
 
 bool certificate_is_configured(const struct config *config);
-/* opener: may be NULL. ERR_CONFIG: *error says what is wrong with which file, without a line's
- * end. ERR_AGAIN: the same, but it may work later, even if the files don't change. */
+/* `opener` may be NULL. With ERR_CONFIG, *error says what is wrong with which file, without a
+ * newline. ERR_AGAIN is the same, but it may work later, even if the files don't change. */
 enum err certificate_read(const struct config *config, struct opener *opener,
                           struct certificate *ret_certificate, struct buf *error) MUST_CHECK;
 void certificate_release(struct certificate *certificate);
-/* For a start: a certificate that is configured can be served. */
+/* Checks at a start that the certificate can be served, if one is configured. */
 enum err certificate_check(const struct config *config, struct buf *error) MUST_CHECK;
-/* A file was written or replaced since the last look. Reading comes after it: so a change while
- * they are read is seen by the next look. */
+/* Whether a file was written or replaced since the last check. Call it before reading, so that the
+ * next check sees a change during the read. */
 bool certificate_has_changed(const struct config *config, struct certificate_look *look);

@@ -8,9 +8,9 @@
 #include "common/log.h"
 #include "netd/tls/certificate.h"
 
-/* What a TLS connection begins with; no command does. */
+/* The first byte of a TLS connection. No command begins with it. */
 #define TLS_FIRST_BYTE 0x16
-/* What tls_read needs room for: then OpenSSL keeps nothing back of what it has read. */
+/* tls_read needs this much space, so that OpenSSL keeps back nothing that it has read. */
 #define TLS_RECORD_BYTES 16384u
 
 struct tls_server {
@@ -20,7 +20,7 @@ struct tls_server {
     bool tries_again;      /* the files couldn't be opened just now */
     struct certificate_look look;
     uint64_t look_at_ms;
-    struct buf wrong; /* with the files; empty: nothing */
+    struct buf wrong; /* what is wrong with the files, or empty */
 };
 
 enum tls_state {
@@ -29,8 +29,8 @@ enum tls_state {
     TLS_UNSERVED, /* nobody can connect with TLS */
 };
 
-/* Every 100 ms or more often: reads the files again where they have changed. New connections get
- * the new certificate. If it can't be served, the log says why, and the last one stays. */
+/* Call it at least every 100 ms. It reads the files again if they have changed, and new connections
+ * get the new certificate. If that can't be served, the log says why, and the last one stays. */
 void tls_server_tick(struct tls_server *server, const struct config *config, const struct log *log,
                      uint64_t now_ms);
 void tls_server_release(struct tls_server *server);
@@ -38,18 +38,20 @@ void tls_server_release(struct tls_server *server);
  * expired certificate is served: see expires_s. */
 enum tls_state tls_server_get_state(const struct tls_server *server, struct span *ret_why);
 
-/* A connection whose first byte is still to be read. It never blocks if the socket doesn't. */
+/* Wraps a socket whose first byte is still unread. The connection never blocks if the socket
+ * doesn't. */
 SSL *tls_new(const struct tls_server *server, int fd);
-/* ERR_AGAIN: the client has to say more. ERR_PROTOCOL: it is over, and *ret_why says why. */
+/* Continues the handshake. ERR_AGAIN: it needs more input. ERR_PROTOCOL: it has failed, and
+ * *ret_why says why. */
 enum err tls_shake_hands(SSL *tls, const char **ret_why) MUST_CHECK;
-/* Like recv and send: -1 with EAGAIN, or with EPROTO, and then it is over. One call reads one
- * record at most. What one call of tls_write didn't take stands first in the next one; reads may
- * come in between. */
+/* These work like recv and send, and return -1 with EAGAIN, or with EPROTO if the connection is
+ * lost. One call reads one record at most. The bytes that tls_write didn't take must come first in
+ * its next call; reads may come in between. */
 ssize_t tls_read(SSL *tls, void *to, size_t room);
 ssize_t tls_write(SSL *tls, const void *from, size_t len);
-/* All bytes that came, also those that carry no data. */
+/* Returns the number of all received bytes, also of those that carry no data. */
 uint64_t tls_received(const SSL *tls);
 /* Tells the client that nothing more comes. */
 void tls_end(SSL *tls);
-/* tls: may be NULL. */
+/* Accepts NULL. */
 void tls_free(SSL *tls);

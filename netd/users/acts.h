@@ -1,5 +1,6 @@
-/* What rights are about: each command and subcommand, with its categories. The table is made from
- * commands.def and given to this folder, which knows no commands itself. Pure. */
+/* An "act" is what a user's rules can allow or deny: a command or a subcommand, with its ACL
+ * categories. The table is made from commands.def and given to this folder, which knows no commands
+ * itself. The module is pure. */
 #pragma once
 
 #include "common/bytes.h"
@@ -55,13 +56,13 @@ struct acts {
     unsigned count, command_count;
 };
 
-/* Where the words are no act: acts->count. Any case. */
+/* Returns the command's index, ignoring case, or acts->count if there is none. */
 unsigned acts_find(const struct acts *acts, struct span command);
-/* The subcommand of this command; the command itself where it has no such one. */
+/* Returns the index of this command's subcommand, or `command` itself if it has no such one. */
 unsigned acts_find_sub(const struct acts *acts, unsigned command, struct span sub);
-/* "client|list" */
+/* act_name writes a name in lower case, such as "client|list". */
 #define ACT_NAME_LEN 40u
 const char *act_name(const struct act *act, char text[static ACT_NAME_LEN]);
-/* A category's bit by its name, in any case; 0: there is none. */
+/* Returns a category's bit by its name, in any case, or 0 if there is none. */
 unsigned category_find(struct span name);
 const char *category_name(unsigned place);

@@ -5,7 +5,7 @@
 
 #include "netd/users/users.h"
 
-/* Further ones are counted in a last line. */
+/* Further warnings are only counted, in a last line. */
 #define EQUIVALENT_COMMANDS_WARNINGS_MAX 20u
 
 /* Appends one line, ended by \n, for each user and each thing that the user can still do. */

@@ -4,7 +4,7 @@
 
 #include "common/bytes.h"
 
-/* "flushall", "config|set", or a command of a module: "json.get". */
+/* Whether Redis has this command, such as "flushall", "config|set", or a module's "json.get". */
 bool redis_has_command(struct span name);
-/* Without its @: a category of the modules that come with Redis 8. */
+/* Whether the name, without its @, is a category of the modules that come with Redis 8. */
 bool redis_has_category(struct span name);

@@ -1,10 +1,10 @@
-/* Which refused logins and commands are logged: of each user, address and kind one a minute, with
- * the number of all. Pure. */
+/* Decides which refused logins and commands are logged: one a minute for each user, address and
+ * kind, with the number of all. The module is pure. */
 #pragma once
 
 #include "common/bytes.h"
 
-/* Different ones in a minute; further ones count for the last of them. */
+/* The table has this many different refusals. Further ones are counted in its last entry. */
 #define REFUSALS_MAX      256u
 #define REFUSAL_MINUTE_MS 60000u
 
@@ -19,8 +19,9 @@ struct refusals {
     struct refusal list[REFUSALS_MAX];
 };
 
-/* NULL: it is only counted; else log it now. */
+/* Returns the refusal if it is to be logged now, or NULL if it was only counted. */
 const struct refusal *refusals_add(struct refusals *refusals, const struct refusal *refusal,
                                    uint64_t now_ms);
-/* One that has come again since it was logged, a minute ago: log it, and ask again. False: none. */
+/* Returns a refusal that has been repeated since it was logged a minute ago, or false if there is
+ * none. Log it, and call again. */
 bool refusals_due(struct refusals *refusals, uint64_t now_ms, struct refusal *ret_refusal);

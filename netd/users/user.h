@@ -1,5 +1,6 @@
-/* One user: passwords and rights, made of the words that Redis has for them. Never changed once it
- * is in use, and kept as long as somebody holds it. Pure. */
+/* One user's passwords and permissions, built from the words of Redis's ACL rules. A user never
+ * changes once it is in use, and is reference-counted. An "act" is a command or a subcommand
+ * (acts.h). The module is pure. */
 #pragma once
 
 #include "common/buf.h"
@@ -33,24 +34,25 @@ struct user {
     struct key_pattern patterns[USER_PATTERNS_MAX];
 };
 
-/* Off, without passwords and rights; held once. */
+/* Returns a disabled user without passwords or permissions, with one reference. */
 struct user *user_new(struct span name);
 struct user *user_hold(struct user *user);
-/* NULL: nothing. The last one frees it. */
+/* Accepts NULL. The last release frees the user. */
 void user_release(struct user *user);
 
-/* One word of a line. False: *error says what is wrong with it, never with a password in it. */
+/* Applies one word of a rule. If it returns false, *error says what is wrong, and never quotes a
+ * password. */
 bool user_apply(struct user *user, const struct acts *acts, struct span word, struct buf *error);
-/* After the last word. */
+/* Call it after the last word. */
 void user_finish(struct user *user, const struct acts *acts);
 
-/* Whether the user is on and this is the password. user: NULL takes as long, and is wrong.
- * *ret_mark tells this password from the user's others; 0: it has none. */
+/* Whether the user is enabled, and this is its password. A NULL user fails, but takes as long.
+ * *ret_mark tells this password from the user's others, and is 0 if it matched none. */
 bool user_logs_in(const struct user *user, struct span password, uint64_t *ret_mark);
-/* Who logged in so as `before` may go on as `now` (NULL: gone): no right is lost, and neither is
- * the password. */
+/* Whether a connection that logged in as `before`, with this mark, may go on as `now`: neither a
+ * permission nor its password is lost. `now` is NULL if the user is gone. */
 bool user_keeps(const struct user *before, uint64_t mark, const struct user *now);
-/* The same passwords and rights. */
+/* Whether both have the same passwords and permissions. */
 bool user_equal(const struct user *a, const struct user *b);
 
 static inline bool user_may(const struct user *user, unsigned act)
@@ -63,11 +65,13 @@ static inline bool user_names(const struct user *user, unsigned act)
     return (user->named[act / 64] >> act % 64 & 1) != 0;
 }
 
-/* rights: enum key_right bits, all of them in one pattern; 0: any is enough. A name that begins
- * with $ stands for events of many streams: it takes a pattern that begins with $, or * alone. */
+/* Whether one pattern gives all these `rights` (enum key_right bits) to the key; with 0, any is
+ * enough. A name that begins with $ stands for events of many streams, and needs a pattern that
+ * begins with $, or * alone. */
 bool user_may_key(const struct user *user, struct span name, unsigned rights);
-/* All keys that this pattern matches, because it is, letter for letter, one of the user's. */
+/* Whether the user may access all keys that this pattern matches, because it is, letter for letter,
+ * one of the user's. */
 bool user_may_pattern(const struct user *user, struct span pattern, unsigned rights);
 
-/* As a line of the file; passwords are #***. */
+/* Prints the user as a line of the file, with #*** for each password. */
 void user_print(const struct user *user, struct buf *out);

@@ -7,7 +7,7 @@
 #define USERS_MAX       10000u
 #define USERS_BYTES_MAX (4u << 20)
 #define USERS_DEFAULT   "default"
-/* What is said where users_admit_anybody is false. */
+/* The message for when users_admit_anybody is false. */
 #define USERS_ADMIT_NOBODY "no user can log in: none is `on` with a password or nopass"
 
 struct users {
@@ -15,13 +15,14 @@ struct users {
     struct user **list; /* by name; `default` is always there */
 };
 
-/* NULL: *error says which line is wrong, and why; there is no password in it. default_password: of
- * the user `default` where no line is about it: then it may do everything; "": then it is off. */
+/* Returns NULL if a line is wrong. *error then says which and why, without any password. If no line
+ * defines the user `default`, it may do everything with default_password, or is disabled if that is
+ * "". */
 struct users *users_parse(struct span text, const struct acts *acts, const char *default_password,
                           struct buf *error);
-/* NULL: nothing. Users whom somebody holds live on. */
+/* Accepts NULL. Users that are still referenced live on. */
 void users_free(struct users *users);
-/* NULL: there is none. */
+/* Returns NULL if there is no such user. */
 struct user *users_find(const struct users *users, struct span name);
-/* Some user is on, and has a password or needs none. */
+/* Whether some user is enabled, and has a password or needs none. */
 bool users_admit_anybody(const struct users *users);

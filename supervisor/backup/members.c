@@ -1,4 +1,9 @@
-/* An empty node knows only network.peers, but its store may have had further members. Three sources
+/* Keeps `sierradb archive restore` from starting a second store beside one that still runs, and
+ * decides which former members the restored node waits for. A *survey* asks archived for an
+ * archive's list of members, and for a fingerprint of its objects. In a *roll call*, the node asks
+ * who runs at each member's address.
+ *
+ * An empty node knows only network.peers, but its store may have had further members. Three sources
  * name them: the archive's list, the lists in backups, and the voters in the logs. The voters have
  * no addresses, but older archives have nothing else.
  *
@@ -6,8 +11,8 @@
  * *replaces* its source if it is from the node's own archive, if the node waits for that archive,
  * if a member waits to join, or if --lost is given. Then it also needs all of this:
  *
- * 1. Each member beyond network.peers answers that it is empty, or is silent and named in --lost.
- *    A removed member may be silent, unless it still has a vote.
+ * 1. Each member beyond network.peers answers that it is empty, or is silent and named in --lost. A
+ *    removed member may be silent, unless it still has a vote.
  * 2. Nobody with another secret answers at a member's address.
  * 3. The node's own archive hasn't changed for three intervals, nor during the download.
  *
@@ -26,7 +31,8 @@
 #include "supervisor/backup/tasks.h"
 #include "supervisor/operator/control_client.h"
 
-/* A storage tells times in seconds, and nobody should wait for a very long interval. */
+/* The time of rule 3 is bounded: a storage tells times only in seconds, and nobody should wait for
+ * a very long interval. */
 #define QUIET_INTERVALS 3U
 #define QUIET_MS_MIN    2000U
 #define QUIET_MS_MAX    30000U
@@ -41,13 +47,13 @@
     "on another one, and start this one as that says. If not, rescue what is left "                \
     "(docs/operate/backup.md#disasters).\n"
 
-/* One check. */
+/* The state of one call of members_check. */
 struct check {
     struct source_members *members;
     const struct member *node;
     struct config *config;
     struct buf addresses;           /* node_entry records: whom to dial */
-    struct roster list;             /* the one that the restored node may take */
+    struct roster list;             /* the list that the restored node may take */
     uint64_t node_count;            /* the node.count of that list's bootstrap */
     bool is_needed[NODE_COUNT_MAX]; /* the nodes to which rule 1 applies */
     /* The results of the last roll call. */
@@ -132,7 +138,7 @@ static bool survey(const struct check *check, const char *url, uint64_t generati
     return tasks_ask(check->config, &task, surveys) == EXIT_SUCCESS;
 }
 
-/* The members of a source other than the node's own archive. */
+/* Finds the members of a source other than the node's own archive. */
 static bool find_members(struct check *check, const struct source *sources, size_t count)
 {
     if (check->members->url != NULL) {
@@ -263,7 +269,7 @@ static bool call_roll(struct check *check)
     return is_answered;
 }
 
-/* False: there is such an answer, and a message went to stderr. */
+/* Returns false, with a message on stderr, if some address has given this answer. */
 static bool has_none(const struct check *check, enum presence answer, const char *what)
 {
     struct rec_presence presence;
@@ -318,8 +324,9 @@ static unsigned name_missing(const struct check *check, struct buf *nodes)
     return count;
 }
 
-/* A store that is restored onto another number of nodes than it was bootstrapped with leaves its
- * members behind. The entries are of version 0, so that every join replaces them. */
+/* Chooses the members that the restored node waits for. A store that is restored onto another
+ * number of nodes than it was bootstrapped with leaves its members behind. The entries are of
+ * version 0, so that every join replaces them. */
 static bool choose_awaited(struct check *check)
 {
     struct roster *awaited = &check->members->awaited;
@@ -387,8 +394,8 @@ static bool check_quiet(struct check *check, struct buf *surveys, uint64_t gener
 
 /* --- The result --- */
 
-/* The file is that of node 0 until the node takes it, and adds its own entry and those of
- * network.peers (meta_make_member). */
+/* Puts the awaited members into the restored meta.json. The file is that of node 0 until the node
+ * takes it, and adds its own entry and those of network.peers (meta_make_member). */
 void members_put_list(const struct source_members *members, struct meta *meta)
 {
     roster_release(&meta->roster);

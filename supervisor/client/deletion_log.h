@@ -1,5 +1,5 @@
-/* The `$deletions` of all partitions as one list, the oldest first. It holds a page of each
- * partition, however long they are. What can't be read is named on stderr, and passed over. */
+/* Reads the `$deletions` streams of all partitions as one list, the oldest first. It holds one page
+ * of each partition, however long they are. What can't be read is named on stderr, and skipped. */
 #pragma once
 
 #include "supervisor/client/deletion_row.h"
@@ -15,7 +15,7 @@ struct deletion_log {
 
 void deletion_log_init(struct deletion_log *log, struct search *search);
 void deletion_log_release(struct deletion_log *log);
-/* False: there is none. The event's texts are valid until the next call. */
+/* Takes the next event, or returns false at the end. Its texts are valid until the next call. */
 bool deletion_log_next(struct deletion_log *log, struct deletion_event *ret_event);
 /* Says that this event can't be listed, and why. */
 void deletion_log_tell_gap(struct deletion_log *log, uint64_t partition, uint64_t version,

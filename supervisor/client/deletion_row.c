@@ -115,7 +115,8 @@ void deletion_row_judge(json_t *row, const struct msg_cluster_reply *cluster, ui
         json_object_set_new(row, "archive", json_string(archive));
 }
 
-/* NULL: there is no archive, or it has confirmed the erasure. */
+/* Returns what the erasure waits for in the archive, or NULL if there is no archive, or it has
+ * confirmed the erasure. */
 static const char *find_archive_wait(const struct msg_cluster_reply *cluster, uint64_t bucket,
                                      uint64_t entry)
 {

@@ -103,7 +103,7 @@ static bool ask_replicas(struct table *table)
     return ok;
 }
 
-/* False: some are missing, as stderr says. */
+/* Lists the deletions. Returns false if some are missing, as stderr then says. */
 static bool list(struct table *table, const char *pattern)
 {
     struct deletion_log log;

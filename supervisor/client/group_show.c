@@ -1,5 +1,8 @@
-/* Asks INFO, XINFO and XPENDING about one group, and prints tables or one JSON object. The
- * settings come from INFO, because XGROUP CONFIG needs permission to write. */
+/* Runs `sierradb groups show`, which describes one consumer group: its settings, its consumers, and
+ * its pending events. Those are held by a consumer, delayed, or parked, which means set aside until
+ * an operator acts. It asks INFO, XINFO and XPENDING, and prints tables or one JSON object. Each
+ * list shows its first rows_max rows, and counts the rest. The settings come from INFO, because
+ * XGROUP CONFIG needs permission to write. */
 #include "supervisor/client/group_show.h"
 
 #include <stdio.h>
@@ -223,13 +226,15 @@ static void add_reason(struct show *show, const char *id)
     put_text(rows, REASON_COLUMN, "reason", values[REASON]);
 }
 
-/* False also for a user who may read the group's key, but not the event's partition. */
+/* Reads the event with this id. Returns false also for a user who may read the group's key, but not
+ * the event's partition. */
 static bool ask_event(struct show *show, const char *id, struct span values[SEARCH_VALUES_MAX])
 {
     struct group_target *target = &show->target;
     const struct key key = key_parse(target->key, target->search.connection.partition_count);
     char *dash;
     const uint64_t first = strtoull(id, &dash, 10);
+    /* Under a key of all partitions, an id is PARTITION-(SEQUENCE+1). */
     const bool is_of_all = key.kind == KEY_OF_GROUPS && *dash == '-';
     char partition[24];
     char number[24];
@@ -258,7 +263,7 @@ static bool ask_event(struct show *show, const char *id, struct span values[SEAR
 
 /* --- rows, in both forms at once --- */
 
-/* False: the list has all that it shows. */
+/* Begins a row. Returns false if the list already has rows_max. */
 static bool add_row(struct show *show, enum list list)
 {
     struct rows *rows = &show->lists[list];
@@ -370,7 +375,7 @@ static void print_settings(struct span line, struct buf *out)
     buf_release(&filter);
 }
 
-/* Exactly, since it is a setting. */
+/* Prints a duration without rounding, since it is a setting. */
 static void print_ms(uint64_t ms, struct buf *out)
 {
     if (ms % 1000 == 0)

@@ -31,15 +31,16 @@ bool group_target_try(struct group_target *target, const struct span words[], si
                       struct span *ret_reply);
 void group_target_tell_missing(const struct group_target *target);
 
-/* False: that was the last one wanted. It must not send requests. */
+/* Returns false to end the walk. It must not send requests. */
 typedef bool group_event_taker(void *ctx, const struct group_event *event);
 /* Goes through the pending or the parked events, by id. False: a message went to stderr. */
 bool group_target_walk(struct group_target *target, bool parked, group_event_taker *take,
                        void *ctx);
 
-/* "billing on $ce-order"; with --json, the beginning of an object with the key and the name. */
+/* Prints "billing on $ce-order", or with --json the beginning of an object with the key and the
+ * name. */
 void group_target_print(const struct group_target *target, struct buf *out);
-/* An empty one behind the reply's end. */
+/* Takes the next item off a reply, or returns an empty one at its end. */
 struct resp_item group_reply_next(struct span *reply);
 /* Takes INFO's section. False: buckets are missing in it, and a message went to stderr. */
 bool group_section_check(struct span section);

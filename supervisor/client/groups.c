@@ -205,7 +205,8 @@ static bool is_id(const char *text)
            second[strspn(second, digits)] == '\0' && strlen(text) < GROUP_ID_LEN;
 }
 
-/* False also for a user who may move the group, but not read its key. */
+/* Asks for the group's lag. Returns false also for a user who may move the group, but not read its
+ * key. */
 static bool ask_lag(struct group_target *target, uint64_t *ret_lag)
 {
     enum { GROUP_NAME = 0, GROUP_LAG = 5 };

@@ -139,7 +139,7 @@ static void print_config(struct span packed, struct buf *out)
     }
 }
 
-/* False: they are damaged. */
+/* Prints the timers of a snapshot. Returns false if they are corrupt. */
 static bool dump_timers(struct span bytes)
 {
     struct timer_table table = {0};

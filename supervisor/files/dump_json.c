@@ -109,7 +109,8 @@ static json_t *begin(const char *type)
     return json_pack("{s:s}", "type", type);
 }
 
-/* Takes the line. In ASCII: other bytes can be commands to a terminal. */
+/* Prints the line, and releases it. The output is ASCII, because other bytes can be commands to a
+ * terminal. */
 static void print(json_t *line)
 {
     char *text = json_dumps(line, JSON_COMPACT | JSON_ENSURE_ASCII);

@@ -1,4 +1,4 @@
-/* What users have stored, for a terminal: quotes around it, and only visible ASCII in it. */
+/* Prints a user's bytes safely for a terminal: in quotes, and with only visible ASCII. */
 #pragma once
 
 #include "common/buf.h"

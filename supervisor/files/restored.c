@@ -56,7 +56,8 @@ bool restored_reopen_incoming(const char *dir)
     return remove_from_incoming(dir, "meta.json");
 }
 
-/* name: "" for the directory itself. False: a restore is at work, and nothing is removed. */
+/* Removes `name` from DIR/.incoming, or with "" that directory itself. Returns false, and removes
+ * nothing, while a restore holds its lock. */
 static bool remove_from_incoming(const char *dir, const char *name)
 {
     const struct layout_path path = layout_path(dir, DATADIR_INCOMING_DIR);

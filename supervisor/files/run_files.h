@@ -1,4 +1,5 @@
-/* The files of sorted runs, for `sierradb verify` and `sierradb dump`. */
+/* Checks and prints the files of sorted runs, for `sierradb verify` and `sierradb dump`. A run is a
+ * copy of sealed segments in which each stream's events lie together. */
 #pragma once
 
 #include "bucketd/core/env.h"
@@ -12,8 +13,9 @@ struct emptied_events {
 void emptied_events_add(struct emptied_events *emptied, uint32_t partition, uint64_t sequence);
 void emptied_events_release(struct emptied_events *emptied);
 
-/* Reads all of a bucket's, and tells of each that is corrupt, or is outdated because it has content
- * that the log has lost. Files that a running node removes or rewrites meanwhile aren't. */
+/* Reads all of a bucket's runs. Calls on_wrong for each that is corrupt, or is outdated because it
+ * has content that the log has lost. Files that a running node removes or rewrites meanwhile aren't
+ * reported. */
 void run_files_verify(struct disk *disk, const struct emptied_events *emptied,
                       void (*on_wrong)(void *ctx, const char *name, bool is_outdated), void *ctx);
 /* Prints the header, and a line for each stream. Returns the exit status. */

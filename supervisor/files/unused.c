@@ -101,7 +101,7 @@ static enum err open_unused(const struct config *config, struct meta **ret_meta,
     return err;
 }
 
-/* The start refuses it, and says what it is. */
+/* A backup is never cleared. The start refuses it, and says what it is. */
 static bool is_backup(const char *dir)
 {
     char path[PATH_MAX];

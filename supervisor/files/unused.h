@@ -8,9 +8,9 @@
 /* Changes nothing. ERR_NOTFOUND: it is no such directory. ERR_OK: it is, and can be cleared.
  * ERR_CONFIG: it has data, or can't be read; *error says what the operator can do. */
 enum err unused_check(const struct config *config, struct buf *error) MUST_CHECK;
-/* For a directory that is locked: removes its logs and meta.json, unless an event was ever stored
- * in them. Then it returns ERR_EXISTS. */
+/* Removes the logs and meta.json of a directory that the caller has locked. Returns ERR_EXISTS
+ * instead if an event was ever stored in them. */
 enum err unused_clear_eventless(const char *dir, struct buf *error) MUST_CHECK;
-/* Under the directory's lock; an interrupted run is finished by the next. ERR_OK also where there
- * is nothing to clear. */
+/* Clears the directory, under its lock. The next run finishes an interrupted one. Returns ERR_OK
+ * also if there is nothing to clear. */
 enum err unused_clear(const struct config *config, struct buf *error) MUST_CHECK;

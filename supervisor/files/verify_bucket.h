@@ -1,4 +1,5 @@
-/* One bucket's part of `sierradb verify`. */
+/* Checks all files of one bucket, for `sierradb verify`. The caller fills the inputs of struct
+ * verify_bucket, and gets counts and a list of problems. */
 #pragma once
 
 #include "bucketd/core/index/index.h"
@@ -32,13 +33,14 @@ struct verify_bucket {
     uint64_t segments, entries, events, streams, bytes;
     uint64_t indexes, indexes_missing, torn;
     uint64_t problems;
-    uint64_t harmless;           /* of them: a start makes them good, whatever else there is */
+    uint64_t harmless;           /* the problems that a start repairs in any case */
     bool end_damaged;            /* the newest segment is damaged, or missing */
     bool foreign;                /* it is another bucket's, or another node's */
     struct verify_problem *list; /* the first ones */
     size_t list_count;
 };
 
-/* Reads everything in the bucket's directory; what it finds wrong are problems. ERR_IO. */
+/* Reads everything in the bucket's directory. Corruption is counted as problems; the only error is
+ * ERR_IO. */
 enum err verify_bucket(struct verify_bucket *bucket) MUST_CHECK;
 void verify_bucket_release(struct verify_bucket *bucket);

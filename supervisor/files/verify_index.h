@@ -1,11 +1,12 @@
-/* Whether a segment's index and its summary lead to an event of the log. `salt` is the bucket's. */
+/* Checks for `sierradb verify` that a segment's index, and the summary over several segments, lead
+ * to an event of the log. `salt` is the bucket's. */
 #pragma once
 
 #include "bucketd/core/index/index.h"
 #include "bucketd/core/log/log.h"
 
-/* NULL: it is found where it lies, by its id, its stream, its partition and each of its tags. Else
- * by which of them it isn't. */
+/* Returns NULL if the index finds the event at `position` by its id, its stream, its partition and
+ * each of its tags. Otherwise names the lookup that fails. */
 const char *verify_index_misses(struct index *index, const struct format_salt *salt,
                                 const struct event_view *event, uint32_t position);
 bool verify_summary_knows(struct index_summary *summary, const struct format_salt *salt,

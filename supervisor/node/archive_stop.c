@@ -78,7 +78,8 @@ void archive_stop_on_stats(const struct node *node, struct node_child *child)
         child->final_position = max_u64(state->reached, state->events > 0);
 }
 
-/* 0: the node has no event. */
+/* Returns the highest final position of the buckets: 0 if the node has no event, and UINT64_MAX if
+ * they were never asked. */
 static uint64_t final_position(const struct node *node)
 {
     uint64_t position = node->archive_stopping.last_req_id != 0 ? 0 : UINT64_MAX;

@@ -1,6 +1,12 @@
-/* An empty node must not bootstrap a new store where the old one was lost. So with archive.url it
- * is unborn: it has no meta.json and runs no bucket, until the archive proves to be empty, or
- * another node has logs. And any node without events follows a restored one. */
+/* Decides what a node without data does, in the supervisor.
+ *
+ * - An empty node must not bootstrap a new store where the old one was lost. So with archive.url it
+ *   is *unborn*: it has no meta.json and runs no bucket, until the archive proves to be empty, or
+ *   another node has logs. empty_node_turn then saves meta.json, and reloads the node if its
+ *   processes have already started. It returns whether they may start.
+ * - A node without events follows a peer that was restored: it writes a meta.json with that peer's
+ *   generation (the store's identity since the restore), and reloads.
+ * - `sierradb archive restore` asks whether the node is empty, and then lets it reload. */
 #include <errno.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -11,7 +17,8 @@
 #include "supervisor/node/password.h"
 #include "supervisor/node/roll_call.h"
 
-/* So long clients wait in the port's backlog for the storage's first answer. */
+/* The start waits this long for the storage's first answer. Clients wait in the port's backlog
+ * meanwhile. */
 #define FIRST_ANSWER_MS_MAX 3000U
 
 static bool has_download(const struct node *node);
@@ -27,7 +34,8 @@ bool empty_node_turn(struct node *node, uint64_t now_ms)
     const bool peers_have_logs = node->children[0].stats.netd.peers_have_logs;
     if (!node->meta->is_unborn || node->stop_ms != 0)
         return node->stop_ms == 0;
-    helper_on_report(node->helpers[HELPER_ARCHIVE]); /* it may wait for the storage */
+    /* archived may be waiting for the storage, so its silence doesn't count as a hang. */
+    helper_on_report(node->helpers[HELPER_ARCHIVE]);
     if ((archive->prefix == ARCHIVE_PREFIX_EMPTY || peers_have_logs) &&
         (node->is_started || !has_download(node)) && now_ms >= node->meta_save_ms &&
         save_meta(node)) {
@@ -44,8 +52,8 @@ bool empty_node_turn(struct node *node, uint64_t now_ms)
     return true;
 }
 
-/* An interrupted `archive restore` has left it. Only a start with meta.json removes it, so such a
- * node is born by a reload. */
+/* Whether an interrupted `archive restore` has left its download. Only a start with meta.json
+ * removes that, so such a node is born by a reload. */
 static bool has_download(const struct node *node)
 {
     return access(layout_path(node->config->dir, DATADIR_INCOMING_DIR).text, F_OK) == 0;

@@ -62,7 +62,7 @@ static void read_teller(const struct metrics_teller *teller, struct buf *list)
     }
 }
 
-/* Each label once; returns how many are left. */
+/* Merges the parts with the same label, and returns how many are left. */
 static size_t merge(struct figures *list, size_t count)
 {
     struct figures *last = list;

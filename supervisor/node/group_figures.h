@@ -1,5 +1,5 @@
-/* The figures of consumer groups on one node: each bucket that it leads tells of its own part.
- * Pure. */
+/* Adds up a node's metrics of consumer groups. Each bucket that it leads reports its own part. The
+ * module is pure. */
 #pragma once
 
 #include "supervisor/node/metrics.h"

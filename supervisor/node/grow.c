@@ -47,7 +47,8 @@ unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets)
     return count;
 }
 
-/* Buckets are what work is spread by: nodes beyond them are of little use. */
+/* Logs how the buckets are spread. Work is spread by buckets, so nodes beyond their number are of
+ * little use. */
 void grow_log_placement(const struct node *node)
 {
     const struct config *c = node->config;
@@ -151,9 +152,9 @@ void grow_on_message(struct node *node, const struct msg *msg)
     }
 }
 
-/* A node that was born with the only copies of its buckets would begin them anew on an empty disk,
- * and depose those who hold them now. With a number of its directory in the list, they refuse it.
- */
+/* Puts a random number for this node's directory into the list. A node that was bootstrapped with
+ * the only replicas of its buckets would begin them anew on an empty disk, and depose the nodes
+ * that hold them now. With that number in the list, those refuse it. */
 static void claim_index(struct node *node)
 {
     struct meta *meta = node->meta;
@@ -175,7 +176,8 @@ static void on_roster(struct node *node)
         node->supervisor.config.buckets_stop_first = true;
 }
 
-/* meta.json first: a bucket that it names and that has no directory is a loss. */
+/* Forgets a released replica. meta.json changes first, because a bucket that it names and that has
+ * no directory counts as lost. */
 void grow_on_released(struct node *node, uint32_t bucket)
 {
     const struct layout_path path = layout_bucket(node->config->dir, bucket);
@@ -205,7 +207,7 @@ void grow_tell_format(const struct node_child *child)
                                &(struct msg_format_raised){.format = child->node->meta->format});
 }
 
-/* One write for all that has changed meanwhile. A full disk is tried again. netd waits for the
+/* Saves all changes of meta.json in one write, and retries later if that fails. netd waits for the
  * format before it lets through what older programs can't read. */
 static void save_meta(struct node *node, uint64_t now_ms)
 {

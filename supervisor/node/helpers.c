@@ -1,5 +1,13 @@
-/* Starts a helper when its port can be had, and again whenever it ends. The listening socket stays
- * open meanwhile: browsers wait instead of being refused. */
+/* Runs the supervisor's *helpers*, the processes that no request depends on: the web console
+ * (webd), archived, and a second archived during a split. Each is a row of `rows`, and a helper
+ * that isn't configured or installed is NULL.
+ *
+ * A helper is started again whenever it ends, with a backoff, until it is closed or told to finish.
+ * webd starts once its port can be bound. The listening socket stays open between its processes, so
+ * browsers wait instead of being refused.
+ *
+ * helper_look kills a helper that hangs: one that stays idle (patience.c) although connections wait
+ * to be accepted, or its report is overdue. */
 #include "supervisor/node/helpers.h"
 
 #include <errno.h>
@@ -20,17 +28,17 @@
 #define LIVED_MS      10000u
 #define REPORT_MS_MAX 12000u
 #define BACKLOG       64
-/* With so many files and connections it may have reached its limit: then it waits for clients to
- * leave, or to be silent for so long that it ends their connections. */
+/* A webd with this many open files may have reached its limit. It then rightly accepts nobody until
+ * clients leave or time out, so it may be idle for FULL_IDLE_MS. */
 #define FULL_FDS     40u
 #define FULL_IDLE_MS 90000u
 
 struct helper_row {
     const char *name;
-    const char *folder;        /* in a build; its program is sierradb-FOLDER */
+    const char *folder;        /* the directory in a build; the program is sierradb-FOLDER */
     const char *missing_event; /* NULL: another row warns of this program */
     const char *again;         /* why it may ask to be started again */
-    size_t setting;            /* in struct config: a text that is empty if it isn't wanted */
+    size_t setting;            /* the offset of a string in struct config; empty: not wanted */
     bool listens;              /* that text is its address */
     bool gets_credentials;
     bool begins_closed;
@@ -39,14 +47,14 @@ struct helper_row {
 
 struct helper {
     const struct helper_row *row;
-    struct process_spec spec; /* input_fd: the listening socket; -1: the port isn't to be had yet */
+    struct process_spec spec; /* input_fd is the listening socket, or -1 until it is bound */
     const char *address;
     struct process *process; /* NULL: none runs */
     uv_timer_t timer;
     const struct log *log;
     uint64_t pause_ms;
     struct helper_state state;
-    struct patience patience; /* it owes an accept to each connection */
+    struct patience patience; /* tells whether the process hangs */
     uint64_t reported_ms;
     bool finishes, closed;
 };
@@ -151,8 +159,8 @@ static struct opener_paths files_of_web(const struct config *config)
     return opener_paths_of(config, false);
 }
 
-/* The last node's console may hold the port for a moment. Later tries are rare: who owns the port
- * and is started again should find it free. */
+/* Retries the port with a backoff. The previous node's console may hold it for a moment. Later
+ * tries are rare, so that another program that owns the port finds it free when it restarts. */
 static void try_to_listen(uv_timer_t *timer)
 {
     struct helper *helper = timer->data;
@@ -172,7 +180,7 @@ static void begin(struct helper *helper)
     start(&helper->timer);
 }
 
-/* -1: errno says why. */
+/* Returns the listening socket, or -1 with errno set. */
 static int listen_on(const char *text)
 {
     struct sockaddr_storage address;
@@ -262,7 +270,7 @@ void helper_look(struct helper *helper)
     }
 }
 
-/* Of a listening socket this is the number of connections that nobody has accepted. */
+/* Whether connections wait to be accepted. For a listening socket, tcpi_unacked is their number. */
 static bool leaves_waiting(int fd)
 {
     struct tcp_info info = {0};

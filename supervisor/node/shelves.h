@@ -1,6 +1,7 @@
-/* The memory in which each bucket's process shows netd its read cache (proto/shelf.h). The
- * supervisor makes it, and hands it down: a bucket's process can write to its own, netd can only
- * read. It outlives both. The supervisor also decides how much of it may be used. */
+/* The "shelves" are the shared memory in which each bucket's process keeps its read cache for netd
+ * (proto/shelf.h). The supervisor makes them, and passes them to its children: a bucket's process
+ * can write to its own, and netd can only read. They outlive both. The supervisor also decides how
+ * much of them may be used. */
 #pragma once
 
 #include "common/buf.h"
@@ -19,15 +20,15 @@ struct shelves {
     bool told_of_shortage;
 };
 
-/* They get shelf_budget of the capacity; what exceeds that of assured_bytes only while the machine
- * can spare it. Where the system refuses them, there are none, and the log says so. Each bucket
- * that may come to this node gets one, which takes no memory until it is used. sharers: so many are
- * expected to run. */
+/* Makes the shelves. They get shelf_budget of the capacity, but more than that of assured_bytes
+ * only while the machine can spare it. If the system refuses them, there are none, and the log says
+ * so. Each bucket that may come to this node gets one, which takes no memory until it is used.
+ * `sharers` is how many buckets are expected to run. */
 void shelves_make(struct shelves *shelves, const struct config *config, uint64_t assured_bytes,
                   unsigned sharers, const struct log *log);
-/* Each second. True: limit_bytes has changed. */
+/* Call it each second. Returns true if limit_bytes has changed. */
 bool shelves_fit(struct shelves *shelves, unsigned sharers, const struct log *log);
 /* The memory that the i-th one takes, whichever process has filled it. */
 uint64_t shelves_bytes(const struct shelves *shelves, unsigned i);
-/* Frees it. No process of its bucket runs, and none will soon. */
+/* Frees the i-th shelf's memory. No process of its bucket may be running, or be about to. */
 void shelves_empty(const struct shelves *shelves, unsigned i);

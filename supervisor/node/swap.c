@@ -1,9 +1,12 @@
-/* Replaces the parents' directory by the children's, at the first start after a split has switched
- * meta.json: DIR/buckets moves into DIR/previous, and DIR/next/buckets takes its place.
+/* Completes a split on the disk, at the first start after it has switched meta.json to more
+ * buckets. The old buckets (parents) move from DIR/buckets to DIR/previous/GENERATION, and the new
+ * ones (children) from DIR/next/buckets to DIR/buckets. Tools call swap_check_complete, and refuse
+ * a directory in which that is unfinished.
  *
- * Looks at the directories, takes the step that split_rules.c names, and looks again. All of them
- * are synced before each look, so a step never builds on a change that a power failure could undo,
- * even if an earlier process made it. */
+ * swap_complete looks which of these directories exist, takes the step that split_rules.c names for
+ * that, and looks again, so it resumes after a crash. All of them are synced before each look, so a
+ * step never builds on a change that a power failure could undo, even if an earlier process made
+ * it. */
 #include "supervisor/node/swap.h"
 
 #include <errno.h>

@@ -40,7 +40,7 @@ enum event_fields event_fields_read(const struct event_line *line, struct event_
     return FIELDS_NAMED;
 }
 
-/* False: there is another field, or one of them comes twice. */
+/* Sorts the values by field. Returns false if a field is unknown, or comes twice. */
 static bool sort_fields(struct span list, struct span values[FIELDS])
 {
     static const char *const names[FIELDS] = {"event_name", "payload", "metadata", "timestamp",

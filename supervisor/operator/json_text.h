@@ -1,6 +1,6 @@
-/* JSON as it stands in a text. A library turns numbers into its own, and refuses those that it
- * can't hold, and names with \u0000. Here values are only found, and checked against RFC 8259's
- * grammar: so they stay as they are. Pure. */
+/* Finds values in JSON text, and checks them against RFC 8259's grammar, without converting them. A
+ * library would refuse numbers that it can't hold, and names with \u0000; here they stay as they
+ * are. The module is pure. */
 #pragma once
 
 #include "common/json_quote.h"
@@ -18,5 +18,5 @@ struct span json_text_inside(struct span value);
 /* Appends what a valid string means, which is never longer. False: half of a character stands there
  * alone, as in "\ud83d". */
 bool json_text_unquote(struct span string, struct buf *out);
-/* Whether a terminal could take something in this text for an order. */
+/* Whether a terminal could take something in this text for a control sequence. */
 bool json_text_has_controls(struct span text);

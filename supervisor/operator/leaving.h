@@ -1,5 +1,6 @@
-/* What `cluster remove` concludes from the cluster's reports. A node counts as empty only where
- * that is known: a netd that has just started has heard of no copy yet. Pure. */
+/* Decides from the cluster's reports whether a removed node holds no replica any more, for `cluster
+ * remove`. A node counts as empty only if that is known: a netd that has just started has heard of
+ * no replica yet. The module is pure. */
 #pragma once
 
 #include "proto/messages.h"

@@ -1,4 +1,5 @@
-/* Figures in Prometheus's text format, as metrics_print writes them, become JSON. Pure. */
+/* Converts metrics from Prometheus's text format, as metrics_print writes them, to JSON. The module
+ * is pure. */
 #pragma once
 
 #include "common/buf.h"

@@ -1,5 +1,6 @@
-/* In a copy, each event of `$deletions` becomes a placeholder that deletes nothing. It takes the
- * event's sequence and version, so the later events keep theirs, and checkpoints stay valid.
+/* When `sierradb append` imports a copy of a store, each event of `$deletions` becomes a
+ * placeholder that deletes nothing. It takes the event's sequence and version, so the later events
+ * keep theirs, and checkpoints stay valid.
  *
  * A placeholder belongs directly after the line before it in its partition. Where the partition has
  * gone on without it, as in a copy that an older version has made, it is left out. Pure. */
@@ -21,8 +22,8 @@ void placeholders_on_stored(struct placeholders *placeholders, struct span reply
 /* False: the line is of no deletion log that this store has, and counts as left out. */
 bool placeholders_find(struct placeholders *placeholders, const struct event_line *line,
                        uint32_t *ret_partition);
-/* The lines have come to the partition's end. Until then, all replies to earlier lines must have
- * been taken before placeholders_adapt, and one to EPSEQ. */
+/* Whether the lines have come to the partition's end. Until then, all replies to earlier lines must
+ * have been taken before placeholders_adapt, and one to EPSEQ. */
 bool placeholders_at_end(const struct placeholders *placeholders, uint32_t partition);
 bool placeholders_need_end(const struct placeholders *placeholders, uint32_t partition);
 void placeholders_on_end(struct placeholders *placeholders, uint32_t partition, struct span reply);

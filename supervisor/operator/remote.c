@@ -1,5 +1,8 @@
-/* HELLO with a user and a password, which come from a file, the environment or the terminal: never
- * from the command line, which every user of the machine can read. */
+/* Logs the command line in to the node that --connect names, with HELLO. The password comes from
+ * --password-file, REDISCLI_AUTH or the terminal: never from the command line, which every user of
+ * the machine can read. The terminal is asked if there is no password yet, and --user is given or
+ * the node replies NOAUTH. remote_log_in returns ERR_INVALID for a refused login, and explains any
+ * error in `why`. */
 #include "supervisor/operator/remote.h"
 
 #include <fcntl.h>
@@ -62,7 +65,7 @@ enum err remote_log_in(const struct options *options, struct config *config, uns
             return ERR_OK;
         bool ask = err == ERR_OK && client_error_is(*ret_hello, "NOAUTH") &&
                    config->network.password[0] == '\0';
-        if (err == ERR_OK && !ask) /* -text\r\n */
+        if (err == ERR_OK && !ask) /* An error reply is -text\r\n. */
             buf_printf(why, "%.*s", (int)ret_hello->len - 3, (const char *)ret_hello->ptr + 1);
         resp_client_close(client);
         if (!ask)
@@ -102,7 +105,8 @@ static bool ask_password(const struct options *options, struct config *config, s
     }
     hidden = shown;
     hidden.c_lflag &= ~(tcflag_t)ECHO;
-    tcsetattr(fd, TCSAFLUSH, &hidden); /* first: whoever is asked may answer at once */
+    /* Echo goes off before the prompt, because the answer may come at once. */
+    tcsetattr(fd, TCSAFLUSH, &hidden);
     dprintf(fd, "Password of %s: ", user != NULL ? user : "default");
     ssize_t len = read(fd, text, sizeof text - 1);
     tcsetattr(fd, TCSAFLUSH, &shown);

@@ -149,7 +149,7 @@ void selection_print(const struct selection *selection, struct buf *out)
     }
 }
 
-/* There is a wildcard without a backslash before it. */
+/* Whether the text has a wildcard without a backslash before it. */
 static bool is_pattern(const char *text)
 {
     for (; *text != '\0'; text++) {

@@ -25,15 +25,15 @@ struct selection {
 bool selection_make(const struct options *options, struct selection *ret_selection);
 /* To stderr. advice: as proto/mismatch.h returns it. */
 void selection_warn(const char *text, const char *advice);
-/* Of --event and --tag. */
+/* Warns of --event and --tag values that probably match nothing. */
 void selection_warn_of_filters(const struct options *options);
 void selection_release(struct selection *selection);
-/* Events of this name and with these tags are wanted. */
+/* Whether events of this type and with these tags are wanted. */
 bool selection_has_event(const struct selection *selection, struct span name, struct span tags);
 /* A stream of exactly this name wouldn't be followed, because the name is a pattern that doesn't
  * match itself: sensor[3]. */
 bool selection_misses(const char *name);
-/* Appends what means the stream of this name: sensor\[3]. */
+/* Appends the name, escaped so that it means exactly that stream: sensor\[3]. */
 void selection_escape(const char *name, struct buf *out);
 /* For people: "cart-*, order-17". */
 void selection_print(const struct selection *selection, struct buf *out);

@@ -1,5 +1,6 @@
-/* What `sierradb tail` prints events of: streams, all partitions, or `$all`. Each has a checkpoint.
- * So a lost connection costs no event, and repeats none. */
+/* A "source" is what `sierradb tail` prints events of: a stream, a partition, or a key in the
+ * global order such as `$all`. Each has a checkpoint, so a lost connection neither loses nor
+ * repeats an event. */
 #pragma once
 
 #include "common/uuid.h"
@@ -51,13 +52,13 @@ void sources_release(struct sources *sources);
  * ERR_DENIED: this user lacks a permission. */
 enum err sources_begin(struct sources *sources, struct resp_client *client, struct start start,
                        struct buf *why) MUST_CHECK;
-/* NULL: it is none of them. key: as events have it. */
+/* Returns an event's source, or NULL. `key` is the partition key as events have it. */
 struct source *sources_find(const struct sources *sources, uint64_t partition,
                             const struct uuid *key, struct span stream);
 /* The same by what a push with a position names: the partition, the stream or the key. Not where
  * streams share names. */
 struct source *sources_find_named(const struct sources *sources, struct span name);
-/* All before this position is done. False: it was so before. */
+/* Moves the checkpoint to `next`. Returns false if it had got that far already. */
 bool sources_move(struct sources *sources, struct source *source, uint64_t next);
 /* Goes back to an event that stands before the end. */
 void sources_rewind(struct sources *sources, struct source *source, uint64_t next);

@@ -1,6 +1,13 @@
-/* The appends of a transaction. With one partition key they are one entry of one log; otherwise the
- * coordinator stores them in two phases. Either way they are stored only if no watched stream has
- * changed, if all conditions hold, and if the events that XACK names are pending. */
+/* Stores the appends of a transaction, for EXEC and ECOMMIT. With one partition key they are one
+ * entry of one log; otherwise the coordinator stores them by two-phase commit. Either way they are
+ * stored only if no watched stream has changed (the guards), if all conditions hold, and if the
+ * events that XACK names are pending.
+ *
+ * 1. exec_appends_prepare runs the queued appends' handlers, which only collect their events in the
+ *    request. HANDLED_LATER means that all is well so far, HANDLED_STALL that the client must wait,
+ *    and any other result a refusal.
+ * 2. exec_appends_send submits them. The outcome goes to exec->go_on, or to exec->on_failure.
+ * 3. exec_appends_answer then writes one command's reply at a time. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -21,6 +28,7 @@ static uint64_t event_among_all(const struct exec *exec, const struct msg_fail_r
 static void succeed(struct exec *exec, bool is_new);
 static void fail(struct exec *exec, const struct msg *reply);
 
+/* Returns 0 unless the transaction takes two phases: only then are its keys packed. */
 static uint32_t key_count(const struct exec *exec)
 {
     return (uint32_t)BUF_COUNT(struct rec_prepared_key, &exec->keys.list);
@@ -179,7 +187,8 @@ static void on_appended(struct request *request, const struct msg *reply)
     }
 }
 
-/* An acknowledged event has another key than the appends, which only its bucket could tell. */
+/* Repeats the transaction in two phases. An acknowledged event has another key than the appends,
+ * which only its bucket could tell. */
 static void fall_back(struct request *request)
 {
     struct exec *exec = request->exec;

@@ -1,8 +1,12 @@
-/* XPENDING, XCLAIM, XAUTOCLAIM, and XREADGROUP with an id.
+/* Handles the commands on a consumer group's pending events, which were delivered and not yet
+ * acknowledged: XPENDING, XCLAIM, XAUTOCLAIM, and XREADGROUP with an id. A *place* is an id taken
+ * apart: a partition, and the event's number. A start_ function returns HANDLED_LATER once it has
+ * asked the buckets, and a callback continues when all have replied (work.c).
  *
  * Clients go through pending events by their ids, and neighbouring ids may lie in different
- * buckets. So what isn't named by id is first listed by all buckets, and chosen here. Then the
- * buckets are asked for the chosen ones, and check once more that they may be given. */
+ * buckets. So unless the command names its events, all buckets first list their candidates, and the
+ * first ones by id are chosen here. Then the buckets are asked for the chosen ones, and check once
+ * more that they may be delivered. */
 #include <stdlib.h>
 
 #include "netd/commands/groups/work.h"

@@ -1,9 +1,15 @@
-/* XREADGROUP. Its keys are read one after another. For a key of all partitions the buckets are
- * asked one after another, too, and the first one that has events gives the key's whole answer. So
- * there is one entry in one log and one lease, and nothing is merged. A read that blocks skips the
- * buckets that will tell when they have events (netd/subscriptions/line.h).
+/* Handles XREADGROUP. A *round* reads the command's keys ("sources") one after another. For a key
+ * of all partitions the buckets are asked one after another too, from a random one on, and the
+ * first that has events gives the key's whole answer. So a delivery is one entry in one log with
+ * one lease, and nothing is merged. A key with an id instead of `>` reads the consumer's pending
+ * events (claims.c).
  *
- * Events that were given and won't reach the client are given back. */
+ * With BLOCK, an empty round puts the read to sleep in each key's wait queue
+ * (netd/subscriptions/line.h). Buckets send "news" when they have events again, and a blocking read
+ * skips those that have promised to.
+ *
+ * Each delivery, and each request that may have made one, is noted as a *gift*. If it doesn't reach
+ * the client's reply, it is returned to its bucket, which knows it by the request's token. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -13,7 +19,7 @@
 #include "netd/commands/groups/work.h"
 #include "netd/resp/entry.h"
 
-/* A read that blocks for less asks all buckets: their news might come too late for it. */
+/* A read that blocks for less than this asks all buckets: their news might come too late for it. */
 #define NEWS_MS_MAX 100u
 
 struct source {
@@ -42,11 +48,11 @@ struct group_reading {
     /* A round goes through the sources from `at` up to `end`. */
     uint32_t at, end;
     bool heard;         /* some bucket has answered in it, or will tell its news */
-    bool failed;        /* some bucket hasn't ... */
-    struct msg failure; /* ... and this came of the first one */
+    bool failed;        /* some bucket has failed */
+    struct msg failure; /* the reply of the first one that has failed */
     struct buf failure_text;
 
-    /* The buckets of the source at hand. */
+    /* The next fields describe the buckets of the current source. */
     struct buf drained; /* bool for each: it has nothing more, or has failed */
     uint32_t turn, asked, full;
     bool is_starved; /* one has events, and no room for them because of other groups */
@@ -55,7 +61,7 @@ struct group_reading {
     struct source sources[];
 };
 
-/* GROUP_RETURN on its way: nobody waits for its answer. */
+/* A GROUP_RETURN in flight. Nobody waits for its answer. */
 struct returning {
     struct call call;
     struct buf texts;
@@ -167,7 +173,8 @@ static bool take_sources(struct group_work *work, struct args *args)
     return true;
 }
 
-/* The format rises now, so that the ECOMMIT of a ticket can't be refused for it. */
+/* Takes the option FIELDS, whose replies have tickets: ids with the token of one delivery. The data
+ * format rises now, so that the ECOMMIT of a ticket can't be refused for it. */
 static enum handled take_fields(struct group_work *work, const struct xread_args *xread)
 {
     struct group_reading *reading = work->reading;
@@ -241,7 +248,8 @@ static uint32_t pick_bucket(const struct group_reading *reading, uint32_t count)
     return LINE_NO_BUCKET;
 }
 
-/* A bucket that looks for rare events is asked again and again, and the others in between. */
+/* Asks the next bucket in turn. One whose filter has found nothing yet, but which has more to
+ * search, is asked again after the others. */
 static void ask_next_bucket(struct group_work *work)
 {
     struct group_reading *reading = work->reading;
@@ -341,7 +349,8 @@ static void on_events(struct group_work *work, const struct msg_group_reply *rep
     end_source(work);
 }
 
-/* A bucket that can't answer keeps its own events back, and nobody else's. */
+/* Notes the round's first failure, and goes on: a bucket that can't answer holds back only its own
+ * events. */
 static void on_failure(struct group_work *work, const struct msg *reply)
 {
     struct group_reading *reading = work->reading;
@@ -388,7 +397,7 @@ static void refuse(struct group_work *work, const struct msg_group_reply *reply)
     struct buf *text = &request->services->error;
     buf_clear(text, 4096);
     if (reply->outcome >= GROUP_FULL && work->reading->found > 0) {
-        end_source(work); /* the next command is told */
+        end_source(work); /* The next command gets the error. */
         return;
     }
     if (reply->outcome == GROUP_FULL) {

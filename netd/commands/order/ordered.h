@@ -7,12 +7,12 @@
 /* Switches positions on for a read of this key, which all nodes must understand. HANDLED_LATER:
  * they are on. */
 enum handled ordered_admit(struct request *request, const struct key *key);
-/* Switches them on if events written in this form show their positions. */
+/* Switches positions on if events written in this form show them. */
 enum handled ordered_admit_form(struct request *request, const struct event_form *form);
-/* The command reads such a key, which a transaction can't. args: behind its name. */
+/* Whether the command reads such a key, which a transaction can't. `args` follow its name. */
 bool ordered_is_asked(const struct command *command, struct args args);
 
-/* The next argument is such a key; of XREAD, the only one. */
+/* These handlers expect such a key as the next argument. For XREAD it must be the only key. */
 enum handled ordered_xrange(struct request *request, struct args *args, bool reverse);
 enum handled ordered_xread(struct request *request, struct args *args,
                            const struct xread_args *xread);
