@@ -1,8 +1,12 @@
-// The archive, as `cluster status` tells it: its cut, its lag, its recovery point, and what needs an operator.
+// Shows the state of the archive, the cluster's continuous backup, on the console's Overview screen.
+//
+// The data is `node.cluster.archive`, from the cluster status that the page polls; it is absent without an archive. The
+// cut is the position in the global order up to which the archive is consistent across all buckets (shards).
 
 import {node} from "./node.js";
 import {clockSeconds, make, seconds} from "./parts.js";
 
+// A position is about the nanoseconds since 1970 at which its event was stored. No stored one is below the floor.
 const POSITION_FLOOR = 1n << 57n, POSITIONS_PER_MS = 1000000n;
 
 function cut({position}) {

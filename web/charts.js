@@ -1,4 +1,8 @@
-// Charts of the past: scales, times, marks, and the values under the pointer.
+// Draws the console's charts of past metrics: an SVG plot with its scale, time axis, marks and pointer.
+//
+// The data is a list of slots, each with the measurements of `step` milliseconds from its time `at`. The axis runs from
+// `from` to `now`. The SVG has 1000 by 100 units, and is stretched to fit. A chart keeps no state: its caller says
+// which slot is pointed at, and draws the chart again when that changes.
 
 import {make} from "./parts.js";
 
@@ -6,14 +10,14 @@ const MINUTE = 60e3, HOUR = 60 * MINUTE, DAY = 24 * HOUR;
 const TIME = new Intl.DateTimeFormat("en", {hourCycle: "h23", hour: "2-digit", minute: "2-digit"});
 const WEEKDAY = new Intl.DateTimeFormat("en", {weekday: "short"});
 
-// The top of a scale whose half is a round number, too. base: 1024 for bytes.
+// Returns a round top of the scale, at least `most`, whose half is round too. `base` is 1024 for bytes.
 function top(most, base) {
   const unit = base ** Math.floor(Math.log(Math.max(most, 1)) / Math.log(base));
   const power = 10 ** Math.floor(Math.log10(Math.max(most / unit, 1)));
   return unit * power * [1, 2, 3, 4, 6, 8, 10].find(step => step * power * unit >= most);
 }
 
-// Round times of this browser's zone: [[ms, text], ...].
+// Returns the labels of the time axis, at round times of this browser's zone: [[ms, text], ...].
 function ticks(from, to) {
   const steps = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440].map(minutes => minutes * MINUTE);
   const step = steps.find(step => (to - from) / step <= 5.5) ?? DAY, found = [];
@@ -26,7 +30,8 @@ function ticks(from, to) {
   return found;
 }
 
-// Where nothing was measured the line has a gap. A point alone is a short line.
+// Returns the SVG paths of a line and of the area below it. The line has a gap where nothing was measured, and a slot
+// without neighbours is a short line.
 function paths({slots, step, now}, value, x, y) {
   const runs = [];
   slots.forEach((slot, i) => {
@@ -44,8 +49,9 @@ function paths({slots, step, now}, value, x, y) {
   };
 }
 
-// past: as /api/figures answers. lines: [{value(slot), faint}]. text(value) writes the scale. pointed: a slot, or null.
-// point(slot or null) is called when the pointer or the arrow keys choose another one.
+// Returns a chart. `past` is the reply of /api/figures, and `lines` is [{value(slot), faint}]. text(value) labels the
+// scale, which reaches at least `least`. `pointed` is a slot, or null. point(slot or null) is called when the pointer
+// or the arrow keys choose another one.
 export function plot(past, {label, lines, text, base = 10, least = 1}, pointed, point) {
   const {from, now, step, slots, marks} = past, x = at => Math.min(1, Math.max(0, (at - from) / (now - from)));
   const most = top(Math.max(least, ...lines.flatMap(({value}) => slots.map(slot => value(slot) ?? 0))), base);

@@ -1,4 +1,9 @@
-// Who erased, deleted or trimmed what: the deletion logs of all partitions, newest first.
+// The console's Deletions screen, which shows who erased, deleted or trimmed what, newest first.
+//
+// The server records each deletion as an event of a stream `$deletions` in the partition. Its payload has the user and
+// the address, and its metadata lists the streams. This screen finds those events with EFIND, page by page. To erase is
+// to remove events' content; to trim is to drop a stream's oldest events. `open` fills the screen and returns a
+// function that ends its search, and `shell` gives the equivalent command line.
 
 import {sierradb, textOf} from "./node.js";
 import {clockSeconds, count, make, show, some, table, visible} from "./parts.js";
@@ -9,10 +14,10 @@ export const unlisted = true;
 export const shell = stream => sierradb("deletions", ...(stream ? ["--stream", stream] : []));
 const ROWS = 50;
 const TYPES = ["Erased", "Deleted", "Trimmed", "Configured"];
-const VERSIONS_MAX = 5;  // of one XDEL are named
+const VERSIONS_MAX = 5;  // a row names at most this many erased versions
 
-// A search that adds to `rows`: {timestamp, user, address, type, retention, stream, erased, first, erased_below}. One
-// record may name many streams. stream: only this one, unless it is empty.
+// Returns a search that adds to `rows`: {timestamp, user, address, type, retention, stream, erased, first,
+// erased_below}. One record may name many streams. Unless `stream` is empty, only its rows are added.
 export function searchDeletions(stream, rows, changed) {
   // The text only narrows the search, so it may end before a character that JSON escapes.
   const text = stream.match(/^[\w{}.:@-]{0,64}/)[0];

@@ -1,14 +1,17 @@
-// Events as people see them: one row for each, which opens. What is stored is shown as it is stored: only line breaks
-// and indentation of JSON are the page's own.
+// Renders a stored event for the console's lists: a row that opens to show its payload, metadata and details.
+//
+// Content is shown as it is stored; only the line breaks and indentation of JSON are the page's own. The node sends
+// only the beginning of a long value, which is then called cut, and `textOf` fetches all of it. Throughout, `e` is an
+// event with the server's field names, and `visible` escapes invisible characters.
 
 import {indented, isJson, membersOf} from "./json.js";
 import {run, textOf} from "./node.js";
 import {bytes, clock, clockSeconds, copying, count, make, stamp, visible} from "./parts.js";
 
-const WHOLE_BYTES = 256 * 1024;  // so much comes without being asked for
+const WHOLE_BYTES = 256 * 1024;  // a cut value up to this size is fetched when its row opens
 const COLOURED_CHARS = 256 * 1024, BLOCK_CHARS = 16 * 1024;
 
-// --- what the node sends: a text, {text, bytes} of a long one's begin, or {hex, bytes} of what is no text ---
+// --- values from the node: a string, {text, bytes} for a cut one, or {hex, bytes} for one that isn't UTF-8 ---
 
 export const words = value => typeof value === "string" ? value : (value.text ?? value.hex.replace(/..(?=.)/g, "$& "));
 const size = value => (typeof value === "string" ? new Blob([value]).size : value.bytes);
@@ -32,10 +35,10 @@ function encode(value) {
 // XADD without event_name stores an event with this name. Its payload is the RESP array of names and values.
 export const ENTRY = "$entry";
 
-// [[name, value], ...]: of a payload that is cut, what is there.
+// Parses an entry's payload into [[name, value], ...]. Of a cut payload, it returns the fields that are there.
 function fieldsOf(payload) {
   const all = encode(payload), texts = [];
-  let at = all.indexOf(10) + 1;  // behind *6\r\n
+  let at = all.indexOf(10) + 1;  // after a first line such as *6\r\n
   for (let end; (end = all.indexOf(13, at)) > 0;) {
     const start = end + 2, length = Number(decode(all.subarray(at + 1, end)));
     texts.push(decode(all.subarray(start, start + length)));
@@ -44,7 +47,7 @@ function fieldsOf(payload) {
   return Array.from({length: Math.floor(texts.length / 2)}, (_, i) => texts.slice(2 * i, 2 * i + 2));
 }
 
-// As `sierradb tail --json` writes them: an object, where each name is a text and comes once.
+// Writes fields as `sierradb tail --json` does: as an object if the names are unique strings, or else as an array.
 function fieldsJson(fields) {
   const json = value => JSON.stringify(value.hex == null ? value : {hex: value.hex});
   const names = new Set(fields.map(([name]) => name));
@@ -55,7 +58,8 @@ function fieldsJson(fields) {
 
 // --- JSON ---
 
-// The keys of a payload that is a JSON object, or an entry's fields, as membersOf has them; null: it is something else.
+// Returns the [key, value] pairs, both as JSON text, of a payload that is a JSON object or of an entry's fields. An
+// empty payload has none, and any other gives null.
 export async function members(e) {
   const mayBe = e.event_name === ENTRY || /^\s*\{/.test(e.payload.text ?? "");
   const payload = isCut(e.payload) && mayBe ? decode(await textOf(e.event_id, "payload")) : e.payload;
@@ -63,7 +67,7 @@ export async function members(e) {
   return payload === "" ? [] : typeof payload === "string" ? membersOf(payload) : null;
 }
 
-// parts: [text, kind].
+// Makes spans of [text, kind] parts. The kind is a CSS class.
 export const coloured = parts => parts.map(([part, kind]) => make(kind ? "span." + kind : "span", visible(part, true)));
 
 function shown(value) {
@@ -72,7 +76,8 @@ function shown(value) {
   return make("pre", {tabindex: "0"}, text.length > COLOURED_CHARS ? blocks(text) : coloured(parts));
 }
 
-// A browser lays out blocks when they are scrolled to; a text of some MiB in one piece would stop it for seconds.
+// Splits a long text into blocks, which a browser lays out when they are scrolled to. A text of some MiB in one piece
+// would stop it for seconds.
 function blocks(text) {
   const found = [];
   for (let at = 0, end; at < text.length; at = end + (text[end] === "\n")) {
@@ -88,13 +93,13 @@ function blocks(text) {
 
 const quoted = text => (/^[^\s"']+$/.test(text) ? text : JSON.stringify(text));
 
-// An event in one line, behind its name.
+// Returns an event's payload, or an entry's fields, as the text that follows its type in a row.
 export function brief(e) {
   if (e.event_name !== ENTRY) return words(e.payload);
   return fieldsOf(e.payload).flat().map(text => quoted(words(text))).join(" ");
 }
 
-// The begin of an event's line, or the place where it has this text, with a mark.
+// Returns the beginning of an event's line or, if it contains `wanted`, that place with the match marked.
 function excerpt(e, wanted) {
   const plain = text => visible(text.replace(/\s+/g, " ")),
         lower = text => text.replace(/[A-Z]/g, c => c.toLowerCase());
@@ -109,7 +114,7 @@ function excerpt(e, wanted) {
   return plain(brief(e).slice(0, 200));
 }
 
-// One row, which opens. stream: also tell which one. wanted: a text that somebody looks for.
+// Returns an event's row, which opens. If `stream` is true, it names the stream too. `wanted` is a text to mark.
 export function eventRow(e, stream, wanted) {
   const time = make("time", stamp(e.timestamp)), isEntry = e.event_name === ENTRY, text = excerpt(e, wanted);
   const what = [
@@ -125,7 +130,8 @@ export function eventRow(e, stream, wanted) {
   return row;
 }
 
-// A stream that was given a partition key of its own has that before its name.
+// Links to the event's stream. If the bare name doesn't lead to this event, the stream has an explicit partition key,
+// which must precede its name.
 function streamLink(e) {
   const address = name => "#streams/" + encodeURIComponent(name);
   const link = make("a", {href: address(e.stream_id)}, visible(e.stream_id));
@@ -135,7 +141,7 @@ function streamLink(e) {
   return link;
 }
 
-// Its id, and how many events it has if this isn't the only one.
+// Shows the transaction's id, and its number of events if there are several.
 function transactionOf(e) {
   const place = make("span", e.transaction_id), at = e.partition_sequence;
   run("EPSCAN", e.partition_id, at, at, "FIELDS", 1, "transaction_events").then(reply => {
@@ -162,7 +168,7 @@ function inside(e, stream) {
 
 const tagAddress = tag => "#find/?" + new URLSearchParams({tag});
 
-// Each leads to its events. Of a text that is cut, the last one may be incomplete.
+// Lists the tags, each linked to its events. The last tag of a cut list may be incomplete, so it waits for the rest.
 function tagList(e) {
   const list = make("ul.tags", {"aria-label": "Tags"});
   const draw = tags =>
@@ -175,7 +181,7 @@ function tagList(e) {
 
 const line = ([name, value]) => make("div", make("dt", visible(words(name))), make("dd", shown(value)));
 
-// The payload or the metadata: of a large one the begin, until somebody wants the rest.
+// Shows the payload or the metadata, as `of` says. A large one stays cut until the user asks for the rest.
 function part(e, of, title) {
   const place = make("section"), isEntry = e.event_name === ENTRY;
   const whole = async () => {
@@ -199,11 +205,11 @@ function part(e, of, title) {
       isEntry ? make("dl.fields", fieldsOf(value).map(line)) : shown(value));
   };
   draw();
-  if (isCut(e[of]) && e[of].bytes <= WHOLE_BYTES) whole().then(draw, () => {});  // the begin stays
+  if (isCut(e[of]) && e[of].bytes <= WHOLE_BYTES) whole().then(draw, () => {});  // the cut value stays
   return place;
 }
 
-// All its bytes, as they are stored.
+// Downloads a value's bytes as a file, exactly as they are stored.
 function saveAs(e, of, value) {
   const kind = value.hex != null || e.event_name === ENTRY ? "bin" : isJson(value) ? "json" : "txt";
   const name = `${e.stream_id}-${e.stream_version}-${of}.${kind}`.replace(/[^\w.-]/g, "_");

@@ -1,4 +1,9 @@
-// One field finds everything: a stream, an event by its id, a tag, a piece of a name, a text in payloads.
+// The console's Find screen, which looks for one text in every way at once: as a stream's name or a part of one, as an
+// event's id, as a tag, as a part of an event type, and in payloads and metadata.
+//
+// The page's address holds the text and the filters. The form only writes the address; the router then calls `move`,
+// which starts the searches again. Each Search runs a server command page by page, and calls `draw` when it has news.
+// `open` fills the screen and returns a function that ends its searches, and `shell` gives the equivalent command line.
 
 import {eventRow} from "./events.js";
 import {counting, eventList, nameLink} from "./names.js";
@@ -43,6 +48,7 @@ function moment(text) {
   return Math.max(0, number ? Date.now() - number * (unit === "h" ? 3600e3 : 86400e3) : new Date(text).getTime());
 }
 
+// Returns the filters as arguments of a search command.
 const narrowing = ({event, tag, since, until}) => [event ? ["EVENT", 1, event] : [], tag ? ["TAGS", tag] : [],
   since ? ["SINCE", moment(since)] : [], until ? ["UNTIL", moment(until)] : []]
                                                     .flat();
@@ -100,7 +106,8 @@ export function move() {
   return true;
 }
 
-// Fills `place` as the results come, and `how` with how far it is; returns what ends that.
+// Starts the searches. Fills `place` with their results and `how` with their progress. Returns a function that ends
+// them, or nothing if there is nothing to search for.
 function look(place, how, wanted) {
   const {text} = wanted, narrowed = narrowing(wanted);
   const empty = (...words) => place.replaceChildren(make("p.empty", {role: "status"}, words));
@@ -118,7 +125,8 @@ function look(place, how, wanted) {
   const tagged =
     text ? eventList(narrowing({...wanted, tag: [text, wanted.tag].filter(Boolean).join(",")}), draw) : null;
   const searches = [events.search, tagged?.search, byName, kinds].filter(Boolean);
-  // The node refuses a text that can't be a tag, and any tag beside a node that has none. Then no event has it.
+  // The node refuses a text that can't be a tag, and any tag while some node's version lacks tags. No event has that
+  // tag then, so the refusal isn't shown as an error.
   const counted = () => searches.filter(search => search !== tagged?.search || !NO_TAG.test(search.error));
   const more = () => {
     rows += 4 * STREAMS;

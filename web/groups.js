@@ -1,4 +1,10 @@
-// The consumer groups of the cluster; of one of them, its settings, consumers, and delayed and parked events.
+// The console's Groups screen. List shows all consumer groups, with the projections and the scheduled events. Detail
+// shows one group, and lets the user retry or skip its parked events, rewind it, or delete it.
+//
+// A parked event is a dead letter: the group has given up on it, and keeps it pending under the pseudo-consumer PARKED.
+// A group's key is the stream that it consumes, or a key such as `$ce-order` that spans streams and is delivered in
+// order. A view's `read` fetches its data and returns a function that draws it, so a reply that a newer read has
+// overtaken is never drawn. The first argument of `command` is the permission to name if the server refuses.
 
 import {eventRow} from "./events.js";
 import {pairs, redisCli} from "./node.js";
@@ -8,12 +14,12 @@ import {nextSchedules, scheduled} from "./schedules.js";
 import {command, overview, PARKED, textOf, trouble} from "./workers.js";
 
 export const title = "Groups";
-const PARKED_MAX = 50, CONSUMERS_MAX = 200;  // so many are shown
-const LATE_MAX = 5;                          // so many warnings are spelled out
-const GROUPS_STEP = 500;                     // so many at first, and with each click
-const DELAYED_MAX = 50;                      // so many are shown
-const TIME_MS_MIN = 1e12;                    // an id from here on is a time
-const EVER_MS = 1e15;                        // only an event without a consumer counts as idle for so long
+const PARKED_MAX = 50, CONSUMERS_MAX = 200;  // at most this many are shown
+const LATE_MAX = 5;                          // this many warnings are spelled out
+const GROUPS_STEP = 500;                     // this many are shown at first, and added by each click
+const DELAYED_MAX = 50;                      // at most this many are shown
+const TIME_MS_MIN = 1e12;                    // the server takes an id from here on for a time
+const EVER_MS = 1e15;                        // only an event without a consumer counts as idle for this long
 
 // An address names a group as INFO does: key and name with their escapes, and a space between them.
 const groupOf = address => address.split(" ").map(decoded);
@@ -22,7 +28,7 @@ export function shell(address) {
   return address ? redisCli("XPENDING", ...groupOf(address), "-", "+", PARKED_MAX, PARKED) : redisCli("INFO", "groups");
 }
 
-// Asks once a second, and at once after a button was pressed.
+// Fills the screen, and reads it again each second and after each button. Returns a function that ends that.
 export function open(main, address) {
   const view = address ? new Detail(main, ...groupOf(address), look) : new List(main, look);
   let timer, turn = 0;
@@ -145,7 +151,7 @@ class Detail {
     };
   }
 
-  // [[id, deliveries, event]]; the event is null if this user may not read it.
+  // Returns the delayed events as [[id, deliveries, event]]. The event is null if this user may not read it.
   async readDelayed(right) {
     const {key, name, delayedEvents: known} = this;
     const lines = await command(right, "XPENDING", key, name, "IDLE", EVER_MS, "-", "+", DELAYED_MAX);
@@ -206,7 +212,8 @@ class Detail {
   }
 }
 
-// Rewinds or deletes the group, after a question. It isn't drawn again, so what is typed stays.
+// Returns the form that rewinds or deletes the group, after a confirmation. The form isn't drawn again, so what is
+// typed stays.
 function changes(key, name, look) {
   const starts = {first: "the first event", time: "a time", end: "new events only"};
   const to = make("select", Object.entries(starts).map(([value, text]) => make("option", {value}, text)));
@@ -250,7 +257,8 @@ const idBefore = ms => (ms > TIME_MS_MIN ? `${ms - 1}-999999` : "0");
 
 const isOrdered = key => /^\$(?!deletions-)/.test(key);
 
-// Groups of a stream, of one partition and of many have different ids.
+// Reads the event with this id in a group. The id begins with the version for a stream, and with the sequence for one
+// partition. For many partitions, it is the partition and the sequence plus 1.
 async function eventOf(key, id) {
   const [first, second] = id.split("-").map(Number), [, only] = key.match(/^\$partition-(\d+)$/) ?? [];
   if (!isOrdered(key)) return pairs(pairs(await command("", "ESCAN", key, first, first)).events[0]);
@@ -265,7 +273,7 @@ const facts = group => make("dl.facts", terms([
   ["Parked", parked(group)], ["Oldest", oldest(group)]
 ]));
 
-// Not rounded, since it is a setting.
+// Formats a duration without rounding, since it is a setting.
 function exact(ms) {
   const units = [[86400000, "day"], [3600000, "hour"], [60000, "minute"], [1000, "second"]];
   const [size, word] = units.find(([size]) => ms >= size && ms % size === 0) ?? [];

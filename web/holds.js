@@ -1,13 +1,18 @@
-// Transactions that have held their partition keys for long, and the bucket that each waits for.
+// Lists stuck transactions on the console's Overview screen. The page calls `lookAtHolds` regularly, and `holds` draws
+// the last result.
+//
+// A transaction over several buckets (shards) locks its partition keys until its deciding bucket, which has the commit
+// record, tells the outcome. While that bucket is down, the locks stay.
 
 import {node, pairs, run, sierradb} from "./node.js";
 import {copyable, count, make, seconds, table, visible} from "./parts.js";
 
-const OLD_MS = 1000, ROWS = 20;  // younger ones are about to end
+const OLD_MS = 1000, ROWS = 20;  // a younger transaction is about to end anyway
 
 let asking = false, refused = false, held = [];
 
-// A node without problems has none, so it isn't asked.
+// Fetches the old transactions. A cluster without problems has none, so it isn't asked. After a refusal for lack of
+// permission, it is never asked again.
 export async function lookAtHolds() {
   if (asking || refused) return;
   asking = true;

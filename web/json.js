@@ -1,5 +1,5 @@
-// JSON as it is stored. JSON.parse would change numbers, the order of keys, and keys that come twice: here it stays
-// text.
+// Lays out and splits JSON for the console, without changing what is stored. JSON.parse would change numbers, the order
+// of keys and repeated keys, so it only validates here. The rest works on tokens, which are slices of the text.
 
 export const isJson = text => {
   try {
@@ -10,7 +10,7 @@ export const isJson = text => {
   }
 };
 
-// json: one that isJson.
+// Splits valid JSON into its strings, numbers, literals and punctuation.
 function tokensOf(json) {
   const next = /["[\]{},:]|[-+.\w]+/g, tokens = [];
   for (let match; (match = next.exec(json));) {
@@ -24,7 +24,8 @@ function tokensOf(json) {
   return tokens;
 }
 
-// In lines, in parts: [text, kind]. depth: of the first line.
+// Indents valid JSON, and returns it as [text, kind] parts. The kind is "key", "text", "number" (also for literals) or
+// none. `depth` is the indentation of the first line.
 export function indented(json, depth = 0) {
   const tokens = tokensOf(json), parts = [];
   tokens.forEach((token, i) => {
@@ -40,7 +41,7 @@ export function indented(json, depth = 0) {
   return parts;
 }
 
-// [[key, value], ...] of an object, both as JSON; null: the text is something else.
+// Returns an object's members as [[key, value], ...], both as JSON text, or null if the text is no JSON object.
 export function membersOf(text) {
   if (!/^\s*\{/.test(text) || !isJson(text)) return null;
   const members = [];

@@ -1,4 +1,8 @@
-// Which events there are: their names with counts, sizes and times, and the newest ones of a name.
+// The console's Events screen: all event types with their counts, sizes and times, or the newest events of one type.
+//
+// The server calls an event's type its name. A Search runs a command page by page until its `go` condition holds, and
+// reports each page. `open` fills the screen and returns a function that ends its search, and `shell` gives the
+// equivalent command line. Other screens use `counting` and `eventList` too.
 
 import {ENTRY, eventRow} from "./events.js";
 import {sierradb} from "./node.js";
@@ -7,7 +11,7 @@ import {Find, progress, Search} from "./search.js";
 
 export const title = "Events";
 const ROWS = 200, EVENTS = 50;
-const NAMELESS = "\"\"";  // in the address
+const NAMELESS = "\"\"";  // stands for the empty type in the page's address
 
 const nameOf = argument => (argument === NAMELESS ? "" : argument);
 export const shell = name => (name ? sierradb("find", "--event", nameOf(name), "-n", EVENTS) : sierradb("events"));
@@ -16,7 +20,7 @@ const label = name => (name === ENTRY ? "Entries with custom fields" : visible(n
 export const nameLink = (name, ...rest) =>
   make("a.row", {href: "#events/" + encodeURIComponent(name || NAMELESS)}, make("span", label(name)), rest);
 
-// A search that adds its pages up in `names`.
+// Returns a search that sums the pages of ENAMES into the map `names`, by event type.
 export function counting(names, changed) {
   const take = row => {
     const sum = names.get(row.event_name) ?? {...row, events: 0, bytes: 0};
@@ -58,7 +62,8 @@ function openAll(main) {
   return () => search.close();
 }
 
-// Events that a search finds, some at a time: {element, search, found()}. text: is marked in them.
+// Returns a list of the events that a search finds: {element, search, found(), go()}. Each call of `go`, or a click on
+// its button, adds at least EVENTS more if there are any. `text` is marked in them.
 export function eventList(args, changed, text, Kind = Find) {
   const rows = make("div.events"), more = make("button.quiet", {type: "button", hidden: true}, "Older events");
   const found = () => rows.childElementCount;

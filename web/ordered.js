@@ -1,4 +1,7 @@
-// The events of many streams in their global order: $all, or a category, a type or a tag.
+// Shows the events of many streams in their global order, newest first, within the console's Streams screen.
+//
+// The key is `$all`, or `$ce-CATEGORY`, `$et-TYPE` or `$tag-TAG`. A stream's category is its name up to the first - or
+// :. The order comes from positions, which a store that was upgraded from an old release may not have turned on yet.
 
 import {eventList} from "./names.js";
 import {ask} from "./node.js";
@@ -24,7 +27,7 @@ export function orderedLinks(streams, current) {
   return ["$all", ...chosen.map(name => "$ce-" + name)].map(link);
 }
 
-// Fills `place`; returns what ends that.
+// Fills `place` with the key's events. Returns a function that ends the reading.
 export function readOrdered(place, key) {
   const how = make("div"), which = KINDS[key.slice(1, key.indexOf("-"))] ?? "of all streams";
   const changed = () => show(how, progress([list.search], "events can be read"),
@@ -33,7 +36,7 @@ export function readOrdered(place, key) {
   place.replaceChildren(make("header", make("a.back", {href: "#streams"}, "All streams"), make("h2", visible(key)),
                           make("p.dim", `The events ${which}, newest first`)),
     how, list.element);
-  // A read would turn positions on, and so end an upgraded store's way back.
+  // A read would turn positions on, after which an upgraded store can't be downgraded. So this asks first.
   ask("/api/positions")
     .then(({on}) => (on ? list.go() : show(how, make("p.empty", OFF))),
       error => show(how, make("p.wrong", {role: "alert"}, error.message)));

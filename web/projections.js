@@ -1,4 +1,7 @@
-// The readers that have given a name, at any node.
+// Shows the cluster's projections on the console: a table for the Groups screen, and their worst lag for the Overview.
+//
+// A projection is a client that reads events from a checkpoint of its own. The server knows only those that give a name
+// with their reads, at any node, and lists them as `readers` in the status that the page polls.
 
 import {node} from "./node.js";
 import {decoded, make, seconds, table, visible} from "./parts.js";

@@ -1,4 +1,7 @@
-// The schedules that wait, by due time.
+// Lists the scheduled events that are due next, on the console's Groups screen.
+//
+// ESCHEDULES gives only each waiting schedule's partition and sequence. One batch of EPSCAN commands then reads their
+// due times, streams and types.
 
 import {ask, pairs} from "./node.js";
 import {clockSeconds, fromNow, make, some, table, visible} from "./parts.js";
@@ -6,9 +9,9 @@ import {textOf} from "./workers.js";
 
 const SHOWN_MAX = 20;
 
-let mayAsk = true;  // each refusal is a line in the node's log
+let mayAsk = true;  // false after a refusal, since each one is a line in the node's log
 
-// [[due, stream, type]]; none if this user may not list them, or a node is older.
+// Returns [[due, stream, type]]. The list is empty if this user may not list schedules, or a node is too old for it.
 export async function nextSchedules() {
   const places = mayAsk ? await ask("/api/run", ["ESCHEDULES", "COUNT", String(SHOWN_MAX)]) : [];
   mayAsk &&= !/^NOPERM/.test(places.error);

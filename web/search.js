@@ -1,21 +1,26 @@
-// A command with a cursor, asked page by page: how far it is, and a way to stop it.
+// Runs the console's searches: server commands with a cursor, which are fetched page by page, with a progress bar.
+//
+// A search fetches until its caller has enough, and can go on from its cursor later. At most one page is in flight. A
+// failed page is asked for again after AGAIN_MS, unless its error is FINAL. `running` means that more pages are wanted,
+// and `asking` that the loop in `go` is active. `stopped` is the user's pause, and `closed` is the end, after which
+// nothing is reported.
 
 import {ask, buckets, glob, isStuck, pairs, run} from "./node.js";
 import {make, visible} from "./parts.js";
 
 const AGAIN_MS = 1000;
-// Asking again wouldn't help.
+// Matches the errors after which asking again wouldn't help.
 const FINAL = /^(This user|INVALIDARG|ERR|READERR|TRYAGAIN node \d+ runs)/;
 
 export class Search {
-  // command: without its cursor. take(rows) gets each page; changed() is called whenever there is news.
-  // complete(rows) gives what is taken instead; it may ask the node.
+  // The command is given without its cursor. take(rows) gets each page; changed() is called whenever there is news.
+  // complete(rows) may transform a page before it is taken, and may ask the node for that.
   constructor([name, ...args], take, changed, complete = name === "ESTREAMS" ? withLengths : rows => rows) {
     Object.assign(this, {name, args, take, changed, complete, cursor: "0", percent: 0});
     Object.assign(this, {running: false, asking: false, done: false, stopped: false, closed: false, error: null});
   }
 
-  // Goes on until enough() or the end. Who doesn't answer is asked again.
+  // Fetches pages until enough() is true or the cursor ends.
   async go(enough = this.enough) {
     Object.assign(this, {enough, running: true, stopped: false, error: null});
     if (this.asking) return this.changed();  // it was stopped and goes on before its page has come
@@ -44,7 +49,7 @@ export class Search {
     }
   }
 
-  // The next page. The cursor "0" says that it is the last.
+  // Fetches the next page. The cursor "0" says that it is the last.
   async fetch() {
     const reply = await run(this.name, this.cursor, ...this.args);
     if (this.name === "SCAN") return {cursor: reply[0], found: reply[1].map(stream => ({stream}))};
@@ -57,7 +62,7 @@ export class Search {
     this.changed();
   }
 
-  // Nobody looks any more.
+  // Ends the search for good, as when its screen is left.
   close() {
     this.running = false;
     this.closed = true;
@@ -70,7 +75,7 @@ export class Find extends Search {
   }
 }
 
-// The events of $all or a part of it, newest first. Its cursor is the position to go on at.
+// Reads the events of $all or a part of it, newest first. Its cursor is the position at which to continue.
 export class OrderedScan extends Search {
   constructor([key, ...args], take, changed) {
     super(["ESCAN", ...args], take, changed);
@@ -83,21 +88,22 @@ export class OrderedScan extends Search {
   }
 }
 
-// Versions also count trimmed events. A row gets no length where XLEN is refused.
+// Adds each stream's length to its row, since versions also count trimmed events. A row gets none if XLEN is refused.
 export async function withLengths(rows) {
   if (rows.length === 0) return rows;
   const lengths = await ask("/api/run", rows.map(row => ["XLEN", row.stream])).catch(() => []);
   return rows.map((row, i) => (typeof lengths[i] === "number" ? {...row, length: lengths[i]} : row));
 }
 
-// A search goes through all buckets, so it waits for each.
+// Names the buckets (shards) that aren't responding. A search goes through all buckets, so it waits for each.
 function stuck() {
   const which = buckets().map(p => p.index).filter(isStuck);
   if (which.length === 0) return "";
   return which.length === 1 ? `bucket ${which[0]} isn't responding` : `buckets ${which.join(", ")} aren't responding`;
 }
 
-// How far some searches are together; null where they are neither at work nor stopped. what: "streams can be listed".
+// Returns one progress bar for these searches, or their final error, or null if none is running or stopped. `what`
+// completes the sentence "Not all ...".
 export function progress(searches, what = "events can be searched") {
   const open = searches.filter(search => search.running || search.stopped);
   const failed = searches.find(search => search.error && !search.stopped);
@@ -116,10 +122,10 @@ export function progress(searches, what = "events can be searched") {
     running ? button("Stop", search => search.stop()) : button("Resume", search => search.go()));
 }
 
-// Names that have the text in them. With a *, which stands for anything, the whole name must fit.
+// Returns a pattern for the names that contain the text. If the text has the wildcard *, the whole name must match.
 export const namesLike = text => (text.includes("*") ? glob(text) : `*${glob(text)}*`.replace("**", "*"));
 
-// The same, in capital or small letters, as far as a pattern has room for that.
+// Makes a pattern ignore case, unless it would then be longer than 256 bytes.
 export function anyCase(pattern) {
   const both = pattern.replace(/[a-z]/gi, c => `[${c.toLowerCase()}${c.toUpperCase()}]`);
   return new Blob([both]).size <= 256 ? both : pattern;

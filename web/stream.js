@@ -1,4 +1,8 @@
-// One stream: its events from the newest one on, as a line of time, and its state at any of them.
+// Shows one stream in the console: its events from the newest on, a timeline of them, and its state at any version.
+//
+// The state is a plain merge of the events' JSON payloads, which the browser computes by reading the stream from its
+// start. It keeps the state at each page's start, so a later choice of a version resumes from the nearest one. Each
+// choice has a `turn`, and a result is drawn only if its turn is still the newest.
 
 import {searchDeletions, who} from "./deletions.js";
 import {coloured, eventRow, members} from "./events.js";
@@ -9,8 +13,8 @@ import {write} from "./write.js";
 
 export const EVENTS = 50;
 const PAGE = 500;          // events that are merged at a time
-const UNASKED_MAX = 2000;  // so many are read for the state without somebody asking for it
-const KEYS_MAX = 1000;     // of a state that is shown, or kept for later
+const UNASKED_MAX = 2000;  // the user must confirm a state that needs more events
+const KEYS_MAX = 1000;     // at most this many keys are shown; a larger state isn't kept
 const FIELDS = ["event_id", "stream_version", "event_name", "timestamp", "payload"];
 
 // --- the state ---
@@ -26,7 +30,7 @@ class Merge {
     return this.kept.reduce((best, state) => (state.next <= version && state.next > best.next ? state : best));
   }
 
-  // goesOn(next) is asked before each page; null: it has said no.
+  // Returns the state after this version, or null if goesOn(next), which is asked before each page, says no.
   async upTo(version, goesOn) {
     const from = this.nearest(version), state = {...from, keys: new Map(from.keys)};
     while (state.next <= version) {
@@ -55,7 +59,7 @@ class Merge {
 
 const jsonOf = state => `{${[...state.keys.values()].map(([key, value]) => `${key}:${value}`).join(",")}}`;
 
-// What the last event has set is marked.
+// Renders a state. The keys that the last event has set are marked.
 function lines(state) {
   const all = [...state.keys.values()];
   const line = ([key, value, version], i) => make(version === state.next - 1 ? "span.member.set" : "span.member",
@@ -65,7 +69,7 @@ function lines(state) {
   return make("pre", {tabindex: "0"}, "{", all.slice(0, KEYS_MAX).map(line), rest, "}");
 }
 
-// {element, choose(version)}; chosen(version) is told of each choice.
+// Returns the panel of the state as {element, choose(version)}. chosen(version) is called at each choice.
 function statePanel(stream, last, chosen) {
   const merge = new Merge(stream), label = make("h3"), body = make("div");
   const slider = make("input", {type: "range", min: 0, max: last, value: last, "aria-label": "Version of the state"});
@@ -111,9 +115,9 @@ function statePanel(stream, last, chosen) {
   return {element, choose};
 }
 
-// --- the line of time ---
+// --- the timeline ---
 
-// Of the events that are shown. A click chooses the nearest one; the slider does the same for keys.
+// Draws a dot for each event that is shown. A click chooses the nearest one; keyboard users have the slider.
 function strip(all, version, choose) {
   const times = all.map(e => e.timestamp), first = Math.min(...times), last = Math.max(...times);
   const place = e => (last > first ? (e.timestamp - first) / (last - first) : 0.5);
@@ -133,9 +137,9 @@ function strip(all, version, choose) {
   ];
 }
 
-// --- all of it ---
+// --- the whole view ---
 
-// Fills `place`, unless isShown() says that somebody has gone on meanwhile. written(stream): an event was stored.
+// Fills `place`, unless isShown() says that the user has left meanwhile. written(stream) is called after an append.
 export async function read(place, stream, isShown, written) {
   const events = make("div.events"), line = make("div.strip", {"aria-hidden": "true"});
   const older = make("button.quiet", {type: "button"}, "Older events"), all = [];
@@ -189,7 +193,7 @@ const heading = (stream, newest, written) => make("header", named(stream), newes
       "Append an event"),
     newest && make("a.button", {href: "#live/" + encodeURIComponent(stream)}, "Watch live")));
 
-// Versions also count the events that were trimmed.
+// Says how many events the stream has had. Versions also count trimmed events, so XLEN tells how many are left.
 function length(stream, newest) {
   const ever = newest.stream_version + 1;
   const line = make("p.dim", `${some(ever, "event")}, the last one ${ago(newest.timestamp)}`);
@@ -200,7 +204,8 @@ function length(stream, newest) {
 
 const deletionsLink = stream => make("a", {href: "#deletions/" + encodeURIComponent(stream)}, "Its deletions");
 
-// Reads answer for a deleted stream as for one that never existed. Only the deletion log knows it.
+// Describes a stream without events. A deleted stream reads like one that never existed, so the deletion log is
+// searched for it.
 function nothing(stream, isShown) {
   const told = make("p", {role: "status"}, "This stream has no events. The first append creates it:");
   const element = make(

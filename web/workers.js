@@ -1,15 +1,20 @@
-// How the consumer groups are doing: for their screen, and for the node's verdict.
+// Fetches the state of all consumer groups, and judges which are in trouble. The console's Groups screen shows this,
+// and the page's summary of the node's health includes the problems.
+//
+// The numbers come from INFO groups. `lag` counts the events not yet delivered, and `pending` those not yet
+// acknowledged, among them the `delayed` ones that wait for a retry. A parked event is a dead letter, which the group
+// keeps under the pseudo-consumer PARKED.
 
 import {ask, node, pairs} from "./node.js";
 import {decoded, seconds, some, visible} from "./parts.js";
 
 export const PARKED = "$parked";
-const OLD_MS = 600000;       // as the alert GroupStuck
+const OLD_MS = 600000;       // the threshold of the alert GroupStuck
 const IDLE_MS = 60000;       // while events wait, a worker reads far more often
-const ASKED_MAX = 500;       // groups whose consumers are looked at: one request takes so many commands
+const ASKED_MAX = 500;       // groups whose consumers are looked at: one request takes this many commands
 const CONSUMERS_MAX = 1000;  // a group with more isn't asked for all of them
 
-// right: what a user needs for the command, beside the command itself.
+// Runs a command. A refusal names the permissions that it needs: the command itself, and `right` for its key.
 export async function command(right, ...words) {
   const reply = await ask("/api/run", words.map(String));
   if (!reply?.error) return reply;
@@ -18,14 +23,15 @@ export async function command(right, ...words) {
   throw new Error(String(reply.error).startsWith("NOPERM") ? refusal : textOf(reply.error));
 }
 
-// Of a long text only the begin comes, and in hex if it isn't UTF-8.
+// Returns a value from the node as a string. A long one arrives cut short, and one that isn't UTF-8 arrives in hex.
 export function textOf(value) {
   if (value.hex == null) return value.text ?? value;
   return new TextDecoder().decode(Uint8Array.from(value.hex.match(/../g), digits => parseInt(digits, 16)));
 }
 
-// {groups: [{address, idle_ms, and the fields of INFO}], silent: buckets that aren't counted, schedules: {waiting,
-// next_due_ms} or null}. idle_ms: since any consumer has read; known only of groups whose events wait.
+// Returns {groups: [{address, idle_ms, and the fields of INFO}], silent: buckets that aren't counted, schedules:
+// {waiting, next_due_ms} or null}. `idle_ms` is the time since any consumer has read, and is known only for groups
+// whose events wait.
 export async function overview() {
   const text = textOf(await command("", "INFO", "groups"));
   const groups = [...text.matchAll(/(?<=\n)group\d+:([^\r]*)\r\n/g)].map(([, line]) => figuresOf(line));
@@ -46,7 +52,7 @@ function figuresOf(line) {
 // A worker that blocks on an idle group doesn't read either, so only waiting events tell that it has ended.
 const hasWork = group => group.lag > 0 || group.pending > group.delayed;
 
-let mayAskConsumers = true;  // each refusal is a line in the node's log
+let mayAskConsumers = true;  // false after a refusal, since each one is a line in the node's log
 
 async function addIdle(groups) {
   if (groups.length === 0 || !mayAskConsumers) return;
@@ -58,7 +64,7 @@ async function addIdle(groups) {
   });
 }
 
-// What is wrong with a group, in words that follow its name; null: nothing.
+// Says what is wrong with a group, in words that follow its name. Returns null if nothing is.
 export function trouble(group) {
   if (group.parked) return `has ${some(group.parked, "parked event")}`;
   if (group.full) return "delivers no new events, because too many are pending";

@@ -1,12 +1,13 @@
-// A form that appends one event.
+// The console's dialog that appends one event to a stream, with EAPPEND and an expected version.
 
 import {isJson} from "./json.js";
 import {pairs, run} from "./node.js";
 import {make, typedTags, visible} from "./parts.js";
 
-const BYTES_MAX = 60000;  // of all that is sent: the console takes no larger requests
+const BYTES_MAX = 60000;  // for the whole command: the console takes no larger requests
 
-// version: the stream's last one, null where it has none. done(stream) is called when the event is stored.
+// Opens the dialog. `version` is the stream's last one, or null if it has none. done(stream) is called when the event
+// is stored.
 export function write(stream, version, done) {
   const plain = {autocomplete: "off", spellcheck: "false"};
   const field = (label, control, hint) => make("label", label, control, hint && make("small", hint));
@@ -29,7 +30,7 @@ export function write(stream, version, done) {
       make("button.quiet", {type: "button", onclick: () => dialog.close()}, "Cancel"), store));
   const dialog = make("dialog.write", {"aria-label": "Append an event"}, form);
 
-  // The same event is stored once, however often it is sent.
+  // The idempotency key changes with each edit, so the same event is stored once, however often it is submitted.
   let token;
   form.oninput = () => {
     const {value} = form.elements.payload;

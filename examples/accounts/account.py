@@ -1,5 +1,6 @@
-"""The rules of an account. Nothing here knows a clock, a disk or a network: the same events always make the same
-account, and a test needs no server."""
+"""The rules of a bank account, for the example bank. A command returns events or refuses, and `apply` folds events into
+an account. Nothing here uses a clock, a disk or a network, so the same events always make the same account, and a test
+needs no server. A form is a schema version."""
 
 from __future__ import annotations
 
@@ -8,7 +9,7 @@ from typing import Any
 
 # The form of the events' data. It is stored with each event; `as_today` knows the earlier ones.
 EVENT_FORM = 3
-# The form of an Account in a snapshot. Add one when its fields or `apply` change: older snapshots are then passed over.
+# The form of an Account in a snapshot. Add one when its fields or `apply` change: older snapshots are then ignored.
 STATE_FORM = 1
 
 
@@ -31,7 +32,7 @@ class Account:
 
 
 def as_today(name: str, data: dict[str, Any], form: int) -> Event:
-    """Events are never changed. What was stored in an earlier form is brought into today's when it is read."""
+    """Converts an event from the form in which it was stored to the current one. Stored events are never changed."""
     if form < 2 and "euros" in data:  # form 1 had amounts such as 12.5
         data = {"cents": round(data["euros"] * 100)}
     if form < 3 and name == "Opened":  # there were no customers yet
@@ -40,7 +41,7 @@ def as_today(name: str, data: dict[str, Any], form: int) -> Event:
 
 
 def apply(account: Account, event: Event) -> Account:
-    """What has happened can't be refused: there are no rules here."""
+    """Returns the account after the event. What has happened can't be refused, so there are no rules here."""
     match event.name:
         case "Opened":
             return replace(account, is_open=True)
@@ -57,7 +58,7 @@ def apply(account: Account, event: Event) -> Account:
 
 
 def open_for(account: Account, customer: str | None = None, owner: str | None = None) -> Event:
-    """For a registered `customer`, or for an `owner` of whom only the name is known."""
+    """Opens the account for a registered `customer`, or for an `owner` of whom only the name is known."""
     if account.is_open:
         raise Refused("the account is open already")
     return Event("Opened", {"customer": customer, "owner": owner})
@@ -76,7 +77,7 @@ def withdraw(account: Account, cents: int) -> Event:
 
 
 def transfer(source: Account, target: Account, cents: int) -> tuple[Event, Event]:
-    """One event for each account. The rules are those of a withdrawal and a deposit."""
+    """Returns one event for each account. The rules are those of a withdrawal and a deposit."""
     return Event("TransferSent", withdraw(source, cents).data), Event("TransferReceived", deposit(target, cents).data)
 
 

@@ -1,9 +1,9 @@
-"""All customers and accounts in tables of SQLite, for questions that no single stream answers: a projection.
+"""A projection of the example bank: all customers and accounts in SQLite, for questions that no one stream answers.
 
-It reads `$all`, where a customer comes before the accounts that were opened for them. So the foreign key holds, live
-and in every rebuild. The checkpoint is one string, stored in the same transaction as the rows: each event counts
-exactly once, whenever this program ends. For other tables, change `TABLES` and `apply`, and add one to `FORM`: the file
-is then rebuilt from all events."""
+It reads `$all`, the events of all streams in one order, where a customer comes before the accounts that were opened for
+them. So the foreign key holds, live and in every rebuild. The checkpoint is one string, stored in the same transaction
+as the rows: each event counts exactly once, whenever this program ends. For other tables, change `TABLES` and `apply`,
+and add one to `FORM`: the file is then rebuilt from all events."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Overview:
             self.sql.executescript(TABLES)
 
     def update(self) -> None:
-        """Afterwards the tables have every event that was acknowledged before the call."""
+        """Catches up, so that the tables have every event that was acknowledged before the call."""
         while True:
             try:
                 if self.catch_up():
@@ -46,7 +46,9 @@ class Overview:
                 self.sql.executescript(TABLES)
 
     def catch_up(self) -> bool:
-        """False: another process has moved the checkpoint meanwhile, so the next batch would count twice."""
+        """Applies the new batches. Returns False if another process has moved the checkpoint meanwhile.
+
+        The next batch would then count twice."""
         (checkpoint,) = self.sql.execute("SELECT position FROM checkpoint").fetchone()
         for batch in self.db.project("$all", checkpoint, follow=False, name="overview"):
             with self.sql:
@@ -69,8 +71,8 @@ class Overview:
             self.sql.execute("UPDATE accounts SET version = ? WHERE stream = ?", (item.version, stream))
 
     def forget(self, stream: str) -> None:
-        """Something of this stream was erased. An account's row is rebuilt from what is left of the events that it had
-        taken in; later ones are still to come."""
+        """Drops what came from a stream's erased events. An account's row is rebuilt from what is left of the events
+        that it had applied; later ones are still to come."""
         self.sql.execute("UPDATE customers SET name = NULL WHERE stream = ?", (stream,))
         for (version,) in self.sql.execute("SELECT version FROM accounts WHERE stream = ?", (stream,)).fetchall():
             self.sql.execute("DELETE FROM accounts WHERE stream = ?", (stream,))
@@ -93,7 +95,7 @@ class Overview:
                 self.sql.execute("UPDATE accounts SET open = 0 WHERE stream = ?", (stream,))
 
     def richest(self, count: int = 10) -> list[tuple[str, str | None, int]]:
-        """(stream, the owner's name, cents) of the open accounts with the most money."""
+        """Returns (stream, the owner's name, cents) of the open accounts with the most money."""
         return self.sql.execute("SELECT accounts.stream, coalesce(name, owner), cents FROM accounts"
                                 " LEFT JOIN customers ON customers.stream = customer WHERE open"
                                 " ORDER BY cents DESC, accounts.stream LIMIT ?", (count,)).fetchall()

@@ -1,5 +1,8 @@
-"""Customers and accounts in SierraDB: each is a stream of events. An account is made of them whenever a command needs
-it."""
+"""Stores the example bank's customers and accounts in SierraDB, each as a stream of events.
+
+A command runs inside `decide`. Its accounts are folded from their events, starting at a snapshot if there is one. The
+new events are stored only if those accounts haven't changed meanwhile; otherwise the command runs again. Each event's
+metadata has its form, the schema version by which `as_today` converts it when it is read."""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ class Customers:
         self.db.append(NewEvent(stream, "Registered", {"name": name}))
 
     def find(self, owner: str) -> str | None:
-        """The stream of this customer, or None for a mere name."""
+        """Returns this customer's stream, or None for a mere name. Refuses a number that no customer has."""
         stream = f"customer-{owner}"
         if list(self.db.read(stream, limit=1)):
             return stream
@@ -54,8 +57,8 @@ class Accounts:
         self.handle_all([stream], cause, lambda account: [command(account)])
 
     def handle_all(self, streams: Sequence[str], cause: str, command: Callable[..., Sequence[Event]]) -> None:
-        """The same for a command that takes several accounts, and returns one event for each. All are stored or none,
-        and only if no account has changed since it was loaded."""
+        """Carries out a command once for its cause. It takes several accounts, and returns one event for each. All are
+        stored or none, and only if no account has changed since it was loaded."""
         if len(set(streams)) < len(streams):
             raise Refused("the accounts must differ")
 

@@ -1,5 +1,9 @@
-"""The rules need no server. The other tests use the one at ACCOUNTS_URL, and accounts that nobody else has.
-Those about erasure need `account-*`, `customer-*` and `folded-*` in its `deletion.streams`."""
+"""Tests the example bank: its rules, that commands take effect once and atomically, and that the overview in SQLite
+counts each event once and forgets what is erased.
+
+The rules need no server. The other tests use the one at ACCOUNTS_URL, and accounts that nobody else has. Those about
+erasure need `account-*`, `customer-*` and `folded-*` in its `deletion.streams`. The second argument of `handle` is the
+command's id, and amounts are in cents."""
 
 from __future__ import annotations
 
@@ -60,7 +64,7 @@ def registered(db: Client, name: str) -> str:
 
 
 def rows(overview: Overview) -> dict[str, tuple[str | None, int]]:
-    """Name and cents by account, once all events are taken in."""
+    """Updates the overview, and returns the owner's name and the cents of each open account."""
     overview.update()
     return {stream: (name, cents) for stream, name, cents in overview.richest(1_000_000)}
 
@@ -75,7 +79,7 @@ def test_a_command_is_carried_out_once(db: Client, stream: str) -> None:
 
 
 def test_rules_hold_beside_others(db: Client, stream: str) -> None:
-    """Ten programs want 3.00 each, and there are 10.00."""
+    """Ten clients want 3.00 each, and there are 10.00."""
     Accounts(db).handle(stream, "form 1", lambda account: open_for(account, registered(db, "Ann")))
     Accounts(db).handle(stream, "payment 0", lambda account: deposit(account, 1000))
 
@@ -109,7 +113,7 @@ def test_a_transfer_is_carried_out_once_or_not_at_all(db: Client, stream: str) -
 
 
 def test_transfers_neither_lose_nor_make_money(db: Client, tmp_path: Path) -> None:
-    """Eight programs move money between four accounts, in all directions, and often want more than there is."""
+    """Eight clients move money between four accounts, in all directions, and often want more than there is."""
     streams = [opened_with(db, 500) for _ in range(4)]
     expected = dict.fromkeys(streams, 500)
 
@@ -174,7 +178,7 @@ def test_overviews_that_overlap_count_each_event_once(db: Client, stream: str, t
 
 
 def test_customers_come_before_their_accounts(db: Client, tmp_path: Path) -> None:
-    """They are in different partitions. SQLite would refuse an account without its customer, live or in a rebuild."""
+    """Customers and accounts are in different partitions. SQLite would refuse an account that came first."""
     def open_one(number: int) -> str:
         stream, customer = f"account-{uuid.uuid4()}", registered(db, f"Ann {number}")
         Accounts(db).handle(stream, "form 1", lambda account: open_for(account, customer))

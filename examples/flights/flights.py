@@ -87,7 +87,7 @@ def number(text):
 
 
 class Clock:
-    """Turns the data's local times into milliseconds since the epoch."""
+    """Turns the data's local times into seconds since the epoch."""
 
     def __init__(self):
         zones = read_table("airports.csv", "faa", "tzone")
@@ -109,8 +109,8 @@ class Clock:
         return self.scheduled(flight) + 60 * int(flight.dep_delay)
 
     def arrived(self, flight):
-        """arr_time is the clock at the destination, without a date: the moment nearest to departure, time in
-        the air and half an hour on the ground."""
+        """arr_time is the local time at the destination, without a date. This picks the date that puts it nearest to
+        the departure plus the time in the air and half an hour on the ground."""
         about = self.departed(flight) + 60 * (int(flight.air_time) + 30)
         key = (flight.dest, about // 3600)
         offset = self.offsets.get(key)
@@ -151,7 +151,7 @@ def partition_hash(stream):
 
 
 def event_id(flight, name, stream_hash):
-    """From the row alone; its bits 61..46 are the partition hash of its stream's key, as the node demands."""
+    """Derives an event's id from its row. Bits 61..46 are its stream's partition hash, as the node demands."""
     text = (f"{flight.carrier}|{flight.flight}|{flight.year}-{flight.month}-{flight.day}"
             f"|{flight.sched_dep_time}|{flight.origin}|{name}")
     value = uuid5_int(EVENT_NAMESPACE, text)
@@ -159,7 +159,7 @@ def event_id(flight, name, stream_hash):
 
 
 def life_of(flight, clock):
-    """The flight's events: (name, milliseconds, payload)."""
+    """Yields the flight's events as (type, seconds since the epoch, payload)."""
     scheduled = clock.scheduled(flight)
     base = {"carrier": flight.carrier, "flight": int(flight.flight)}
     yield "Scheduled", scheduled, {
@@ -187,7 +187,7 @@ def number_or_text(text):
 
 
 def events_of(flight, clock, stream_hash):
-    """(name, id, milliseconds, payload bytes) of each event."""
+    """Yields (type, id, milliseconds, payload bytes) for each of the flight's events."""
     for name, when, fields in life_of(flight, clock):
         yield (name, event_id(flight, name, stream_hash), when * 1000,
                json.dumps(fields, separators=(",", ":")).encode())
@@ -247,7 +247,7 @@ class Client:
 
 
 def connect(host, port):
-    """Also waits for a node that is starting again."""
+    """Connects, and retries for a while, since the node may be restarting."""
     deadline = time.monotonic() + RECONNECT_SECONDS
     while True:
         try:
@@ -315,8 +315,8 @@ class Writer:
         self.progress.value += done
 
     def again(self):
-        """The connection is lost. What was not answered may or may not be stored: sent again with the same ids it
-        is stored once."""
+        """Reconnects, and sends the unanswered commands again. They may be stored already, but their ids keep them from
+        being stored twice."""
         self.client.close()
         self.client = connect(self.options.host, self.options.port)
         self.client.send(b"".join(entry[0] for entry in self.waiting))
@@ -338,7 +338,7 @@ class Follower:
         self.subscribe()
 
     def subscribe(self):
-        """From 0, or after a lost connection from where it was."""
+        """Subscribes to all partitions from 0, or after a lost connection from each one's next sequence."""
         self.client = connect(self.options.host, self.options.port)
         start = ["0"]
         if self.next:
@@ -347,7 +347,7 @@ class Follower:
         self.subscription, self.cursor, self.unacknowledged = None, -1, 0
 
     def run(self, total):
-        """Until `total` (shared) is known and that many events of ours have come."""
+        """Reads until the shared `total` is set, and that many flight events have come or the node is silent."""
         while total.value == 0 or self.seen < total.value:
             try:
                 self.take(self.client.read())
@@ -405,7 +405,7 @@ class Follower:
 # --- reading back -----------------------------------------------------------------------------------
 
 class Reader:
-    """Asks again over a new connection where one is lost: a read can be repeated."""
+    """Sends reads. After a lost connection it repeats the read once, on a new one."""
 
     def __init__(self, options):
         self.options = options
@@ -435,7 +435,7 @@ class Checker(Reader):
         self.counts = collections.Counter()
 
     def scan(self, *what):
-        """All events of a stream or partition, in pieces."""
+        """Yields all events of a stream or partition, page by page."""
         start = "-"
         key = b"stream_version" if what[0] == "ESCAN" else b"partition_sequence"
         while True:
@@ -547,7 +547,7 @@ class Progress:
 
 
 def wait_all(tasks, show):
-    """Until all tasks are done, or one has failed."""
+    """Shows the progress until all tasks are done. Raises Failed if one fails."""
     while not all([task.poll() for task in tasks]):
         if any(task.error for task in tasks):
             break
@@ -625,7 +625,7 @@ def check(options, flights, hashes, partitions, total_events):
 
 
 def direct_projection(flights):
-    """What the rows say, without any event."""
+    """Computes [flights, arrivals, sum of delays] for each carrier straight from the rows, without any event."""
     result = collections.defaultdict(lambda: [0, 0, 0])
     for flight in flights:
         row = result[flight.carrier]
@@ -642,7 +642,7 @@ def mean(delay, arrivals):
 
 
 def print_projection(flights, projection):
-    """Returns the number of carriers that differ."""
+    """Prints the projection beside the rows' own results, and returns the number of carriers that differ."""
     names = read_table("airlines.csv", "carrier", "name")
     direct = direct_projection(flights)
     bad = 0
@@ -658,7 +658,7 @@ def print_projection(flights, projection):
 
 
 def print_checks(rows):
-    """rows: (what, expected, found). Prints the closing line; returns the exit code."""
+    """Prints rows of (what, expected, found) and a summary. Returns the exit code."""
     print(f"\n{'check':44} {'expected':>12} {'found':>12}")
     failed = 0
     for what, expected, found in rows:

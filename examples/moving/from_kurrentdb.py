@@ -38,7 +38,7 @@ class Stream:
         self.max_age_s = numbers.get("$maxAge", 0)
 
     def shows(self, event: RecordedEvent, now: float) -> bool:
-        """An event that was written after the first pass is left to the next run."""
+        """Tells whether readers see the event. One that was written after the first pass is left to the next run."""
         first = max(self.truncate_before, self.last + 1 - self.max_count if self.max_count else 0)
         age_s = now - event.recorded_at.timestamp() if event.recorded_at else 0
         is_expired = 0 < self.max_age_s < age_s
@@ -54,7 +54,9 @@ def json_object(data: bytes) -> dict[str, object] | None:
 
 
 def survey(source: KurrentDBClient) -> dict[str, Stream]:
-    """The metadata of the stream `name` is in `$$name`. The client's default filter would hide events by their type."""
+    """The first pass: collects each stream's last number, tombstone and metadata.
+
+    The metadata of the stream `name` is in `$$name`. The client's default filter would hide events by their type."""
     streams: dict[str, Stream] = defaultdict(Stream)
     for event in source.read_all(filter_exclude=[r"\$[^$].*"], filter_by_stream_name=True):
         if event.stream_name.startswith("$$"):
@@ -67,7 +69,7 @@ def survey(source: KurrentDBClient) -> dict[str, Stream]:
 
 
 def content(key: str, value: bytes) -> dict[str, str]:
-    """The bytes as they are: what is no text is hexadecimal."""
+    """Returns a line's field for these bytes: `key` if they are UTF-8, or else `key_hex`."""
     try:
         return {key: value.decode()}
     except UnicodeDecodeError:
@@ -75,7 +77,7 @@ def content(key: str, value: bytes) -> dict[str, str]:
 
 
 def with_id(metadata: bytes, event_id: str) -> bytes:
-    """Others' metadata may name this event as their cause: so its old id becomes a member of its own."""
+    """Adds the event's old id to its JSON metadata, since other events' metadata may name that id as their cause."""
     members = json_object(metadata.strip() or b"{}")
     member = b'"event_id":"' + event_id.encode() + b'"'
     if members is None or "event_id" in members:

@@ -27,7 +27,7 @@ PARTITION_KEY = re.compile(rb"^\{[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\}(?=.
 
 
 def connect(url: str) -> redis.Redis | redis.RedisCluster:
-    """A node of a cluster knows only the keys of its own shard."""
+    """Connects, as a cluster's client if the node is in one: a single node knows only the keys of its own shard."""
     node = redis.Redis.from_url(url, protocol=2)
     try:
         is_cluster = bool(node.info("cluster").get("cluster_enabled"))
@@ -46,7 +46,7 @@ def note_other_databases(source: redis.Redis) -> None:
 
 
 def text(value: bytes) -> str | dict[str, str]:
-    """As a line has it: what is no text is hexadecimal."""
+    """Returns a value for an output line: a string if it is UTF-8, or else its hexadecimal form."""
     try:
         return value.decode()
     except UnicodeDecodeError:
@@ -54,7 +54,7 @@ def text(value: bytes) -> str | dict[str, str]:
 
 
 def new_names(keys: list[bytes], prefix: bytes) -> dict[bytes, str]:
-    """Exits before the first line is printed if a key can't be a stream of its own in SierraDB."""
+    """Returns each key's name in SierraDB. Exits, before any line is printed, if a key can't be a stream of its own."""
     names = {key: prefix + key if key[:1] in (b"$", b"") or PARTITION_KEY.match(key) else key for key in keys}
     streams = {key: PARTITION_KEY.sub(b"", name) for key, name in names.items()}
     uses = Counter(streams.values())
@@ -75,7 +75,7 @@ def numbers(entry: bytes) -> tuple[int, ...]:
 
 
 def done_up_to(node: redis.Redis, key: bytes) -> dict[bytes, tuple[int, ...]]:
-    """For each group, the id up to which it has acknowledged all entries."""
+    """Returns, for each group, the id up to which it has acknowledged all entries."""
     done = {}
     groups: Any = node.xinfo_groups(key)
     for group in groups:
@@ -89,6 +89,7 @@ def done_up_to(node: redis.Redis, key: bytes) -> dict[bytes, tuple[int, ...]]:
 
 
 def lines(node: redis.Redis, key: bytes, name: str) -> Iterator[dict[str, object]]:
+    """Yields a stream's lines. Then prints the commands that recreate its groups after what they have acknowledged."""
     node.set_response_callback("XRANGE", lambda reply, **_: reply)  # a dict would lose names that come twice
     # If nothing was ever deleted, each entry can say which version it must become.
     info: Any = node.xinfo_stream(key)

@@ -24,7 +24,8 @@ SOCKET_TIMEOUT_S = 10.0
 
 
 class Datastore:
-    """All streams of an application share a hash tag, so a save is one atomic append."""
+    """The client and the stream names of one application. All its streams share a hash tag, so a save is one atomic
+    append."""
 
     def __init__(self, urls: Sequence[str], timeout_s: float, name: str) -> None:
         try:
@@ -77,7 +78,7 @@ class Datastore:
 
 
 def escape(name: str) -> str:
-    """Braces would change the partition key, and wildcards or spaces the meaning of a pattern."""
+    """Percent-encodes a name. Braces would change the partition key, and wildcards or spaces a pattern's meaning."""
     return quote(name, safe=":/@")
 
 

@@ -1,4 +1,7 @@
-"""Tells projections of erasures, as notifications from the server's deletion log."""
+"""Tells projections of erasures, as notifications from the server's deletion log.
+
+That log is the stream `$deletions`. A record of type `Deleted` means that all of a stream's events were erased, and
+`Erased` that some were. The record's type travels in the notification's state, from which the mapper reads it."""
 
 import json
 from collections.abc import Sequence
@@ -17,8 +20,7 @@ ERASED_TOPIC = "eventsourcing_sierradb:Erased"
 class Erased:
     """Events of this aggregate were erased: all so far, or only some. A projection gets it only if its topics say so.
 
-    An id that has the form of a UUID is one, even if the aggregate had it as a string.
-    """
+    An id that has the form of a UUID is given as a UUID, even if the aggregate had it as a string."""
 
     originator_id: UUID | str
     is_whole: bool

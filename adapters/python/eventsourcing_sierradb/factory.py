@@ -1,4 +1,7 @@
-"""Builds recorders from an application's environment variables."""
+"""Builds recorders from an application's environment variables. The eventsourcing library calls this factory.
+
+A recorder is that library's interface to a database. All recorders of one factory share its Datastore, which has the
+client and the application's name."""
 
 import math
 from typing import Any, TypeVar
@@ -57,7 +60,7 @@ class SierraDBFactory(InfrastructureFactory[SierraDBTrackingRecorder]):
         self.datastore.client.close()
 
     def _construct(self, base: type[TRecorder], topic_key: str, chosen: type[TRecorder] | None = None) -> TRecorder:
-        """An instance of the chosen class, else of the one that the environment names, else of `base`."""
+        """Instantiates the chosen class, or else the one that the environment names, or else `base`."""
         topic = self.env.get(topic_key)
         recorder_class: type[TRecorder] = chosen or (resolve_topic(topic) if topic else base)
         if not issubclass(recorder_class, base):

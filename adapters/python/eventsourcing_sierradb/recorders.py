@@ -1,4 +1,12 @@
-"""The library's recorders for aggregates, snapshots, notifications and tracking."""
+"""The library's recorders for aggregates, snapshots, notifications and tracking.
+
+A recorder is the eventsourcing library's interface to a database. Each aggregate has a stream for its events and one
+for its snapshots. A notification is an event in the application's total order. All streams of an application are in one
+partition, so that order is the partition's sequence, which EPSCAN reads. Tracking records which notifications of
+another application have been processed.
+
+`streams.append` is atomic, and raises IntegrityError unless the numbers of each stream's events ascend. A number is an
+aggregate's version or a notification's id, so that one check refuses both concurrent saves and repeated processing."""
 
 from collections import deque
 from collections.abc import Sequence
@@ -35,7 +43,7 @@ class SierraDBRecorder:
 
 
 class SierraDBAggregateRecorder(SierraDBRecorder, AggregateRecorder):
-    """One stream for each aggregate."""
+    """Stores each aggregate in its own stream."""
 
     kind = "aggregate"
 
@@ -59,7 +67,7 @@ class SierraDBAggregateRecorder(SierraDBRecorder, AggregateRecorder):
         ]
 
     def erase(self, originator_id: UUID | str) -> None:
-        """Erases an aggregate's events and snapshots. A snapshot alone would still be loaded, so these go first."""
+        """Erases an aggregate's events and snapshots. The snapshots go first, as one alone would still be loaded."""
         snapshots, events = (self.datastore.stream(kind, originator_id) for kind in ("snapshot", "aggregate"))
         for stream in snapshots, events, snapshots:  # a save may have taken another meanwhile
             self.datastore.execute(["DEL", stream])
@@ -89,7 +97,7 @@ class SierraDBSnapshotRecorder(SierraDBAggregateRecorder):
                 pass
 
     def _try_insert(self, snapshot: NewEvent) -> bool:
-        """False if an older snapshot got in between."""
+        """Returns False if the append must be repeated, because an older snapshot was stored meanwhile."""
         try:
             streams.append(self.datastore, [snapshot])
         except IntegrityError:
@@ -165,7 +173,7 @@ class SierraDBApplicationRecorder(SierraDBAggregateRecorder, ApplicationRecorder
 
 
 class SierraDBSubscription(Subscription[SierraDBApplicationRecorder]):
-    """Blocking reads in the caller's thread. The server keeps no state for them, so they resume on any node."""
+    """Polls by blocking reads in the caller's thread. They leave no state on the server, so any node can serve them."""
 
     def __init__(self, recorder: SierraDBApplicationRecorder, gt: int | None, topics: Sequence[str]) -> None:
         super().__init__(recorder, gt, topics)
@@ -183,7 +191,7 @@ class SierraDBSubscription(Subscription[SierraDBApplicationRecorder]):
 
 
 class SierraDBTrackingRecorder(SierraDBRecorder, TrackingRecorder):
-    """One stream for each upstream application, with an event for each processed notification."""
+    """Keeps one stream for each upstream application, with an event for each processed notification."""
 
     def insert_tracking(self, tracking: Tracking) -> None:
         streams.append(self.datastore, [self._tracking_event(tracking)])

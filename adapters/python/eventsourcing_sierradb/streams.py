@@ -1,8 +1,11 @@
-"""Streams whose events carry ascending numbers: an aggregate's versions, or the ids of processed notifications.
+"""Appends to and reads the recorders' streams, whose events carry ascending numbers.
 
-These numbers start anywhere and can have gaps, so they are stored in the metadata. A `version` in this module is
-always SierraDB's own, which counts a stream's events from 0.
-"""
+A number is an aggregate's version, or the id of a processed notification. Numbers start anywhere and can have gaps, so
+they are stored in the metadata. A `version` in this module is always SierraDB's own, which counts a stream's events
+from 0.
+
+An append reads the end of each stream, checks that the new numbers are higher, and stores the events with those ends as
+expected versions. A concurrent append therefore makes it fail. A read finds a number by binary search."""
 
 import json
 import re
@@ -79,7 +82,8 @@ def append(datastore: Datastore, events: Sequence[NewEvent]) -> range:
         try:
             return send(datastore, events, dict(ends), firsts)
         except IntegrityError as error:
-            # Versions go on after DEL, and no read tells from where. The refusal of a stream's second event does.
+            # A stream that DEL has emptied continues its old versions, and these reads don't show from where. The
+            # expected version of its second new event is then wrong, and the refusal names the right one.
             refusal = WRONG_VERSION.search(str(error))
             if refusal is None or refusal[2] not in ends or ends[refusal[2]].version is not None:
                 raise
@@ -93,7 +97,8 @@ def send(datastore: Datastore, events: Sequence[NewEvent], ends: dict[str, End],
 
     `firsts` has the version that the first event of an empty stream gets, if that isn't 0.
     """
-    # Random: a key made of stream and number would make the server drop a new aggregate with a deleted one's id.
+    # The idempotency key is random. One made of stream and number would make the server drop a new aggregate with a
+    # deleted one's id.
     token = uuid4().hex
     command: list[str | bytes | int] = ["EMAPPEND", datastore.partition_key]
     for index, event in enumerate(events):

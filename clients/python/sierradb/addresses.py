@@ -10,7 +10,7 @@ import threading
 import time
 from concurrent.futures import Future
 
-# A lookup's result serves the retry of a call that has stopped waiting for it.
+# A lookup's result is kept for this long, so that it serves the retry of a call that has stopped waiting for it.
 RESULT_S = 1.0
 
 
@@ -23,7 +23,7 @@ class Addresses:
         self._failed_at: dict[str, float] = {}
 
     def look_up(self, host: str) -> Future[list[str]]:
-        """Concurrent callers share one lookup."""
+        """Returns a future of the host's addresses. Concurrent callers share one lookup, but not across a fork."""
         if self._pid == os.getpid() and (not self._lookup.done() or time.monotonic() < self._expires_at):
             return self._lookup
         self._lookup, self._pid = Future(), os.getpid()
@@ -40,7 +40,7 @@ class Addresses:
         return sorted(found, key=lambda address: self._failed_at.get(address, 0.0))
 
     def on_failure(self, address: str) -> None:
-        """The next connection tries the other addresses first."""
+        """Records a failure, so that the next connection tries the other addresses first."""
         self._failed_at[address] = time.monotonic()
 
     def _run(self, host: str, lookup: Future[list[str]]) -> None:

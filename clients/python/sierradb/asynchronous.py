@@ -1,4 +1,9 @@
-"""The client for asyncio. Each method is that of the blocking client, which describes it."""
+"""The client for asyncio: AsyncClient and AsyncView, which have the methods of the blocking Client and View.
+
+This file has no protocol logic. Each method starts an operation, a generator that does no I/O but yields effects: send
+commands, call the application's function, sleep, or wait for a future. `run` carries out each effect, and passes its
+result or exception back in. A cancellation isn't passed in, but closes the generator. A worker of a consumer group runs
+as one task for each concurrent handler, and one that renews its leases."""
 
 import asyncio
 import contextlib
@@ -26,28 +31,28 @@ from .working import GIVE_BACK_S, Worker, WorkOptions
 
 
 class AsyncView:
-    """See View."""
+    """What a decision reads through. Its events are appended only if nothing that it has read has changed."""
 
     def __init__(self, client: "AsyncClient", decision: Decision) -> None:
         self._client, self._decision = client, decision
 
     def is_stopping(self) -> bool:
-        """See View.is_stopping."""
+        """Tells a handler that its worker has begun to stop."""
         return not self._decision.goes_on()
 
     async def read(self, source: str | Query, after: int | None = None) -> list[Event]:
-        """See View.read."""
+        """Returns all events of a stream or a query, or those after a version or position."""
         return await self._client.run(self._decision.read(source, after))
 
     async def fold(
         self, source: str | Query, initial: T, evolve: Callable[[T, Event], T], snapshots: Snapshots | None = None
     ) -> T:
-        """See View.fold."""
+        """Returns the state that `evolve` makes of a copy of `initial` and all events."""
         return await self._client.run(folding.fold(self._decision, source, initial, evolve, snapshots))
 
 
 class AsyncClient:
-    """Tasks may share it, also those of several event loops. If one is cancelled in an append, that may be stored."""
+    """A client that tasks may share, even across event loops. An append whose task is cancelled may still be stored."""
 
     def __init__(
         self,
@@ -71,7 +76,7 @@ class AsyncClient:
         limit: int | None = None,
         linearizable: bool = True,
     ) -> AsyncIterator[Event]:
-        """See Client.read."""
+        """Yields the events of a stream, a query or a source such as `$all`, page by page. See Client.read."""
         cursor = Cursor(source, after, backwards=backwards, limit=limit, linearizable=linearizable)
         while cursor.has_more:
             for event in await self.run(cursor.page(self._session)):
@@ -84,7 +89,7 @@ class AsyncClient:
         unless: Query | None = None,
         key: str | UUID | None = None,
     ) -> Versions:
-        """See Client.append."""
+        """Stores the events atomically, and returns their versions. See Client.append."""
         return await self.run(committing.append(self._session, events, expected or {}, unless, key))
 
     async def decide(
@@ -94,15 +99,15 @@ class AsyncClient:
         *,
         scope: str | None = None,
     ) -> Outcome:
-        """See Client.decide."""
+        """Appends what the function returns, and calls it again after a conflict. See Client.decide."""
         return await self.run(deciding.decide(self._session, function, command_id, scope))
 
     async def events_of(self, outcome: Outcome, scope: str) -> list[Event]:
-        """See Client.events_of."""
+        """Reads the events that a command has stored. See Client.events_of."""
         return await self.run(recalling.events_of(self._session, outcome.position, scope))
 
     async def follow(self, stream: str, after: int | None = None, *, stop: Stop | None = None) -> AsyncIterator[Event]:
-        """See Client.follow."""
+        """Yields a stream's events after a version, and then each new one, until the client is closed."""
         subscription = Subscription(self._session, stream, after, stop)
         try:
             while events := await self.run(subscription.next_page()):
@@ -122,7 +127,7 @@ class AsyncClient:
         whole_transactions: bool = False,
         stop: Stop | None = None,
     ) -> AsyncIterator[Batch]:
-        """See Client.project."""
+        """Yields batches of the events of a source such as `$all` after a checkpoint. See Client.project."""
         projection = Projection(
             self._session, key, after, ProjectOptions(follow, erasures, name, whole_transactions, stop)
         )
@@ -144,14 +149,14 @@ class AsyncClient:
         correlate: bool = False,
         stop: Stop | None = None,
     ) -> None:
-        """See Client.work."""
+        """Calls the handler for a consumer group's events, and commits what it returns. See Client.work."""
         options = WorkOptions(follow, batch, concurrency, handler_timeout, correlate, stop)
         await self._work(Worker(self._session, group, handler, options))
 
     def start_worker(
         self, group: Group, handler: Callable[[AsyncView, Event], Awaitable[Decided] | Decided], **options: Any
     ) -> asyncio.Task[None]:
-        """As `work`, but in a task of the running event loop."""
+        """Runs `work` in a new task of the running event loop."""
         loop = asyncio.get_running_loop()
         worker = Worker(self._session, group, handler, WorkOptions(**options))
         self._workers.add(task := loop.create_task(self._work(worker)))
@@ -160,40 +165,42 @@ class AsyncClient:
         return task
 
     async def cancel(self, stream: str) -> bool:
-        """See Client.cancel."""
+        """Cancels the stream's scheduled event, and returns False if there is none."""
         return await self.run(committing.cancel(self._session, stream))
 
     async def erase(self, stream: str, versions: Iterable[int] | None = None) -> Erased:
-        """See Client.erase."""
+        """Erases the whole stream, or the content of these events, and its snapshots."""
         return await self.run(erasing.erase(self._session, stream, versions))
 
     async def erase_tag(self, tag: str) -> list[str]:
-        """See Client.erase_tag."""
+        """Erases all events with this tag, and returns their streams."""
         return await self.run(erasing.erase_tag(self._session, tag))
 
     async def wait_until_gone(
         self, *streams: Erased | str, timeout: float | None = None, stop: Stop | None = None
     ) -> bool:
-        """See Client.wait_until_gone."""
+        """Waits until what was erased in these streams is on no disk and in no archive. That may take days."""
         return await self.run(erasing.wait_until_gone(self._session, streams, timeout, stop))
 
     async def execute(self, *commands: Command, stream: str | None = None, writes: bool = True) -> list[Any]:
-        """See Client.execute."""
+        """Sends any commands as one pipeline, and returns their RESP2 replies. They must be safe to send again."""
         return await self.run(self._session.execute(commands, stream, writes=writes))
 
     async def ping(self) -> None:
-        """See Client.ping."""
+        """Tries the listed nodes once each, and raises an error if none replies."""
         await self.run(self._session.ping())
 
     async def shutdown(self, timeout: float = 10) -> bool:
-        """See Client.shutdown. A handler that hasn't finished by then is cancelled."""
+        """Stops all workers and projections, waits for them, and closes the client. See Client.shutdown.
+
+        A handler that hasn't finished within `timeout` seconds is cancelled."""
         try:
             return await self.run(self._session.loops.shut_down(timeout))
         finally:
             await self._connections.close()
 
     async def close(self) -> None:
-        """See Client.close."""
+        """Tells workers and projections to end, without waiting for them, and closes the idle connections."""
         self._session.loops.close()
         await self._connections.close()
 
@@ -204,7 +211,7 @@ class AsyncClient:
         await self.close()
 
     async def run(self, operation: Operation[T]) -> T:
-        """For this package's own use: see effects.py."""
+        """Drives an operation to its end, and returns its result. Only this package may call it."""
         resume: Callable[[Any], Any] = operation.send
         value = None
         try:
@@ -243,7 +250,7 @@ class AsyncClient:
             raise
 
     async def _work(self, worker: Worker) -> None:
-        """The caller's task ends the worker, so that it can give the events back when it is cancelled."""
+        """Runs a worker's tasks. The calling task ends the worker, so that its cancellation releases the events."""
         operations = [worker.keep(), *(worker.serve() for _ in range(worker.options.concurrency))]
         tasks = [asyncio.create_task(self.run(operation)) for operation in operations]
         try:
@@ -266,7 +273,7 @@ class AsyncClient:
 
 
 async def wait_for(future: Future[Any], seconds: float) -> None:
-    """Waits until the future is done, but at most so long. Unlike `wrap_future`, it never cancels the future."""
+    """Waits until the future is done, or for `seconds`. Unlike `wrap_future`, it never cancels the future."""
     loop, is_done = asyncio.get_running_loop(), asyncio.Event()
 
     def wake(_: object) -> None:

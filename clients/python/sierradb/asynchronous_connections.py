@@ -1,4 +1,12 @@
-"""As blocking_connections.py, for asyncio, and with lanes. A connection belongs to the event loop that opened it."""
+"""Sends the asyncio client's requests on redis-py's connections, and keeps the idle ones for reuse.
+
+A Send is one try of a pipeline on one node. It either has a connection to itself, or goes on a lane: a pipelined
+connection that many calls share. The caller limits the number of connections, and a lane keeps a Seat, its slot within
+that limit, until it ends. A connection belongs to the event loop that opened it, so there is a pool for each loop and
+node.
+
+An unshared connection is closed if its exchange fails or is cancelled, so no unread reply reaches the next call. A
+failure to connect raises NotSentError, which tells the session that the commands have had no effect."""
 
 import asyncio
 import contextlib
@@ -28,7 +36,9 @@ class Pool:
         self.calls = 0  # those that are under way
 
     def open_lane(self, key: Hashable, seat: Seat) -> Lane | None:
-        """Calls that come one at a time need no lane. Half of the node's connections remain for other requests."""
+        """Returns a new lane, or None if the key has one or no call is under way.
+
+        Lanes take at most half of the node's connections, so that the rest remain for other requests."""
         places = self.node.options["max_connections"] or math.inf
         if key in self.lanes or not self.calls or 2 * (len(self.lanes) + 1) > places:
             return None
@@ -46,7 +56,9 @@ class Pool:
                 lane.end()
 
     def on_silence(self, connection: Any) -> None:
-        """A firewall may have forgotten the idle connections too, and each would cost a timeout."""
+        """Closes the idle connections after a timeout.
+
+        A firewall may have dropped them too, and each would cost another timeout."""
         self.node.addresses.on_failure(connection.address)
         self.close_unused()
 
@@ -62,7 +74,7 @@ class Pool:
 
 
 class Connections:
-    """Those of a loop that has ended can't be closed any more, and are left to the garbage collector."""
+    """All pools of a client. An ended loop's connections can't be closed, and are left to the garbage collector."""
 
     def __init__(self, idle_s: float | None) -> None:
         self._pools: dict[asyncio.AbstractEventLoop, dict[Node, Pool]] = {}
@@ -71,25 +83,25 @@ class Connections:
         self._is_closed = False
 
     def is_in_use(self, node: Node) -> bool:
-        """See Lanes."""
+        """Tells whether the node has a lane or a call under way."""
         pool = self._pool_of(node)
         return bool(pool.calls or pool.lanes)
 
     def count(self, node: Node) -> int:
-        """See Lanes."""
+        """Counts the node's lanes."""
         return len(self._pool_of(node).lanes)
 
     def find(self, node: Node, key: Hashable) -> Lane | None:
-        """See Lanes."""
+        """Returns the key's lane if it can take another call, and otherwise None."""
         lane, _ = self._pool_of(node).lanes.get(key, (None, None))
         return lane if lane and lane.admits() else None
 
     def open(self, node: Node, key: Hashable, seat: Seat) -> Lane | None:
-        """See Lanes."""
+        """Returns a new lane for the key, or None if there should be none."""
         return self._pool_of(node).open_lane(key, seat)
 
     async def send(self, send: Send) -> list[Any]:
-        """See Send."""
+        """Carries out one try, and returns its replies. Error replies are among them as values."""
         pool = self._pool_of(send.node)
         pool.calls += 1
         try:
@@ -102,7 +114,7 @@ class Connections:
                 self._set_timer()
 
     async def close(self) -> None:
-        """From now on, no connection stays open after its reply."""
+        """Closes this loop's idle connections. From now on, no connection stays open after its reply."""
         self._is_closed = True
         for pool in list(self._of_loop().values()):
             while pool.idle:
@@ -141,7 +153,7 @@ class Connections:
 
 
 def time_left(send: Send) -> asyncio.Timeout:
-    """Returns the limit of one try."""
+    """Returns the time limit of one try."""
     return asyncio.timeout(send.until - time.monotonic() if send.until < math.inf else None)
 
 
@@ -185,7 +197,7 @@ def drop(connection: Any) -> None:
 
 
 async def reuse(idle: list[Any]) -> Any:
-    """An idle connection that the server hasn't closed, or None."""
+    """Returns an idle connection that the server hasn't closed, or None."""
     while idle:
         connection = idle.pop()
         can_read = getattr(connection, "can_read", None) or connection.can_read_destructive  # of older redis-py
@@ -197,7 +209,7 @@ async def reuse(idle: list[Any]) -> Any:
 
 
 def unconnected(node: Node, **more: Any) -> Any:
-    """The node's options name the blocking class of a TLS connection."""
+    """Makes a connection object. For TLS, the node's options name redis-py's blocking class, which is replaced."""
     tls: dict[str, Any] = {"connection_class": redis.asyncio.SSLConnection}
     options = node.options | tls if "connection_class" in node.options else node.options
     factory = redis.asyncio.ConnectionPool(**options, **more)
@@ -205,7 +217,7 @@ def unconnected(node: Node, **more: Any) -> Any:
 
 
 async def connect(node: Node) -> Any:
-    """As in blocking_connections.py."""
+    """Tries the host's addresses in turn. An error after one is reached, such as a failed login, ends the search."""
     try:
         async with asyncio.timeout(lookup_s_of(node)):
             found = await asyncio.wrap_future(node.addresses.look_up(node.options["host"]))
@@ -223,7 +235,7 @@ async def connect(node: Node) -> Any:
 
 
 async def connect_to(node: Node, address: str, reached: list[bool]) -> Any:
-    """`reached` gets an item once the connection stands."""
+    """Connects to one address and selects linearizable reads. `reached` gets an item once the socket is connected."""
 
     async def greet(connection: Any) -> None:
         reached.append(True)
@@ -249,7 +261,7 @@ async def connect_to(node: Node, address: str, reached: list[bool]) -> Any:
 
 
 async def exchange(connection: Any, commands: Sequence[Command]) -> list[Any]:
-    """As in blocking_connections.py."""
+    """Sends a pipeline and reads all replies. After an error it sends UNWATCH, or the server would keep the watches."""
     await connection.send_packed_command(connection.pack_commands(commands))
     replies, has_failed = [], False
     for _ in commands:

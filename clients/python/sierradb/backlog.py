@@ -1,8 +1,10 @@
-"""The events that a worker holds, and which of them may begin. It does no I/O, and its owner locks it.
+"""Tracks the events that a consumer group's worker holds, and chooses which of them may begin.
+
+Events with the same ordering key, such as their stream, run one at a time in order of delivery. Once one fails, the
+later ones of its key must not run. The backlog does no I/O, and the worker locks it.
 
 The server delivers an event only if the earlier ones of its ordering key are acknowledged, or in the same reply. So the
-backlog has to keep the order only among the events that it holds.
-"""
+backlog has to keep the order only among the events that it holds."""
 
 import math
 from collections.abc import Hashable, Iterable
@@ -45,16 +47,16 @@ class Backlog:
         return held
 
     def is_running(self, held: Held) -> bool:
-        """Is False once the event has been removed, as after its handler's time limit."""
+        """Returns False once the event has been removed, as after its handler's time limit."""
         return self.running.get(held.key) is held
 
     def remove(self, held: Held, *, is_acknowledged: bool) -> list[Held]:
-        """Unless it is acknowledged, the later events of its key must not run: they are removed too, and returned."""
+        """Removes a running event. Unless it is acknowledged, also removes and returns the later events of its key."""
         del self.running[held.key]
         return [] if is_acknowledged else self.take_waiting(one for one in self.waiting if one.key == held.key)
 
     def take_waiting(self, chosen: Iterable[Held]) -> list[Held]:
-        """Removes these events, as far as they are waiting, and returns those."""
+        """Removes those of the chosen events that are waiting, and returns them."""
         unwanted = set(chosen)
         taken = [one for one in self.waiting if one in unwanted]
         self.waiting = [one for one in self.waiting if one not in unwanted]

@@ -1,4 +1,11 @@
-"""The client for threads. It carries out the effects of operations with redis-py's connections."""
+"""The blocking client: the library's public interface for threads.
+
+This file has no protocol logic. Each method starts an operation, a generator that does no I/O but yields effects: send
+commands, call the application's function, sleep, or wait for a future. `run` carries out each effect, and passes its
+result or exception back in.
+
+A version counts a stream's events from 0, and a position is an event's place in the global order. A decision is a
+function of the application that reads through a View and returns new events."""
 
 import threading
 import time
@@ -35,16 +42,15 @@ class View:
         return not self._decision.goes_on()
 
     def read(self, source: str | Query, after: int | None = None) -> list[Event]:
-        """All events of a stream or a query, or those after a snapshot's version or position.
+        """Returns all events of a stream or a query, or those after a snapshot's version or position.
 
-        Raises LookupError if the stream doesn't have that version any more.
-        """
+        Raises LookupError if the stream doesn't have that version any more."""
         return self._client.run(self._decision.read(source, after))
 
     def fold(
         self, source: str | Query, initial: T, evolve: Callable[[T, Event], T], snapshots: Snapshots | None = None
     ) -> T:
-        """The state after all events, from a copy of `initial`. Raises LookupError if the stream is trimmed."""
+        """Applies `evolve` to a copy of `initial` and each event. Raises LookupError if the stream is trimmed."""
         return self._client.run(folding.fold(self._decision, source, initial, evolve, snapshots))
 
 
@@ -77,11 +83,10 @@ class Client:
         limit: int | None = None,
         linearizable: bool = True,
     ) -> Iterator[Event]:
-        """The events of a stream, `$all`, `$ce-NAME`, `$et-TYPE`, `$tag-TAG` or a query, page by page.
+        """Yields the events of a stream, `$all`, `$ce-NAME`, `$et-TYPE`, `$tag-TAG` or a query, page by page.
 
         `after` is a version for a stream, and otherwise a position. It is exclusive in either direction. Unless it is
-        `linearizable`, a read may lack the newest events, but needs no quorum.
-        """
+        `linearizable`, a read may lack the newest events, but needs no quorum."""
         cursor = Cursor(source, after, backwards=backwards, limit=limit, linearizable=linearizable)
         while cursor.has_more:
             yield from self.run(cursor.page(self._session))
@@ -138,11 +143,11 @@ class Client:
         whole_transactions: bool = False,
         stop: Stop | None = None,
     ) -> Iterator[Batch]:
-        """The events of `$all` or a key like it after a checkpoint. Without `follow`, it ends once it has caught up.
+        """Yields batches of the events of `$all`, or of a key like it, after a checkpoint.
 
-        Raises RestoredError if the store no longer has all that lies before the checkpoint. Operators see the lag of a
-        projection that has a `name`. With "now" as its checkpoint, it begins after the newest event.
-        """
+        Without `follow`, it ends once it has caught up. Raises RestoredError if the store no longer has all that lies
+        before the checkpoint. Operators see the lag of a projection that has a `name`. With "now" as its checkpoint, it
+        begins after the newest event."""
         projection = Projection(
             self._session, key, after, ProjectOptions(follow, erasures, name, whole_transactions, stop)
         )
@@ -187,13 +192,13 @@ class Client:
     def start_worker(
         self, group: Group, handler: Callable[[View, Event], Decided], **options: Any
     ) -> futures.Future[None]:
-        """As `work`, but in daemon threads. The future is done when the worker has ended, and has its error."""
+        """Runs `work` in daemon threads. The future is done when the worker has ended, and has its error."""
         worker = Worker(self._session, group, handler, WorkOptions(**options))
         self._start(worker, worker.options.concurrency)
         return worker.done
 
     def cancel(self, stream: str) -> bool:
-        """Cancels the stream's schedule. False if there is none, as when its event has already come."""
+        """Cancels the stream's schedule. Returns False if there is none, as when it has already fired."""
         return self.run(committing.cancel(self._session, stream))
 
     def erase(self, stream: str, versions: Iterable[int] | None = None) -> Erased:
@@ -239,7 +244,7 @@ class Client:
         self.close()
 
     def run(self, operation: Operation[T]) -> T:
-        """For this package's own use: see effects.py."""
+        """Drives an operation to its end, and returns its result. Only this package may call it."""
         resume: Callable[[Any], Any] = operation.send
         value = None
         try:
@@ -271,7 +276,7 @@ class Client:
         return futures.wait([effect.future], effect.seconds)
 
     def _start(self, worker: Worker, handlers: int) -> None:
-        """Starts the worker's own threads, and so many for handlers."""
+        """Starts the worker's threads for leases and shutdown, and `handlers` threads that handle events."""
         for name, operation in ("sierradb-leases", worker.keep()), ("sierradb-shutdown", worker.finish()):
             threading.Thread(target=self.run, args=(operation,), name=name, daemon=True).start()
         for _ in range(handlers):

@@ -1,7 +1,10 @@
-"""Carries out a Send on one of redis-py's connections, and keeps the idle ones. The session limits their number.
+"""Sends the blocking client's requests on redis-py's connections, and keeps the idle ones for reuse.
 
-redis-py's own pool isn't used: it has no deadline, and older versions take a lock that a signal handler can't.
-"""
+A Send is one try of a pipeline on one node, which must end by its time `until`. It has a connection to itself, and the
+session limits how many run at a time. A failure to connect raises NotSentError, which tells the session that the
+commands have had no effect. A timer closes the connections that have been idle for too long.
+
+redis-py's own pool isn't used: it has no deadline, and older versions take a lock that a signal handler can't."""
 
 import contextlib
 import math
@@ -20,7 +23,7 @@ SWEEPS_PER_IDLE_TIME = 4
 
 
 class DeadlineSocket:
-    """A socket's timeout holds for each call, so a reply that arrives slowly would outlast any deadline."""
+    """Gives a socket a deadline. Its own timeout holds for each call, so a slowly arriving reply could outlast that."""
 
     def __init__(self, inner: socket.socket, until: float) -> None:
         self._inner, self.until = inner, until
@@ -30,15 +33,15 @@ class DeadlineSocket:
         return getattr(self._inner, name)
 
     def recv(self, *arguments: Any) -> bytes:
-        """As the socket's."""
+        """Receives bytes before the deadline."""
         return self._limited().recv(*arguments)
 
     def recv_into(self, *arguments: Any) -> int:
-        """As the socket's."""
+        """Receives into a buffer before the deadline."""
         return self._limited().recv_into(*arguments)
 
     def sendall(self, *arguments: Any) -> None:
-        """As the socket's."""
+        """Sends all bytes before the deadline."""
         self._limited().sendall(*arguments)
 
     def _limited(self) -> socket.socket:
@@ -49,7 +52,7 @@ class DeadlineSocket:
 
 
 def within(until: float, timeout: float | None) -> float | None:
-    """A socket's timeout, shortened so that it ends by then."""
+    """Returns the timeout, shortened to end by `until`. Raises redis.TimeoutError if that time has passed."""
     left = until - time.monotonic()
     if left <= 0:
         raise redis.TimeoutError("no reply before the deadline")
@@ -57,7 +60,7 @@ def within(until: float, timeout: float | None) -> float | None:
 
 
 class Connections:
-    """It takes no lock: a list's `append` and `pop` are atomic."""
+    """The idle connections of one client. No lock is needed, because a list's `append` and `pop` are atomic."""
 
     def __init__(self, idle_s: float | None) -> None:
         self._idle: dict[Node, list[Any]] = {}  # the connection that was used last is at the end
@@ -67,7 +70,7 @@ class Connections:
         self._timer_pid = 0  # the process in which a timer is pending
 
     def send(self, send: Send) -> list[Any]:
-        """See Send."""
+        """Carries out one try, and returns its replies. Error replies are among them as values."""
         idle = self._idle.setdefault(send.node, [])
         try:
             connection = reuse(idle, send.until) or connect(send.node, send.until)
@@ -91,7 +94,7 @@ class Connections:
         return replies
 
     def close(self) -> None:
-        """From now on, no connection stays open after its reply."""
+        """Closes the idle connections. From now on, no connection stays open after its reply."""
         self._is_closed = True
         if self._timer and self._timer_pid == os.getpid():
             self._timer.cancel()
@@ -119,21 +122,21 @@ class Connections:
 
 
 def checked_idle_s(idle_s: float | None) -> float:
-    """None keeps idle connections open."""
+    """Validates the idle timeout. None becomes infinity, which keeps idle connections open."""
     if idle_s is not None and not idle_s > 0:
         raise ValueError(f"the idle_timeout must be a number of seconds above 0, or None, not {idle_s!r}")
     return idle_s or math.inf
 
 
 def close_all(idle: list[Any]) -> None:
-    """Other threads may take some meanwhile."""
+    """Closes the list's connections, while other threads may still take some."""
     with contextlib.suppress(IndexError):
         while True:
             idle.pop().disconnect()
 
 
 def reuse(idle: list[Any], until: float) -> Any:
-    """An idle connection of this process that the server hasn't closed, or None."""
+    """Returns an idle connection of this process that the server hasn't closed, or None."""
     while True:
         try:
             connection = idle.pop()
@@ -174,12 +177,12 @@ def lookup_s_of(node: Node) -> float | None:
 
 
 def failure_of_lookup(node: Node, error: OSError) -> redis.ConnectionError:
-    """A timeout has no text of its own."""
+    """Returns the error for a failed name lookup. A timeout has no text of its own, so it gets one."""
     return redis.ConnectionError(str(error) or f"the lookup of {node.options['host']} takes too long")
 
 
 def connect_to(node: Node, address: str, until: float, reached: list[bool]) -> Any:
-    """`reached` gets an item once the TCP connection stands."""
+    """Connects to one address and sets the connection up. `reached` gets an item once TCP is connected."""
 
     def greet(connection: Any) -> None:
         reached.append(True)
@@ -213,7 +216,7 @@ def connect_to(node: Node, address: str, until: float, reached: list[bool]) -> A
 
 
 def exchange(connection: Any, commands: Sequence[Command]) -> list[Any]:
-    """After an error, the server keeps a transaction's watches for the next one."""
+    """Sends a pipeline and reads all replies. After an error it sends UNWATCH, or the server would keep the watches."""
     connection.send_packed_command(connection.pack_commands(commands))
     replies, has_failed = [], False
     for _ in commands:

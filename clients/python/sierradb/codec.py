@@ -1,4 +1,8 @@
-"""Typed events: dataclasses as JSON payloads, with their older schema versions and names."""
+"""Converts between an application's dataclasses and events with JSON payloads.
+
+An event's metadata has its `schema_version`, which is 1 if absent. Decoding runs the upcasters, functions that each
+turn one version's JSON into the next, and then builds the class. Encoding decodes its own result, and refuses an event
+that would lose data. Snapshots, the cached states of folds, are never decoded as events."""
 
 import functools
 import json
@@ -40,9 +44,8 @@ class Schema:
 class Codec(Generic[E]):
     """An event's type is its class's name. `dump` and `load` replace the rules for dataclasses, as for pydantic.
 
-    `encode` reads each event back, and raises TypeError unless it is whole. `reads_back=False` turns that off.
-    An event that lacks a field and has an unknown one looks renamed. A `strict` codec refuses it; others only warn.
-    """
+    `encode` reads each event back, and raises TypeError if anything is lost. `reads_back=False` turns that off. An
+    event that lacks a field and has an unknown one looks renamed. A `strict` codec refuses it; others only warn."""
 
     def __init__(
         self,
@@ -120,7 +123,9 @@ class Codec(Generic[E]):
         return NewEvent(stream, schema.written_name, plain, metadata=metadata or None, tags=tags, due=due)
 
     def decode(self, event: Event, *classes: type[E]) -> E | None:
-        """Returns None for a type that it doesn't know, such as `$erased`. With classes, also for all other types."""
+        """Returns the event's value, or None for an unknown type such as `$erased`.
+
+        If `classes` are given, all other types give None too."""
         schema = self._schema_for(event)
         if schema is None and not classes and event.is_of_single_stream and self._is_unknown(event):
             self._warn_once(f"the unknown type {event.type} is skipped: name it in Codec.alias or Codec.ignore")
@@ -141,7 +146,7 @@ class Codec(Generic[E]):
         return value
 
     def evolver(self, evolve: Callable[[S, E], S]) -> Callable[[S, Event], S]:
-        """Makes a fold's function of one that takes decoded events. An unknown type raises DecodingError."""
+        """Wraps a function of decoded events for use in a fold. An unknown type raises DecodingError."""
 
         @functools.wraps(evolve)
         def evolve_stored(state: S, event: Event) -> S:
@@ -170,7 +175,10 @@ class Codec(Generic[E]):
             raise TypeError(f"{lost} would come back from JSON as another value: {advice}")
 
     def _with_version(self, metadata: dict[str, Any], name: str, version: int) -> dict[str, Any]:
-        """Metadata that is copied from another event loses that event's schema version. Any other would be lost."""
+        """Sets the metadata's `schema_version`.
+
+        A stated version that some class of the codec has is taken for a copy from another event, and is replaced. Any
+        other value is the application's own data, and is never overwritten."""
         stated = metadata.get("schema_version", 1)
         if stated != version and stated not in range(1, max(one.newest for one in self._schemas.values()) + 1):
             if version == 1 and not self._reads_back:
@@ -200,7 +208,7 @@ class Codec(Generic[E]):
 
 
 def is_snapshot(event: Event) -> bool:
-    """An application may have a type `Snapshot` of its own."""
+    """Tells whether the event is a fold's snapshot. An application may have its own type `Snapshot` elsewhere."""
     return event.type == "Snapshot" and has_snapshots(event.stream)
 
 

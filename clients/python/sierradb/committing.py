@@ -2,7 +2,11 @@
 
 Every copy of a commit carries the same request key, by which the server knows a repeat. A commit whose reply is lost is
 therefore simply sent again. Where the server lacks ECOMMIT, `send_by_any_path` falls back on `older.append`, which the
-library calls the older path."""
+library calls the older path.
+
+A guard is a stream's expected version, a query without a newer match, a consumer's ticket for the delivery that it
+acknowledges, or a token. The server returns a token with a read, and accepts it only if nothing has been erased since.
+"""
 
 import os
 import re
@@ -25,7 +29,8 @@ CONFLICT = re.compile(r"guard (\d+) (\w+) ?(\d*)")
 
 
 class Condition(NamedTuple):
-    """No event after this position may match. With a token, nothing of the query's key may have been erased."""
+    """Requires that no event after this position matches. With a token, nothing of the query's key may have been
+    erased."""
 
     query: Query
     after: int
@@ -144,7 +149,9 @@ def describe(error: ConflictError, sources: Sequence[Any]) -> None:
 
 
 def check_conditions(events: Sequence[NewEvent], conditions: Sequence[Condition]) -> None:
-    """A query sees one partition key, so a forgotten hash tag would switch its rule off."""
+    """Refuses a query whose partition key none of the events has, as when a hash tag was forgotten.
+
+    A query sees only one partition key, so its condition would then never notice such events."""
     for query, _, _ in conditions:
         if events and not query.elsewhere and all(key_of(event.stream) != key_of(query.key) for event in events):
             raise ValueError(
@@ -160,7 +167,7 @@ def append(
     unless: Query | None,
     key: str | UUID | None,
 ) -> Operation[Versions]:
-    """The application's own append, which it can repeat."""
+    """Implements Client.append. The application can safely repeat it with the same `key`."""
     if not events:
         raise ValueError("an append needs at least one event")
     if wrong := [event for event in events if not isinstance(event, NewEvent)]:
@@ -172,7 +179,7 @@ def append(
 
 
 def send_append(session: Session, commit: Commit, key: str | UUID | None) -> Operation[Versions]:
-    """Sends the append. An error says how to repeat it."""
+    """Sends the append. An UnknownOutcomeError gets the key and the events with which to repeat it."""
     if key:
         commit.key, commit.is_callers_key = str(key) if isinstance(key, UUID) else key, True
     else:

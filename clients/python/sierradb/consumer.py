@@ -1,8 +1,12 @@
-"""The requests by which a worker takes, renews and releases a group's events.
+"""Sends the requests by which a worker takes, renews and releases a consumer group's events.
+
+A delivered event is pending under the worker's name for a lease. Its ticket identifies that one delivery, so a late
+request can't affect another worker's. An older server has no tickets, and takes the bare id. To give an event back is
+to release it without counting the delivery, and to park it is to make it a dead letter.
 
 A request whose reply is lost can leave events pending under the worker's name that the worker doesn't hold. These are
-called strays. The next fetch searches for them and gives them back, so that they needn't wait for their lease to
-end."""
+called strays. The next fetch searches for them and gives them back, so that they needn't wait for their lease to end.
+"""
 
 import contextlib
 import os
@@ -20,7 +24,8 @@ from .model import Group, Word, milliseconds
 from .reading import ALL_FIELDS, BLOCK_MS, PAGE_EVENTS
 from .session import Session
 
-# Finding lost events only saves the wait for their lease. A bucket that is down must not hold up the others.
+# The time limit of a search for strays, which only saves the wait for their lease. A bucket that is down must not hold
+# up the others.
 SEARCH_S = 2.0
 REASON_MAX = 255
 DELAY_MAX = timedelta(days=7)
@@ -36,7 +41,9 @@ class Consumer:
         self.may_have_strays = False  # the server may have events under its name that the worker doesn't hold
 
     def fetch(self, count: int, held: set[bytes], *, blocks: bool) -> Operation[list[Delivery] | None]:
-        """Returns None if the caller should fetch again, as after it has given back what a lost reply delivered."""
+        """Takes up to `count` events. Returns None if the caller should fetch again, as after strays were given back.
+
+        `held` has the ids of the events that the worker already holds."""
         feature = "tickets" if self._session.offers("tickets") else None
         words = ("GROUP", self._group.name, self._name, "COUNT", count, *(("BLOCK", BLOCK_MS) * blocks))
         command = ("XREADGROUP", *words, *(ALL_FIELDS if feature else ()), "STREAMS", self._group.key, ">")
@@ -116,7 +123,7 @@ class Consumer:
 
 
 def reason_of(failure: BaseException) -> str:
-    """An application's exception may fail to describe itself."""
+    """Returns the reason to record for a failure, even if the exception's `__str__` raises."""
     try:
         return str(failure) if isinstance(failure, Park) else f"{type(failure).__name__}: {failure}"
     except Exception:

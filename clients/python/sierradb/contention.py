@@ -1,12 +1,13 @@
-"""The commands of one client take turns on a stream or a query that has made one of them fail.
+"""Makes the commands of one client take turns on a stream or a query that has caused a conflict.
+
+A command is one call of `decide`: it reads sources (streams or queries), appends, and is retried after a conflict.
 
 1. A command that is tried again finds out what has changed: a source has other events than in its last try.
 2. It marks that source as contended, waits for its turn there, and keeps both until it ends.
 3. While a source is marked, new commands wait for their turn too, before they read it.
 
 So commands without a conflict run side by side. Turns only save tries, since the server checks each append. A command
-therefore takes at most one, and stops waiting if its queue stands still, as it does for a command within a command.
-"""
+therefore takes at most one, and stops waiting if its queue stands still, as it does for a command within a command."""
 
 import math
 import time
@@ -34,11 +35,11 @@ class Contention:
             self._mark = Seat(self._queues, ("contended", source), math.inf)
 
     def has_turn(self) -> bool:
-        """Is True after `take_turn`: another command may have just appended, perhaps through another node."""
+        """Returns True after `take_turn`. Another command may have just appended, perhaps through another node."""
         return self._turn is not None
 
     def needs_turn(self, source: Hashable) -> bool:
-        """The source is contended, and the command has taken no turn yet."""
+        """Tells whether the source is contended, and the command has taken no turn yet."""
         return ("contended", source) in self._queues.by_key and not self._turn and not self._has_ended
 
     def take_turn(self, source: Hashable) -> Operation[bool]:

@@ -4,9 +4,9 @@ The commit is guarded by all that the function has read (see decision.py). If th
 exception, its reads are confirmed first, so that no refusal rests on stale data. Tries are separated by random pauses
 of growing length, and share one deadline.
 
-A command with an id takes effect at most once. With a scope, the server records the id. Without one, the commit also
-appends to a marker, a stream that is named after the id and must have been empty. The older path is the way of
-committing on servers that lack ECOMMIT."""
+A command with an id takes effect at most once. With a scope, a stream within which the id is unique, the server records
+the id. Without one, the commit also appends to a marker, a stream that is named after the id and must have been empty.
+The older path is the way of committing on servers that lack ECOMMIT."""
 
 import hashlib
 import random
@@ -31,7 +31,7 @@ FIRST_PAUSE_S = 0.001
 
 
 def marker_of(command_id: str, near: str | None) -> str:
-    """The stream that records a command without a scope, under the key of the function's first read."""
+    """Returns the name of a command's marker, with the partition key of `near`: its scope, or else its first read."""
     name = quote(command_id, safe=":/@")
     name = "command-" + (name if len(name) <= MARKED_ID_MAX else hashlib.sha256(name.encode()).hexdigest())
     return beside(near, name) if near else name
@@ -40,7 +40,7 @@ def marker_of(command_id: str, near: str | None) -> str:
 def decide(
     session: Session, function: Callable[..., Any], command_id: str | UUID | None, scope: str | None
 ) -> Operation[Outcome]:
-    """See Client.decide."""
+    """Validates the command's id and scope, and runs the command inside the application's hooks."""
     if isinstance(command_id, UUID):
         command_id = str(command_id)
     elif command_id == "":
@@ -78,7 +78,10 @@ def try_until_done(
 
 
 class Submission:
-    """One call of `decide`. A repeated command may well decide otherwise, so even a refusal asks for its id."""
+    """One call of `decide`, through all its tries.
+
+    A repeated command sees its own first events, and may therefore refuse. So the id is looked up even after a refusal,
+    and a repeat is reported as such."""
 
     def __init__(self, decision: Decision, command_id: str | None, scope: str | None) -> None:
         self._decision, self._session = decision, decision.session
@@ -170,6 +173,7 @@ class Submission:
             raise UnknownOutcomeError("A delayed copy of an earlier try may have taken effect") from error
 
     def _confirm(self, commit: Commit, marker: str | None) -> Operation[Outcome]:
+        """Checks the guards of a try that stores nothing, and whether its marker shows it to be a repeat."""
         decision = self._decision
         if not decision.is_older and (commit.expected or commit.conditions):
             try:

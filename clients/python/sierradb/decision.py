@@ -25,7 +25,8 @@ CONFIRMATIONS_MAX = 5
 class Read(NamedTuple):
     """The events of one source, which may have been read in several tries.
 
-    `last` is as in Cursor. `state` is from the newest read, and `token` from the oldest. The older path has neither."""
+    `last` is the version or position up to which all were read. `state` is the newest read's first reply, with the
+    source's bounds, and `token` is from the oldest read. The older path has neither."""
 
     events: list[Event]
     last: int | None
@@ -44,7 +45,9 @@ class Decision:
         *,
         has_older_path: bool = True,
     ) -> None:
-        """Only a command has a `contention`. A handler may act outside the store, so its reads are linearizable."""
+        """Only a command, a call of `decide`, has a `contention`, by which it takes turns on a busy source.
+
+        A worker's handler has none. It may act outside the store, so its reads are always linearizable."""
         self.session, self.deadline, self._contention = session, deadline, contention
         self._has_older_path = has_older_path
         self.is_older = has_older_path and not session.offers("commits")
@@ -61,7 +64,7 @@ class Decision:
         self._conditions: list[Condition] = []
 
     def retry(self, conflict: ConflictError) -> None:
-        """The next try reads only what is new, unless something was erased."""
+        """Begins the next try after a conflict. It may reuse the earlier reads, unless something was erased."""
         self.conflicts += 1
         if conflict.kind == "erased":
             self._earlier.clear()
@@ -75,7 +78,7 @@ class Decision:
         return Commit()
 
     def read(self, source: str | Query, after: int | None = None) -> Operation[list[Event]]:
-        """See View.read."""
+        """Returns the events after a version or position. Raises LookupError if the stream lacks that version."""
         if after is None or isinstance(source, Query):
             return list((yield from self.read_guarded(source, after)).events)
         # The event at `after` is read too. Unless it was trimmed, it must be there.
@@ -109,7 +112,7 @@ class Decision:
         return read
 
     def _guard_erasures(self, streams: Iterable[str], token: bytes | None) -> None:
-        """The oldest token of each stream counts. Tokens begin with a number that rises."""
+        """Keeps the oldest token of each stream. Tokens begin with a number that rises."""
         for stream in streams:
             if token and (known := self._tokens.setdefault(stream, token)) is not token:
                 self._tokens[stream] = min(known, token, key=lambda one: int(one.partition(b"@")[0]))
@@ -128,7 +131,7 @@ class Decision:
                 return read
 
     def _read_on(self, source: str | Query, after: int | None, earlier: Read | None) -> Operation[Read]:
-        """Reads a source. A command continues behind its earlier read, whose token tells whether that still holds."""
+        """Reads a source. A command continues after its earlier read, whose token tells whether that still holds."""
         if self.is_older or not self._contention or self.conflicts >= CONFIRMATIONS_MAX:
             earlier = None
         is_fresh = self.is_older or self.conflicts > 0 or not self._contention or self._contention.has_turn()
@@ -157,7 +160,7 @@ class Decision:
 
 
 def as_list(decided: object) -> list[NewEvent]:
-    """A decision returns one event, several, or None."""
+    """Turns what a function has returned into a list. It may be one event, several, or None."""
     if isinstance(decided, NewEvent):
         return [decided]
     events: list[Any] = list(decided) if isinstance(decided, Iterable) else [] if decided is None else [decided]

@@ -1,7 +1,8 @@
-"""The protocol's logic does no I/O. An operation is a generator that yields effects, and gets their results back.
+"""Defines the effects, by which the blocking client and the asyncio client share all protocol logic.
 
-blocking.py and asynchronous.py carry them out. An effect that fails raises its error inside the operation.
-"""
+That logic does no I/O. An operation is a generator that yields effects, and gets their results back.
+
+Each client's `run` carries them out. An effect that fails raises its error inside the operation."""
 
 import math
 from collections.abc import Callable, Generator, Sequence
@@ -28,11 +29,11 @@ class Node:
 
 
 class Send(NamedTuple):
-    """One pipeline. The result is the list of its replies, with errors among them as values.
+    """Sends one pipeline to a node. The result is the list of its replies, with errors among them as values.
 
-    `then` gets these replies, and returns a second pipeline for the same connection, whose replies are the result.
-    It times out at `until`, by the monotonic clock. A single command may go on a `lane`, which calls share.
-    """
+    `then` gets these replies, and returns a second pipeline for the same connection, whose replies are the result. It
+    times out at `until`, by the monotonic clock. A single command may go on a `lane`, a pipelined connection that calls
+    share."""
 
     node: Node
     commands: Sequence[Command]
@@ -42,7 +43,7 @@ class Send(NamedTuple):
 
 
 class NotSentError(Exception):
-    """A Send has got no connection. The cause is redis-py's error."""
+    """A Send got no connection, so nothing was sent. The cause is redis-py's error."""
 
 
 class Sleep(NamedTuple):
@@ -59,11 +60,12 @@ class Wait(NamedTuple):
 
 
 class Call(NamedTuple):
-    """A function of the application, with a view of this decision and these arguments. The result is its value.
+    """Calls a function of the application with a view and these arguments. The result is the function's value.
+
+    The view is what the function reads through, and `decision` records those reads.
 
     A coroutine is cancelled after `seconds`. If the call `is_isolated`, whatever it raises becomes an Exception, except
-    for what a signal handler may raise, and the cancellation of its own task.
-    """
+    for what a signal handler may raise, and the cancellation of its own task."""
 
     function: Callable[..., Any]
     decision: Any

@@ -1,7 +1,8 @@
 """Erases events, together with the snapshots that were folded from them, and waits until they have left all disks.
 
-An erasure returns a receipt, which is an entry of its bucket's log. EERASED reports the entry up to which erased
-content is gone, so waiting means polling until that entry reaches the receipt."""
+An erasure returns a receipt: the number of its entry in the log of its bucket, the shard that has the stream. The
+receipt is 0 if there is nothing to wait for, and None if the server gives none. EERASED reports the entry up to which
+erased content is gone, so waiting means polling until that entry reaches the receipt."""
 
 import contextlib
 import json
@@ -38,7 +39,9 @@ def erase(session: Session, stream: str, versions: Iterable[int] | None) -> Oper
 
 
 def erase_snapshots(session: Session, stream: str, *, warns: bool = True) -> Operation[int | None]:
-    """Returns the receipt. An application without snapshots needs no permission for them, so a refusal only warns."""
+    """Erases the stream's snapshots, and returns the receipt.
+
+    An application without snapshots needs no permission for them, so a refusal only warns."""
     if not (home := snapshots_of(stream)):
         return 0
     try:
@@ -53,8 +56,10 @@ def erase_snapshots(session: Session, stream: str, *, warns: bool = True) -> Ope
 
 
 def erase_page(session: Session, stream: str, versions: list[int] | None) -> Operation[Erased]:
-    """Erases only events that exist now, if the server can tell, so that a late copy of the request takes no newer
-    one."""
+    """Erases some versions, or else the whole stream, in one request.
+
+    If the server can tell the stream's end, the request names only existing events, so a late copy erases no newer one.
+    """
     try:
         end = yield from next_version(session, stream)
     except RefusedError as error:

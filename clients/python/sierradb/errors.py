@@ -1,24 +1,26 @@
-"""Each error says what has become of the append."""
+"""Defines the client's errors, each of which says whether an append was stored, and two exceptions for handlers.
+
+A worker's handler raises RetryLater or Park to say what becomes of its event."""
 
 from datetime import timedelta
 from typing import Any
 
 
 class Error(Exception):
-    """The base of all the others."""
+    """The base class of the client's own errors."""
 
 
 class ConflictError(Error):
     """A stream isn't at the expected version, or a condition has a match. Nothing was stored.
 
-    A server before 0.5.0 tells none of the fields.
-    """
+    A server before 0.5.0 reports none of the fields. `is_final` matters for `append`: if it is False, a copy of the
+    request is still unanswered, and will be stored if its conditions hold again when it arrives."""
 
     kind: str | None = None  # "version", "position", "erased" or "ticket"
     source: Any = None  # the stream or the Query
     version: int | None = None  # the stream's last one; None if it is empty
     position: int | None = None  # of an event that matches the query
-    is_final = True  # of `append`. False: a copy is unanswered, and is stored if it finds its guards true again
+    is_final = True
 
 
 class UnavailableError(Error):
@@ -48,7 +50,7 @@ class RestoredError(RefusedError):
 
     @property
     def position(self) -> int:
-        """Rebuild the read model from a state at or before this position. 0 is the start."""
+        """The position at or before which the read model must be rebuilt. 0 is the start."""
         return int(self.text.partition(" ")[0])
 
 
@@ -68,7 +70,7 @@ class DecodingError(Error, ValueError, TypeError):
 
 
 class RetryLater(Exception):
-    """A handler's event comes again after this time, at most after 7 days. That counts as no failure."""
+    """Has the handler's event delivered again after `delay`, which is cut to 7 days. That counts as no failure."""
 
     def __init__(self, delay: timedelta) -> None:
         if not isinstance(delay, timedelta):
@@ -78,4 +80,4 @@ class RetryLater(Exception):
 
 
 class Park(Exception):
-    """A handler's event is parked at once, with this exception's text as its reason."""
+    """Parks the handler's event as a dead letter at once, with this exception's text as the reason."""

@@ -1,9 +1,10 @@
 """Folds events into a state, and caches a stream's state in snapshots.
 
-The snapshots are events of a second stream. Each one records its schema, the last event that it covers, and the erasure
-token of its read. The newest snapshot is used only if that event is still the same and the server accepts the token;
-otherwise the fold starts from the first event. The commit that stores a snapshot is guarded by the same token, so no
-snapshot is stored of content that is already erased."""
+The snapshots are events of a second stream. Each one records its schema, the last event that it covers, and the token
+of its read, which the server accepts only while nothing of the stream has been erased since. The newest snapshot is
+used only if that event is still the same and the server accepts the token; otherwise the fold starts from the first
+event. The commit that stores a snapshot is guarded by the same token, so no snapshot is stored of content that is
+already erased."""
 
 import contextlib
 import copy
@@ -30,10 +31,9 @@ LANGUAGE = "python:"
 
 @dataclass(frozen=True, slots=True)
 class Snapshots:
-    """A snapshot is stored after `every` events, as JSON.
+    """Options for a fold's snapshots. One is stored as JSON whenever a fold has applied `every` events or more.
 
-    `schema` names the state, as in "balance 1". Change it whenever the state or `evolve` changes.
-    """
+    `schema` names the state, as in "balance 1". Change it whenever the state or `evolve` changes."""
 
     state_type: Any
     every: int = 100
@@ -60,7 +60,9 @@ class Cache:
         return LANGUAGE + hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
 
     def is_of_other_fold(self, stated: object, stored: object) -> bool:
-        """A snapshot from another language or an older library is judged only by its shape."""
+        """Tells whether a different fold has stored a snapshot, which has the identity `stated` and the JSON `stored`.
+
+        A snapshot from another language or an older library is judged only by its shape."""
         if (own := self.identity()) is None:
             return False
         if isinstance(stated, str) and stated.startswith(LANGUAGE):
@@ -91,7 +93,7 @@ def snapshots_of(stream: str) -> str | None:
 def fold(
     decision: Decision, source: str | Query, initial: T, evolve: Callable[[T, Event], T], snapshots: Snapshots | None
 ) -> Operation[T]:
-    """See View.fold."""
+    """Returns the source's state, starting from a snapshot if one is valid. `home` is the stream of the snapshots."""
     if snapshots and isinstance(source, Query):
         raise ValueError("only a stream can have snapshots: an erasure wouldn't find those of a query")
     home = snapshots_of(source) if snapshots and isinstance(source, str) and not decision.is_older else None
@@ -107,7 +109,7 @@ def fold(
 
 
 def resume(decision: Decision, stream: str, home: str, cache: Cache) -> Operation[tuple[Any, Read] | None]:
-    """The newest snapshot's state, and the events behind it. A snapshot that can't be checked or loaded is ignored."""
+    """Returns the newest snapshot's state and the events after it, or None if it can't be checked or loaded."""
     snapshots = cache.options
     try:
         newest = yield from Cursor(home, backwards=True, limit=1, deadline=decision.deadline).rest(decision.session)
@@ -135,11 +137,12 @@ def resume(decision: Decision, stream: str, home: str, cache: Cache) -> Operatio
 
 
 def read_behind(decision: Decision, stream: str, made: dict[str, Any]) -> Operation[Read | None]:
-    """Returns None, or raises a conflict, unless the events that a snapshot was made of are still the same.
+    """Reads the events after a snapshot, whose metadata is `made`.
+
+    Returns None, or raises a conflict, unless the events that the snapshot was made of are still the same.
 
     A restore reuses versions, so ids are compared. A copy of a store keeps the ids, but the token says nothing about
-    its erasures, so positions are compared too. The snapshots of 0.5.0 have none.
-    """
+    its erasures, so positions are compared too. The snapshots of 0.5.0 have none."""
     version, token = made.get("version"), made.get("token")
     if not isinstance(version, int) or version < 0 or not isinstance(token, str) or not token.isascii() or not token:
         return None

@@ -1,4 +1,7 @@
-"""Creates a consumer group or applies its settings, and decodes the events that the group delivers."""
+"""Creates a consumer group or applies its settings, and decodes the events that the group delivers.
+
+A worker calls `create` before its first fetch. A group's order and filter are fixed at its creation, so a difference
+there is only logged. The events arrive as rows of fields or, from an older server, as plain Redis entries."""
 
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -31,7 +34,7 @@ class DeliveredEvent(Event):
 
     @property
     def deliveries(self) -> int:
-        """See Event."""
+        """How often the group has delivered the event, this time included. 0 if that isn't known."""
         return self._deliveries
 
 
@@ -55,7 +58,7 @@ class Delivery(NamedTuple):
 
 
 def delivery_of(key: str, reply: list[Any]) -> Delivery:
-    """One element of XREADGROUP's reply, with FIELDS or without."""
+    """Decodes one element of XREADGROUP's reply. Without the option FIELDS, it is a pair of an id and strings."""
     if len(reply) == 2:
         return Delivery(reply[0], DeliveredEvent(*older.delivered(key, *reply)))
     return Delivery(reply[0], DeliveredEvent(reply[2], None if key.startswith("$") else key, None, reply[1]))

@@ -1,4 +1,4 @@
-"""Where monitoring and tracing attach, and the metadata that follows an event to its effects."""
+"""Defines the hooks through which an application monitors and traces the client, and adds metadata to new events."""
 
 import contextlib
 from collections.abc import Mapping, Sequence
@@ -13,7 +13,9 @@ class Hooks:
     """Override what you need, and pass it as `Client(hooks=…)`. Each runs in the thread or task of its call."""
 
     def metadata(self) -> Mapping[str, Any]:
-        """Is added to each new event, such as a `traceparent`. Not with the caller's `key`: a repeat would differ."""
+        """Returns metadata for each new event, such as a `traceparent`.
+
+        An append with the caller's `key` gets none, because its repeat must have the same content."""
         return {}
 
     def calling(self, method: str, stream: str | None) -> AbstractContextManager[object]:
@@ -25,11 +27,11 @@ class Hooks:
         return contextlib.nullcontext()
 
     def on_request(self, command: str, address: str, seconds: float, error: str | None) -> None:
-        """After each try, with the code of its error. It must not raise."""
+        """Is called after each try of a request, with its error code or None. It must not raise."""
 
 
 def with_metadata(events: Sequence[NewEvent], added: Mapping[str, Any]) -> Sequence[NewEvent]:
-    """An event's own names win. Metadata that is no dictionary stays as it is."""
+    """Adds metadata to events. An event's own entries win, and metadata that is no dictionary stays as it is."""
     if not added:
         return events
     return [
@@ -41,7 +43,7 @@ def with_metadata(events: Sequence[NewEvent], added: Mapping[str, Any]) -> Seque
 
 
 def caused_by(event: Event) -> dict[str, Any]:
-    """The metadata of its effects."""
+    """Returns the metadata for a handler's new events: their cause, and its correlation id and trace context."""
     own = event.meta
     carried = {name: own[name] for name in ("correlation_id", "traceparent", "tracestate") if name in own}
     return {"correlation_id": event.id, "causation_id": event.id} | carried

@@ -18,7 +18,7 @@ HASH_TAG = re.compile(r"[^{]*\{([^}]+)\}")
 
 
 def encode(text: str) -> bytes:
-    """Other clients may store names that aren't UTF-8."""
+    """Encodes a name as UTF-8. Surrogate escapes keep the bytes of other clients' names that aren't valid UTF-8."""
     return text.encode(errors="surrogateescape")
 
 
@@ -34,7 +34,7 @@ def hashed_part(stream: str) -> str:
 
 
 def derived_key(stream: str) -> UUID:
-    """The key of a stream that has no explicit one."""
+    """Returns the key of a stream that has no explicit one."""
     digest = hashlib.sha1(NAMESPACE_BYTES + encode(hashed_part(stream)), usedforsecurity=False).digest()
     return UUID(bytes=digest[:16], version=5)
 
@@ -47,10 +47,10 @@ def key_of(stream: str) -> UUID:
 
 
 def keyed_id(stream: str, producer: bytes, token: bytes) -> UUID | None:
-    """The id of `XADD stream IDMP producer token`, or of `IDEMPOTENCY_KEY token` if the producer is empty.
+    """Returns the event id that the server derives for `XADD stream IDMP producer token`.
 
-    Returns None if one of them is too long for the server.
-    """
+    An empty producer gives the id for `IDEMPOTENCY_KEY token`. Returns None if one of the texts is too long for the
+    server."""
     key, texts = key_of(stream), (encode(bare_name(stream)), producer, token)
     if any(len(text) > NAME_BYTES_MAX for text in texts):
         return None
@@ -64,12 +64,13 @@ def partition_of(stream: str, partition_count: int) -> int:
     if "{" in stream:
         return (key_of(stream).int >> 46 & 0xFFFF) % partition_count
     digest = hashlib.sha1(NAMESPACE_BYTES + encode(stream), usedforsecurity=False).digest()  # a UUID would take longer
+    # These are the same 16 bits, 46 to 61, taken from the bytes of the hash.
     return (digest[8] << 10 & 0xFC00 | digest[9] << 2 | digest[10] >> 6) % partition_count
 
 
 @functools.lru_cache(maxsize=4096)
 def full_name(stream: bytes, key: bytes) -> str:
-    """The name under which a stream of this key is read."""
+    """Returns the name by which to read a stream: with `{key}` in front, unless the name itself gives that key."""
     name = decode(stream)
     is_plain = name.startswith("$deletions") or str(derived_key(name)) == key.decode()
     return name if is_plain else f"{{{key.decode()}}}{name}"

@@ -1,4 +1,4 @@
-"""A pipelined connection for asyncio, which the reads or the commits of one bucket share.
+"""Implements a lane: a pipelined asyncio connection, which the reads or the commits of one bucket (shard) share.
 
 Each call queues its command and a future. One task reads replies while any are outstanding, and resolves the futures in
 order. A cancelled call's future stays in the queue, so that later replies still reach the right calls."""
@@ -14,7 +14,7 @@ import redis
 from .effects import Command, NotSentError
 
 CALLS_MAX = 256
-# Replies come in order. If the next one is so late, new calls use other connections.
+# Replies come in order. If the next one takes this long, new calls use other connections.
 STALL_S = 0.25
 
 
@@ -24,7 +24,9 @@ class Lane:
     def __init__(
         self, packer: Any, connect: Callable[[Any], Awaitable[Any]], on_end: Callable[[Any, BaseException | None], None]
     ) -> None:
-        """`connect` gets the lane's idle connection or None, and returns a sound one. `on_end` gets the last one."""
+        """`packer` encodes commands. `connect` gets the lane's idle connection or None, and returns a working one.
+
+        `on_end` is called once, with the lane's last connection and the error that has ended it."""
         self._packer, self._connect, self._on_end = packer, connect, on_end
         self._connection: Any = None
         self._replies: deque[asyncio.Future[Any]] = deque()
@@ -78,7 +80,7 @@ class Lane:
                 self.end(error)
 
     async def _read(self) -> None:
-        """Runs while replies are outstanding."""
+        """Connects, writes the queued commands, and reads replies until none is outstanding."""
         try:
             idle, self._connection = self._connection, None
             self._connection, self._is_ready = await self._connect(idle), True
@@ -99,7 +101,9 @@ class Lane:
 
 
 def failure_of(error: BaseException | None, *, was_sent: bool) -> Exception:
-    """Each call gets an error of its own. An error reply to one call says nothing about the outcome of the others."""
+    """Returns a new error for one call of a failed lane: NotSentError if the lane had no connection ready.
+
+    Otherwise it is a connection error, because an error reply to one call says nothing about the others' outcome."""
     broken = redis.ConnectionError(str(error or "") or "the connection was closed")
     if was_sent:
         return broken

@@ -14,7 +14,7 @@ from typing import Protocol
 
 from .effects import Operation, Wait
 
-# A shutdown waits so much longer than its timeout, while the events of unfinished handlers are given back.
+# A shutdown waits this much longer than its timeout, while the events of unfinished handlers are given back.
 GIVE_BACK_S = 2.0
 
 
@@ -40,7 +40,7 @@ class Loop:
         running.add(self)
 
     def goes_on(self) -> bool:
-        """Is False once the loop or its client has been told to stop."""
+        """Returns False once the loop or its client has been told to stop."""
         return not (self.is_stopped or (self._stop and self._stop.is_set()))
 
     def wake(self) -> None:

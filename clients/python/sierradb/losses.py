@@ -1,4 +1,7 @@
-"""Compares an event with what a reader would get, so that an incomplete one is refused before it is sent."""
+"""Compares an event with what a reader would get, so that an incomplete one is refused before it is sent.
+
+The codec calls `find_loss` with the application's value, and with the result of encoding and decoding it. Both are
+walked recursively. `to_plain` turns a value into what JSON holds."""
 
 import dataclasses
 from collections.abc import Callable, Iterator, Mapping

@@ -1,4 +1,8 @@
-"""What applications pass in and get back."""
+"""Defines the values that applications pass to the client and get back: events, queries, results and groups.
+
+A version counts a stream's events from 0. A position is an event's place in the global order of all streams. Streams
+with the same partition key are stored together, and can be queried together. A checkpoint is the position up to which a
+projection has read. Several classes also encode themselves as words, the arguments of a command."""
 
 import io
 import json
@@ -11,7 +15,8 @@ from uuid import NAMESPACE_URL, uuid5
 from .keys import decode, encode, full_name
 
 Word = bytes | str | int
-# A row of a reply has these. That of a single stream has only the first eight. Either may end with `due`.
+# The columns of an event's row in a reply, which Event reads by index. A read of a single stream has only the first
+# eight. Either kind of row may end with `due`, which makes its length odd.
 FIELDS = (
     "stream_version",
     "position",
@@ -27,7 +32,7 @@ FIELDS = (
 
 
 def to_bytes(content: object) -> bytes:
-    """Bytes and strings as they are, and anything else as JSON."""
+    """Encodes bytes and strings as they are, None as empty, and anything else as JSON."""
     if isinstance(content, bytes):
         return content
     if isinstance(content, str):
@@ -36,7 +41,7 @@ def to_bytes(content: object) -> bytes:
 
 
 def join_tags(tags: Iterable[str]) -> str:
-    """A comma would make two tags of one, and a bare string one of each letter."""
+    """Joins tags with commas. Refuses a tag that has one, and a bare string, whose letters would become tags."""
     if isinstance(tags, str):
         raise TypeError(f"expected a list of tags, not the string {tags!r}")
     tags = list(tags)
@@ -46,13 +51,13 @@ def join_tags(tags: Iterable[str]) -> str:
 
 
 def milliseconds(time: timedelta | datetime) -> int:
-    """Of a duration, or since 1970."""
+    """Returns a duration in milliseconds, or a time in milliseconds since 1970."""
     return round(1000 * (time.total_seconds() if isinstance(time, timedelta) else time.timestamp()))
 
 
 @dataclass(frozen=True, slots=True)
 class NewEvent:
-    """An event to append. With `due` it is a schedule: the server appends it then, unless its stream has gone on."""
+    """An event to append. With `due` it is a schedule: it fires then, unless its stream has a later event."""
 
     stream: str
     type: str
@@ -63,7 +68,7 @@ class NewEvent:
     due: timedelta | datetime | None = None
 
     def options(self) -> list[Word]:
-        """As XADD and EAPPEND take them."""
+        """Returns the event's options as XADD and EAPPEND take them."""
         words: list[Word] = ["payload", to_bytes(self.payload)]
         if self.metadata is not None:
             words += "metadata", to_bytes(self.metadata)
@@ -84,7 +89,7 @@ class Event:
 
     @classmethod
     def of(cls, event: NewEvent, version: int = 0, position: int = 0) -> "Event":
-        """As if it had been stored in 1970, for tests."""
+        """Makes an event for tests, as if it had been stored in 1970."""
         texts = ("$scheduled" if event.due is not None else event.type, event.payload, event.metadata)
         event_id = str(uuid5(NAMESPACE_URL, f"{event.stream}/{version}"))
         due = None if event.due is None else milliseconds(event.due)
@@ -94,28 +99,28 @@ class Event:
 
     @property
     def stream(self) -> str:
-        """With its partition key in front, if that was given explicitly."""
+        """The stream's name, with its partition key in front if that was given explicitly."""
         return self._stream or full_name(self._row[8], self._row[9])
 
     @property
     def version(self) -> int:
-        """In its stream, from 0."""
+        """The event's number in its stream, from 0."""
         return int(self._row[0])
 
     @property
     def position(self) -> int:
-        """In the global order. The groups of a server before 0.5.0 don't tell it: it is 0 then."""
+        """The event's place in the global order. It is 0 if a group of a server before 0.5.0 has delivered it."""
         return int(self._row[1])
 
     @property
     def type(self) -> str:
-        """`$erased` for an erased event, and `$scheduled` for a schedule."""
-        # Not `decode`, whose call takes a twentieth of a replay.
+        """The event type. It is `$erased` for an erased event, and `$scheduled` for a schedule."""
+        # The function `decode` is inlined, because the call would take a twentieth of a replay's time.
         return self._row[2].decode("utf-8", "surrogateescape")  # type: ignore[no-any-return]
 
     @property
     def payload(self) -> bytes:
-        """As it is stored."""
+        """The payload's bytes, as they are stored."""
         return self._row[3]  # type: ignore[no-any-return]
 
     @property
@@ -130,12 +135,12 @@ class Event:
 
     @property
     def fields(self) -> dict[str, bytes]:
-        """Those of an `$entry`, which a Redis client has appended without `event_name`. Otherwise empty."""
+        """The fields of an `$entry`, which a Redis client has appended without `event_name`. Otherwise empty."""
         strings = self._entry_strings() if self._row[2] == b"$entry" else []
         return dict(zip(map(decode, strings[::2]), strings[1::2], strict=True))
 
     def _entry_strings(self) -> list[bytes]:
-        """An entry's payload is a RESP array of them."""
+        """Parses an entry's payload, which is a RESP array of its field names and values."""
         payload, strings = io.BytesIO(self.payload), []
         for _ in range(int(payload.readline()[1:])):
             strings.append(payload.read(int(payload.readline()[1:])))
@@ -144,7 +149,7 @@ class Event:
 
     @property
     def metadata(self) -> bytes:
-        """As it is stored."""
+        """The metadata's bytes, as they are stored."""
         return self._row[4]  # type: ignore[no-any-return]
 
     @property
@@ -158,22 +163,22 @@ class Event:
 
     @property
     def tags(self) -> list[str]:
-        """In the order in which they were given."""
+        """The tags, in the order in which they were given."""
         return decode(self._row[5]).split(",") if self._row[5] else []
 
     @property
     def id(self) -> str:
-        """A UUID."""
+        """The event's id, a UUID."""
         return decode(self._row[6])
 
     @property
     def timestamp(self) -> int:
-        """In milliseconds since 1970."""
+        """The event's time, in milliseconds since 1970."""
         return int(self._row[7])
 
     @property
     def due(self) -> datetime | None:
-        """Of a schedule."""
+        """The time at which a schedule fires, or None for any other event."""
         due = self._row[-1] if len(self._row) % 2 else None
         return None if due is None else datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=due)
 
@@ -189,7 +194,7 @@ class Event:
 
     @property
     def is_erased(self) -> bool:
-        """It then has no payload, metadata or tags."""
+        """Tells whether the event is erased. It then has no payload, metadata or tags."""
         return bool(self._row[2] == b"$erased")
 
     def _compared(self) -> tuple[object, ...]:
@@ -227,7 +232,7 @@ class Query:
         return replace(self, others=(*self.others, other, *other.others))
 
     def words(self) -> list[Word]:
-        """As EQUERY and EUNLESS take it."""
+        """Returns the query as EQUERY and EUNLESS take it. An alternative without types and tags matches everything."""
         alternatives: list[Query] = [self, *self.others]
         if isinstance(self.match, str) or any(isinstance(item.types, str) for item in alternatives):
             raise TypeError("expected a list for `types` and `match`, not a string")
@@ -245,7 +250,7 @@ class Query:
 
 
 class Versions(list[int]):
-    """Of appended events. A read model has them once its checkpoint has reached `position`, which is 0 if unknown."""
+    """The versions of appended events. A read model has them once its checkpoint reaches `position` (0 if unknown)."""
 
     position = 0
 
@@ -259,13 +264,13 @@ class OutcomeTuple(NamedTuple):
 
 
 class Outcome(OutcomeTuple):
-    """Of a decision. For a repeated command, both lists are empty."""
+    """The result of `decide`. For a repeated command, both lists are empty."""
 
     __slots__ = ()
 
     @property
     def position(self) -> int:
-        """As in Versions. Of a repeat with a scope, where the command was recorded."""
+        """The position of the commit, or 0. For a repeat with a scope, it is where the command was first recorded."""
         return self.versions.position if isinstance(self.versions, Versions) else 0
 
 
@@ -295,7 +300,7 @@ class BatchTuple(NamedTuple):
 
 
 class Batch(BatchTuple):
-    """Apply its items in order, and store `full_checkpoint` in the same transaction.
+    """A projection's batch. Apply its items in order, and store `full_checkpoint` in the same transaction.
 
     Do so only if the stored one is still `after`. Otherwise another instance has applied some of them. `after` is a
     string if `project` was given one. The integer `checkpoint` is a bare position, which doesn't notice every restore.
@@ -316,9 +321,9 @@ class Group:
     backoff: timedelta = timedelta(seconds=1)
     backoff_max: timedelta = timedelta(minutes=5)
     max_deliveries: int = 20
-    # False: the settings of a group that exists stay, as an operator may have changed them.
+    # If this is False, an existing group keeps its settings, as an operator may have changed them.
     applies_settings: bool = True
-    # The rest count only when the group is created.
+    # The remaining fields apply only when the group is created.
     order_by_stream: bool = False
     skips_history: bool = False
     types: Sequence[str] = ()
@@ -326,10 +331,10 @@ class Group:
     match: Sequence[str] = ()
 
     def filter_words(self) -> list[Word]:
-        """As XGROUP CREATE takes them."""
+        """Returns the group's filter as XGROUP CREATE takes it."""
         return Query(self.key, types=self.types, tags=self.tags, match=self.match).words()
 
     def settings(self) -> list[Word]:
-        """As XGROUP takes them."""
+        """Returns the group's settings as XGROUP takes them."""
         backoff = (milliseconds(self.backoff), milliseconds(max(self.backoff, self.backoff_max)))
         return ["LEASE", milliseconds(self.lease), "MAXDELIVERIES", self.max_deliveries, "BACKOFF", *backoff]

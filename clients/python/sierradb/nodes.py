@@ -1,9 +1,10 @@
 """Chooses the node that gets a request: the leader of its stream's bucket if that is known, or else a listed node.
 
-Any node answers correctly, so the choice only saves time, and threads share this state without a lock. ELEADER's table,
-which is fetched again after TABLE_S, names each bucket's leader and each node's boot id. A leader's announced address
-may lead elsewhere from here, even to another store, so a node is used as a leader only after it has told the expected
-boot id. The search skips a node that has failed, for a time that doubles."""
+A bucket is a shard with its own leader, and the listed nodes are those in the client's URLs. Any node answers
+correctly, so the choice only saves time, and threads share this state without a lock. ELEADER's table, which is fetched
+again after TABLE_S, names each bucket's leader and each node's boot id, which identifies one run of that node. A
+leader's announced address may lead elsewhere from here, even to another store, so a node is used as a leader only after
+it has told the expected boot id. The search skips a node that has failed, for a time that doubles."""
 
 import ssl
 import time
@@ -26,7 +27,7 @@ SHUN_S_MIN, SHUN_S_MAX = 5.0, 600.0
 
 
 def as_map(reply: list[Any]) -> dict[bytes, Any]:
-    """RESP2 sends a map as a flat array."""
+    """Turns a flat array, which is how RESP2 sends a map, into a dictionary."""
     return dict(zip(reply[::2], reply[1::2], strict=True))
 
 
@@ -36,7 +37,7 @@ def boot_of(table: dict[bytes, Any]) -> int:
 
 
 def identity() -> dict[str, Any]:
-    """The options by which CLIENT LIST shows this library. redis-py has renamed them."""
+    """Returns the options by which CLIENT LIST shows this library. redis-py has renamed them."""
     driver_info = getattr(redis, "DriverInfo", None)
     if driver_info is None:
         return {"lib_name": LIBRARY, "lib_version": VERSION}
@@ -44,7 +45,7 @@ def identity() -> dict[str, Any]:
 
 
 def parse_node(url: str, defaults: dict[str, Any]) -> Node:
-    """Neither the URL nor the parser's message is shown in an error: they can contain the password."""
+    """Parses a node's URL. An error shows neither the URL nor the parser's message, which can contain the password."""
     if "ssl" in defaults:
         raise ValueError("there is no option `ssl`: for TLS, begin the URL with rediss://")
     try:

@@ -1,7 +1,14 @@
-"""The older path: what the library does itself where the server is older than 0.5.0, or the user may not run ECOMMIT.
+"""Implements the older path, for a server before 0.5.0 or a user who may not run ECOMMIT. Only Python has it.
 
-Libraries in other languages have none of this.
-"""
+ECOMMIT stores events atomically, under guards and with an idempotency key. Here, a commit is built from XADD, EAPPEND,
+EUNLESS and WATCH, in MULTI and EXEC. Each event's id is derived from the key and the event's number, its index in the
+commit. The server looks for the ids before it checks any guard, so a repeat gets the first reply.
+
+An event has either the id that ECOMMIT would give it, or the legacy id that earlier libraries use. A caller's own key
+may have been used with either, so probes find that out first. A probe is an append with an impossible expected version,
+which succeeds only as a repeat.
+
+The end of the file has the older forms of erasure, of a projection's read, and of a group's delivery."""
 
 import contextlib
 import functools
@@ -19,20 +26,19 @@ from .nodes import as_map
 from .reading import Cursor
 from .session import Session, check, code_of
 
-# No stream gets that far, and it is no timestamp either.
+# The version in a probe. No stream gets that far, and the server doesn't take it for a timestamp either.
 NO_VERSION = 999_999_998
-# A key whose events come in another order is recognised by the ids of so many numbers in each stream, as by ECOMMIT.
+# A key whose events come in another order is recognised by the ids of this many numbers in each stream, as by ECOMMIT.
 NUMBERS_SEARCHED = 4
 
 Request = Callable[[Sequence[Command]], Operation[list[Any]]]
 
 
 def append_of(event: NewEvent, key: str, number: int, expected: int | str | None, *, is_legacy: bool) -> Command:
-    """Either command gives the event the id that ECOMMIT would, unless it `is_legacy`: see `trace_key`.
+    """Returns the XADD or EAPPEND for one event, with the id that ECOMMIT would give it or with its legacy id.
 
     Only EAPPEND knows an empty stream after DEL. Only XADD takes a schedule, and needs no version where
-    append.strict_versioning is set.
-    """
+    append.strict_versioning is set."""
     if (expected is None or event.due is not None) and not is_legacy:
         entry = f"{expected + 1}-1" if isinstance(expected, int) else "*"
         return ["XADD", event.stream, "IDMP", key, number, entry, "event_name", event.type, *event.options()]
@@ -76,7 +82,10 @@ def trace_key(
 
 
 def which_are_stored(replies: list[Any]) -> list[bool]:
-    """The append itself is refused later if it is malformed or forbidden. Any other error rules nothing out."""
+    """Tells for each probe's reply whether its id is stored.
+
+    A malformed or forbidden probe counts as not stored, since the append itself is refused later. Any other error rules
+    nothing out, and is raised."""
     codes = [code_of(reply) if isinstance(reply, Exception) else "EXISTS" for reply in replies]
     for reply, code in zip(replies, codes, strict=True):
         if code not in ("EXISTS", "WRONGVER", "INVALIDARG", "ERR", "NOPERM"):
@@ -85,7 +94,9 @@ def which_are_stored(replies: list[Any]) -> list[bool]:
 
 
 def refusal_as_before(error: RefusedError, events: Sequence[NewEvent], expected: Container[str]) -> RefusedError:
-    """Programs know a malformed event by XADD's code, where the older path sends that."""
+    """Gives ECOMMIT's refusal of a malformed event the code ERR, if the older path would have sent it by XADD.
+
+    An application thus sees the same code on both paths."""
     if error.code == "INVALIDARG" and (found := re.match(r"EVENT (\d+)", error.text)):
         *earlier, event = events[: int(found[1]) + 1]
         if event.due is not None or event.stream not in expected or any(one.stream == event.stream for one in earlier):
@@ -94,7 +105,7 @@ def refusal_as_before(error: RefusedError, events: Sequence[NewEvent], expected:
 
 
 def version_in(reply: Any) -> int:
-    """Of either command."""
+    """Returns the event's version from a reply of XADD or EAPPEND."""
     return int(reply.partition(b"-")[0] if isinstance(reply, bytes) else as_map(reply)[b"stream_version"])
 
 
@@ -110,11 +121,10 @@ def append(
     deadline: float | None = None,
     on_doubt: Callable[[], None],
 ) -> Operation[Versions]:
-    """Returns the events' versions. The server looks for the events' ids before it checks any guard.
+    """Stores the events atomically, and returns their versions. `more` has further commands for the transaction.
 
     An event that guards its stream gets the legacy id of a caller's key, since earlier libraries look for no other.
-    ECOMMIT finds that id by COMPAT.
-    """
+    ECOMMIT finds that id by COMPAT."""
     firsts = first_numbers(events)
     attempt = functools.partial(
         send, session, events, expected, conditions, key=key, more=more, deadline=deadline, on_doubt=on_doubt
@@ -155,7 +165,7 @@ def send(
     deadline: float | None,
     on_doubt: Callable[[], None],
 ) -> Operation[Versions]:
-    """`legacy` has the numbers of the events with legacy ids. If the key `is_used`, nothing can be stored."""
+    """Sends one commit. `legacy` has the numbers of the events with legacy ids. A key that `is_used` is only probed."""
     left, appends, firsts = dict(expected), list[Command](), first_numbers(events)
     # A stream's first event is its guard. The streams that are left are watched.
     for number, event in enumerate(events):
@@ -174,7 +184,7 @@ def send(
     )
 
     def commit(replies: list[Any]) -> Sequence[Command]:
-        """If a stream has changed, only an earlier attempt can have succeeded. This one then just asks for that."""
+        """Returns the transaction, or a probe for an earlier attempt's success if a watched stream has changed."""
         if check(replies)[1:] == list(left.values()):
             return [["MULTI"], *appends, *rest, ["EXEC"]]
         return [["UNWATCH"], ["MULTI"], *probe, *rest, ["EXEC"]]
@@ -199,7 +209,7 @@ def transact(request: Request, commands: Sequence[Command]) -> Operation[Any]:
 
 
 def first_reply(request: Request, probe: Sequence[Command], address: str) -> Operation[Any]:
-    """The key is used, so the append is either a repeat or a mistake."""
+    """Returns the first reply to an append whose key is used, or raises EXISTS if the append is no repeat."""
     with contextlib.suppress(ConflictError):
         if (done := (yield from transact(request, probe))) is not None:
             return done
@@ -207,7 +217,7 @@ def first_reply(request: Request, probe: Sequence[Command], address: str) -> Ope
 
 
 def erase(session: Session, stream: str, versions: Sequence[int] | None) -> Operation[int]:
-    """Returns what the server has counted. A late copy of DEL would erase newer events, too."""
+    """Erases by DEL or XDEL, and returns the server's count. A late copy of DEL would erase newer events, too."""
     words = ("DEL", stream) if versions is None else ("XDEL", stream, *(f"{version}-1" for version in versions))
     return int((yield from session.ask(*words, stream=stream, writes=True)))
 
@@ -215,7 +225,9 @@ def erase(session: Session, stream: str, versions: Sequence[int] | None) -> Oper
 def read_page(
     session: Session, key: str, after: int, options: Sequence[Word], *, erasures: bool
 ) -> Operation[tuple[list[Event], int, bool]]:
-    """A projection's rows, where they end, and whether more follow. Only `$all` has the deletion log."""
+    """Returns a projection's next rows, the position at which they end, and whether more follow.
+
+    Only `$all` includes the deletion log, so for other keys that is read separately and merged in."""
     cursor = Cursor(key, after or None)
     rows = yield from cursor.page(session, *options)
     end = max(cursor.last or 0, after)
@@ -226,13 +238,15 @@ def read_page(
 
 
 def may_have(key: str, stream: str) -> bool:
-    """Nothing tells the type or the tags that an erased event had."""
+    """Tells whether a projection of `key` may have had events of this stream.
+
+    Only a category can be ruled out, because nothing tells the type or the tags that an erased event had."""
     category = key.removeprefix("$ce-")
     return category == key or bare_name(stream).startswith((category + "-", category + ":"))
 
 
 def delivered(key: str, entry: bytes, strings: list[bytes]) -> tuple[list[Any], str, list[bytes]]:
-    """The row, the stream and the own fields of an event that a group has delivered as a Redis entry."""
+    """Returns the row, the stream and the own fields of an event that a group has delivered as a Redis entry."""
     fields = as_map(strings)
     content = [fields.get(name, b"") for name in (b"payload", b"metadata", b"tags", b"event_id")]
     version, stream = entry.partition(b"-")[0], key

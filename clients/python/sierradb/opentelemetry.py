@@ -1,4 +1,6 @@
-"""Spans for decisions, appends and handlers: `Client(hooks=TracingHooks())`. It needs `opentelemetry-api`."""
+"""Traces decisions, appends and workers' handlers as OpenTelemetry spans. It needs `opentelemetry-api`.
+
+An application enables it by `Client(hooks=TracingHooks())`. The trace context travels in the events' metadata."""
 
 import contextlib
 import re
@@ -24,20 +26,20 @@ class TracingHooks(Hooks):
         self._propagator = TraceContextTextMapPropagator()
 
     def metadata(self) -> Mapping[str, Any]:
-        """See Hooks."""
+        """Returns the current trace context, which is added to each new event."""
         carrier: dict[str, str] = {}
         self._propagator.inject(carrier)
         return carrier
 
     def calling(self, method: str, stream: str | None) -> contextlib.AbstractContextManager[object]:
-        """See Hooks."""
+        """Returns the span around a `decide` or an `append`."""
         attributes = {"db.system.name": "sierradb", "db.operation.name": method}
         if category := stream and category_of(stream):
             attributes["db.collection.name"] = category
         return self._span(f"{method} {category or 'sierradb'}", trace.SpanKind.CLIENT, attributes, None)
 
     def handling(self, event: Event) -> contextlib.AbstractContextManager[object]:
-        """See Hooks."""
+        """Returns the span around a handler and its commit."""
         category = category_of(event.stream)
         attributes = {
             "messaging.system": "sierradb",
@@ -68,5 +70,5 @@ class TracingHooks(Hooks):
 
 
 def category_of(stream: str) -> str:
-    """A span's name must not contain an id, so it has only the first part of the stream's name."""
+    """Returns the first part of a stream's name, for use in a span's name, which must not contain an id."""
     return re.split(r"[-:{]", bare_name(stream), maxsplit=1)[0]

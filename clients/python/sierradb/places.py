@@ -1,8 +1,9 @@
 """Finds a request its node, and a place among that node's connections. No bucket's requests can take all places.
 
-A node has `max_connections` places, for which requests wait in order of arrival (see queues.py). When the node is busy,
-a request must first get a place in its bucket's smaller share, so a stopped bucket leaves places for the others. With
-asyncio, a request may instead join a lane, a pipelined connection that takes one place."""
+A node has `max_connections` places, for which requests wait in order of arrival (see queues.py). A place is the right
+to use one connection, and a bucket is a shard of the store. When the node is busy, a request must first get a place in
+its bucket's smaller share, so a stopped bucket leaves places for the others. With asyncio, a request may instead join a
+lane, a pipelined connection that takes one place."""
 
 import math
 import os
@@ -15,19 +16,19 @@ from .effects import Command, Node, Operation
 from .nodes import Nodes
 from .queues import Queues, Seat, Share
 
-# A request whose tries have no deadline waits at least so long for a connection.
+# A request whose tries have no deadline waits at least this long for a connection.
 QUEUE_S_MIN = 5.0
 # Once this share of the places beside the lanes is taken, further requests count against their bucket's share. Requests
 # without a single bucket have such a share, too. So a stopped bucket and the requests that span it leave places free.
 BUSY_SHARE, BUCKET_SHARE = 0.5, 0.2
-# A client that doesn't route asks for the buckets once it has more calls at a time.
+# A client that doesn't route asks for the buckets once this many places of a node are taken.
 BUSY_PLACES_MIN = 3
 # A larger command gets a connection of its own, because its upload would hold up the others.
 SHARED_BYTES_MAX = 64 << 10
 
 
 class Traffic(NamedTuple):
-    """Says of a command whether it reads or commits, and which streams it involves."""
+    """Describes a command that may share a lane: whether it reads or commits, and which streams it involves."""
 
     kind: str
     streams: Callable[[], Sequence[str]]

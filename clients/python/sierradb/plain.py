@@ -1,4 +1,6 @@
-"""Converts between dataclasses and the plain values that JSON holds."""
+"""Converts between dataclasses and the plain values that JSON holds.
+
+The codec uses this for payloads, and folds use it for snapshots, unless the application passes its own functions."""
 
 import dataclasses
 import functools
@@ -15,7 +17,7 @@ hints_of: Callable[[Any], dict[str, Any]] = functools.cache(typing.get_type_hint
 
 
 def to_plain(value: Any) -> Any:
-    """What `json.dumps` takes. A Decimal becomes a string, so no reader rounds it."""
+    """Returns the value in a form that `json.dumps` takes. A Decimal becomes a string, so no reader rounds it."""
     if dataclasses.is_dataclass(value):
         return {field.name: to_plain(getattr(value, field.name)) for field in dataclasses.fields(value) if field.init}
     if isinstance(value, Enum):
@@ -63,7 +65,7 @@ def from_plain(kind: Any, plain: Any, renamings: list[str] | None = None) -> Any
 
 
 def dataclass_from_plain(kind: type, plain: Any, renamings: list[str] | None) -> Any:
-    """An error gets a note that names the field."""
+    """Builds a dataclass from its JSON object. An error gets a note that names the field."""
     names, values = [field.name for field in dataclasses.fields(kind) if field.init], {}
     for name in names:
         if name in plain:

@@ -2,7 +2,11 @@
 
 Both poll with ESCAN from the point that the last reply reached, and let the server block when they have caught up. That
 point moves only with a reply, so a request that fails is repeated without skipping an event. While they follow, they
-log an outage and try again until they are stopped."""
+log an outage and try again until they are stopped.
+
+A projection reads many streams in their global order, together with the erasures that the server's deletion log
+records. Its checkpoint is a position in that order. A full checkpoint adds the id of the store's history, by which the
+server notices a restore. The older path serves a server without full checkpoints."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -22,7 +26,7 @@ NOW = "now"
 
 @dataclass(frozen=True, slots=True)
 class ProjectOptions:
-    """As in Client.project."""
+    """The keyword arguments of Client.project."""
 
     follow: bool
     erasures: bool
@@ -42,7 +46,7 @@ def erasures_in(record: Event) -> Iterator[Erasure]:
 
 
 def position_of(checkpoint: str) -> int:
-    """A full checkpoint is a position, an @, and the id of a history."""
+    """Returns a checkpoint's position. A full checkpoint is a position, an @, and the id of a history."""
     return int(checkpoint.partition("@")[0])
 
 
@@ -63,7 +67,7 @@ class Subscription:
         self.loop = session.loops.begin(stop, follows=True)
 
     def next_page(self) -> Operation[list[Event]]:
-        """Waits through any outage. The page is empty only after a stop."""
+        """Returns the next events, and waits through any outage. The page is empty only after a stop."""
         stream, goes_on = self._stream, self.loop.goes_on
         words = "ESCAN", stream, self._next, "+", "COUNT", PAGE_EVENTS, "BLOCK", BLOCK_MS, *STREAM_FIELDS
         while goes_on():

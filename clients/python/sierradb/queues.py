@@ -1,4 +1,4 @@
-"""Callers wait in order of arrival: for a connection to a node, or for their turn on a contended stream.
+"""Lets callers wait in order of arrival: for a connection to a node, or for their turn on a contended stream.
 
 Each key has a fair semaphore. A caller joins it by making a Seat, which either holds a place or waits on a future. A
 holder that leaves hands its place straight to the first waiter. One lock guards all queues of a client."""
@@ -22,6 +22,7 @@ class Share(NamedTuple):
     bucket: int | None
 
 
+# Queues with these types of key are for connections, and are kept while they are empty. All others are dropped then.
 LASTING = Node, Share
 
 
@@ -35,8 +36,7 @@ class Queue:
 
 
 class Queues:
-    """A client's queues in one process, for threads and event loops alike. Only queues for connections are kept
-    empty."""
+    """A client's queues in one process, for threads and event loops alike."""
 
     def __init__(self) -> None:
         self.pid = os.getpid()
@@ -73,7 +73,7 @@ class Seat:
             yield Wait(admission, min(max(until - time.monotonic(), 0), threading.TIMEOUT_MAX))
 
     def leave(self) -> None:
-        """The place goes straight to the first waiter, so no newcomer overtakes it."""
+        """Leaves the queue. A held place goes straight to the first waiter, so no later caller overtakes that one."""
         if self._queues.pid != os.getpid():
             return  # after a fork, the lock may belong to a thread that is gone
         queue = self.queue

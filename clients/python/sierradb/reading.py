@@ -16,7 +16,7 @@ from .places import Traffic
 from .session import Session
 
 PAGE_EVENTS = 1000
-# Well below the timeout of a socket. It is also how long `close` may take to end a loop.
+# How long a read blocks: well below the timeout of a socket. It is also how long `close` may take to end a loop.
 BLOCK_MS = 500
 ORDERED_PREFIXES = "$ce-", "$et-", "$tag-"
 ALL_FIELDS = ("FIELDS", len(FIELDS) + 1, *FIELDS, "due")
@@ -31,7 +31,7 @@ def is_ordered(source: str) -> bool:
 
 
 class Cursor:
-    """A read on its way. `last` is the version or position up to which it has all events; backwards, down to which."""
+    """A read in progress. It has all events up to the version or position `last`, or down to it if backwards."""
 
     def __init__(
         self,
@@ -45,7 +45,10 @@ class Cursor:
         with_state: bool = False,
         has_older_path: bool = True,
     ) -> None:
-        """Without a deadline, each page has its own. `with_state`, the first page is kept as `state`."""
+        """Without a `deadline`, each page has its own.
+
+        `with_state` asks for what a commit's guards need: the source's bounds, and a token that detects later erasures.
+        The first reply, which has them, is kept as `state`."""
         if isinstance(source, str) and source.startswith("$") and not is_ordered(source):
             raise ValueError(f"expected a stream, $all, $ce-NAME, $et-TYPE, $tag-TAG or a Query, not {source!r}")
         if isinstance(after, str) and after.isdecimal():  # Replies and JSON have positions as strings.
@@ -104,6 +107,7 @@ class Cursor:
                 [command], stream, deadline=deadline, is_pooled=not blocks, traffic=traffic
             )
         else:
+            # Connections are linearizable by default, so the pipeline switches that off and on again.
             _, reply, _ = yield from session.request([AT_NODE, command, LINEARIZABLE], stream, deadline=deadline)
         return as_map(reply)
 

@@ -1,8 +1,9 @@
 """Finds the events of a command's transaction again, from the position of one of them.
 
-The event at that position gives the transaction's id and its number of events. The scope's stream is read backwards
-first. If that doesn't yield them all, `$all` is read in both directions, as far as DISTANCE_MAX. The result is either
-the whole transaction or a LookupError."""
+A position is a place in the global order, and roughly a time in nanoseconds. The event at that position gives the
+transaction's id and its number of events. The command's scope, a stream that it appends to, is read backwards first. If
+that doesn't yield them all, `$all` is read in both directions, as far as DISTANCE_MAX. The result is either the whole
+transaction or a LookupError."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -13,9 +14,9 @@ from .nodes import as_map
 from .session import Session
 
 PAGE_EVENTS = 100
-# The events of one partition key have consecutive positions, unless there are more than this.
+# A transaction's events of one partition key have consecutive positions, unless there are more than this.
 RUN_MAX = 4096
-# Those of other keys are searched within this many nanoseconds, in both directions.
+# Its events of other keys are searched within this many nanoseconds, in both directions.
 DISTANCE_MAX = 60 * 10**9
 COLUMNS = ("FIELDS", len(FIELDS) + 3, *FIELDS, "due", "transaction_id", "transaction_events")
 
@@ -29,7 +30,7 @@ class Search:
         self._rows: dict[int, list[Any]] = {}
 
     def add(self, rows: Iterable[list[Any]]) -> None:
-        """Until the event at the position has come, it keeps the rows that are near it."""
+        """Keeps the transaction's rows. Until the event at the position has come, it keeps all rows near it."""
         by_position = self._rows | {int(row[1]): row for row in rows}
         anchor = self._anchor = by_position.get(self._position)
         self._rows = {
@@ -43,14 +44,14 @@ class Search:
         return self._anchor is None
 
     def events(self) -> list[Event] | None:
-        """Returns None until all have come."""
+        """Returns the transaction's events in order, or None until all have come."""
         if self._anchor is None or len(self._rows) < (self._anchor[-1] or 0):
             return None
         return [Event(row[:-2]) for _, row in sorted(self._rows.items())]
 
 
 def events_of(session: Session, position: int, scope: str) -> Operation[list[Event]]:
-    """See Client.events_of."""
+    """Returns all events of the transaction that has an event at this position."""
     if not position:
         raise ValueError("only a command that has stored events, now or before with the same scope, can return them")
     search, start = Search(position), "+"

@@ -1,8 +1,8 @@
 """Sends one request, to one node after another, until its outcome is known or its time is over.
 
-Errors are classed by their code. After a NOT_DONE or PERHAPS_DONE error, the request is repeated after a growing pause.
-A PERHAPS_DONE error also puts a write in doubt. From then on, only a success or a FINAL error settles it, and any other
-end raises UnknownOutcomeError. UnavailableError thus means that the write has had no effect.
+Errors are classed by their code. After a NOT_DONE or PERHAPS_DONE error, the request is repeated after a growing,
+random pause. A PERHAPS_DONE error also puts a write in doubt. From then on, only a success or a FINAL error settles it,
+and any other end raises UnknownOutcomeError. UnavailableError thus means that the write has had no effect.
 
 The methods that communicate are generators of effects (see effects.py), so both kinds of client share them."""
 
@@ -37,7 +37,7 @@ from .queues import Queues
 PAUSE_S_MIN, PAUSE_S_MAX = 0.01, 0.5
 # No retry begins after a deadline. A try that is under way gets this share of the timeout more, to learn its outcome.
 GRACE, GRACE_S_MAX = 0.05, 1.0
-# redis-py takes the codes of these out of the message. The first that fits counts.
+# redis-py removes the code from the message of these errors. The first class that fits gives the code.
 CODES = (
     (exceptions.AuthenticationError, "WRONGPASS"),
     (exceptions.NoPermissionError, "NOPERM"),
@@ -53,14 +53,14 @@ CODES = (
 NOT_DONE = {"LOADING", "READONLY", "TRYAGAIN", "CLUSTERDOWN", "UPGRADE"}
 PERHAPS_DONE = {"TIMEOUT", "WRITEERR", "CONNECTION"}
 NOTHING_STORED = "nothing was stored"
-# An earlier attempt with the same bytes must have got these, too.
+# An earlier try with the same bytes must have got these errors too, so they end any doubt.
 FINAL = {"WRONGVER", "INVALIDARG", "MAXSIZE", "EXISTS"}
 OTHER = {"NOTFOUND", "READERR", "DENIED", "NOGROUP", "BUSYGROUP", "CROSSSLOT", "RESTORED"}
-# How a server before 0.5.0 refuses what is newer, and any server a user without the newer commands.
+# Matches how a server before 0.5.0 refuses a newer feature, and how any server refuses a user who may not run it.
 UNSUPPORTED = re.compile(
     r"unknown command|unexpected string '(STATE|AFTER)'|syntax error$|.* no permissions to run the 'e(commit|erase)'"
 )
-# After that, the older path is taken for so long.
+# After such a refusal, callers take the older path, their fallback without the feature, for this long.
 OLDER_S = 60.0
 TLS_MISTAKES = ssl.SSLCertVerificationError, FileNotFoundError, IsADirectoryError
 logger = logging.getLogger("sierradb")
@@ -84,13 +84,17 @@ def refusal_of(error: BaseException | None, node: Node) -> RefusedError:
 
 
 def may_be_done(refusal: RefusedError, *, is_raw: bool) -> bool:
-    """A full disk says that nothing was stored. That holds for one command, not for the rest of a raw pipeline."""
+    """Tells whether a request may have taken effect despite this error.
+
+    A full disk says that nothing was stored. That holds for one command, not for the rest of a raw pipeline."""
     is_unstored = refusal.code == "WRITEERR" and NOTHING_STORED in refusal.text and not is_raw
     return refusal.code in PERHAPS_DONE and not is_unstored
 
 
 def refusal_of_unsent(unsent: NotSentError, node: Node) -> RefusedError:
-    """Only opening a TLS connection can fail for a certificate. Elsewhere, such a context is the caller's own error."""
+    """Returns the refusal for a failure to connect, with the code TLS if a certificate is the cause.
+
+    Without TLS, such a `__context__` can only be an exception that the caller was handling."""
     error, has_tls = unsent.__cause__, "connection_class" in node.options
     if has_tls and isinstance(error, exceptions.ConnectionError) and isinstance(error.__context__, TLS_MISTAKES):
         return RefusedError("TLS", f"{error} Check the host's name and the option ssl_ca_certs", node.address)
@@ -123,7 +127,7 @@ class Session:
         self.loops, self.places = Loops(), Places(nodes)
 
     def queues(self) -> Queues:
-        """See Places.queues."""
+        """Returns this process's wait queues, for connections and for turns on contended streams."""
         return self.places.queues()
 
     def warn_once(self, text: str) -> None:
@@ -137,7 +141,7 @@ class Session:
         return feature not in self._lacking or time.monotonic() >= self._lacking[feature]
 
     def note_lack(self, feature: str) -> None:
-        """See `offers`."""
+        """Records that the server has refused a feature."""
         self._lacking[feature] = time.monotonic() + OLDER_S
 
     def deadline(self) -> float:
@@ -161,7 +165,7 @@ class Session:
         retries: Callable[[], bool] = lambda: True,
         traffic: Traffic | None = None,
     ) -> Operation[list[Any]]:
-        """After a temporary error, all commands are sent again. So each append needs an idempotency key.
+        """Returns a pipeline's replies. A retry sends all commands again, so each append needs an idempotency key.
 
         A `deadline` also ends a try that is under way. Without one, the timeout only ends the retries. A request that
         blocks isn't pooled: it counts for no limit of connections. `on_doubt` hears of each try without an outcome.
@@ -169,8 +173,7 @@ class Session:
         `retries` is asked before each retry. With `traffic`, the command may share a connection.
 
         If the server lacks the `feature` that the commands use, UnsupportedError is raised, but never once they may
-        have taken effect. Unless the caller `has_older_path`, it waits for a cluster that is being upgraded.
-        """
+        have taken effect. Unless the caller `has_older_path`, it waits for a cluster that is being upgraded."""
         until = deadline + min(GRACE * self.timeout_s, GRACE_S_MAX) if deadline and self.timeout_s else math.inf
         deadline = deadline or self.deadline()
         pause_s, is_in_doubt, untrusted, shutdowns = PAUSE_S_MIN, False, set(), self.loops.cutoffs_passed()
@@ -235,17 +238,17 @@ class Session:
         return error
 
     def ask(self, *words: Any, stream: str | None = None, **options: Any) -> Operation[Any]:
-        """One command, with the options of `request`."""
+        """Sends one command with the options of `request`, and returns its reply."""
         return (yield from self.request([words], stream, **options))[0]
 
     def execute(self, commands: Sequence[Command], stream: str | None, *, writes: bool) -> Operation[list[Any]]:
-        """The application's own commands."""
+        """Sends the application's own commands. If any word is BLOCK, they count for no limit of connections."""
         words = (word for command in commands for word in command if isinstance(word, str | bytes))
         blocks = any(len(word) == len("BLOCK") and to_bytes(word).upper() == b"BLOCK" for word in words)
         return self.request(commands, stream, writes=writes, is_pooled=not blocks, is_raw=True)
 
     def ping(self) -> Operation[None]:
-        """The first node that replies gets the next requests."""
+        """Pings the listed nodes in turn. The first that replies gets the next requests."""
         failures = []
         for node in self.nodes.listed:
             try:

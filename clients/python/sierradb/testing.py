@@ -1,4 +1,6 @@
-"""For an application's tests: decisions without a server, and a node for one test."""
+"""Helps an application's tests: runs decisions without a server, and starts a node for one test.
+
+A decision is a function that reads through a view and returns new events. `given` serves its reads from a list."""
 
 import contextlib
 import os
@@ -25,7 +27,8 @@ from .nodes import Nodes
 from .session import Session
 
 START_S_MAX = 120.0
-# Its standard input ends with the test's process, however that ends.
+# This script runs the node. When its standard input closes, it stops the node and removes the folder. That also happens
+# if the test's process is killed.
 KEEPER = """
 exec 3<&0
 "$1" --dir "$2/data" --client-address "$3" 2>"$2/log" & node=$!
@@ -38,7 +41,7 @@ class Decided(list[NewEvent]):
     """What a function has returned."""
 
     def then(self, *events: NewEvent) -> None:
-        """Asserts that it is these events."""
+        """Asserts that the function has returned exactly these events."""
         if self != list(events):
             raise AssertionError(f"expected {list(events)}, but got {self}")
 
@@ -54,11 +57,11 @@ class Given:
             lengths[event.stream] += 1
 
     def when(self, function: Callable[..., Any], *arguments: Any) -> Decided:
-        """Calls it with a view, as `decide` does. For a handler, pass its event too."""
+        """Calls the function with a view, as `decide` does. For a handler, pass its event too."""
         return Client().run(self._decide(function, arguments))
 
     async def when_async(self, function: Callable[..., Any], *arguments: Any) -> Decided:
-        """The same with an AsyncView."""
+        """Does the same as `when`, with an AsyncView."""
         return await AsyncClient().run(self._decide(function, arguments))
 
     def _decide(self, function: Callable[..., Any], arguments: tuple[Any, ...]) -> Operation[Decided]:
@@ -67,7 +70,7 @@ class Given:
 
 
 class GivenDecision(Decision):
-    """It sends nothing, and so has no snapshots."""
+    """A decision that reads from a list. `is_older` turns snapshots off, so it sends nothing."""
 
     def __init__(self, events: list[Event]) -> None:
         super().__init__(Session(Nodes(["redis://localhost"], {}, routes=False), 0))
@@ -83,7 +86,7 @@ class GivenDecision(Decision):
 
 
 def matches(query: Query, event: Event) -> bool:
-    """As the server judges it."""
+    """Tells whether the server would match the event with this query."""
     name = bare_name(event.stream)
     return (
         key_of(event.stream) == key_of(query.key)
@@ -102,7 +105,9 @@ def given(*events: NewEvent) -> Given:
 
 @contextlib.contextmanager
 def temporary_node(program: str = "sierradb", **settings: object) -> Iterator[str]:
-    """The URL of an empty node with one bucket, which allows erasure. `deletion_within_ms=1000` sets that key."""
+    """Runs an empty node with one bucket, which allows erasure, and yields its URL.
+
+    `settings` are configuration keys: `deletion_within_ms=1000` sets `deletion.within_ms`."""
     if not shutil.which(program):
         raise FileNotFoundError(f"{program} isn't on the PATH: pass the path of the server's program")
     with socket.create_server(("127.0.0.1", 0)) as free:
@@ -118,7 +123,7 @@ def temporary_node(program: str = "sierradb", **settings: object) -> Iterator[st
 
 @contextlib.contextmanager
 def container_node(image: str = "sierradb", **settings: object) -> Iterator[str]:
-    """As `temporary_node`, but from an image of the server. It needs the package `testcontainers`, and Docker."""
+    """Runs a node as `temporary_node` does, but from an image. It needs the package `testcontainers`, and Docker."""
     from testcontainers.core.container import DockerContainer  # type: ignore[import-not-found, unused-ignore]
 
     settings = {"network_password": os.urandom(12).hex()} | settings

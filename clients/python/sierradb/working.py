@@ -1,12 +1,16 @@
-"""A worker of a consumer group. An event's acknowledgement is in the transaction that appends what follows from it.
+"""Runs a consumer group's worker, which acknowledges each event in the commit that stores its handler's new events.
+
+The server leases each delivered event to the worker. A ticket identifies that delivery, and the commit fails once it is
+no longer valid. An older server has no tickets (`is_older`). Events with the same ordering key run one at a time. To
+give an event back is to release it without a failure. A stray is an event that is pending under this worker's name
+although the worker doesn't hold it. The methods are generators of effects, which run in threads or in tasks.
 
 A worker is one consumer. `serve` runs once for each concurrent handler, and whichever finds nothing to begin fetches
 for all. `keep` and `finish` run beside them. A worker holds an event only while it is about to handle it:
 
 * It gives back the later events of a key whose handler has failed.
 * It gives back all waiting events when no handler has begun for a third of the lease, and when it is stopped.
-* Once an event's lease may have expired, it renews that before it begins the event.
-"""
+* Once an event's lease may have expired, it renews that before it begins the event."""
 
 import contextlib
 import math
@@ -50,7 +54,7 @@ GIVE_BACK_S = 0.9
 
 @dataclass(frozen=True, slots=True)
 class WorkOptions:
-    """As in Client.work."""
+    """The keyword arguments of Client.work."""
 
     follow: bool = True
     batch: int = 20
@@ -67,7 +71,7 @@ class WorkOptions:
 
 
 class Worker:
-    """A worker's lock is never held across an effect, so it serves threads and tasks alike."""
+    """One running worker. Its lock is never held across an effect, so it serves threads and tasks alike."""
 
     def __init__(self, session: Session, group: Group, handler: Callable[..., Any], options: WorkOptions) -> None:
         self._session, self._group, self._handler, self.options = session, group, handler, options
@@ -133,7 +137,7 @@ class Worker:
         yield from self.resign(self.loop.cutoff)
 
     def resign(self, cutoff: float) -> Operation[None]:
-        """Gives back all that it still holds, and ends the worker. An interrupted handler's event counts as failed."""
+        """Gives back all held events, and ends the worker. An interrupted handler's event counts as failed."""
         with self._lock:
             unfinished = [one for one in self._backlog.running.values() if not one.is_interrupted]
             left, self._backlog = [*self._backlog.all(), *self._leaving], Backlog()
@@ -195,12 +199,13 @@ class Worker:
                 yield Wait(changed, BLOCK_MS / 1000)  # a running handler may make further events ready
 
     def _key_of(self, delivery: Delivery) -> Hashable:
-        """A group on a single stream has no order."""
+        """Returns the event's ordering key. A group on a single stream has no order, so each event is its own key."""
         if not self._group.key.startswith("$"):
             return delivery.entry
         return delivery.event.stream if self._terms and self._terms.is_by_stream else key_of(delivery.event.stream)
 
     def _tend(self) -> Operation[None]:
+        """Fails overdue handlers and renews the leases. Gives the waiting events back if stuck or stopped."""
         now, patience_s = time.monotonic(), self._terms.lease_s / RENEWALS_PER_LEASE if self._terms else math.inf
         limit_s = self.options.handler_timeout or math.inf
         with self._lock:
@@ -230,7 +235,7 @@ class Worker:
             self._backlog.take_waiting(one for one in held if one.is_lost)
 
     def _give_back(self, held: Sequence[Held], deadline: float | None = None) -> Operation[None]:
-        """Without a ticket, it would release another worker's delivery once its own lease is over."""
+        """Gives events back, but none without a ticket whose lease is over: another worker may have it by now."""
         own = [one for one in held if not one.delivery.is_older or time.monotonic() < one.leased_until]
         self._consumer.may_have_strays |= len(own) < len(held)
         with self._lock:
@@ -295,7 +300,9 @@ class Worker:
                 self._leaving.difference_update((held, *later))
 
     def _handle(self, held: Held) -> Operation[bool]:
-        """False: another worker may have taken it over. A conflict can hide that."""
+        """Calls the handler and commits, again after each conflict. Returns False if the worker has lost the event.
+
+        Any conflict can hide that another worker has taken the event over, so the server is asked before each retry."""
         session, delivery, options = self._session, held.delivery, self.options
         decision, deadline = Decision(session), session.deadline()
         decision.is_older |= delivery.is_older
@@ -318,7 +325,9 @@ class Worker:
                 decision.retry(conflict)
 
     def _commit(self, commit: Commit, delivery: Delivery, *, is_older: bool) -> Operation[bool]:
-        """As `_handle`. Without events, a reply of ECOMMIT doesn't tell who has acknowledged."""
+        """Commits and acknowledges. Returns False if a plain XACK finds that this delivery no longer has the event.
+
+        Without events, ECOMMIT doesn't tell who has acknowledged, so it is then used only to check guards."""
         if commit.events:
             yield from commit.send_by_any_path(self._session, None, is_older=is_older)
             return True

@@ -1,10 +1,11 @@
-// The IP addresses of a node's host name.
+// Looks up the IP addresses of a node's host name, for new connections. Concurrent callers share one lookup, and
+// addresses to which a connection has failed are tried last.
 
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { now } from "./waiting.js";
 
-// A lookup's result serves the retry of a call that has stopped waiting for it.
+// A lookup's result is kept for this long, so that it serves the retry of a call that has stopped waiting for it.
 const RESULT_MS = 1000;
 
 export class Addresses {
@@ -14,7 +15,7 @@ export class Addresses {
 
   constructor(private readonly host: string) {}
 
-  /** Concurrent callers share one lookup. The address that has failed last comes at the end. */
+  /** Returns the addresses in the order in which to try them: the one that has failed last comes at the end. */
   async inOrder(): Promise<string[]> {
     if (isIP(this.host)) return [this.host];
     if (!this.#lookup || now() >= this.#expiresAt) this.#lookup = this.#lookUp();
@@ -23,7 +24,7 @@ export class Addresses {
     return [...this.#failedAt].sort(([, a], [, b]) => a - b).map(([address]) => address);
   }
 
-  /** The next connection tries the other addresses first. */
+  /** Records a failure, so that the next connection tries the other addresses first. */
   onFailure(address: string): void {
     this.#failedAt.set(address, now());
   }

@@ -1,4 +1,7 @@
-// The events that a worker holds, and which of them may begin. It does no I/O.
+// Tracks the events that a consumer group's worker holds, and chooses which of them may begin. It does no I/O.
+//
+// Events with the same ordering key, such as their stream, run one at a time in order of delivery. Once one fails, the
+// later ones of its key must not run.
 //
 // The server delivers an event only if the earlier ones of its ordering key are acknowledged, or in the same reply. So
 // the backlog has to keep the order only among the events that it holds.
@@ -8,6 +11,7 @@ import type { Row } from "./events.js";
 /** One delivery. Events with the same key run one after the other. */
 export interface Held {
   ticket: string;
+  /** How often the group has delivered the event, this time included. */
   count: number;
   row: Row;
   key: string;
@@ -38,7 +42,7 @@ export class Backlog {
     return held;
   }
 
-  /** Unless it is acknowledged, the later events of its key must not run: they are removed too, and returned. */
+  /** Removes a running event. Unless it is acknowledged, also removes and returns the later events of its key. */
   remove(held: Held, isAcknowledged: boolean): Held[] {
     this.running.delete(held.key);
     return isAcknowledged ? [] : this.takeWaiting(({ key }) => key === held.key);

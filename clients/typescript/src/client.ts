@@ -1,3 +1,10 @@
+// The library's public interface. Each method checks its options, and delegates to the module that implements it. All
+// share one Session, which has the connections and retries requests.
+//
+// A version counts a stream's events from 0, and a position is an event's place in the global order. A decider or a
+// handler is a function of the application that reads through a view and returns new events. These are stored only if
+// nothing that it has read has changed.
+
 import { atLeast, known } from "./checks.js";
 import { type Appended, type AppendOptions, append, cancel } from "./committing.js";
 import type { Turns } from "./contention.js";
@@ -78,7 +85,7 @@ export class Client<E extends EventType = EventType> {
     return work(this.#session, group, handler as Handler, options);
   }
 
-  /** Cancels the stream's schedule. Resolves to false if there is none, as when its event has already come. */
+  /** Cancels the stream's schedule. Resolves to false if there is none, as when it has already fired. */
   cancel(stream: string, options: CallOptions = {}): Promise<boolean> {
     return cancel(this.#session, stream, options.signal);
   }
@@ -93,7 +100,7 @@ export class Client<E extends EventType = EventType> {
     return eraseTag(this.#session, tag, options.signal);
   }
 
-  /** Waits until erased content is on no disk and in no archive, which may take days. False: the time has run out. */
+  /** Waits until erased content is on no disk and in no archive, which may take days. Resolves to false on timeout. */
   waitUntilGone(erased: Erased | string | readonly (Erased | string)[], options: WaitOptions = {}): Promise<boolean> {
     return waitUntilGone(this.#session, [erased].flat(), options);
   }
@@ -115,8 +122,9 @@ export class Client<E extends EventType = EventType> {
   }
 
   /**
-   * Stops all workers and projections, waits for them, and closes the client. Running handlers get `timeoutMs`, 10 s.
-   * Their events are then given back, which takes at most 2 s more. Resolves to false if something hasn't finished.
+   * Stops all workers and projections, waits for them, and closes the client. Running handlers get `timeoutMs`, 10 s by
+   * default. Their events are then given back, which takes at most 2 s more. Resolves to false if something hasn't
+   * finished.
    */
   async shutdown(options: { timeoutMs?: number } = {}): Promise<boolean> {
     const { timeoutMs = 10_000 } = known("options", options, ["timeoutMs"]);

@@ -1,4 +1,8 @@
-// How an application's events become stored bytes, in all their schema versions and under all their names.
+// Defines the codec, which converts between an application's events and stored bytes, and implements one for JSON.
+//
+// A stored event has a schema version, from 1. Decoding runs the upcasters, functions that each turn one version's JSON
+// into the next. Encoding writes the version that the schema's `writes` names, through a downcast if that isn't the
+// newest. So a new release can keep writing what the instances of the old one read.
 
 import { known } from "./checks.js";
 import type { EventType, Json } from "./events.js";
@@ -32,7 +36,9 @@ export interface Schema<D = unknown> {
    * `downcast` turns the newest version into an older one. `type` also becomes an alias.
    */
   writes?: { version: number; downcast?: (data: D) => unknown; type?: string };
-  /** Checks the JSON of the newest version, and restores what JSON lacks, such as a Date. A validator's `parse` fits. */
+  /**
+   * Checks the JSON of the newest version, and restores what JSON lacks, such as a Date. A validator's `parse` fits.
+   */
   parse?: (json: Json) => D;
 }
 

@@ -1,4 +1,13 @@
-// One ECOMMIT: events with all their guards. Any copy of it is safe, so it is simply sent until it is answered.
+// Builds and sends one ECOMMIT, which stores events atomically if all its guards hold. Appends, decisions and workers
+// commit through here.
+//
+// Every copy of a commit carries the same request key, by which the server knows a repeat. A commit whose reply is lost
+// is therefore simply sent again. A guard is one of:
+//
+// * EXPECT: a stream has this last version.
+// * UNLESS: no event after this position, a place in the global order, matches a query.
+// * INTACT: nothing of a stream has been erased since the read that returned this token.
+// * ACK, which a worker adds: its delivery still has the event that it acknowledges.
 
 import { randomUUID } from "node:crypto";
 import { isRecord } from "./checks.js";
@@ -13,18 +22,18 @@ import { lastEvent } from "./reading.js";
 import { asPosition, type Text, type Word } from "./resp.js";
 import type { RequestOptions, Session } from "./session.js";
 
-// Beyond this, the server closes the connection, which would look like a lost reply.
+// At a command with more arguments, the server closes the connection, which would look like a lost reply.
 const WORDS_MAX = 2 ** 20;
 const SHARED_BYTES_MAX = 64 << 10;
 
 export interface AppendOptions extends CallOptions {
-  /** The last version of each stream. */
+  /** The last version that each of these streams must have. */
   expected?: Readonly<Record<string, number | "empty">>;
-  /** No stored event may match it. */
+  /** A query that no stored event may match. */
   unless?: Query;
   /** With the same key, the same append is stored once, whoever repeats it. */
   key?: string;
-  /** Added to that of each event. */
+  /** Metadata that is added to each event. */
   metadata?: Metadata;
 }
 
@@ -48,7 +57,10 @@ export const guards = {
   },
 };
 
-/** Without events, it only checks its guards. */
+/**
+ * One commit. Without events, it only checks its guards. With a `command`, the server records that id within the stream
+ * `scope`, and reports a second commit with it as a repeat.
+ */
 export interface Commit {
   events?: readonly NewEvent[];
   guards: readonly Guard[];
@@ -89,7 +101,10 @@ export async function commit(
   }
 }
 
-/** A large commit gets a connection of its own, because its upload would hold up the others. */
+/**
+ * Says whether the commit may share a connection with others. A large commit gets a connection of its own, because its
+ * upload would hold up the others.
+ */
 function trafficOf({ events = [], guards, command }: Commit, words: readonly Word[]): Traffic {
   let bytes = 0;
   for (const word of words) bytes += typeof word === "string" || typeof word === "object" ? word?.length : 0;
@@ -99,7 +114,10 @@ function trafficOf({ events = [], guards, command }: Commit, words: readonly Wor
   return { kind: bytes <= SHARED_BYTES_MAX ? "commits" : "alone", streams };
 }
 
-/** A query sees one partition key, so a forgotten hash tag would switch its rule off. */
+/**
+ * Refuses a query whose partition key none of the events has, as when a hash tag was forgotten. A query sees only one
+ * partition key, so its condition would then never notice such events.
+ */
 export function checkQueries(events: readonly NewEvent[], guards: readonly Guard[]): void {
   for (const { source } of guards) {
     if (typeof source === "string" || source.elsewhere || !events[0]) continue;
@@ -112,6 +130,7 @@ export function checkQueries(events: readonly NewEvent[], guards: readonly Guard
   }
 }
 
+/** Fills in a conflict's fields from the server's message, which names the failed guard by its index. */
 function describe(conflict: ConflictError, guards: readonly Guard[], isInDoubt: boolean): void {
   const [, index, kind, number] = /^guard (\d+) (\w+) ?(\d*)/.exec(conflict.message) ?? [];
   const guard = guards[Number(index)];
@@ -119,7 +138,8 @@ function describe(conflict: ConflictError, guards: readonly Guard[], isInDoubt: 
   conflict.source = guard?.source;
   if (number && kind === "position") conflict.position = BigInt(number);
   if (number && kind === "version") conflict.version = Number(number);
-  // Versions only rise, but a deletion can empty a stream or a query.
+  // A copy whose reply was lost may still arrive. It must fail too only if the stream has passed the expected version,
+  // because versions only rise. Other conflicts can go away: a deletion can empty a stream or a query.
   conflict.isFinal = !isInDoubt || Number(conflict.version) > Number(guard?.clause[2]);
   if (guard) conflict.message = `${JSON.stringify(guard.source)}, ${conflict.message}`;
 }
@@ -145,7 +165,10 @@ export async function append(session: Session, events: NewEvent[], options: Appe
   }
 }
 
-/** Any append ends a schedule. The expected version decides between this one and the scheduled event. */
+/**
+ * Cancels a stream's scheduled event, or resolves to false if there is none. Any append ends a schedule, and the
+ * expected version decides between this append and the scheduled event.
+ */
 export async function cancel(session: Session, stream: string, signal?: AbortSignal): Promise<boolean> {
   for (;;) {
     const last = await lastEvent(session, stream, { signal });

@@ -1,4 +1,9 @@
-// One connection to a node: its greeting, its time limits, and what its errors say about a request.
+// Opens one connection to a node, logs in, and sends commands within time limits.
+//
+// A wait ends at the time `until`, at an abort, or after too long without a received byte. Errors become a Failure,
+// whose `wasSent` is false until the greeting is complete: the session then knows that the request has had no effect. A
+// connection either serves one caller at a time through `send`, or belongs to a lane, which pipelines the commands of
+// many callers through `share`.
 
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -11,7 +16,7 @@ import { alarm, now } from "./waiting.js";
 import { ReplyError, Wire } from "./wire.js";
 
 export const VERSION = "0.1.0";
-// A socket doesn't tell how far a large write has come, so it gets the time of a slow link.
+// A socket doesn't tell how far a large write has come, so a write gets the time that a slow link would need.
 const UPLOAD_BYTES_PER_MS = 1000;
 const FULL_NODE = /^ERR max number of clients/;
 const KEEP_ALIVE_MS = 30_000;
@@ -27,9 +32,9 @@ export class Failure extends Error {
   }
 }
 
-/** `send` serves one caller at a time. After a timeout or an abort it is closed, so nobody gets another's reply. */
+/** A connection is closed when `send` times out or is aborted, so that no caller gets another's reply. */
 export class Connection {
-  /** The IP address that it has tried last. */
+  /** The IP address that was tried last. */
   address?: string;
   readonly #endpoint: Endpoint;
   readonly #addresses: Addresses;
@@ -69,7 +74,7 @@ export class Connection {
     this.#isGreeted = true;
   }
 
-  /** Rejects with a Failure for the first error. */
+  /** Sends a pipeline. Rejects with a Failure for the first error. */
   send(commands: readonly Command[], until: number, signal?: AbortSignal): Promise<unknown[]> {
     const wire = this.#wire as Wire;
     const replies = Promise.all(commands.map((command) => wire.call(command)));
@@ -78,7 +83,10 @@ export class Connection {
     return this.#bounded(replies, until, this.#endpoint.socketTimeoutMs + uploadMs, signal);
   }
 
-  /** Sends a command of a lane, in one write with the others of this turn of the event loop. See `failureOf`. */
+  /**
+   * Sends a lane's command, in one write with the others of this turn of the event loop. The lane must enforce the time
+   * limits, and pass errors to `failureOf`.
+   */
   share(command: Command): Promise<unknown> {
     const wire = this.#wire as Wire;
     if (!wire.hasUnsent) setImmediate(() => wire.flush());
@@ -115,7 +123,7 @@ export class Connection {
     }
   }
 
-  /** A reply that keeps arriving isn't silence, but it must be complete by `until`. */
+  /** Awaits `work` until the time `until`, or until no byte has arrived for `silenceMs`. */
   #bounded<T>(work: Promise<T>, until: number, silenceMs: number, signal?: AbortSignal): Promise<T> {
     let bytes = -1;
     let heardAt = 0;
@@ -144,7 +152,10 @@ export class Connection {
     });
   }
 
-  /** Closes the connection unless the error is a reply. A full node refuses the connection before any request. */
+  /**
+   * Converts an error, and closes the connection unless the error is a reply. A full node's refusal counts as a failure
+   * of the connection, since it comes before any request.
+   */
   failureOf(error: Error): Failure {
     if (error instanceof ReplyError && !FULL_NODE.test(error.message)) {
       const [code = "ERR"] = error.message.split(" ", 1);
@@ -160,7 +171,7 @@ export class Connection {
   }
 }
 
-/** The file is read for each connection, so a renewed one counts. */
+/** Reads the CA file again for each connection, so that a renewed one takes effect. */
 function tlsOptionsOf({ host, tls, caFile }: Endpoint): ConnectionOptions {
   try {
     return { ...(!isIP(host) && { servername: host }), ...tls, ...(caFile && { ca: readFileSync(caFile) }) };

@@ -1,6 +1,10 @@
-// The requests by which a worker takes, renews and releases a group's events.
+// Sends the requests by which a worker takes, renews and releases a consumer group's events.
 //
+// A delivered event is pending under the consumer's name for a lease. Its ticket, `ID@…`, identifies that one delivery.
 // The server ignores the ticket of a delivery that has ended, so these requests need no order among themselves.
+//
+// A lost reply or a failed release can leave strays: pending events that the worker doesn't hold. The next fetch
+// searches for them and gives them back, so that they needn't wait for their lease to end.
 
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
@@ -14,7 +18,8 @@ import type { Command, Word } from "./resp.js";
 import { isOutage, type RequestOptions, type Session } from "./session.js";
 import { now } from "./waiting.js";
 
-// Finding lost events only saves the wait for their lease. A bucket that is down must not hold up the others.
+// The time limit of a search for strays, which only saves the wait for their lease. A bucket that is down must not hold
+// up the others.
 const SEARCH_MS = 2000;
 const REASON_MAX = 255;
 const DELAY_MS_MAX = 7 * 86_400_000;
@@ -35,7 +40,10 @@ export class Consumer {
     private readonly loop: Loop,
   ) {}
 
-  /** Takes the ids that the worker holds. Resolves to nothing if it has given back what a lost reply delivered. */
+  /**
+   * Takes up to `count` events. `held` has the ids that the worker already holds. If there are strays, it gives them
+   * back with the new events and resolves to nothing, so that the caller fetches again.
+   */
   async fetch(count: number, held: ReadonlySet<string>, blocks: boolean): Promise<Entry[] | undefined> {
     const { key, name } = this.group;
     const words = ["COUNT", count, ...(blocks ? ["BLOCK", BLOCK_MS] : []), ...ALL_FIELDS, "STREAMS", key, ">"];
@@ -52,19 +60,19 @@ export class Consumer {
     return undefined;
   }
 
-  /** Renews their lease. Resolves to the ids of those that it still has. */
+  /** Renews the leases. Resolves to the ids of the events that this consumer still has. */
   async claim(tickets: string[]): Promise<Set<string>> {
     const { key, name } = this.group;
     const command = ["XCLAIM", key, name, this.#name, 0, ...tickets, "JUSTID"] as const;
     return new Set(tickets.length ? (await this.#ask<Buffer[]>(command)).map(idOf) : []);
   }
 
-  /** A stop doesn't end its retries, because the work is done. */
+  /** Resolves to false if this delivery has ended. A stop doesn't end the retries, because the work is done. */
   async acknowledge(ticket: string): Promise<boolean> {
     return (await this.#ask(["XACK", this.group.key, this.group.name, ticket], { stop: undefined })) === 1;
   }
 
-  /** Releases an event as its handler's error asks. In an outage, that gets little time. */
+  /** Releases an event as its handler's error asks. After an outage, the release gets only SEARCH_MS. */
   fail(ticket: string, error: unknown): Promise<void> {
     if (error instanceof RetryLater) {
       if (error.delayMs > DELAY_MS_MAX) {
@@ -119,7 +127,7 @@ export class Consumer {
   }
 }
 
-/** A handler can throw anything, also a value that fails to describe itself. */
+/** Describes a failure. A handler can throw anything, also a value that fails to describe itself. */
 function reasonOf(error: unknown): string {
   try {
     return error instanceof Park ? `${error.message}` : error instanceof Error ? `${error}` : inspect(error);

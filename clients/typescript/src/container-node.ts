@@ -1,8 +1,10 @@
+// Starts a node in a Docker container, for an application's tests.
+
 import { randomUUID } from "node:crypto";
 import { awaitStart, type NodeOptions, type TemporaryNode, variablesOf } from "./temporary-node.js";
 
 export interface ContainerOptions extends Omit<NodeOptions, "program"> {
-  /** The server's image: `sierradb`. */
+  /** The server's image. The default is `sierradb`. */
   image?: string;
 }
 
@@ -13,7 +15,10 @@ interface Container {
   start(): Promise<{ getHost(): string; getMappedPort(port: number): number; stop(): Promise<unknown> }>;
 }
 
-/** As `temporaryNode`, but from an image of the server. It needs the package `testcontainers`, and Docker. */
+/**
+ * Starts an empty node from an image of the server, and waits until it replies. It needs the package `testcontainers`,
+ * and Docker.
+ */
 export async function containerNode({
   image = "sierradb",
   settings,

@@ -1,4 +1,5 @@
-// The commands of one client take turns on a stream or a query that has made one of them fail.
+// Makes the commands of one client take turns on a stream or a query that has caused a conflict. A command is one call
+// of `decide`: it reads sources (streams or queries), commits, and is retried after a conflict.
 //
 // 1. A command that is tried again finds out what has changed: a source has other events than in its last try.
 // 2. It marks that source as contended, waits for its turn there, and keeps both until it ends.
@@ -22,9 +23,11 @@ interface Queue {
   turn: Semaphore;
 }
 
-/** One command's part in that, through all its tries. */
+/** Tracks the conflicts and the turn of one command, through all its tries. */
 export class Contention {
-  /** Another command of this client has just appended, perhaps through another node. */
+  /**
+   * True once the command has asked for a turn. Another one may then have just appended, perhaps through another node.
+   */
   hasQueued = false;
   readonly #seen = new Map<string, Text | undefined>();
   readonly #cleanups: (() => unknown)[] = [];
@@ -33,7 +36,7 @@ export class Contention {
 
   constructor(private readonly turns: Turns) {}
 
-  /** Takes the position of the last event of each read. */
+  /** Records the position of a read's last event, and marks the source if an earlier read saw another one. */
   note(source: string, last: Text | undefined): void {
     if (!this.#seen.has(source)) this.#seen.set(source, last);
     else if (String(this.#seen.get(source)) !== String(last) && !this.#hasMarked) {
@@ -48,7 +51,7 @@ export class Contention {
     return !this.hasQueued && Boolean(this.turns.queues.get(source)?.marks);
   }
 
-  /** Resolves to true if it had to wait, so that what it has read of the source is outdated. */
+  /** Waits for the command's turn. Resolves to true if it had to wait, so that its reads there are outdated. */
   async takeTurn(source: string, deadline = Infinity, signal?: AbortSignal): Promise<boolean> {
     const { turn } = this.#join(source);
     const begun = now();
@@ -73,7 +76,7 @@ export class Contention {
     return queue;
   }
 
-  /** A read that nobody awaits may outlive its command. */
+  /** Registers a cleanup, or runs it if the command has ended: a read that nobody awaits may outlive it. */
   #atEnd(cleanup: () => unknown): void {
     this.#cleanups.push(cleanup);
     if (this.#hasEnded) this.end();

@@ -1,4 +1,8 @@
 // Turns an application's events into clauses of ECOMMIT, and rows of replies into its events.
+//
+// The content passes through the application's codec, if it has one. An event's schema version is in
+// `metadata.schema_version`, and is 1 if that is absent. Upcasters turn the JSON of each version into that of the next.
+// Unless `checks` is off, an event that wouldn't be read back equal is refused before it is sent.
 
 import { isRecord } from "./checks.js";
 import { type Codec, JsonCodec, upcast } from "./codec.js";
@@ -12,7 +16,7 @@ import type { Word } from "./resp.js";
 
 const VERSIONS_READ_MAX = 1000;
 
-/** An event's content for the server. Without a version, that of its metadata stays. */
+/** An event's content for the server. Without a `version`, the metadata's own schema version stays. */
 export interface Content {
   type: string;
   bytes: string | Buffer;
@@ -67,7 +71,7 @@ export class Converter {
     return { type, bytes: this.serialize(data), version };
   }
 
-  /** The event's own names win over added ones. */
+  /** Merges and serializes the metadata, with the schema version. The event's own entries win over added ones. */
   metadataOf(event: NewEvent, { version }: Content, added?: Metadata): string | Buffer {
     const { type, metadata } = event;
     if (ArrayBuffer.isView(metadata)) {
@@ -92,7 +96,7 @@ export class Converter {
     return json;
   }
 
-  /** The rows of a single stream don't name it. A failure is thrown only when `data` is used. */
+  /** Decodes a row. `source` names its stream if the row doesn't. A failure is thrown only when `data` is used. */
   decode(row: Row, source: unknown): RecordedEvent {
     const event = new StoredEvent(row, source);
     const stated = event.metadata.schema_version;
@@ -112,7 +116,7 @@ export class Converter {
     return event;
   }
 
-  /** A renamed type must not drop out of a fold. */
+  /** Throws for a type that the codec neither knows nor ignores, so that no renamed type drops out of a fold. */
   refuseUnknown(events: readonly RecordedEvent[]): void {
     const codec = this.#codec;
     const unknown =
@@ -150,7 +154,10 @@ export class Converter {
     return { type: payload.type, bytes: payload.bytes, version: payload.schemaVersion };
   }
 
-  /** Metadata that is copied from another event loses that event's schema version. One of the caller's would be lost. */
+  /**
+   * Throws if the metadata has a `schema_version` of the caller's own, which would be overwritten. One that may be
+   * copied from a stored event can be replaced.
+   */
   #refuseOwnVersion(event: NewEvent, stated: unknown, written: number): void {
     if (stated === undefined || Number(stated) === written) return;
     if ("rawMetadata" in event || this.#versionsRead.has(stated)) return;

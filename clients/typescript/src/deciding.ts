@@ -1,4 +1,12 @@
-// The loop of read, decide and commit.
+// Runs `Client.decide`: calls the application's function, commits its events, and repeats both after a conflict.
+//
+// The function reads through a view, which turns its reads into guards: conditions that the server checks at the
+// commit. If the function stores nothing or throws, its guards are still checked, so that no refusal rests on stale
+// data. After a few conflicts the loader waives that (`confirms`), since its reads are then linearizable. Tries are
+// separated by random pauses of growing length, and share one deadline.
+//
+// With a `command`, the server records its id, so it takes effect once. Without one, only the request key, by which the
+// server knows a repeated commit, keeps a delayed copy of one try from being stored beside a later try.
 
 import { randomUUID } from "node:crypto";
 import { type Appended, type Commit, commit } from "./committing.js";
@@ -21,7 +29,9 @@ export interface DecideOptions extends CallOptions {
   command?: { scope: string; id: string };
 }
 
-/** A repeat has neither events nor versions, and the position at which its command was recorded. */
+/**
+ * The result of `decide`. A repeat has neither events nor versions, and the position at which its command was recorded.
+ */
 export interface Outcome<E extends EventType = EventType> extends Appended {
   events: NewEvent<E>[];
   isRepeat: boolean;
@@ -73,7 +83,10 @@ export async function decide(
   }
 }
 
-/** A repeated command may well decide otherwise, so even a refusal asks for its id. */
+/**
+ * Commits one try, and returns a conflict as a value. A command's id is sent even without events, because a repeated
+ * command may refuse only for seeing its own first events.
+ */
 async function send(session: Session, request: Try, limits: Limits): Promise<Outcome | ConflictError> {
   const { events, guards, command } = request;
   if (!events.length && !guards.length && !command) return { events, versions: [], position: 0n, isRepeat: false };
@@ -86,7 +99,7 @@ async function send(session: Session, request: Try, limits: Limits): Promise<Out
   }
 }
 
-/** The function's own error is a refusal, which counts only once its reads are confirmed. */
+/** Calls the function. Its own error is a refusal, which counts only once its reads are confirmed. */
 async function call(
   decider: Decider,
   view: View,

@@ -1,3 +1,5 @@
+// Parses a node's URL, and merges it with the client's options into the settings of that node's connections.
+
 import type { ConnectionOptions } from "node:tls";
 import { atLeast } from "./checks.js";
 import type { ClientOptions } from "./options.js";
@@ -17,7 +19,7 @@ export interface Endpoint {
   maxConnections: number;
 }
 
-// All SierraDB libraries take these, so services can share a URL. Times are in seconds.
+// All SierraDB libraries take these parameters, so services can share a URL. Times are in seconds.
 const PARAMETERS = ["ssl_ca_certs", "socket_timeout", "socket_connect_timeout", "max_connections", "client_name"];
 
 /** The URL's query overrides the options. */

@@ -1,4 +1,8 @@
-// Erasure, and waiting until its content has left all disks.
+// Erases events, together with the snapshots that were folded from them, and waits until they have left all disks.
+//
+// A stream's snapshots are cached states in a second stream of the same partition. An erasure hides content at once,
+// and returns a receipt: the number of its entry in the server's log. EERASED reports the entry up to which erased
+// content is gone, so waiting means polling until that entry reaches the receipt.
 
 import { atLeast } from "./checks.js";
 import { snapshotStreamOf } from "./keys.js";
@@ -29,8 +33,8 @@ export interface Erased {
 }
 
 /**
- * The snapshots go first, since a repeat by tag wouldn't find the stream again. They also go last, when no new one can
- * have the erased content.
+ * Erases a stream, or some of its versions. The snapshots go first, since a repeated `eraseTag` wouldn't find the
+ * stream again. They also go last, when no new one can have the erased content.
  */
 export async function erase(session: Session, stream: string, options: EraseOptions): Promise<Erased> {
   const { signal } = options;
@@ -43,13 +47,13 @@ export async function erase(session: Session, stream: string, options: EraseOpti
   return { ...erased, receipt: Math.max(erased.receipt, await eraseSnapshots(session, stream, signal)) };
 }
 
-/** Returns the receipt. */
+/** Erases a stream's snapshots, and returns the receipt, or 0 if there are none. */
 async function eraseSnapshots(session: Session, stream: string, signal?: AbortSignal): Promise<number> {
   const home = snapshotStreamOf(stream);
   return home ? (await eraseBelow(session, home, await nextVersion(session, home, signal), { signal })).receipt : 0;
 }
 
-/** Names only events that are there now, so that a late copy of a request takes no newer one. */
+/** Erases only versions below `end`, which exist now, so that a late copy of a request erases no newer event. */
 async function eraseBelow(
   session: Session,
   stream: string,
@@ -72,7 +76,7 @@ async function eraseBelow(
   return done;
 }
 
-/** Trimmed events count. */
+/** Returns the version of the stream's next event, counting trimmed ones. */
 async function nextVersion(session: Session, stream: string, signal?: AbortSignal): Promise<number> {
   if (stream.startsWith("$")) throw new TypeError(`only a stream can be erased, not ${stream}`);
   const reply = await session.ask(["ESCAN", stream, "+", "-", "STATE", "COUNT", 0], { stream, signal });
@@ -97,6 +101,7 @@ export async function eraseTag(session: Session, tag: string, signal?: AbortSign
   return [...done.values()];
 }
 
+/** Resolves to false on timeout. For a bare stream, it waits for the last erasure in that stream's partition. */
 export async function waitUntilGone(
   session: Session,
   erased: (Erased | string)[],

@@ -1,8 +1,11 @@
+// Defines the client's errors, each of which says whether an append was stored, and the two that a worker's handler
+// throws to say what becomes of its event.
+
 import type { Metadata } from "./events.js";
 import { toJSON } from "./json.js";
 import type { Source } from "./query.js";
 
-/** Each subclass says what has become of an append. */
+/** The base class of the client's errors. */
 export class SierraError extends Error {
   toJSON(): object {
     return toJSON.call(this);
@@ -18,7 +21,7 @@ export class ConflictError extends SierraError {
   version?: number;
   /** The position of an event that matches the query. */
   position?: bigint;
-  /** False: a copy of the request is unanswered, and is stored if it finds its guards true again. */
+  /** If false, a copy of the request is unanswered, and will be stored if its conditions hold when it arrives. */
   isFinal = true;
 }
 
@@ -84,7 +87,7 @@ export class RetryLater extends Error {
   }
 }
 
-/** A handler throws this to park its event at once. Operators see the message as the reason. */
+/** A handler throws this to park its event as a dead letter at once. Operators see the message as the reason. */
 export class Park extends Error {
   override name = "Park";
 }

@@ -1,4 +1,7 @@
-// Events as applications see them, and as the server takes and returns them.
+// Defines the types of new and stored events, and parses the row in which the server returns an event.
+//
+// A read asks for the columns of FIELDS, so a Row has them in that order. The stream's name is a further column, unless
+// a single stream is read. Parsing leaves `data` unset, for the client's converter to fill in.
 
 import { known } from "./checks.js";
 import { asPosition, type Text } from "./resp.js";
@@ -9,7 +12,7 @@ export interface EventType {
   data?: unknown;
 }
 
-/** What any reader can meet beside its own events. */
+/** The events that any reader can meet beside its own, such as the placeholder of an erased event. */
 export interface SystemEvent {
   type: "$erased" | "$scheduled" | "$entry" | "ScheduleCancelled";
   data?: unknown;
@@ -23,7 +26,7 @@ export type NewEvent<E extends EventType = EventType> = E & {
   stream: string;
   metadata?: Metadata | Uint8Array;
   tags?: readonly string[];
-  /** Makes it a schedule: the server appends it then, unless its stream gets another event first. */
+  /** Schedules the event: the server appends it then, unless its stream gets another event first. */
   due?: Date | { afterMs: number };
 };
 
@@ -33,7 +36,7 @@ export type RecordedEvent<E extends EventType = EventType> = (E | SystemEvent) &
   stream: string;
   /** Counts the events of its stream from 0. */
   version: number;
-  /** Its place in the global order. */
+  /** The event's place in the global order. */
   position: bigint;
   id: string;
   timestamp: Date;
@@ -47,7 +50,10 @@ export type RecordedEvent<E extends EventType = EventType> = (E | SystemEvent) &
   fields?: Record<string, Buffer>;
 };
 
-/** For each type, the upcasters of a Schema. New events get the newest version at once, so prefer a codec. */
+/**
+ * For each type, the functions that turn the JSON of each schema version into that of the next. New events get the
+ * newest version at once, so prefer a codec.
+ */
 export type Upcasters<E extends EventType = EventType> = { [T in E["type"]]?: readonly ((data: Json) => unknown)[] };
 
 export type Row = [
@@ -97,7 +103,7 @@ export class StoredEvent {
   declare due?: Date;
   declare fields?: Record<string, Buffer>;
 
-  /** The rows of a single stream don't name it. */
+  /** `source` names the stream if the row doesn't. */
   constructor(row: Row, source: unknown) {
     const metadata = parse(row[4]);
     const isObject = metadata && typeof metadata === "object" && metadata !== row[4] && !Array.isArray(metadata);
@@ -125,7 +131,7 @@ export class StoredEvent {
   }
 }
 
-/** Takes one event, several, or none. */
+/** Validates one event, several, or none, and returns them as an array. */
 export function asEvents(given: unknown): NewEvent[] {
   const events: NewEvent[] = Array.isArray(given) ? given : given === undefined || given === null ? [] : [given];
   for (const event of events) {
@@ -137,7 +143,7 @@ export function asEvents(given: unknown): NewEvent[] {
   return events;
 }
 
-/** Returns the bytes themselves unless they are JSON. */
+/** Parses JSON. Returns other bytes as they are, and undefined for none. */
 export function parse(bytes: Buffer): unknown {
   if (!bytes.length) return undefined;
   const text = bytes.toString();

@@ -1,3 +1,11 @@
+// Caches the state of a fold over one stream in snapshots, for `View.fold`.
+//
+// The snapshots are events of a second stream, called their home. Each records its schema, the last event that it
+// covers, and the token of its read. The server accepts a token only while nothing of the stream has been erased since
+// that read, which a commit checks by the guard `intact`. The newest snapshot is used only if its last event is still
+// the same and its token is accepted; otherwise the fold starts from the first event. The commit that stores a snapshot
+// has the same guard, so no snapshot is stored of content that is already erased.
+
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { isRecord } from "./checks.js";
@@ -22,7 +30,7 @@ export interface Fold<S, E extends EventType = EventType> {
 export interface Snapshots<S> {
   /** Names the state, as in "balance 1". Change it whenever the state or `evolve` changes. */
   schema: number | string;
-  /** A snapshot is stored after so many events: 100. */
+  /** A snapshot is stored when a fold has applied this many events. The default is 100. */
   every?: number;
   /** Convert a state that JSON can't hold, and back. */
   dump?: (state: S) => unknown;
@@ -56,7 +64,7 @@ export class SnapshotCache<S> {
     this.#home = snapshotStreamOf(stream);
   }
 
-  /** Returns the newest snapshot's state, and the events behind it. One that can't be checked or loaded is ignored. */
+  /** Returns the newest snapshot's state, and the events after it. One that can't be checked or loaded is ignored. */
   async resume(readFrom: ReadFrom): Promise<[S, Read] | undefined> {
     const { session, limits } = this.loader;
     try {
@@ -129,7 +137,7 @@ export class SnapshotCache<S> {
     return undefined;
   }
 
-  /** Two folds may have the same number as their schema, so their code tells them apart. A name needs nothing more. */
+  /** Returns a hash of the fold's code if its schema is a number, which another fold may have too. */
   #identity(): string | undefined {
     if (typeof this.options.schema === "string") return undefined;
     const { initialState, evolve } = this.fold;
@@ -137,7 +145,10 @@ export class SnapshotCache<S> {
     return LANGUAGE + createHash("sha256").update(code).digest("hex").slice(0, 16);
   }
 
-  /** A snapshot from another language or an older library is judged only by its shape. */
+  /**
+   * Tells whether another fold has stored this snapshot. One from another language or an older library is judged only
+   * by its shape.
+   */
   #isOfOtherFold(stated: unknown, payload: Buffer): boolean {
     const own = this.#identity();
     if (!own) return false;
@@ -160,13 +171,13 @@ export class SnapshotCache<S> {
   }
 }
 
-/** An undefined property counts as an absent one, and -0 as 0. */
+/** Compares deeply. An undefined property counts as an absent one, and -0 as 0. */
 function isSame(a: unknown, b: unknown): boolean {
   if (!isPlain(a) || !isPlain(b)) return a === b || isDeepStrictEqual(a, b);
   return Array.isArray(a) === Array.isArray(b) && Object.keys({ ...a, ...b }).every((name) => isSame(a[name], b[name]));
 }
 
-/** A test runner's sandbox has an Object of its own. */
+/** Compares the constructor's name, because a test runner's sandbox has an Object of its own. */
 function isPlain(value: unknown): value is Record<string, unknown> {
   return value?.constructor?.name === "Object" || Array.isArray(value);
 }

@@ -1,3 +1,9 @@
+// Runs an application's decider in tests, without a server.
+//
+// The given events are encoded into the rows that a server would return, with versions from 0 in each stream and
+// positions from 1. The decider reads them through the real view, whose loader here filters that list. Its new events
+// are checked as a commit would check them, and are returned instead of stored.
+
 import type { Codec } from "./codec.js";
 import { checkQueries } from "./committing.js";
 import { Converter } from "./converting.js";

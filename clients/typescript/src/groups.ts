@@ -1,3 +1,5 @@
+// Defines a consumer group's options, and creates or configures the group before a worker's first fetch.
+
 import { type Filter, queryWords } from "./query.js";
 import { asMap } from "./resp.js";
 import { hasCode, type Session } from "./session.js";
@@ -7,14 +9,14 @@ export interface Group extends Filter {
   /** A key such as `$et-OrderPlaced`, whose streams stay in order. Or a single stream, as a queue without order. */
   key: string;
   name: string;
-  /** 30 s. */
+  /** How long a delivered event stays with a worker that doesn't renew it. The default is 30 s. */
   leaseMs?: number;
-  /** The pause after an event's first failure: 1 s. It doubles up to `backoffMaxMs`, 5 minutes. */
+  /** The pause after an event's first failure, 1 s by default. It doubles up to `backoffMaxMs`, by default 5 min. */
   backoffMs?: number;
   backoffMaxMs?: number;
-  /** An event is parked after so many: 20. */
+  /** An event is parked as a dead letter after this many deliveries. The default is 20. */
   maxDeliveries?: number;
-  /** False: the settings of a group that exists stay, as an operator may have changed them. */
+  /** If false, an existing group keeps its settings, as an operator may have changed them. */
   appliesSettings?: boolean;
   /** Keeps the order of each stream, and not that of each partition key. */
   orderByStream?: boolean;
@@ -49,7 +51,7 @@ export async function setUp(session: Session, group: Group, stop: AbortSignal): 
   if (isByStream !== orderByStream) warn("keeps its order: another one needs a new group");
   if (sorted(found.filter) !== sorted(filter)) warn("keeps its filter: another one needs a new group");
   if (group.appliesSettings === false) return { leaseMs: Number(found.lease) || leaseMs, isByStream };
-  // Also if nothing differs, because that reply is of one bucket only.
+  // The settings are sent even if nothing differs, because `found` describes only one bucket (shard) of the group.
   await session.ask(["XGROUP", "CONFIG", key, name, ...settings], { stop });
   const wanted = {
     lease: leaseMs,

@@ -1,4 +1,8 @@
 // Calls a worker's handler for one event, and commits what it returns together with the acknowledgement.
+//
+// The handler reads through a view, which turns its reads into guards that the commit must pass. The acknowledgement is
+// one more guard: its ticket is valid only while this delivery has the event. So the new events are stored only by the
+// delivery that acknowledges it. After a conflict on a read, the handler is called again.
 
 import type { Held } from "./backlog.js";
 import { commit } from "./committing.js";
@@ -69,6 +73,7 @@ export class Handling {
     }
   }
 
+  /** Calls the handler, and stops waiting for it after `handlerTimeoutMs` or at a shutdown's cutoff. */
   async #call(view: View, event: RecordedEvent, count: number): Promise<Decided> {
     const { handler, handlerTimeoutMs } = this.options;
     const [stopping, cutoff] = [this.loop.stop.signal, this.loop.cutoff.signal];
@@ -86,6 +91,7 @@ export class Handling {
   }
 }
 
+/** Returns the metadata for a handler's new events: their cause, and its correlation id and trace context. */
 function causedBy({ id, metadata: { correlation_id = id, traceparent, tracestate } }: RecordedEvent): Metadata {
   return { correlation_id, causation_id: id, traceparent, tracestate };
 }

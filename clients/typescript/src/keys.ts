@@ -1,4 +1,5 @@
-// Partition keys, as the server derives them from the names of streams.
+// Derives partition keys from the names of streams, exactly as the server does. Streams with the same key are stored
+// together. A name's hash tag is the text in its first braces.
 
 import { createHash } from "node:crypto";
 
@@ -7,7 +8,7 @@ const EXPLICIT = /^\{([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})\}(?=.)/is;
 const HASH_TAG = /^[^{]*\{([^}]+)\}/;
 const NAME_BYTES_MAX = 255;
 
-/** The UUID in `{UUID}name`, or else a version 5 UUID of the hash tag or the whole name. */
+/** Returns the UUID in `{UUID}name`, or else a version 5 UUID of the hash tag or the whole name. */
 export function keyOf(stream: string): string {
   const explicit = EXPLICIT.exec(stream)?.[1];
   if (explicit) return explicit.toLowerCase();
@@ -17,7 +18,7 @@ export function keyOf(stream: string): string {
   return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-5${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20, 32)}`;
 }
 
-/** Returns bits 46 to 61 of the stream's key. Its partition is this number modulo that of the partitions. */
+/** Returns bits 46 to 61 of the stream's key. Its partition is this number modulo the number of partitions. */
 export function partitionNumberOf(stream: string): number {
   const key = keyOf(stream);
   return (Number.parseInt(key.slice(19, 23) + key.charAt(24), 16) >> 2) & 0xffff;
@@ -28,7 +29,10 @@ export function bareName(stream: string): string {
   return stream.replace(EXPLICIT, "");
 }
 
-/** Snapshots share their stream's partition key, so an erasure's receipt covers both. A very long name has none. */
+/**
+ * Returns the name of the stream that holds this stream's snapshots, or nothing if that name would be too long. Both
+ * have the same partition key, so an erasure's receipt covers both.
+ */
 export function snapshotStreamOf(stream: string): string | undefined {
   const name = `folded-${bareName(stream)}`;
   return Buffer.byteLength(name) > NAME_BYTES_MAX ? undefined : `{${keyOf(stream)}}${name}`;

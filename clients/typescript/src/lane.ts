@@ -1,11 +1,15 @@
-// A pipelined connection that the reads or the commits of one bucket share.
+// Implements a lane: a pipelined connection that the reads or the commits of one bucket (shard) share.
+//
+// Each call sends one command, and the replies come in order. A call that times out or is aborted is rejected at once,
+// but its command stays unanswered until its reply has come and been dropped. So `#unanswered` counts the commands on
+// the wire, and `#calls` has only those for which a caller still waits.
 
 import { type Connection, Failure } from "./connection.js";
 import type { Command } from "./resp.js";
 import { alarm, now, onAbort } from "./waiting.js";
 
 const CALLS_MAX = 256;
-// Replies come in order. If the next one is so late, new calls use other connections.
+// If the next reply takes this long, new calls use other connections.
 const STALL_MS = 250;
 // One timer looks at the deadlines of all calls.
 const CHECK_MS = 20;
@@ -15,7 +19,7 @@ interface Call {
   reject(failure: Failure): void;
 }
 
-/** A call that ends early only drops its reply. Silence, or an error of the connection, ends the lane. */
+/** One shared connection. Silence, or an error of the connection, fails all calls and ends the lane. */
 export class Lane {
   /** When a reply last came, or the first of the outstanding calls began. */
   heardAt = now();
@@ -82,7 +86,7 @@ export class Lane {
     this.onFailure(failure);
   }
 
-  /** The timer also keeps the process alive while a call waits. */
+  /** Schedules the next check. The timer also keeps the process alive while a call waits. */
   #watch(): void {
     const until = now() + CHECK_MS;
     this.#isWatched = true;
@@ -93,7 +97,10 @@ export class Lane {
     );
   }
 
-  /** A reply that keeps arriving isn't silence. A stalled lane that nobody waits for is of no use. */
+  /**
+   * Rejects overdue calls, and fails the lane if no byte has arrived for `silenceMs`. If no caller waits, STALL_MS is
+   * enough, since a stalled lane is of no use.
+   */
   #check(): void {
     const { bytesRead } = this.connection;
     if (bytesRead !== this.#bytesRead && this.#unanswered) this.heardAt = now();

@@ -1,3 +1,10 @@
+// Reads streams and queries for an application's function: a command, which is a call of `decide`, or a handler.
+//
+// Each read returns a token, by which the commit checks that nothing of it has been erased since. The commit also
+// checks that nothing was added, so a command may read stale data at first, and keep its rows for the next try. After a
+// conflict it reads only what is new, linearizably. On a contended source, it first waits for its turn among this
+// client's commands.
+
 import type { Contention } from "./contention.js";
 import type { ConflictError } from "./errors.js";
 import type { Row } from "./events.js";
@@ -5,10 +12,14 @@ import { queryWords, type Source } from "./query.js";
 import { Cursor, type State } from "./reading.js";
 import type { Limits, Session } from "./session.js";
 
-// A busy stream must not starve a function that stores nothing. After so many conflicts, its linearizable reads stand.
+// A busy stream must not starve a function that stores nothing. After this many conflicts, its linearizable reads are
+// no longer checked.
 const CONFIRMATIONS_MAX = 5;
 
-/** `last` is as in Cursor. `state` is that of the newest request, and `token` that of the oldest. */
+/**
+ * A source's rows, complete up to the version or position `last`. `state` has the source's bounds from the newest read,
+ * and `token` is from the oldest.
+ */
 export interface Loaded {
   rows: Row[];
   last?: bigint;
@@ -17,8 +28,8 @@ export interface Loaded {
 }
 
 /**
- * Reads for one function, through all its tries. A command's first reads may be stale, since its commit checks them.
- * A handler has no `contention`. It may act outside the store, so its reads are always whole and linearizable.
+ * Reads for one function, through all its tries. A handler has no `contention`. It may act outside the store, so its
+ * reads are always linearizable, and reuse nothing.
  */
 export class Loader {
   #earlier = new Map<string, Loaded>();
@@ -35,7 +46,7 @@ export class Loader {
     return this.#conflicts < CONFIRMATIONS_MAX;
   }
 
-  /** The next try reads only what is new, unless something was erased. */
+  /** Notes a conflict. The next try reads only what is new, unless something was erased. */
   retry(conflict: ConflictError): void {
     this.#conflicts++;
     if (conflict.kind === "erased") this.#earlier = new Map();
@@ -57,7 +68,7 @@ export class Loader {
     return loaded;
   }
 
-  /** Goes on behind an earlier read, whose token will tell whether that still holds. */
+  /** Continues after an earlier read, if given. That read's token is kept, so the commit checks its rows too. */
   async #read(source: Source, after: bigint | undefined, linearizable: boolean, earlier?: Loaded): Promise<Loaded> {
     const options = { after: earlier ? earlier.last : after, linearizable, withState: true, ...this.limits };
     const cursor = new Cursor(this.session, source, options);

@@ -1,9 +1,12 @@
-// The life cycle of a client's workers, projections and subscriptions.
+// Tracks a client's running workers, projections and subscriptions, so that closing the client stops them.
+//
+// Each of these registers a Loop, obeys its signals, and calls `end` when it is over. `close` only aborts `stop`. A
+// shutdown also waits. When its timeout has passed it aborts `cutoff`, and at most GIVE_BACK_MS later `abandon`.
 
 import { UnavailableError } from "./errors.js";
 import { alarm, now, onAbort } from "./waiting.js";
 
-/** A shutdown waits so much longer than its timeout, while the events of unfinished handlers are given back. */
+/** A shutdown waits this much longer than its timeout, while the events of unfinished handlers are given back. */
 const GIVE_BACK_MS = 1500;
 
 /** One running worker, projection or subscription. Its owner must call `end`. */
@@ -35,7 +38,7 @@ export class Loops {
   readonly #running = new Set<Loop>();
   #isClosed = false;
 
-  /** After `close`, nothing would end a loop that follows. */
+  /** Registers a loop. One that waits for new events is refused after `close`, since nothing would end it. */
   begin(follows: boolean, ...signals: (AbortSignal | undefined)[]): Loop {
     if (this.#isClosed && follows) throw new TypeError("the client is closed: use a new one, or pass follow: false");
     return new Loop(this.#running, signals);
@@ -74,7 +77,10 @@ function haveEnded(loops: Loop[], until: number): Promise<boolean> {
   });
 }
 
-/** A generator's `return` and `throw` wait behind a pending `next`. These first abort the signal that ends its wait. */
+/**
+ * Returns a generator whose `return` and `throw` first abort the signal `ended`. Otherwise they would queue behind a
+ * pending `next`, which may wait for events forever.
+ */
 export function endable<T>(generate: (ended: AbortSignal) => AsyncGenerator<T, void>): AsyncGenerator<T, void> {
   const ending = new AbortController();
   const generator = generate(ending.signal);

@@ -1,9 +1,10 @@
-// The parts of a value that wouldn't be read back.
+// Finds the parts of a value that wouldn't be read back, so that the client refuses such an event before it is sent.
+// `findLoss` compares a value with its decoded copy. `refuseLosses` predicts what JSON.stringify would lose.
 
 import { isDeepStrictEqual, types } from "node:util";
 import { isRecord } from "./checks.js";
 
-// A private field's declaration, or what a compiler makes of it for an older target.
+// Matches a private field's declaration, or what a compiler makes of it for an older target.
 const PRIVATE_FIELD = /(?:^|[\s;{}])#(\w+)\s*[;=}\n]|\b_\w+\.set\(this\b|\b_*(?:privateAdd|classPrivateFieldInit\w*)\(/;
 const privateFields = new WeakMap<object, string | undefined>();
 

@@ -1,3 +1,10 @@
+// Keeps the connections to one server, and sends each try of a request on one of them.
+//
+// An ordinary connection serves one try at a time, and then waits in an idle list. A lane is a pipelined connection
+// that many calls share. A node has at most one for each key, which stands for the reads or the commits of one bucket
+// (shard). A place is one of the `maxConnections` slots. Callers take their places themselves, from the semaphores
+// `places` and `shareOf`, before they call `send`.
+
 import { Addresses } from "./addresses.js";
 import { Connection, type Failure } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
@@ -6,7 +13,8 @@ import type { Command } from "./resp.js";
 import { now, Semaphore } from "./waiting.js";
 
 // Once this share of the places beside the lanes is taken, further requests count against their bucket's share.
-// Requests without a single bucket have such a share, too. So a stopped bucket and those that span it leave places free.
+// Requests without a single bucket have such a share, too. So a stopped bucket and those that span it leave places
+// free.
 const BUSY_SHARE = 0.5;
 const BUCKET_SHARE = 0.2;
 const SWEEPS_PER_IDLE_TIME = 4;
@@ -72,8 +80,8 @@ export class Node {
   }
 
   /**
-   * Turns the connection that a caller has just used into the key's lane, and keeps the caller's place if it returns
-   * true. Calls that come one at a time need no lane. Half of the places remain for other requests.
+   * Turns the connection that a caller has just used into the key's lane. If this returns true, the lane has taken over
+   * the caller's place. Calls that come one at a time need no lane. Half of the places remain for other requests.
    */
   openLane(key: number): boolean {
     const { maxConnections, socketTimeoutMs } = this.endpoint;
@@ -120,7 +128,7 @@ export class Node {
     this.places.release();
   }
 
-  /** A firewall may have forgotten the idle connections too, and each would cost a timeout. */
+  /** Closes the idle connections after a failure. A firewall may have dropped them too, and each would time out. */
   #onFailure({ address }: Connection): void {
     if (address) this.#addresses.onFailure(address);
     this.closeIdle();

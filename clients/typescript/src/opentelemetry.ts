@@ -1,4 +1,5 @@
-// Spans for decisions, appends and handlers: `new Client(url, { hooks: tracingHooks() })`. It needs @opentelemetry/api.
+// Traces decisions, appends and workers' handlers as OpenTelemetry spans. The trace context travels in the events'
+// metadata. An application enables it by `new Client(url, { hooks: tracingHooks() })`, and needs @opentelemetry/api.
 
 import {
   type Context,

@@ -1,29 +1,34 @@
+// Defines the options of a client and of its calls, and the hooks and the logger that an application can supply.
+
 import type { ConnectionOptions } from "node:tls";
 import type { Codec } from "./codec.js";
 import type { EventType, Metadata, RecordedEvent, Upcasters } from "./events.js";
 
 export interface ClientOptions<E extends EventType = EventType> {
-  /** Bounds the retries of a request, and `append`, `decide` and each page as a whole. 30 s; 0 allows one try. */
+  /**
+   * Bounds the retries of a request, and also a whole `append`, `decide` or page of a read. The default is 30 s, and 0
+   * allows one try.
+   */
   timeoutMs?: number;
-  /** After this much silence, a request goes to the next node. 5 s. */
+  /** After this much silence, a request goes to the next node. The default is 5 s. */
   socketTimeoutMs?: number;
-  /** 2 s. */
+  /** Bounds a name lookup, and the connecting to each address. The default is 2 s. */
   connectTimeoutMs?: number;
-  /** A connection is closed after so long without use. 30 s. */
+  /** A connection is closed after this long without use. The default is 30 s. */
   idleTimeoutMs?: number;
-  /** Commands that conflict take turns. They stop waiting if their queue stands still for this long. 1 s. */
+  /** Conflicting calls of `decide` take turns, but stop waiting if their queue stalls this long. The default is 1 s. */
   turnTimeoutMs?: number;
-  /** For each node: 64. Projections and workers add their own. */
+  /** The limit for each node, 64 by default. Projections and workers add their own. */
   maxConnections?: number;
-  /** False: requests go to a listed node, and not straight to their bucket's leader. */
+  /** If false, requests go to a node of the client's URLs, and not straight to their bucket's leader. */
   routes?: boolean;
   /** Shown by `CLIENT LIST`. */
   clientName?: string;
   /** For `rediss://` URLs. */
   tls?: ConnectionOptions;
-  /** Without one, `data` is stored as JSON or as bytes, and any type is accepted. */
+  /** Without a codec, `data` is stored as JSON or as bytes, and any type is accepted. */
   codec?: Codec<E>;
-  /** False: new events aren't checked, so they may be stored incomplete. */
+  /** If false, new events aren't checked for what encoding would lose, so they may be stored incomplete. */
   checks?: boolean;
   upcasters?: Upcasters<E>;
   hooks?: Hooks;

@@ -1,4 +1,9 @@
-// Finds a request its node, and a place among that node's connections. No bucket's requests can take all places.
+// Gets one try of a request a place among its node's connections. No bucket's requests can take all places.
+//
+// A bucket is a shard of the store. A node has a semaphore of `maxConnections` places, and a seat is a permit that this
+// try holds. When the node is busy, a request must first get a seat in its bucket's smaller share, so a stopped bucket
+// leaves places for the others. A single command within one bucket may instead join a lane, a pipelined connection that
+// many calls share, and then needs no seat. Nor does an unpooled request, such as a blocking read.
 
 import type { Lane } from "./lane.js";
 import type { Node } from "./node.js";
@@ -6,12 +11,12 @@ import type { Router } from "./router.js";
 import type { RequestOptions } from "./session.js";
 import { now, type Semaphore } from "./waiting.js";
 
-// A request whose tries have no deadline waits at least so long for a connection.
+// A request whose tries have no deadline waits at least this long for a connection.
 const QUEUE_MS_MIN = 5000;
-// A client that doesn't route asks for the buckets once it has more calls at a time.
+// A client that doesn't route asks for the buckets once more than this many places of a node are taken.
 const BUSY_PLACES_MIN = 3;
 
-/** Says of a single command whether it reads or commits, and which streams it involves. */
+/** Describes a single command: the kind of lane that it may share, or "alone", and the streams that it involves. */
 export interface Traffic {
   kind: "reads" | "commits" | "alone";
   streams: readonly string[];
@@ -42,6 +47,7 @@ export class Place {
     return Boolean(this.lane || isUnpooled);
   }
 
+  /** Waits for the seats, or sets `isRefused`. After a wait it chooses the node again, which may have failed. */
   async takeSeats(deadline: number, until: number): Promise<void> {
     const { router, node } = this;
     const { stream, traffic, signal } = this.options;
@@ -66,7 +72,7 @@ export class Place {
     return this.takeSeats(deadline, until);
   }
 
-  /** After a reply, the request's connection and its seat may become the lane that it has missed. */
+  /** Releases the seats. After a reply, the connection and its seat may instead become its bucket's missing lane. */
   leave(hasReply = false): void {
     if (hasReply && this.#seats.length && this.#laneKey !== undefined && this.node.openLane(this.#laneKey)) {
       this.#seats.pop();

@@ -1,3 +1,11 @@
+// Implements `Client.follow`, which yields one stream's events, and `Client.project`, which yields batches of many
+// streams' events in their global order, together with the erasures that the server's deletion log records.
+//
+// Both poll with ESCAN from the point that the last reply reached, and let the server block when they have caught up.
+// That point moves only with a reply, so a failed request is repeated without skipping an event. While they follow,
+// they log an outage and try again until they are stopped. A projection's checkpoint is a position in the global order,
+// an @, and the id of the store's history, by which the server notices a restore.
+
 import { UnavailableError } from "./errors.js";
 import { ALL_FIELDS, type EventType, type RecordedEvent, STREAM_FIELDS } from "./events.js";
 import { withJson } from "./json.js";
@@ -11,11 +19,11 @@ import { now, sleepUntil } from "./waiting.js";
 export interface ProjectOptions {
   /** The stored checkpoint. "0" is the start, and "now" the newest event. */
   after?: string;
-  /** False: it ends once it has caught up, and throws in an outage. */
+  /** If false, the projection ends once it has caught up, and throws in an outage. */
   follow?: boolean;
-  /** False: it leaves erasures out. */
+  /** If false, erasures are left out. */
   erasures?: boolean;
-  /** Operators see its lag under this name. */
+  /** Operators see the projection's lag under this name. */
   name?: string;
   /** Ends batches between transactions. */
   wholeTransactions?: boolean;
@@ -24,15 +32,15 @@ export interface ProjectOptions {
 }
 
 export interface FollowOptions {
-  /** The version after which it begins. */
+  /** The version after which the events begin. */
   after?: number;
   /** Ends the iteration, without an error. */
   signal?: AbortSignal;
 }
 
 /**
- * Apply its items in order, and store `checkpoint` in the same transaction. Do so only if the stored one is still
- * `after`: otherwise another instance has applied some of them.
+ * A projection's batch. Apply its items in order, and store `checkpoint` in the same transaction. Do so only if the
+ * stored one is still `after`: otherwise another instance has applied some of them.
  */
 export interface Batch<E extends EventType = EventType> {
   items: (RecordedEvent<E> | Erasure)[];
@@ -150,7 +158,7 @@ function positionOf(checkpoint: string): bigint {
   return BigInt(checkpoint.replace(/@.*/, ""));
 }
 
-/** Takes an event of the deletion log. A trim erases nothing. */
+/** Returns the erasures that one event of the deletion log records. A trim erases nothing. */
 function erasuresIn({ type, metadata, position }: RecordedEvent): Erasure[] {
   if (type !== "Erased" && type !== "Deleted") return [];
   return (metadata.streams as { stream: string; erased_below?: number; erased?: number[] }[])
@@ -160,7 +168,10 @@ function erasuresIn({ type, metadata, position }: RecordedEvent): Erasure[] {
     .filter(({ below, versions }) => below || versions.length);
 }
 
-/** Nothing tells the type or the tags that an erased event had, but its stream's name tells its category. */
+/**
+ * Tells whether a projection of `key` may have had events of this stream. Only a category can be ruled out, because
+ * nothing tells the type or the tags that an erased event had.
+ */
 function mayHave(key: string, stream: string): boolean {
   return !key.startsWith("$ce-") || ["-", ":"].some((mark) => `$ce-${bareName(stream)}`.startsWith(key + mark));
 }

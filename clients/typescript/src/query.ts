@@ -1,3 +1,6 @@
+// Defines queries, which select events by type and tag among the streams of one partition key, and turns them into the
+// arguments of commands.
+
 import { known } from "./checks.js";
 import type { Word } from "./resp.js";
 
@@ -21,12 +24,12 @@ export interface Query extends Filter {
 
 export type Source = string | Query;
 
-/** Such a key has the events of many streams, in the global order. */
+/** Tells whether the key has the events of many streams, in the global order. */
 export function isOrdered(key: string): boolean {
   return /^\$(all$|ce-|et-|tag-)/.test(key);
 }
 
-/** An event must match one of them, unless there are none. */
+/** Returns the query's alternatives. The list is empty if every event matches, as when one alternative is empty. */
 export function filtersOf(query: Query): readonly Filter[] {
   known("a query", query, ["key", "types", "tags", "or", "match", "elsewhere"]);
   for (const filter of query.or ?? []) known("a filter", filter, ["types", "tags"]);
@@ -50,7 +53,7 @@ export function joinTags(tags: readonly string[]): string {
   return tags.join();
 }
 
-/** A string from untyped code would be taken for a list of its letters. */
+/** Refuses what is no array. A string from untyped code would be taken for a list of its letters. */
 function listOf(name: string, list: readonly string[]): readonly string[] {
   if (!Array.isArray(list)) throw new TypeError(`${name} must be an array of strings`);
   return list;

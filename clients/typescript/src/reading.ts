@@ -1,3 +1,9 @@
+// Reads a stream, a query, or a source in the global order such as `$all`, page by page.
+//
+// A Cursor keeps the version or position that it has reached, and asks for each page from there. The server keeps
+// nothing for it, so any page may be repeated or come from another node. Connections are linearizable by default. A
+// read that may be stale says so in its option STATE, or else switches the connection's mode before and after.
+
 import { atLeast } from "./checks.js";
 import { ALL_FIELDS, type RecordedEvent, type Row, STREAM_FIELDS } from "./events.js";
 import { keyOf } from "./keys.js";
@@ -7,7 +13,7 @@ import { asMap, asPosition, type Command, type Text } from "./resp.js";
 import type { Limits, RequestOptions, Session } from "./session.js";
 
 export const PAGE_EVENTS = 1000;
-/** Well below a socket's timeout. It is also how long a worker may take to stop. */
+/** How long a read blocks: well below a socket's timeout. It is also how long a worker may take to stop. */
 export const BLOCK_MS = 500;
 
 export interface ReadOptions extends CallOptions {
@@ -15,11 +21,14 @@ export interface ReadOptions extends CallOptions {
   after?: number | bigint;
   backwards?: boolean;
   limit?: number;
-  /** False: the read may lack the newest events, but needs no quorum. */
+  /** If false, the read may lack the newest events, but needs no quorum. */
   linearizable?: boolean;
 }
 
-/** What the option STATE adds to a page. A query gets only the token. */
+/**
+ * What the option STATE adds to a page: the stream's bounds, and a token by which a commit detects later erasures. A
+ * query gets only the token.
+ */
 export interface State {
   first?: number;
   last?: number | null;
@@ -35,12 +44,12 @@ export interface Page extends State {
   checkpoint?: Buffer;
 }
 
-/** A read on its way. Without a deadline, each page has its own. */
+/** A read in progress. Without a deadline, each page has its own. */
 export class Cursor {
   /** The version or position up to which it has all events; backwards, down to which. */
   last?: bigint;
   hasMore: boolean;
-  /** From the first page. */
+  /** The state that the first page has reported. */
   state?: State;
   #left: number;
 
@@ -59,7 +68,7 @@ export class Cursor {
     this.hasMore = this.#left > 0 && !(backwards && this.last === 0n);
   }
 
-  /** A page may be empty although more follows. */
+  /** Reads the next page, which may be empty although more follows. */
   async page(limits?: RequestOptions): Promise<Row[]> {
     const { session, source } = this;
     const { backwards, linearizable = true, withState, signal, deadline = session.deadline() } = this.options;
@@ -113,7 +122,8 @@ export async function* read(
   while (ahead || cursor.hasMore) {
     const { deadline = session.deadline() } = options;
     const rows = (await ahead) ?? (await cursor.page({ deadline }));
-    // The server reads on meanwhile. That gets one try, and may fail: the application can take any time over these.
+    // The next page is prefetched, with one try. If that fails, it is read again with a new deadline, because the
+    // application may take any time over the current rows.
     ahead = cursor.hasMore ? cursor.page({ stop: AbortSignal.abort() }).catch(() => undefined) : undefined;
     for (const row of rows) {
       options.signal?.throwIfAborted();
@@ -126,7 +136,7 @@ export async function lastEvent(session: Session, stream: string, limits: Limits
   return (await read(session, stream, { ...limits, backwards: true, limit: 1 }).next()).value ?? undefined;
 }
 
-/** A position that has been a double is rounded, so a read from it would skip or repeat events. */
+/** Converts `after` to a bigint. A position in a double is rounded, so a read from it would skip or repeat events. */
 export function exactly(after: number | bigint): bigint {
   if (after >= 0 && (typeof after === "bigint" || Number.isSafeInteger(after))) return BigInt(after);
   throw new RangeError(`after must be a version, or a position as a bigint, not ${after}`);

@@ -1,4 +1,9 @@
 // Finds the events of a command's transaction again, from the position of one of them.
+//
+// A position is a place in the global order, and roughly a time in nanoseconds. The event there, the anchor, gives the
+// transaction's id and its number of events. The command's scope, a stream that it appends to, is read backwards first.
+// If that doesn't yield them all, `$all` is read in both directions, as far as DISTANCE_MAX. The result is either the
+// whole transaction or a MissingEventsError.
 
 import { MissingEventsError } from "./errors.js";
 import { ALL_FIELDS, type RecordedEvent, type Row } from "./events.js";
@@ -7,9 +12,9 @@ import { asMap, asPosition, type Word } from "./resp.js";
 import type { Session } from "./session.js";
 
 const PAGE_EVENTS = 100;
-// The events of one partition key have consecutive positions, unless there are more than this.
+// A transaction's events of one partition key have consecutive positions, unless there are more than this.
 const RUN_MAX = 4096n;
-// Those of other keys are searched within this many nanoseconds, in both directions.
+// Its events of other keys are searched within this many nanoseconds, in both directions.
 const DISTANCE_MAX = 60_000_000_000n;
 const NAMES = [...ALL_FIELDS.slice(2), "transaction_id", "transaction_events"];
 
@@ -30,7 +35,7 @@ class Search {
     return this.anchor !== undefined && this.#rows.size >= Number(this.anchor.at(-1));
   }
 
-  /** Until the event at the position has come, it keeps the rows that are near it. */
+  /** Keeps the transaction's rows. Until the anchor has come, it keeps all rows near the position. */
   add(rows: Row[]): void {
     for (const row of rows) this.#rows.set(asPosition(row[1]), row);
     const { anchor } = this;

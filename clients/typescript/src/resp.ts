@@ -1,5 +1,7 @@
+// Defines the types of RESP2 commands and replies, with helpers that read replies and check an application's commands.
+
 export type Word = string | number | bigint | Buffer;
-/** A string of a reply. A lane gives it as text, unless it is a payload or metadata. */
+/** A string of a reply. A shared connection (a lane) gives it as text, unless it is a payload or metadata. */
 export type Text = Buffer | string;
 export type Command = readonly [name: string, ...words: Word[]];
 
@@ -16,7 +18,10 @@ export function asPosition(reply: Text | null | undefined): bigint {
   return reply ? BigInt(reply.toString()) : 0n;
 }
 
-/** The next call may get another connection, and another caller this one. */
+/**
+ * Refuses commands that would leave state on their connection. Connections are pooled, so the next call may get another
+ * one, and another caller this one.
+ */
 export function checkStateless(commands: readonly Command[]): void {
   let open: string | undefined;
   for (const [word, argument] of commands) {

@@ -1,7 +1,10 @@
-// Which node gets a request: a listed one, or its bucket's leader. Any node is correct; the leader saves a hop.
+// Chooses the node that gets a request: the leader of its stream's bucket (shard) if that is known, or else a listed
+// node, one of the client's URLs. Any node answers correctly, so the leader only saves a hop.
 //
-// A leader's announced address may lead elsewhere from here, even to another store. So a node is used as a leader only
-// after it has named the boot id that the listed nodes have for that leader.
+// ELEADER's table, which is fetched again after TABLE_MS, names each bucket's leader and each node's boot id, a number
+// that changes when the node restarts. A leader's announced address may lead elsewhere from here, even to another
+// store. So a node is used as a leader only after it has named the boot id that the listed nodes have for that leader.
+// The search for it avoids a node that has failed, for a time that doubles.
 
 import type { Failure } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
@@ -79,7 +82,7 @@ export class Router {
     return bucket;
   }
 
-  /** Asks for the numbers of partitions and buckets, if `choose` doesn't, as without `routes`. */
+  /** Asks for the numbers of partitions and buckets now and then. With `routes`, `choose` does that instead. */
   async learnLayout(node: Node, until: number, signal?: AbortSignal): Promise<void> {
     if (this.routes || now() < this.#tableUntil) return;
     this.#tableUntil = now() + TABLE_MS;
@@ -101,7 +104,7 @@ export class Router {
     return this.#byBoot.get(boot) ?? this.current;
   }
 
-  /** Sends the next request to another node. */
+  /** Notes that a node has failed, so that the next request goes to another listed node if there is one. */
   onFailure(node: Node): void {
     if (node === this.current) this.current = this.listed[(this.listed.indexOf(node) + 1) % this.listed.length] ?? node;
     for (const [boot, known] of this.#byBoot) if (known === node) this.#byBoot.delete(boot);
@@ -119,7 +122,7 @@ export class Router {
     return number;
   }
 
-  /** Returns false if the node is avoided already. */
+  /** Starts a time in which the search skips this node. Returns false if the node is avoided already. */
   #avoid(node: Node): boolean {
     const last = this.#avoided.get(node) ?? { until: 0, ms: 0 };
     if (now() < last.until) return false;
@@ -148,7 +151,7 @@ export class Router {
     return [node];
   }
 
-  /** Takes half of the time at most: a silent node must leave some for the request itself. */
+  /** Fetches a node's table, in at most half of the time left: a silent node must leave some for the request itself. */
   async #ask(node: Node, until: number, signal?: AbortSignal): Promise<Table | undefined> {
     try {
       const table = asMap<Table>((await node.send([["ELEADER"]], (now() + until) / 2, signal))[0]);

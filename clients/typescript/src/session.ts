@@ -1,4 +1,12 @@
-// Sends a request until its outcome is known, to whichever node.
+// Sends one request, to one node after another, until its outcome is known or its time is over.
+//
+// Errors are classed by their code. After a NOT_DONE or PERHAPS_DONE error, the request is repeated after a growing,
+// random pause. A PERHAPS_DONE error of a request that was sent also puts a write in doubt. From then on, only a
+// success, a conflict or a FINAL error settles it, and any other end throws an UnknownOutcomeError. An UnavailableError
+// thus means that the write has had no effect.
+//
+// For each try, the router chooses a node, and a Place gets a slot among that node's connections or joins a lane, a
+// pipelined connection that calls share.
 
 import { inspect } from "node:util";
 import { atLeast } from "./checks.js";
@@ -23,7 +31,7 @@ const CONSOLE: Logger = { warn: (message) => console.warn(message), error: (mess
 const NOT_DONE = ["LOADING", "READONLY", "TRYAGAIN", "CLUSTERDOWN", "UPGRADE"];
 const PERHAPS_DONE = ["TIMEOUT", "WRITEERR", "CONNECTION"];
 const TEMPORARY = [...NOT_DONE, ...PERHAPS_DONE];
-// An earlier copy of the request must have got these, too.
+// An earlier copy of the request must have got these errors too, so they end any doubt.
 const FINAL = ["INVALIDARG", "MAXSIZE", "EXISTS"];
 const OLDER_SERVER = /^(unknown command|unexpected string '(STATE|AFTER|stream_name)'|syntax error$)/;
 
@@ -33,12 +41,12 @@ export interface Limits extends CallOptions {
 }
 
 export interface RequestOptions extends Limits {
-  /** Selects the leader. */
+  /** The request goes to the leader of this stream's bucket (shard), if that is known. */
   stream?: string;
   writes?: boolean;
   /** Lets a single command share a connection. */
   traffic?: Traffic;
-  /** It takes none of `maxConnections`, because it blocks or renews a lease. */
+  /** The request takes none of `maxConnections`, because it blocks or renews a lease. */
   isUnpooled?: boolean;
   /** The application has written the commands, so an unknown one is no sign of an older server. */
   isRaw?: boolean;
@@ -100,7 +108,7 @@ export class Session {
     return (await this.request([command], options))[0] as T;
   }
 
-  /** After a temporary error, all commands are sent again. */
+  /** Sends a pipeline, and returns its replies. After a temporary error, all commands are sent again. */
   async request(commands: readonly Command[], options: RequestOptions): Promise<unknown[]> {
     const { signal, stop, deadline = this.deadline() } = options;
     const until =
@@ -135,7 +143,7 @@ export class Session {
     }
   }
 
-  /** The first listed node that replies gets the next requests. */
+  /** Pings the listed nodes in turn. The first that replies gets the next requests. */
   async ping(signal?: AbortSignal): Promise<void> {
     const refusals: RefusedError[] = [];
     signal?.throwIfAborted();
@@ -176,7 +184,7 @@ export class Session {
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
       result = error;
-      // Before a waiting call gets its place.
+      // The router must know of the failure before a waiting call gets this place.
       if (error.code === "CONNECTION" && !signal?.aborted) this.#router.onFailure(node);
     } finally {
       place.leave(Array.isArray(result));
@@ -186,7 +194,7 @@ export class Session {
     return [node, result];
   }
 
-  /** An error of the hook must not hide that the request is stored. */
+  /** Calls the hook `onRequest`, whose own error must not hide that the request is stored. */
   async #report(command: string, { address }: Node, begun: number, error?: string): Promise<void> {
     try {
       await this.hooks.onRequest?.({ command, address, durationMs: now() - begun, error });
@@ -221,7 +229,10 @@ export function hasCode(error: unknown, code: string): boolean {
   return error instanceof RefusedError && error.code === code;
 }
 
-/** A full disk says that nothing was stored. That holds for one command, not for the rest of a raw pipeline. */
+/**
+ * Tells whether a request may have taken effect despite this error. A full disk says that nothing was stored. That
+ * holds for one command, not for the rest of a raw pipeline.
+ */
 function mayBeDone({ code, message }: Failure, { isRaw }: RequestOptions): boolean {
   const isUnstored = code === "WRITEERR" && message.includes("nothing was stored") && !isRaw;
   return PERHAPS_DONE.includes(code) && !isUnstored;

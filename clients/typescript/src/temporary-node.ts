@@ -1,3 +1,6 @@
+// Starts a node for an application's tests, on a free port and in a temporary folder. A shell script keeps the node, so
+// it is stopped and its folder removed even if the test's process is killed.
+
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync } from "node:fs";
@@ -12,7 +15,8 @@ import { now, sleepUntil } from "./waiting.js";
 
 const START_MS_MAX = 120_000;
 const DEFAULTS = { "bucket.count": 1, "deletion.streams": "*", "segment.size_bytes": 8 << 20, "http.address": "" };
-// Its standard input ends with the test's process, however that ends.
+// This script runs the node until its own standard input closes, as it does at `stop` or with the test's process. The
+// file `ended` tells that the node has exited. The folder, with the log, stays until the input closes.
 const KEEPER = `
 exec 3<&0
 "$1" --dir "$2/data" --client-address "$3" 2>"$2/log" & node=$!
@@ -21,7 +25,7 @@ wait $node; touch "$2/ended"; wait; rm -r "$2"
 `;
 
 export interface NodeOptions extends CallOptions {
-  /** The server's program: `sierradb` in the PATH. */
+  /** The server's program. The default is `sierradb` in the PATH. */
   program?: string;
   /** Configuration keys, such as `{ "deletion.within_ms": 1000 }`. */
   settings?: Record<string, string | number | boolean>;
@@ -29,7 +33,7 @@ export interface NodeOptions extends CallOptions {
 
 export interface TemporaryNode extends AsyncDisposable {
   url: string;
-  /** Also removes its data. The end of the process does both, too. */
+  /** Stops the node and removes its data. The end of the process does both, too. */
   stop(): Promise<void>;
 }
 
@@ -65,7 +69,7 @@ export function variablesOf(settings: NodeOptions["settings"]): Record<string, s
   );
 }
 
-/** Stops the node and throws if it doesn't start. */
+/** Waits until the node replies. If it doesn't start, stops it and throws. */
 export async function awaitStart(
   node: TemporaryNode,
   logIfEnded: () => string | undefined,

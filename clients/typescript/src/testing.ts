@@ -1,4 +1,4 @@
-// For an application's tests, with any test runner.
+// Exports the helpers for an application's tests, which work with any test runner.
 
 export { type ContainerOptions, containerNode } from "./container-node.js";
 export { type Given, given, givenWith } from "./given.js";

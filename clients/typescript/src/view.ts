@@ -1,3 +1,10 @@
+// Implements the view through which an application's function reads, and turns those reads into the guards of its
+// commit.
+//
+// A stream that was read must still have the same last version, and a query must have no match after the position that
+// its read reached. Each read also yields a token, by which the server checks that nothing of it has been erased since.
+// A view serves one try of the function. Its loader does the reading, and lasts through all tries.
+
 import { type Guard, guards } from "./committing.js";
 import type { Converter } from "./converting.js";
 import { MissingEventsError } from "./errors.js";
@@ -97,7 +104,7 @@ export class GuardedView implements View {
     return { events, last, state, token };
   }
 
-  /** The oldest token counts. Tokens begin with a number that rises. */
+  /** Keeps the oldest token of each stream. Tokens begin with a number that rises. */
   #guardErasures(stream: string, token?: string): void {
     const known = this.#tokens.get(stream);
     if (token && (!known || Number.parseInt(token, 10) < Number.parseInt(known, 10))) this.#tokens.set(stream, token);

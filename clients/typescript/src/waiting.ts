@@ -1,4 +1,5 @@
-// Times are those of `performance.now()`.
+// Provides the client's timers and its semaphore, whose waits an AbortSignal can end. Times are milliseconds of
+// `performance.now()`.
 
 import { setMaxListeners } from "node:events";
 
@@ -32,7 +33,7 @@ export function alarm(until: () => number, signal: AbortSignal | undefined, expi
   return cancel;
 }
 
-/** An abort ends it early, without an error. */
+/** Sleeps until the given time. An abort ends the sleep early, without an error. */
 export function sleepUntil(until: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => alarm(() => until, signal, resolve));
 }
@@ -46,7 +47,7 @@ export function unlessAborted<T>(result: T | Promise<T>, signal?: AbortSignal): 
   });
 }
 
-/** Returns what removes the listener. */
+/** Calls the listener at the signal's abort, or now if that has happened. Returns a function that removes it. */
 export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
   if (signal?.aborted) listener();
   if (signal) setMaxListeners(0, signal); // many calls may share it

@@ -1,4 +1,9 @@
-// Commands and replies in RESP2, on one socket. It never reconnects: a hidden retry would hide an unknown outcome.
+// Writes commands and parses replies in RESP2, on one socket. It never reconnects: a hidden retry would hide an unknown
+// outcome.
+//
+// Commands are buffered until `flush`, and each reply settles the oldest waiting call. The parser is incremental. It
+// keeps the arrays that are still open on a stack, so only an incomplete line or string is parsed again when more bytes
+// arrive.
 
 import type { Socket } from "node:net";
 import type { Command } from "./resp.js";
@@ -6,7 +11,7 @@ import type { Command } from "./resp.js";
 const [ARRAY, STRING, NUMBER, STATUS, ERROR, MINUS, ZERO, RETURN] = Buffer.from("*$:+--0\r");
 const EMPTY = Buffer.alloc(0);
 const LINE_BYTES_MAX = 1 << 20;
-// In a page's rows, which lie this deep, the payload and the metadata have these places.
+// A page of events nests its rows this many arrays deep. In a row, the payload and the metadata have these indexes.
 const [ROW_DEPTH, PAYLOAD, METADATA] = [3, 3, 4];
 
 export class ReplyError extends Error {
@@ -23,7 +28,7 @@ interface Waiter {
 /** Any error of the socket or of the protocol closes the socket, and fails all calls. */
 export class Wire {
   readonly #waiters: Waiter[] = [];
-  /** Texts and Buffers in turn. The last text is `#text`. */
+  /** The encoded commands that await `flush`, as strings and Buffers. `#text` follows them. */
   #unsent: (string | Uint8Array)[] = [];
   #text = "";
   /** The received bytes that begin with an incomplete value, and how many that value needs at least. */
@@ -96,7 +101,7 @@ export class Wire {
     }
   }
 
-  /** Takes all complete values, and returns the number of their bytes. */
+  /** Consumes all complete values, and returns the number of their bytes. */
   #parse(bytes: Buffer): number {
     this.#neededBytes = 0;
     for (let at = 0; ; ) {

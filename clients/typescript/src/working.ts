@@ -1,4 +1,8 @@
-// The worker of a consumer group. An event is acknowledged in the commit that appends what follows from it.
+// Runs a consumer group's worker, which acknowledges each event in the commit that stores its handler's new events.
+//
+// The server leases each delivered event to the worker, with a ticket that identifies the delivery. `run` fetches
+// events into a backlog while a handler is idle, and a timer renews the leases. Events with the same ordering key run
+// one at a time. To give an event back is to release it without counting a failure.
 //
 // A worker is one consumer, and holds an event only while it is about to handle it:
 //
@@ -22,11 +26,11 @@ const RENEWALS_PER_LEASE = 3;
 const RENEWAL_MS_MAX = 3_600_000;
 
 export interface WorkOptions {
-  /** False: it ends when no event is ready, and throws in an outage. */
+  /** If false, the worker ends when no event is ready, and throws in an outage. */
   follow?: boolean;
-  /** How many handlers run at a time: 1. */
+  /** How many handlers run at a time. The default is 1. */
   concurrency?: number;
-  /** How many events a fetch takes for each idle handler: 20. */
+  /** How many events a fetch takes for each idle handler. The default is 20. */
   batch?: number;
   /** After this time, the event fails, and the handler's result is ignored. */
   handlerTimeoutMs?: number;
@@ -115,7 +119,7 @@ class Worker {
     return this.#terms;
   }
 
-  /** A group on a single stream has no order. */
+  /** Gives a delivery its ordering key. A group on a single stream has no order, so each event is its own key. */
   #hold([id, count, row]: Entry, { leaseMs, isByStream }: Terms, askedAt: number): Held {
     const [ticket, stream] = [`${id}`, `${row[9]}`];
     const key = !this.group.key.startsWith("$") ? ticket : isByStream ? stream : keyOf(stream);
@@ -184,6 +188,7 @@ class Worker {
     }
   }
 
+  /** Renews the leases, and gives the waiting events back if no handler has begun for `patienceMs`. */
   async #keep(patienceMs: number): Promise<void> {
     this.#isRenewing = true;
     try {

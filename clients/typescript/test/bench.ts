@@ -1,4 +1,12 @@
-// For tests/bench/library. Reads lines of "library|plain|apart cycles|replay|memory|encode NUMBER", and prints figures.
+// Measures this library against plain ioredis, for tests/bench/library. The arguments are a URL, the number of streams
+// `order-N` that the store has, and the number of cycles. A cycle reads a random stream and appends to it.
+//
+// Each input line is "SIDE WORK NUMBER", and is answered by one number. SIDE is library, plain or apart. WORK is:
+//
+// * cycles: cycles a second, with NUMBER concurrent callers.
+// * replay: events a second, in a read of `$all`.
+// * memory: the library's live bytes after NUMBER events of such a read.
+// * encode: microseconds for each of NUMBER events, with the codec's checks only on the side library.
 
 import { randomInt, randomUUID } from "node:crypto";
 import { createInterface } from "node:readline";

@@ -1,4 +1,8 @@
-// What only this library has: its types, signals and helpers. The rest is in the conformance suite.
+// Tests what only the TypeScript library has: its types, abort signals, iterators, checks of arguments and test
+// helpers. The conformance suite covers what all libraries share.
+//
+// The tests share one temporary node, and each uses streams of its own. A page of a read has 1000 events, and a
+// decision guards at most 1000 streams one by one, so the tests that use 1001 cross those limits.
 
 import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
 import { randomBytes } from "node:crypto";

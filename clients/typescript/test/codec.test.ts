@@ -1,4 +1,5 @@
-// A codec reads an event back equal, or the event is refused.
+// Shows that a codec either reads an event back equal or refuses it, and how it treats schemas and unknown types.
+// `givenWith` encodes and decodes events without a server. KEPT has values that survive JSON, and LOST some that don't.
 
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { describe, it } from "node:test";

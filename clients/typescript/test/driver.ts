@@ -1,4 +1,10 @@
-// The library's driver for the conformance suite (clients/SCENARIOS.md). It asserts nothing.
+// Lets the conformance suite (clients/SCENARIOS.md) drive this library. It asserts nothing.
+//
+// Both sides write lines of JSON with an `id`. A line with `do` starts a call of a client's method, which ends with a
+// line of `ok` or `error`. Further lines with that id abort the call, or ask an iterator for its `next` items. When the
+// library calls a decider or a handler, the driver announces a `call` under a new id. The suite then tells it what to
+// read, and what to return or throw. Values that JSON lacks are objects with a `$` tag. The suite uses Python's names
+// and seconds, which are converted here.
 
 import { createInterface } from "node:readline";
 import { inspect } from "node:util";
@@ -28,7 +34,7 @@ const exporters = new Map<number, InMemorySpanExporter>();
 const calls = new Map<unknown, Call>();
 let numbers = 0;
 
-/** The lines with one id. */
+/** The exchange of lines with one id. */
 class Call {
   readonly stop = new AbortController();
   readonly #lines: Json[] = [];
@@ -187,7 +193,7 @@ function decode(_: string, it: Json) {
   }
 }
 
-/** Also turns timeouts into milliseconds. */
+/** Renames the suite's options to camel case, and turns timeouts into milliseconds. */
 function camelCase(options: Json): Json {
   const entries = Object.entries<Json>(options).map(([name, value]) => {
     const own = name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());

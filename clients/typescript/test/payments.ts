@@ -1,4 +1,8 @@
-// Three releases of a service, for the driver. clients/SCENARIOS.md describes them.
+// Implements three releases of a payment service, with which the conformance suite tests a rolling change of schema.
+//
+// Release 0 reads and writes `Payment` in euros. Releases 1 and 2 read that as `Paid` in cents, through an upcaster.
+// Release 1 still writes the old form, and release 2 writes `Paid` in schema version 2. `Snapshot` is an application's
+// type with the name of the library's own. `store_incomplete` appends events that the library must refuse.
 
 import { type Client, type Codec, type Fold, jsonCodec, type RecordedEvent } from "../src/index.js";
 

@@ -1,4 +1,8 @@
-// A read model in PostgreSQL. PGlite runs that inside the process; with a server, use the same SQL.
+// The school example's read model: each student's email and balance, in PostgreSQL. PGlite runs that inside the
+// process; with a server, use the same SQL.
+//
+// A projection reads all events in batches from the stored checkpoint. A batch also has erasures, and one in a
+// student's stream clears the email.
 
 import { PGlite, type Transaction } from "@electric-sql/pglite";
 import type { Batch, Client } from "sierradb";

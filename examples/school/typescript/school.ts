@@ -1,4 +1,8 @@
-// The events and the rules. Each function only reads and returns, so `given` can test it without a server.
+// The school example's events and rules. A wallet can't be overdrawn, and a course has PLACES places. An enrolment
+// schedules FeeOverdue, at which the worker's handler `freePlace` frees the place, unless the fee is paid first.
+//
+// Each rule reads through a view and returns events, which the client stores only if what was read hasn't changed. So
+// `given` can test a rule without a server.
 
 import { type Fold, type Handler, jsonCodec, type NewEvent, type View } from "sierradb";
 

@@ -1,4 +1,6 @@
-// The steps of the tutorial.
+// Runs the tutorial's steps against an empty store, and prints their results: a payment that is submitted twice but
+// made once, a transfer, enrolments, and an erasure. A course has two places, so Eve is refused until Bob's expires:
+// his fee is overdue after a second, and the caller's worker then frees his place.
 
 import type { Client } from "sierradb";
 import type { Report } from "./report.js";

@@ -1,8 +1,7 @@
-"""The library's events and queries as arguments of commands.
+"""Encodes the DCB events and queries of the eventsourcing library as arguments of commands, for the DCB recorder.
 
 The library takes any string as a type or a tag, and the server doesn't. So a few characters are percent-encoded. A
-string that is empty or too long is replaced by its hash, and the event's metadata keeps the original.
-"""
+string that is empty or too long is replaced by its hash, and the event's metadata keeps the original."""
 
 import json
 import re
@@ -16,14 +15,14 @@ from .._sierradb.effects import Command
 
 NAME_BYTES_MAX = 255
 EVENT_TAGS_MAX = 1000
-# What a tag can't contain, and the $ with which the server's own event types begin.
+# Matches the escape character, what a tag can't contain, and the $ with which the server's own event types begin.
 SPECIAL = re.compile(r"[%,\x00-\x1f\x7f-\x9f\ud800-\udfff]|\A[ $]| \Z")
-# Percent-encoding never produces this.
+# Percent-encoding never produces this prefix.
 HASH_PREFIX = "%#"
 
 
 def encode_event(event: DCBEvent) -> Command:
-    """The fields for XADD."""
+    """Returns the event's fields for XADD."""
     if len(event.tags) > EVENT_TAGS_MAX:
         raise DataError(f"An event of type {event.type} has {len(event.tags)} tags. The limit is {EVENT_TAGS_MAX}")
     originals = [event.type, *event.tags]
@@ -43,7 +42,7 @@ def decode_event(name: bytes, tags: bytes, metadata: bytes, payload: bytes) -> D
 
 
 def encode_query(query: DCBQuery | None) -> Command:
-    """The items for EQUERY and EUNLESS. If one item matches every event, the query needs none."""
+    """Returns the query's items for EQUERY and EUNLESS. If one item matches every event, the query needs none."""
     if query is None or any(not item.types and not item.tags for item in query.items):
         return []
     words: list[str | int] = []

@@ -1,4 +1,4 @@
-"""Builds the DCB recorder from an application's environment variables."""
+"""Builds the recorder for Dynamic Consistency Boundaries (DCB) from an application's environment variables."""
 
 from eventsourcing.dcb.persistence import DCBInfrastructureFactory
 
@@ -8,7 +8,7 @@ from .recorder import SierraDBDCBRecorder
 
 
 class SierraDBDCBFactory(SierraDBFactory, DCBInfrastructureFactory[SierraDBTrackingRecorder]):
-    """It builds the other recorders too, so that one setting serves all applications and projections of a program."""
+    """Builds the other recorders too, so that one setting serves all applications and projections of a program."""
 
     def dcb_recorder(self) -> SierraDBDCBRecorder:
         return SierraDBDCBRecorder(self.datastore)

@@ -1,8 +1,11 @@
-"""The library's DCB recorder. All events of an application are in one stream.
+"""Implements the eventsourcing library's recorder for Dynamic Consistency Boundaries (DCB).
+
+All events of an application are in one stream. A read is a query by types and tags (EQUERY), and also returns a head:
+the position up to which it has seen every match. A conditional append is one transaction, which EUNLESS aborts if an
+event after the condition's position matches.
 
 The library counts positions from 1 without gaps, so its `position` is the stream's version plus 1. EQUERY and EUNLESS
-take SierraDB's own positions, which this module calls a `cursor`.
-"""
+take SierraDB's own positions, which this module calls a `cursor`."""
 
 from collections import deque
 from collections.abc import Sequence
@@ -26,12 +29,12 @@ from ..datastore import BLOCK_MS, PAGE_EVENTS, Datastore
 from ..recorders import SierraDBRecorder
 from .encoding import decode_event, encode_event, encode_query
 
-# The heads of recent reads, whose cursors save a conditional append one round trip.
+# The size of the cache of recent heads and their cursors, which saves a conditional append one round trip.
 HEADS_MAX = 10_000
 
 
 class Place(NamedTuple):
-    """Of an event. Both numbers are 0 before the first one."""
+    """An event's position and cursor. Both numbers are 0 before the first event."""
 
     position: int
     cursor: int
@@ -78,7 +81,7 @@ class SierraDBDCBRecorder(SierraDBRecorder, DCBRecorder):
         return int(version) + 1
 
     def erase(self, query: DCBQuery) -> int:
-        """Erases the events that match, and returns their number. Each item needs a tag, lest a mistake erase all."""
+        """Erases the events that match, and returns their number. Each item needs a tag, so no mistake erases all."""
         if not query.items or not all(item.tags for item in query.items):
             raise ProgrammingError("Each item of a query for erasure needs a tag")
         versions = [found.position - 1 for found in self.read(query)]
@@ -114,7 +117,7 @@ class SierraDBDCBRecorder(SierraDBRecorder, DCBRecorder):
         return parse_page(self.datastore.execute(self._query(query, cursor, count, options))[0], after)
 
     def _cursor_of(self, position: int) -> int:
-        """That of the last event up to this position: the event itself may be trimmed, or not exist yet."""
+        """Returns the cursor of the last event up to this position, which may be trimmed or not exist yet."""
         if position <= 0:
             return 0
         if (cursor := self._cursors.get(position)) is not None:
@@ -148,7 +151,7 @@ class SierraDBDCBReadResponse(DCBReadResponse):
 
 
 class SierraDBDCBSubscription(DCBSubscription[Any]):
-    """Blocking reads in the caller's thread. The server keeps no state for them, so they resume on any node."""
+    """Polls by blocking reads in the caller's thread. They leave no state on the server, so any node can serve them."""
 
     _recorder: SierraDBDCBRecorder
 
@@ -174,7 +177,9 @@ def parse_place(reply: list[Any]) -> Place:
 
 
 def parse_page(reply: list[Any], after: int) -> Page:
-    """Leaves out the events up to `after`, which come if it lay beyond the stream's end when its cursor was found."""
+    """Parses a reply of EQUERY, and leaves out the events up to the position `after`.
+
+    The reply has such events if `after` lay beyond the stream's end when its cursor was looked up."""
     fields = as_map(reply)
     rows = [row for row in fields[b"events"] if place_of(row).position > after]
     events = [DCBSequencedEvent(decode_event(*row[2:]), place_of(row).position) for row in rows]

@@ -13,8 +13,9 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
 /**
- * The IP addresses of a node's host name. A lookup can't be given a time limit, so it runs in a
- * thread that callers may stop waiting for. The JVM caches its result for their next try.
+ * Looks up the IP addresses of a node's host name, for new connections. A lookup can't be given a
+ * time limit, so it runs in a thread that callers may stop waiting for. The JVM caches its result
+ * for their next try.
  */
 final class Addresses {
   private final String host;
@@ -25,7 +26,10 @@ final class Addresses {
     this.host = host;
   }
 
-  /** The address that has failed last comes at the end. */
+  /**
+   * Returns the addresses in the order in which to try them: the one that has failed last comes at
+   * the end. It waits for the lookup until the given time.
+   */
   List<InetAddress> inOrder(long until) throws IOException {
     try {
       return sorted(lookUp().get(until - Time.now(), TimeUnit.MILLISECONDS));
@@ -39,7 +43,7 @@ final class Addresses {
     }
   }
 
-  /** The next connection tries the other addresses first. */
+  /** Records a failure, so that the next connection tries the other addresses first. */
   synchronized void onFailure(InetAddress address) {
     failedAt.put(address, Time.now());
   }

@@ -7,7 +7,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 
-/** The guards and the key of one append. Each setter changes this object, and returns it. */
+/**
+ * The conditions and the idempotency key of one append. Each setter changes this object, and
+ * returns it.
+ */
 public final class AppendOptions {
   final Map<String, Long> expected = new LinkedHashMap<>();
   final List<Query> unless = new ArrayList<>();
@@ -43,6 +46,10 @@ public final class AppendOptions {
     return Optional.ofNullable(key);
   }
 
+  /**
+   * Returns the options that repeat an append whose outcome is unknown: the same conditions, the
+   * key that was used, and the metadata that hooks added, since a repeat must have the same bytes.
+   */
   AppendOptions forRetry(String usedKey, Map<String, ?> metadata) {
     var retry = new AppendOptions().key(usedKey);
     retry.expected.putAll(expected);

@@ -9,8 +9,9 @@ import java.util.Optional;
 import java.util.function.Predicate;
 
 /**
- * The events that a worker holds, and which of them may begin. An event waits, then runs, and is
- * then removed. The backlog does no I/O, and is thread-safe.
+ * Tracks the events that a consumer group's worker holds, and chooses which of them may begin. An
+ * event waits, then runs, and is then removed. Events with the same ordering key, such as their
+ * stream, run one at a time in order of delivery. The backlog does no I/O, and is thread-safe.
  *
  * <p>The server delivers an event only if the earlier ones of its ordering key are acknowledged, or
  * in the same reply. So the backlog has to keep the order only among the events that it holds.
@@ -57,19 +58,19 @@ final class Backlog {
     return next;
   }
 
-  /** Tells whether events are running, but none has begun for so long. */
+  /** Tells whether events are running, but none has begun for this long. */
   synchronized boolean standsStillFor(long ms) {
     return !running.isEmpty() && Time.now() - movedAt >= ms;
   }
 
-  /** Is false once the event has been removed, as after its handler's time limit. */
+  /** Returns false once the event has been removed, as after its handler's time limit. */
   synchronized boolean isRunning(Held held) {
     return running.get(held.key) == held;
   }
 
   /**
-   * Returns nothing if the event has been removed before. Unless it is acknowledged, the later
-   * events of its key must not run: they are removed too, and returned.
+   * Removes a running event, or returns nothing if it has been removed before. Unless it is
+   * acknowledged, the later events of its key must not run: they are removed too, and returned.
    */
   synchronized Optional<List<Held>> remove(Held held, boolean isAcknowledged) {
     if (!running.remove(held.key, held)) {

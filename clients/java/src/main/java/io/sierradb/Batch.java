@@ -6,6 +6,9 @@ import java.util.List;
  * A projection's next items. Apply them in order, and store the checkpoint in the same transaction.
  * Do so only if the stored one is still {@code after}: otherwise another instance has applied some
  * of them.
+ *
+ * <p>The items are events and erasures in the store's global order. The checkpoint says how far the
+ * projection has read, and begins with a position in that order.
  */
 public record Batch<E>(List<Item<E>> items, String after, String checkpoint, boolean isCaughtUp) {
   public sealed interface Item<E> permits Event, Erasure {

@@ -2,7 +2,7 @@ package io.sierradb;
 
 import java.time.Duration;
 
-/** Checks of arguments. */
+/** Checks the numbers and durations that an application passes. */
 final class Checks {
   private static final Duration FOREVER = Duration.ofDays(36_500);
 
@@ -15,7 +15,10 @@ final class Checks {
     return value;
   }
 
-  /** The result can be added to a time without an overflow. */
+  /**
+   * Converts a duration to milliseconds, capped at 100 years so that it can be added to a time
+   * without an overflow.
+   */
   static long millis(long least, String name, Duration time) {
     return atLeast(
         least, name + " in ms", (time.compareTo(FOREVER) > 0 ? FOREVER : time).toMillis());

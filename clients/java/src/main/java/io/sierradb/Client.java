@@ -11,6 +11,10 @@ import java.util.stream.Stream;
  * A client of one store, whose events are of the type {@code E}. It is thread-safe, and retries
  * each request on the next node. A program needs only one.
  *
+ * <p>A version counts a stream's events from 0, and a position is an event's place in the global
+ * order. A decider or a handler is a function of the application that reads through a {@link View}
+ * and returns new events. These are stored only if nothing that it has read has changed.
+ *
  * <p>An interrupt ends a call with a {@link java.util.concurrent.CancellationException}, or with an
  * {@link UnknownOutcomeException} if a write is under way. The thread stays interrupted.
  */
@@ -70,7 +74,10 @@ public final class Client<E> implements AutoCloseable {
     return submit(null, decider);
   }
 
-  /** Does the same, but takes effect once, however often and from wherever it is submitted. */
+  /**
+   * Runs a decider as a command that takes effect once, however often and from wherever it is
+   * submitted.
+   */
   public <X extends Exception> Outcome<E> decide(CommandId command, Decider<E, X> decider)
       throws X {
     return submit(Objects.requireNonNull(command, "command"), decider);
@@ -110,7 +117,7 @@ public final class Client<E> implements AutoCloseable {
     return new Worker<>(session, codec, group, handler);
   }
 
-  /** Cancels the stream's schedule. Returns false if there is none, as when its event has come. */
+  /** Cancels the stream's schedule. Returns false if there is none, as when it has fired. */
   public boolean cancel(String stream) {
     return Commit.cancel(session, stream);
   }
@@ -138,7 +145,10 @@ public final class Client<E> implements AutoCloseable {
     return new Eraser(session).waitUntilGone(erased, timeout);
   }
 
-  /** Does the same without a receipt, for all that has been erased in the stream's partition. */
+  /**
+   * Waits until all that has been erased in the stream's partition is on no disk and in no archive.
+   * Returns false if the time has run out.
+   */
   public boolean waitUntilGone(String stream, Duration timeout) {
     return waitUntilGone(List.of(new Eraser(session).lastErasureNear(stream)), timeout);
   }
@@ -175,7 +185,8 @@ public final class Client<E> implements AutoCloseable {
   }
 
   /**
-   * As {@link #shutdown()}, but handlers that outlast its 10 s go on. A connection that is in use
+   * Stops all workers and projections, waits up to 10 s for them, and closes the client. Unlike
+   * {@link #shutdown()}, it lets the handlers go on that take longer. A connection that is in use
    * is closed after its reply.
    */
   @Override
@@ -196,7 +207,10 @@ public final class Client<E> implements AutoCloseable {
         });
   }
 
-  /** The only checked exception that the call throws is an X, and the hook passes it on. */
+  /**
+   * Runs a call inside the application's hook. The only checked exception that the call throws is
+   * an X, and the hook passes it on.
+   */
   @SuppressWarnings("unchecked")
   private <X extends Exception> Outcome<E> calling(
       String method, String stream, Callable<Outcome<E>> call) throws X {

@@ -5,7 +5,7 @@ import java.util.List;
 import java.util.Objects;
 import javax.net.ssl.SSLContext;
 
-/** A client's settings. A URL's query overrides them for its node. */
+/** Collects a client's settings, and builds it. A URL's query overrides them for its node. */
 public final class ClientBuilder {
   final List<String> urls;
   long timeoutMs = 30_000;
@@ -38,43 +38,51 @@ public final class ClientBuilder {
     return this;
   }
 
-  /** The default is 2 s. */
+  /** Bounds a name lookup, and the connecting to each address. The default is 2 s. */
   public ClientBuilder connectTimeout(Duration time) {
     connectTimeoutMs = Checks.millis(1, "connectTimeout", time);
     return this;
   }
 
-  /** A connection is closed after so long without use. The default is 30 s. */
+  /** A connection is closed after this long without use. The default is 30 s. */
   public ClientBuilder idleTimeout(Duration time) {
     idleTimeoutMs = Checks.millis(1, "idleTimeout", time);
     return this;
   }
 
-  /** Commands that conflict take turns, unless their queue stands still for this long: 1 s. */
+  /**
+   * Calls of {@code decide} that conflict take turns, unless their queue stands still for this
+   * long. The default is 1 s.
+   */
   public ClientBuilder turnTimeout(Duration time) {
     turnTimeoutMs = Checks.millis(0, "turnTimeout", time);
     return this;
   }
 
-  /** The default is 64 for each node. Projections and workers add their own. */
+  /**
+   * Limits the connections to each node. The default is 64. Projections and workers add their own.
+   */
   public ClientBuilder maxConnections(int count) {
     maxConnections = Checks.atLeast(1, "maxConnections", count);
     return this;
   }
 
-  /** If false, requests go to a listed node, and not straight to their bucket's leader. */
+  /**
+   * If false, requests go to a node of the client's URLs, and not straight to their bucket's
+   * leader.
+   */
   public ClientBuilder routes(boolean routes) {
     this.routes = routes;
     return this;
   }
 
-  /** Is shown by {@code CLIENT LIST}. */
+  /** Sets the name that is shown by {@code CLIENT LIST}. */
   public ClientBuilder clientName(String name) {
     clientName = name;
     return this;
   }
 
-  /** Is used for {@code rediss://} URLs. The host's name is checked, too. */
+  /** Sets the context for {@code rediss://} URLs. The host's name is checked, too. */
   public ClientBuilder sslContext(SSLContext context) {
     sslContext = context;
     return this;
@@ -85,7 +93,7 @@ public final class ClientBuilder {
     return this;
   }
 
-  /** The client connects when it is first used. */
+  /** Builds the client, which connects when it is first used. */
   public <E> Client<E> build(Codec<E> codec) {
     return new Client<>(new Session(this), new Contention.Turns(turnTimeoutMs), codec);
   }

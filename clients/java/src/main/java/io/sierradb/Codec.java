@@ -2,7 +2,10 @@ package io.sierradb;
 
 import java.util.Optional;
 
-/** Converts an application's events. {@link io.sierradb.jackson.JsonCodec} does it by JSON. */
+/**
+ * Converts between an application's events and their stored payloads. {@link
+ * io.sierradb.jackson.JsonCodec} does it by JSON.
+ */
 public interface Codec<E> {
   /** Passes types and bytes through. */
   Codec<Payload> RAW =
@@ -23,7 +26,9 @@ public interface Codec<E> {
   /** Returns nothing for a type that it doesn't know, such as {@code $erased}. */
   Optional<E> decode(Payload payload);
 
-  /** Is false if no event of this type is of this class. Such an event isn't decoded for it. */
+  /**
+   * Returns false if no event of this type is of this class. Such an event isn't decoded for it.
+   */
   default boolean mayDecodeAs(String type, Class<?> kind) {
     return true;
   }

@@ -1,8 +1,8 @@
 package io.sierradb;
 
 /**
- * Names what a user has asked for. The id is unique within the stream {@code scope}, whose
- * partition key one of the new events must have.
+ * Identifies a command, so that {@code Client.decide} lets it take effect only once. The id is
+ * unique within the stream {@code scope}, whose partition key one of the new events must have.
  */
 public record CommandId(String scope, String id) {
   public CommandId {

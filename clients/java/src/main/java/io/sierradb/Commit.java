@@ -9,11 +9,17 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * One ECOMMIT: events with all their guards. Without events, it only checks. Any copy of it is
- * safe, so it is simply sent until it is answered.
+ * Builds and sends one ECOMMIT, which stores events atomically if all its guards hold. A guard is a
+ * condition such as a stream's expected version. Without events, a commit only checks its guards.
+ * Appends, decisions and workers commit through here.
+ *
+ * <p>Every copy of a commit carries the same request key, by which the server knows a repeat. A
+ * commit whose reply is lost is therefore simply sent again. With a command id, the server also
+ * records that id, and reports a later commit with it as a repeat.
  */
 final class Commit<E> {
-  // Beyond this, the server closes the connection, which would look like a lost reply.
+  // At a command with more arguments, the server closes the connection, which would look like a
+  // lost reply.
   private static final int WORDS_MAX = 1 << 20;
   private static final Pattern CONFLICT =
       Pattern.compile("guard (\\d+) (version|position|erased|ticket) ?(\\d+)?");
@@ -58,7 +64,9 @@ final class Commit<E> {
     }
   }
 
-  /** The application's own append, which it can repeat. */
+  /**
+   * Implements {@code Client.append}. An unknown outcome is thrown with the options that repeat it.
+   */
   static <E> Outcome<E> append(
       Session session,
       Codec<E> codec,
@@ -80,7 +88,10 @@ final class Commit<E> {
     }
   }
 
-  /** Any append ends a schedule. The expected version decides between the two. */
+  /**
+   * Cancels a stream's scheduled event, or returns false if there is none. Any append ends a
+   * schedule, and the expected version decides between this append and the scheduled event.
+   */
   static boolean cancel(Session session, String stream) {
     var cancelled = NewEvent.of(stream, new Payload("ScheduleCancelled", new byte[0]));
     while (true) {
@@ -140,6 +151,7 @@ final class Commit<E> {
     return streams;
   }
 
+  /** Parses the server's message, which names the failed guard by its index. */
   private ConflictException conflictOf(String text, boolean isInDoubt) {
     Matcher found = CONFLICT.matcher(text);
     if (!found.lookingAt()) {
@@ -148,7 +160,9 @@ final class Commit<E> {
     Guard guard = guards.get(Integer.parseInt(found.group(1)));
     var kind = ConflictException.Kind.valueOf(found.group(2).toUpperCase(Locale.ROOT));
     long number = found.group(3) == null ? -1 : Long.parseLong(found.group(3));
-    // Versions only rise, but a deletion can empty a stream or a query.
+    // A copy whose reply was lost may still arrive. It must fail too only if the stream has passed
+    // the expected version, because versions only rise. Other conflicts can go away: a deletion can
+    // empty a stream or a query.
     boolean lasts = guard.version() != Guard.EMPTY && number > guard.version();
     return new ConflictException(text, kind, guard.source(), number, lasts || !isInDoubt);
   }

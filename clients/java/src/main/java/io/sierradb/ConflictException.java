@@ -7,7 +7,11 @@ import java.util.OptionalLong;
 public final class ConflictException extends SierraException {
   private static final long serialVersionUID = 1;
 
-  /** Why a guard has failed. */
+  /**
+   * Why a guard, a condition of the commit, has failed: a stream has another VERSION, a query has a
+   * match at a POSITION, something that was read is ERASED, or a worker's TICKET for its delivery
+   * is no longer valid.
+   */
   public enum Kind {
     VERSION,
     POSITION,
@@ -21,7 +25,10 @@ public final class ConflictException extends SierraException {
   private final long number;
   private final boolean isFinal;
 
-  /** For an application's tests: the stream is at this version, or empty if that is -1. */
+  /**
+   * Makes a conflict for an application's tests: the stream is at this version, or empty if that is
+   * -1.
+   */
   public ConflictException(String stream, long version) {
     this("version " + version, Kind.VERSION, Source.of(stream), version, true);
   }
@@ -57,7 +64,10 @@ public final class ConflictException extends SierraException {
     return kind == Kind.POSITION && number >= 0 ? OptionalLong.of(number) : OptionalLong.empty();
   }
 
-  /** If not, a copy of the request is unanswered, and is stored if its guards hold again. */
+  /**
+   * Returns false if a copy of the request is unanswered, and will be stored if its guards hold
+   * when it arrives.
+   */
   public boolean isFinal() {
     return isFinal;
   }

@@ -9,8 +9,12 @@ import java.util.List;
 import java.util.Objects;
 
 /**
- * A connection that serves one caller at a time. After a timeout or an interrupt it is closed, so
- * nobody gets another's reply.
+ * A connection to a node, which serves one caller at a time. Its first use connects, sets up TLS,
+ * logs in and selects linearizable reads.
+ *
+ * <p>The connection counts as open only after an exchange whose replies were all read. After a
+ * timeout or an interrupt its owner therefore closes it, so nobody gets another's reply. A failure
+ * says whether the commands were sent: if not, they have had no effect.
  */
 final class Connection {
   private static final String VERSION = "0.1.0";
@@ -37,11 +41,17 @@ final class Connection {
     return isOpen;
   }
 
+  /**
+   * Tells whether this idle connection can be reused: the server hasn't closed it or sent anything.
+   */
   boolean isQuiet() {
     return System.nanoTime() - answeredAt < FRESH_NS || socket.isQuiet();
   }
 
-  /** Connects if need be. Throws the first error among the replies. */
+  /**
+   * Sends a pipeline by the time {@code until}, and connects first if need be. Throws the first
+   * error among the replies.
+   */
   List<Object> send(List<Words> commands, long until) throws Failure {
     boolean wasSent = false;
     try {
@@ -110,7 +120,10 @@ final class Connection {
     return resp.exchange(commands);
   }
 
-  /** A full node refuses a new connection with the code ERR, although that is temporary. */
+  /**
+   * Throws the first error reply. A full node refuses a new connection with the code ERR, although
+   * that is temporary.
+   */
   private static void check(List<Object> replies, boolean wasSent) throws Failure {
     for (Object reply : replies) {
       if (reply instanceof RefusedException error) {

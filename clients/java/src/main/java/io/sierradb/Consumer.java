@@ -8,12 +8,19 @@ import java.util.Set;
 import java.util.UUID;
 
 /**
- * The requests by which a worker takes, renews and releases a group's events. The server ignores
- * the ticket of a delivery that has ended, so these requests need no order among themselves.
+ * Sends the requests by which a worker takes, renews and releases a consumer group's events.
+ *
+ * <p>A delivered event is pending under the consumer's name for a lease. Its ticket identifies that
+ * one delivery. The server ignores the ticket of a delivery that has ended, so these requests need
+ * no order among themselves.
+ *
+ * <p>A lost reply or a failed release can leave strays: pending events that the worker doesn't
+ * hold. The next fetch searches for them and gives them back, so that they needn't wait for their
+ * lease to end.
  */
 final class Consumer {
-  // Finding lost events only saves the wait for their lease. A bucket that is down must not hold
-  // up the others.
+  // The time limit of a search for strays, which only saves the wait for their lease. A bucket that
+  // is down must not hold up the others.
   private static final long SEARCH_MS = 2000;
   private static final int REASON_MAX = 255;
   private static final long DELAY_MS_MAX = Duration.ofDays(7).toMillis();
@@ -49,8 +56,9 @@ final class Consumer {
   }
 
   /**
-   * Takes the ids that the worker holds. Returns nothing if it has given back what a lost reply
-   * delivered.
+   * Takes up to {@code count} events. {@code held} has the ids that the worker already holds. If
+   * there are strays, it gives them back with the new events and returns nothing, so that the
+   * caller fetches again.
    */
   Optional<List<Delivery>> fetch(int count, Set<String> held, boolean blocks) {
     var words = new Words("XREADGROUP", "GROUP", group.name, name, "COUNT", count);
@@ -73,7 +81,7 @@ final class Consumer {
         entries.list(one -> new Delivery(one.at(0).text(), (int) one.at(1).number(), one.at(2))));
   }
 
-  /** Renews their lease. Returns the ids of those that it still has. */
+  /** Renews the leases. Returns the ids of the events that this consumer still has. */
   Set<String> claim(List<String> tickets) {
     if (tickets.isEmpty()) {
       return Set.of();
@@ -82,13 +90,19 @@ final class Consumer {
     return Set.copyOf(request.send().list(Reply::text));
   }
 
-  /** A stop doesn't end its retries, because the work is done. */
+  /**
+   * Returns false if this delivery has ended. A stop doesn't end the retries, because the work is
+   * done.
+   */
   boolean acknowledge(String ticket) {
     return session.request("XACK", group.key, group.name, ticket).pooled(false).send().number()
         == 1;
   }
 
-  /** Releases an event as its handler's exception asks. In an outage, that gets little time. */
+  /**
+   * Releases an event as its handler's exception asks. After an outage, the release gets only
+   * SEARCH_MS.
+   */
   void fail(String ticket, Throwable failure) {
     if (failure instanceof RetryLaterException later) {
       if (later.delayMs > DELAY_MS_MAX) {
@@ -156,7 +170,7 @@ final class Consumer {
     return session.request(words).pooled(false).unless(loop::isStopped);
   }
 
-  /** An application's exception may fail to describe itself. */
+  /** Describes a failure, even if the application's exception fails to describe itself. */
   private static String reasonOf(Throwable failure) {
     try {
       return "" + (failure instanceof ParkException ? failure.getMessage() : failure.toString());

@@ -8,8 +8,9 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.LongSupplier;
 
 /**
- * The commands of one client take turns on a stream or a query that has made one of them fail. This
- * is one command's part in that.
+ * Makes the commands of one client take turns on a stream or a query that has caused a conflict. A
+ * command is one call of {@code decide}: it reads sources (streams or queries), commits, and is
+ * retried after a conflict. Each command has one instance of this class.
  *
  * <ol>
  *   <li>A command that is tried again finds out what has changed: a source has other events than in
@@ -29,6 +30,7 @@ final class Contention implements AutoCloseable {
     }
   }
 
+  /** Merging adds the counts, and removes the entry at 0 users. The turn is a fair semaphore. */
   private record Queue(int users, int marks, Places turn) {
     Queue plus(Queue other) {
       return users + other.users == 0
@@ -48,7 +50,10 @@ final class Contention implements AutoCloseable {
     this.turns = turns;
   }
 
-  /** Takes the position of the last event of each read. */
+  /**
+   * Records the position of a read's last event, and marks the source if an earlier read saw
+   * another one.
+   */
   void note(Source source, long position) {
     if (seen.computeIfAbsent(source, first -> position) != position && !hasMarked) {
       hasMarked = true;
@@ -56,12 +61,18 @@ final class Contention implements AutoCloseable {
     }
   }
 
-  /** Another command of this client has just appended, perhaps through another node. */
+  /**
+   * Tells whether this command has asked for a turn. Another one may then have just appended,
+   * perhaps through another node.
+   */
   boolean hasQueued() {
     return hasQueued;
   }
 
-  /** Returns true if it had to wait, so that what it has read of the source is outdated. */
+  /**
+   * Waits for a turn if the source is marked. Returns true if the command had to wait, so that what
+   * it has read of the source is outdated.
+   */
   boolean takeTurnIfContended(Source source, long deadline) {
     Queue queue = turns.queues.get(source);
     if (hasQueued || queue == null || queue.marks == 0) {
@@ -92,7 +103,7 @@ final class Contention implements AutoCloseable {
     return queue;
   }
 
-  /** A view may outlive its command. */
+  /** Registers a cleanup, or runs it if the command has ended: its view may be used afterwards. */
   private synchronized void atEnd(Runnable cleanup) {
     cleanups.add(cleanup);
     if (hasEnded) {

@@ -4,11 +4,22 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 
-/** A read on its way. */
+/**
+ * Reads a stream, a query, or a source in the global order such as {@code $all}, page by page. Its
+ * owner sets the fields before the first page.
+ *
+ * <p>The cursor keeps the version or position that it has reached, and asks for each page from
+ * there. The server keeps nothing for it, so any page may be repeated or come from another node.
+ * Connections are linearizable by default. A read that may be stale says so in its option STATE, or
+ * else switches the connection's mode before and after.
+ */
 final class Cursor<E> {
   static final int PAGE_EVENTS = 1000;
 
-  /** Well below a socket's timeout. It is also how long a loop may take to stop. */
+  /**
+   * How long a read blocks: well below a socket's timeout. It is also how long a loop may take to
+   * stop.
+   */
   static final int BLOCK_MS = 500;
 
   static final long START = -1;
@@ -18,14 +29,17 @@ final class Cursor<E> {
 
   long left = Long.MAX_VALUE;
 
-  /** With NEVER, each page has its own. */
+  /** The deadline of all pages together. With NEVER, each page has only its own. */
   long deadline = Time.NEVER;
 
   boolean isBackwards;
   boolean isLinearizable = true;
   boolean withState;
 
-  /** The first page, if it is read with STATE. */
+  /**
+   * The first page, if it is read with STATE. That option adds the stream's bounds, and a token by
+   * which a commit detects later erasures.
+   */
   Reply state;
 
   private final Session session;
@@ -51,7 +65,7 @@ final class Cursor<E> {
     return !hasEnded && left > 0 && !(isBackwards && last == 0);
   }
 
-  /** A page may be empty although more follows. */
+  /** Reads the next page, which may be empty although more follows. */
   List<Event<E>> page() {
     List<Words> commands =
         isLinearizable || withState

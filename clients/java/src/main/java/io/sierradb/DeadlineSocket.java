@@ -19,7 +19,8 @@ import java.util.Iterator;
 
 /**
  * A socket whose reads and writes end at a deadline, after a silence, and on an interrupt. A plain
- * one has only a timeout for each read. It implements what a connection and TLS use.
+ * one has only a timeout for each read. This one wraps a non-blocking channel, and closes it when a
+ * wait runs out of time. It overrides only the methods that a connection and TLS use.
  */
 final class DeadlineSocket extends Socket {
   // A channel copies all that it is offered into a buffer, which it keeps for the thread.
@@ -31,13 +32,14 @@ final class DeadlineSocket extends Socket {
   private InetSocketAddress address;
   private long until;
   private long silenceMs;
-  // Saves a read that would find nothing.
+  // Right after a write, a read waits first, because it would find nothing yet.
   private boolean hasJustWritten;
 
   DeadlineSocket() throws SocketException {
     super((SocketImpl) null);
   }
 
+  /** Sets the deadline, and how long any single wait may take. */
   void limit(long until, long silenceMs) {
     this.until = until;
     this.silenceMs = silenceMs;
@@ -75,7 +77,10 @@ final class DeadlineSocket extends Socket {
     }
   }
 
-  /** Between requests, anything that arrives means that the server has closed the connection. */
+  /**
+   * Tells whether nothing has arrived. Between requests, anything that arrives means that the
+   * server has closed the connection.
+   */
   boolean isQuiet() {
     try {
       return channel.read(probe.clear()) == 0;

@@ -2,7 +2,11 @@ package io.sierradb;
 
 import java.util.List;
 
-/** Reads through the view, and returns the events to append. It refuses by throwing. */
+/**
+ * An application's function for {@code Client.decide}. It reads through the view, and returns the
+ * events to append. It refuses by throwing, and is called again if what it has read has changed
+ * before the commit.
+ */
 @FunctionalInterface
 public interface Decider<E, X extends Exception> {
   List<? extends NewEvent<? extends E>> decide(View<E> view) throws X;

@@ -6,7 +6,20 @@ import java.util.Optional;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.ThreadLocalRandom;
 
-/** The loop of read, decide and commit. All its tries share one deadline. */
+/**
+ * Runs one call of {@code Client.decide}: calls the application's function, commits its events, and
+ * repeats both after a conflict. Tries are separated by random pauses of growing length, and share
+ * one deadline.
+ *
+ * <p>The function reads through a view, which turns its reads into guards: conditions that the
+ * server checks at the commit. If the function stores nothing or throws, its guards are still
+ * checked, so that no refusal rests on stale data. After a few conflicts the loader waives that
+ * ({@code confirms}), since its reads are then linearizable.
+ *
+ * <p>With a command id, the server records the id, so the command takes effect once. Without one,
+ * only the request key, by which the server knows a repeated commit, keeps a delayed copy of one
+ * try from being stored beside a later try.
+ */
 final class Decision<E> {
   private static final long PAUSE_MS_MAX = 50;
 
@@ -46,8 +59,9 @@ final class Decision<E> {
   }
 
   /**
-   * The function's exception is a refusal, which counts only once its reads are confirmed. A
-   * repeated command may well decide otherwise, so even a refusal asks for its id.
+   * Calls the function and commits, or returns nothing after a conflict. The function's exception
+   * is a refusal, which is thrown only once its reads are confirmed. The command id is sent even
+   * then, because a repeated command may refuse only for seeing its own first events.
    */
   private <X extends Exception> Optional<Outcome<E>> tryOnce(Decider<E, X> decider) throws X {
     var view = new View<>(loader);
@@ -69,7 +83,10 @@ final class Decision<E> {
     return commit(view, Objects.requireNonNull(events, "for no events, return List.of()"));
   }
 
-  /** The function may have refused only because it has seen the events of its own delayed copy. */
+  /**
+   * Sends the unanswered try again, to learn its outcome. The function may have refused only
+   * because it has seen the events of its own delayed copy.
+   */
   private Optional<Outcome<E>> resend() {
     try {
       return Optional.of(doubtful.send(session, deadline));
@@ -78,7 +95,7 @@ final class Decision<E> {
     }
   }
 
-  /** Returns nothing after a conflict. */
+  /** Commits one try. After a conflict, it pauses and returns nothing. */
   private Optional<Outcome<E>> commit(View<E> view, List<? extends NewEvent<? extends E>> events) {
     boolean writes = !events.isEmpty();
     List<Guard> guards = writes || loader.confirms() ? view.guards() : List.of();

@@ -10,7 +10,11 @@ import java.util.Objects;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** How to reach one node. The login has the arguments of AUTH. The last two may be null. */
+/**
+ * The settings for the connections to one node, parsed from its URL. The URL's query overrides the
+ * client's defaults. {@code login} has the arguments of AUTH. {@code clientName} and {@code tls}
+ * may be null.
+ */
 record Endpoint(
     String host,
     int port,
@@ -26,7 +30,8 @@ record Endpoint(
       Pattern.compile(
           "redis(?<tls>s)?://(?:(?<user>[^:/?#]*)(?::(?<password>[^/?#]*))?@)?"
               + "(?<host>[\\w.-]+|\\[[\\w:.]+])(?::(?<port>\\d{1,5}))?(?:/0?)?(?:\\?(?<query>.+))?");
-  // All SierraDB libraries take these, so services can share a URL. Times are in seconds.
+  // All SierraDB libraries take these parameters, so services can share a URL. Times are in
+  // seconds.
   private static final List<String> PARAMETERS =
       List.of(
           "ssl_ca_certs",

@@ -9,9 +9,17 @@ import java.util.TreeSet;
 import java.util.function.LongFunction;
 import java.util.stream.Collectors;
 
-/** Erases events, and waits until their content has left all disks. */
+/**
+ * Erases events, together with the snapshots that were folded from them, and waits until their
+ * content has left all disks. A stream's snapshots are cached states in a second stream of the same
+ * partition.
+ *
+ * <p>An erasure hides content at once, and returns a receipt: the number of its entry in the
+ * server's log. EERASED reports the entry up to which erased content is gone, so waiting means
+ * polling until that entry reaches the receipt.
+ */
 record Eraser(Session session) {
-  /** The types of the deletion log that erase content. A trim doesn't. */
+  /** The event types of the server's deletion log that erase content. A trim doesn't. */
   static final Set<String> ERASURES = Set.of("Erased", "Deleted");
 
   private static final long POLL_MS_MIN = 50;
@@ -86,7 +94,7 @@ record Eraser(Session session) {
     return eraseEvents.apply(end).plus(0, eraseSnapshots(stream));
   }
 
-  /** Returns the receipt. */
+  /** Erases a stream's snapshots, and returns the receipt, or 0 if there are none. */
   private long eraseSnapshots(String stream) {
     return Keys.snapshotStreamOf(stream)
         .map(home -> eraseBelow(home, nextVersion(home)).receipt())
@@ -113,7 +121,7 @@ record Eraser(Session session) {
     return done.plus(reply.get("erased").number(), reply.get("receipt").number());
   }
 
-  /** Trimmed events count. */
+  /** Returns the version of the stream's next event, counting trimmed ones. */
   private long nextVersion(String stream) {
     if (!Source.of(stream).isStream()) {
       throw new IllegalArgumentException("only a stream can be erased, not " + stream);

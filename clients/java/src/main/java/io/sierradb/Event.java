@@ -11,7 +11,11 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
 
-/** A stored event. Its fields are decoded when they are asked for. */
+/**
+ * A stored event. It wraps the row in which the server has returned it, whose columns are those of
+ * FIELDS in that order, and decodes a field when it is asked for. The position is the event's place
+ * in the global order.
+ */
 public final class Event<E> implements Batch.Item<E> {
   static final List<String> FIELDS =
       List.of(
@@ -27,7 +31,7 @@ public final class Event<E> implements Batch.Item<E> {
   private final Codec<E> codec;
   private final int deliveries;
 
-  /** The rows of a single stream don't name it. */
+  /** The source names the stream if the row doesn't, as in a read of a single stream. */
   Event(Reply row, String source, Codec<E> codec, int deliveries) {
     this.row = row;
     this.source = source;
@@ -50,12 +54,18 @@ public final class Event<E> implements Batch.Item<E> {
     return row.at(1).number();
   }
 
-  /** Is {@code $erased} for an erased event, and {@code $scheduled} for a schedule. */
+  /**
+   * Returns the event type. It is {@code $erased} for an erased event, and {@code $scheduled} for a
+   * schedule.
+   */
   public String type() {
     return row.at(2).text();
   }
 
-  /** Is empty if the codec doesn't know the type. Throws a {@link DecodingException}. */
+  /**
+   * Decodes the payload. The result is empty if the codec doesn't know the type. Throws a {@link
+   * DecodingException} if the codec fails.
+   */
   public Optional<E> data() {
     if (isSnapshot() && !codec.mayDecodeAs(type(), Payload.class)) {
       return Optional.empty(); // the application may have a type of that name
@@ -67,7 +77,7 @@ public final class Event<E> implements Batch.Item<E> {
     }
   }
 
-  /** Is empty unless the data is of this class. */
+  /** Returns the data if it is of this class. */
   public <T extends E> Optional<T> data(Class<T> kind) {
     return codec.mayDecodeAs(type(), kind)
         ? data().filter(kind::isInstance).map(kind::cast)
@@ -109,7 +119,7 @@ public final class Event<E> implements Batch.Item<E> {
     return type().equals("$erased");
   }
 
-  /** Returns those of an {@code $entry}, which a Redis client has appended without a type. */
+  /** Returns the fields of an {@code $entry}, which a Redis client has appended without a type. */
   public Map<String, byte[]> fields() {
     var fields = new LinkedHashMap<String, byte[]>();
     if (type().equals("$entry")) {
@@ -133,6 +143,7 @@ public final class Event<E> implements Batch.Item<E> {
     }
   }
 
+  /** Tells whether this is a fold's cached state, which the libraries store in such streams. */
   private boolean isSnapshot() {
     return type().equals("Snapshot") && Keys.bareName(stream()).startsWith("folded-");
   }

@@ -9,7 +9,10 @@ import java.util.function.Supplier;
 import java.util.stream.Stream;
 import java.util.stream.StreamSupport;
 
-/** Each iteration reads anew, page by page. Each setter changes this object, and returns it. */
+/**
+ * The result of {@code Client.read}: the events of a stream, a query or a key such as {@code $all}.
+ * Each iteration reads anew, page by page. Each setter changes this object, and returns it.
+ */
 public final class EventReader<E> implements Iterable<Event<E>> {
   private final Supplier<Cursor<E>> newCursor;
   private long after = Cursor.START;
@@ -26,7 +29,8 @@ public final class EventReader<E> implements Iterable<Event<E>> {
   }
 
   /**
-   * Takes a version for a stream, and otherwise a position. It is exclusive in either direction.
+   * Sets where the read begins: after a version for a stream, and otherwise after a position in the
+   * global order. The bound is exclusive in either direction.
    */
   public EventReader<E> after(long place) {
     after = Checks.atLeast(0, "after", place);

@@ -3,7 +3,13 @@ package io.sierradb;
 import java.util.Set;
 import java.util.regex.Pattern;
 
-/** A try that has failed: with the server's code, or CONNECTION, or TLS. */
+/**
+ * A failed try of a request. Its code is the server's, or CONNECTION, or TLS.
+ *
+ * <p>The code tells the retry loop what to do. NOT_DONE and PERHAPS_DONE errors are temporary, and
+ * after the latter a request that was sent may have taken effect. A FINAL error ends that doubt.
+ * OLDER_SERVER matches how a server before 0.5.0 refuses this library's commands.
+ */
 final class Failure extends Exception {
   private static final long serialVersionUID = 1;
   private static final Set<String> NOT_DONE =
@@ -28,8 +34,8 @@ final class Failure extends Exception {
   }
 
   /**
-   * A full disk says that nothing was stored. That holds for one command, not for the rest of a raw
-   * pipeline.
+   * Tells whether the request may have taken effect. A full disk says that nothing was stored. That
+   * holds for one command, not for the rest of a raw pipeline, which the application has written.
    */
   boolean mayBeDone(boolean isRaw) {
     boolean isUnstored =
@@ -37,7 +43,7 @@ final class Failure extends Exception {
     return wasSent && PERHAPS_DONE.contains(code) && !isUnstored;
   }
 
-  /** An earlier copy of the request must have got this error, too. */
+  /** Tells whether an earlier copy of the request must have got this error, too. */
   boolean isFinal() {
     return FINAL.contains(code) && !isOfOlderServer();
   }

@@ -10,7 +10,14 @@ import java.util.function.Predicate;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** Tests decisions without a server: {@code new Fixture<>(codec).given(placed).when(ship)}. */
+/**
+ * Tests decisions without a server: {@code new Fixture<>(codec).given(placed).when(ship)}.
+ *
+ * <p>The given events are encoded into the rows that a server would return, with versions from 0 in
+ * each stream and positions from 1. The decider reads them through the real view, whose loader here
+ * filters that list. Its new events are checked as a commit would check them, and are returned
+ * instead of stored.
+ */
 public final class Fixture<E> {
   private static final Pattern GLOB_PART = Pattern.compile("(?s)(\\[[^]]+])|\\\\?(.)");
 

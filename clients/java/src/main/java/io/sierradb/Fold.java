@@ -5,7 +5,12 @@ import java.util.function.BiFunction;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 
-/** How a state follows from events. */
+/**
+ * Says how a state follows from events: an initial state, and a function that applies one event.
+ *
+ * <p>A fold remembers where in the application's code it was made. That place and the state's class
+ * are its identity, by which a snapshot, a cached state, is told from those of other folds.
+ */
 public record Fold<S, E>(Supplier<S> initial, BiFunction<S, Event<E>, S> evolve) {
   /** An {@code evolve} with the place in the application's code that has made its fold. */
   private record Placed<S, E>(BiFunction<S, Event<E>, S> evolve, String place)
@@ -22,7 +27,10 @@ public record Fold<S, E>(Supplier<S> initial, BiFunction<S, Event<E>, S> evolve)
     }
   }
 
-  /** Evolves by each event's data. It skips erased events. The codec judges unknown types. */
+  /**
+   * Makes a fold over the events' decoded data. It skips erased events. The codec decides whether
+   * an unknown type is skipped or fails.
+   */
   public static <S, E> Fold<S, E> of(Supplier<S> initial, BiFunction<S, E, S> evolve) {
     return new Fold<>(
         initial,

@@ -30,7 +30,9 @@ public final class Group {
     this.name = Objects.requireNonNull(name);
   }
 
-  /** The default is 30 s. */
+  /**
+   * Sets how long a delivered event stays with a worker that doesn't renew it. The default is 30 s.
+   */
   public Group lease(Duration time) {
     leaseMs = Checks.millis(1, "lease", time);
     return this;
@@ -43,19 +45,19 @@ public final class Group {
     return this;
   }
 
-  /** An event is parked after so many. The default is 20. */
+  /** An event is parked as a dead letter after this many deliveries. The default is 20. */
   public Group maxDeliveries(int count) {
     maxDeliveries = count;
     return this;
   }
 
-  /** If false, the settings of a group that exists stay, as an operator may have changed them. */
+  /** If false, an existing group keeps its settings, as an operator may have changed them. */
   public Group appliesSettings(boolean applies) {
     appliesSettings = applies;
     return this;
   }
 
-  /** If true, it keeps the order of each stream, and not that of each partition key. */
+  /** If true, the group keeps the order of each stream, and not that of each partition key. */
   public Group orderByStream(boolean byStream) {
     ordersByStream = byStream;
     return this;
@@ -66,7 +68,7 @@ public final class Group {
     return this;
   }
 
-  /** The patterns are for the names of streams. */
+  /** Limits the group to matching events. The patterns are for the names of streams. */
   public Group filter(Filter filter, String... patterns) {
     this.filter = Query.of(key, filter).matching(patterns).words();
     return this;
@@ -80,7 +82,7 @@ public final class Group {
   /** What a worker must know of its group as the server has it. */
   record Terms(long leaseMs, boolean isByStream) {}
 
-  /** Creates it, or else applies its settings and logs what differs. */
+  /** Creates the group, or else applies its settings and logs what differs. */
   Terms setUp(Function<Words, Reply> ask) {
     var settings =
         new Words(
@@ -105,7 +107,8 @@ public final class Group {
       long ownMs = found.get("lease").number();
       return new Terms(ownMs > 0 ? ownMs : leaseMs, isByStream);
     }
-    // Also if nothing differs, because that reply is of one bucket only.
+    // The settings are sent even if nothing differs, because that reply describes only one bucket
+    // (shard) of the group.
     ask.apply(new Words("XGROUP", "CONFIG", key, name, settings));
     logChange(found, "lease", leaseMs);
     logChange(found, "max-deliveries", maxDeliveries);

@@ -3,7 +3,18 @@ package io.sierradb;
 import java.util.List;
 import java.util.UUID;
 
-/** A clause that a commit checks. Only EXPECT has a version. */
+/**
+ * A condition that the server checks before it stores a commit, as a clause of ECOMMIT. The source
+ * is what a conflict is reported about. Only EXPECT has a version.
+ *
+ * <ul>
+ *   <li>EXPECT: a stream has this last version.
+ *   <li>INTACT: nothing of a stream has been erased since the read that returned this token.
+ *   <li>UNLESS: no event after this position in the global order matches a query.
+ *   <li>ACK: a worker's delivery, named by its ticket, still has the event that the commit
+ *       acknowledges.
+ * </ul>
+ */
 record Guard(Source source, Words clause, long version) {
   static final long EMPTY = -1;
 
@@ -31,7 +42,10 @@ record Guard(Source source, Words clause, long version) {
     return new Guard(Source.of(group.key), new Words("ACK", group.key, group.name, ticket), EMPTY);
   }
 
-  /** A query sees one partition key, so a forgotten hash tag would switch its rule off. */
+  /**
+   * Refuses a query whose partition key none of the events has, as when a hash tag was forgotten. A
+   * query sees only one partition key, so its condition would then never notice such events.
+   */
   void checkSees(List<? extends NewEvent<?>> events) {
     if (!source.isQuery() || source.query().isElsewhere() || events.isEmpty()) {
       return;

@@ -4,7 +4,10 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.Callable;
 
-/** Where monitoring and tracing attach. Each hook runs in the thread of its call. */
+/**
+ * Lets an application monitor and trace the client's calls. Each hook runs in the thread of its
+ * call.
+ */
 public interface Hooks {
   /**
    * Returns what is added to each new event, such as a {@code traceparent}. An append with the

@@ -11,7 +11,13 @@ import java.util.UUID;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** Partition keys, as the server derives them from the names of streams. */
+/**
+ * Derives partition keys from the names of streams, exactly as the server does. Streams with the
+ * same key are stored together.
+ *
+ * <p>A name of the form {@code {UUID}name} states its key explicitly. A hash tag is the text in a
+ * name's first braces. Bits 46 to 61 of the key select the partition.
+ */
 final class Keys {
   private static final byte[] NAMESPACE =
       HexFormat.of().parseHex("219bd637e27953e99e2beabe5d9120cc");
@@ -57,8 +63,8 @@ final class Keys {
   }
 
   /**
-   * Snapshots share their stream's partition key, so an erasure's receipt covers both. A very long
-   * name has none.
+   * Returns the name of the stream that holds this stream's snapshots, or nothing if that name
+   * would be too long. Both have the same partition key, so an erasure's receipt covers both.
    */
   static Optional<String> snapshotStreamOf(String stream) {
     return Optional.of("folded-" + bareName(stream))

@@ -3,10 +3,15 @@ package io.sierradb;
 import java.util.List;
 import java.util.Optional;
 
-/** Where a view gets its events: from the store, or from a test's history. */
+/**
+ * Supplies the events that an application's function reads through its view: from the store, or
+ * from a test's history.
+ */
 interface Loader<E> {
   /**
-   * {@code last} is as in Cursor. The state is that of the newest request, the token the oldest's.
+   * A source's events, complete up to the version or position {@code last}. They may have come in
+   * several reads. The state has the source's bounds from the newest read. The token is from the
+   * oldest, and lets a commit check that nothing was erased since.
    */
   record Read<E>(List<Event<E>> events, long last, Reply state, String token) {
     boolean isTrimmed() {
@@ -28,6 +33,7 @@ interface Loader<E> {
 
   Read<E> load(Source source, long after);
 
+  /** Returns the cache of a fold's state over this stream. A test's history has none. */
   default <S> Optional<SnapshotCache<S, E>> cacheOf(
       String stream, Fold<S, E> fold, Snapshots<S> snapshots) {
     return Optional.empty();

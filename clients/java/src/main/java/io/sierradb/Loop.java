@@ -4,7 +4,11 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 
-/** The life cycle of one running worker or projection. */
+/**
+ * The life cycle of one running worker or projection, as three futures. Closing completes {@code
+ * stop}, and a shutdown whose time has run out also completes {@code cutoff}. {@link #run}
+ * completes {@code ended} when the loop's work returns or throws.
+ */
 final class Loop {
   /** Completes when the loop should begin nothing new. */
   final CompletableFuture<Void> stop = new CompletableFuture<>();

@@ -5,11 +5,18 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 
-/** The running loops of a client, or of one worker or projection. */
+/**
+ * Tracks the running workers and projections of a client, or the runs of one of them, so that they
+ * can be stopped.
+ *
+ * <p>Both {@link #close} and {@link #shutDown} tell each loop to stop, and wait for it to end. Only
+ * a shutdown cuts a loop off when the time has run out, which interrupts its handlers. A thread
+ * that belongs to a loop never waits for that loop, since it would wait for itself.
+ */
 final class Loops {
   static final Duration TIMEOUT = Duration.ofSeconds(10);
 
-  /** A shutdown waits so much longer, while the events of unfinished handlers are given back. */
+  /** A shutdown waits this much longer, while the events of unfinished handlers are given back. */
   static final long GIVE_BACK_MS = 2000;
 
   private final Set<Loop> running = ConcurrentHashMap.newKeySet();
@@ -24,7 +31,7 @@ final class Loops {
     loop.ended.thenRun(() -> running.remove(loop));
   }
 
-  /** Stops the loops, and waits for them for a while. Their handlers then go on. */
+  /** Stops the loops, and waits up to TIMEOUT for them. Handlers that take longer go on. */
   void close() {
     long until = Time.now() + TIMEOUT.toMillis();
     List<Loop> loops = stop();

@@ -23,7 +23,13 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.TreeMap;
 
-/** An event's metadata: usually a JSON object, but any bytes can be stored. It is immutable. */
+/**
+ * An event's metadata: usually a JSON object, but any bytes can be stored. It is immutable.
+ *
+ * <p>The library adds the entries of hooks, and the entry {@code schema_version}, which is 1 if
+ * absent. Both depend on the origin: hooks add nothing to an application's raw bytes, and the
+ * schema version of a stored event's metadata may be replaced.
+ */
 public final class Metadata {
   private enum Origin {
     VALUES,
@@ -63,7 +69,7 @@ public final class Metadata {
         : new Metadata(JSON.toJson(plain(values)).getBytes(UTF_8), Origin.VALUES);
   }
 
-  /** Hooks add nothing to these bytes. */
+  /** Makes metadata of raw bytes, to which hooks add nothing. */
   public static Metadata ofBytes(byte[] bytes) {
     return new Metadata(bytes.clone(), Origin.BYTES);
   }
@@ -72,12 +78,15 @@ public final class Metadata {
     return bytes.clone();
   }
 
-  /** Is empty unless the bytes are a JSON object. Its numbers are longs and doubles. */
+  /**
+   * Parses the bytes. The map is empty unless they are a JSON object. Numbers are longs and
+   * doubles.
+   */
   public Map<String, Object> asMap() {
     return parse(JSON).orElse(Map.of());
   }
 
-  /** Its own names win. */
+  /** Adds entries, unless this is raw bytes or no JSON object. The own entries win. */
   Metadata withDefaults(Map<String, ?> added) {
     if (added.isEmpty() || origin == Origin.BYTES) {
       return this;
@@ -88,7 +97,7 @@ public final class Metadata {
     return own.isPresent() ? of(merged) : this;
   }
 
-  /** Is 0 if it isn't a number. */
+  /** Returns the stated schema version: 1 if there is none, and 0 if it isn't a number. */
   int schemaVersion() {
     return asMap().getOrDefault("schema_version", 1) instanceof Number number
         ? number.intValue()
@@ -96,8 +105,8 @@ public final class Metadata {
   }
 
   /**
-   * Metadata that is copied from another event loses that event's schema version. Any other would
-   * be lost, so it is refused.
+   * Throws if this states a schema version of the caller's own, which would be overwritten. One
+   * that is from a stored event, or that the codec has, is taken for a copy and may be replaced.
    */
   void refuseOwnVersion(Payload payload, Codec<?> codec) {
     int stated = origin == Origin.EVENT ? 1 : schemaVersion();
@@ -141,7 +150,10 @@ public final class Metadata {
     }
   }
 
-  /** Sorts names: a repeat needs the same bytes, and {@code Map.of} has no fixed order. */
+  /**
+   * Prepares a value for JSON, and sorts maps and sets: a repeated append needs the same bytes, and
+   * {@code Map.of} has no fixed order.
+   */
   private static Object plain(Object value) {
     if (value instanceof Map<?, ?> map) {
       var sorted = new TreeMap<String, Object>();

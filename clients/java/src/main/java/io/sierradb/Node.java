@@ -10,7 +10,14 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BooleanSupplier;
 
-/** One server, and the pool of connections to it. */
+/**
+ * Keeps the pool of connections to one server, and sends each try of a request on one of them.
+ *
+ * <p>A connection serves one try at a time, and then waits in the idle list, from which a timer
+ * removes the unused ones. A place is one of the {@code maxConnections} slots, and a bucket is a
+ * shard of the store. Callers take their places themselves, from the semaphores {@code places} and
+ * {@link #shareOf}, before they call {@link #send}.
+ */
 final class Node {
   // Once this share of the places is taken, further requests count against their bucket's share.
   // Requests without a single bucket have such a share, too. So a stopped bucket and the requests
@@ -55,7 +62,7 @@ final class Node {
     try {
       return connection.send(commands, until);
     } catch (Failure e) {
-      // A firewall may have forgotten the others too, and each would cost a timeout.
+      // A firewall may have dropped the idle connections too, and each would cost a timeout.
       if (e.code.equals("CONNECTION") && !Time.isInterrupted()) {
         closeIdle();
       }

@@ -5,7 +5,13 @@ import java.util.Set;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.LongSupplier;
 
-/** A fair semaphore whose waiters can extend their time without losing their place in the queue. */
+/**
+ * A fair semaphore whose waiters can extend their time without losing their place in the queue.
+ *
+ * <p>It limits a node's connections, and gives commands their turns. A released place goes straight
+ * to the first waiter: removal from {@code waiters} is the grant. So {@code free} is above 0 only
+ * while nobody waits.
+ */
 final class Places {
   private final Set<Thread> waiters = new LinkedHashSet<>();
   private final long count;
@@ -29,7 +35,10 @@ final class Places {
     return true;
   }
 
-  /** Returns false if the time has run out, or after an interrupt. */
+  /**
+   * Waits for a place, and asks for {@code until} again at each wake-up. Returns false if the time
+   * has run out, or after an interrupt.
+   */
   boolean acquire(LongSupplier until) {
     Thread own = Thread.currentThread();
     synchronized (this) {

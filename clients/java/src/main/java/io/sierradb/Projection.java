@@ -10,9 +10,15 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.BooleanSupplier;
 
 /**
- * The batches of an ordered key, for one thread. It follows the key through any outage. It throws a
- * {@link RestoredException} if the store no longer has all that lies before its checkpoint. Each
- * setter changes this object, and returns it.
+ * Reads the events of {@code $all} or a key like it in their global order, in batches, for a read
+ * model. An iteration is for one thread, and follows the key through any outage. It throws a {@link
+ * RestoredException} if the store no longer has all that lies before its checkpoint. Each setter
+ * changes this object, and returns it.
+ *
+ * <p>A checkpoint is a position in the global order, and the id of the store's history. Each
+ * request scans from the last reply's checkpoint, so a failed one is repeated without skipping an
+ * event. Once the projection has caught up, the server blocks until there are new events. Records
+ * of the server's deletion log become erasures in the batch.
  */
 public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
   /** Applies one batch to a read model. */
@@ -49,25 +55,25 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
     start = checkpoint;
   }
 
-  /** If false, it ends once it has caught up, and throws in an outage. */
+  /** If false, the projection ends once it has caught up, and throws in an outage. */
   public Projection<E> follow(boolean follows) {
     this.follows = follows;
     return this;
   }
 
-  /** If false, it leaves erasures out. */
+  /** If false, erasures are left out. */
   public Projection<E> erasures(boolean hasErasures) {
     this.hasErasures = hasErasures;
     return this;
   }
 
-  /** If true, it ends batches between transactions. */
+  /** If true, batches end only between transactions. */
   public Projection<E> wholeTransactions(boolean isWhole) {
     this.isWhole = isWhole;
     return this;
   }
 
-  /** Operators see its lag under this name. */
+  /** Operators see the projection's lag under this name. */
   public Projection<E> name(String name) {
     this.name = name;
     return this;
@@ -100,7 +106,7 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
     return ended.copy();
   }
 
-  /** As {@link Client#shutdown(Duration)}, for this projection alone. */
+  /** Stops this projection alone, and waits for it, as {@link Client#shutdown(Duration)} does. */
   public boolean shutdown(Duration timeout) {
     return runs.shutDown(timeout);
   }
@@ -131,7 +137,7 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
     private Batch<E> last = new Batch<>(List.of(), start, start, false);
     private String checkpoint = start;
 
-    /** The list is empty if there is no news. */
+    /** Returns the next batch, an empty list if nothing has changed, or nothing at the end. */
     Optional<List<Batch<E>>> next() {
       if (isStopped()) {
         return Optional.empty();
@@ -150,7 +156,7 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
       return runs.isClosed() || isClientClosed.getAsBoolean();
     }
 
-    /** Returns nothing in an outage. */
+    /** Reads one page. Returns nothing in an outage. */
     private Optional<Reply> scan(int count, boolean blocks) {
       try {
         if (checkpoint.equals(NOW)) {
@@ -213,7 +219,10 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
     return erasures;
   }
 
-  /** Nothing tells the type or the tags that an erased event had, but its category is known. */
+  /**
+   * Tells whether this projection may have had events of the stream. Only a category can be ruled
+   * out, because nothing tells the type or the tags that an erased event had.
+   */
   private boolean mayHave(String stream) {
     String named = "$ce-" + Keys.bareName(stream);
     return !key.startsWith("$ce-") || named.startsWith(key + "-") || named.startsWith(key + ":");

@@ -4,8 +4,8 @@ import java.util.List;
 import java.util.Objects;
 
 /**
- * The events of one partition key that match any of the filters, or all of them without one. The
- * key is any stream with that partition key.
+ * The events of one partition key that match any of the filters, or all its events if there is no
+ * filter. The key is any stream with that partition key.
  */
 public record Query(String key, List<Filter> filters, List<String> patterns, boolean isElsewhere) {
   public Query {
@@ -18,7 +18,7 @@ public record Query(String key, List<Filter> filters, List<String> patterns, boo
     return new Query(key, List.of(filters), List.of(), false);
   }
 
-  /** Narrows it to the streams whose names match one of these patterns. */
+  /** Narrows the query to the streams whose names match one of these patterns. */
   public Query matching(String... patterns) {
     return new Query(key, filters, List.of(patterns), isElsewhere);
   }

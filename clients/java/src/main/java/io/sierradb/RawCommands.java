@@ -3,7 +3,10 @@ package io.sierradb;
 import java.util.List;
 import java.util.Locale;
 
-/** The application's own commands. */
+/**
+ * Implements {@code Client.execute}, which sends an application's own commands as one pipeline.
+ * They are all treated as writes. If any word is BLOCK, they count for no limit of connections.
+ */
 final class RawCommands {
   private RawCommands() {}
 
@@ -14,7 +17,10 @@ final class RawCommands {
     return new Request(session, commands).raw().writes(true).pooled(!blocks).sendAll();
   }
 
-  /** The next call may get another connection, and another caller this one. */
+  /**
+   * Refuses commands that would leave state on their connection. Connections are pooled, so the
+   * next call may get another connection, and another caller this one.
+   */
   private static void checkStateless(List<Words> commands) {
     boolean isOpen = false;
     for (Words command : commands) {

@@ -5,13 +5,23 @@ import java.util.List;
 import java.util.SortedMap;
 import java.util.TreeMap;
 
-/** Finds the events of a command's transaction again, from the position of one of them. */
+/**
+ * Finds the events of a command's transaction again, from the position of one of them.
+ *
+ * <p>A position is a place in the global order, and roughly a time in nanoseconds. The event there
+ * gives the transaction's id and its number of events. The command's scope, a stream that it
+ * appends to, is read backwards first. If that doesn't yield them all, {@code $all} is read in both
+ * directions, as far as DISTANCE_MAX. The result is either the whole transaction or a
+ * MissingEventsException.
+ */
 final class Recall {
   private static final int PAGE_EVENTS = 100;
-  // The events of one partition key have consecutive positions, unless there are more than this.
+  // A transaction's events of one partition key have consecutive positions, unless there are more
+  // than this.
   private static final long RUN_MAX = 4096;
-  // Those of other keys are searched within this many nanoseconds, in both directions.
+  // Its events of other keys are searched within this many nanoseconds, in both directions.
   private static final long DISTANCE_MAX = 60_000_000_000L;
+  // The column of the transaction's id. Its number of events follows.
   private static final int TRANSACTION = Event.FIELDS.size() + 1;
   private static final Words COLUMNS =
       new Words("FIELDS", TRANSACTION + 2, Event.FIELDS)
@@ -69,7 +79,10 @@ final class Recall {
     }
   }
 
-  /** Until the event at the position has come, it keeps the rows that are near it. */
+  /**
+   * Reads one page, and keeps the transaction's rows. Until the event at the position has come, it
+   * keeps all rows that are near it.
+   */
   private Reply scan(String source, Object start, String end) {
     Request request = session.request("ESCAN", source, start, end, "COUNT", PAGE_EVENTS, COLUMNS);
     Reply page = request.about(source).by(session.deadline()).send();

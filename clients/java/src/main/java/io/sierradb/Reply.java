@@ -8,11 +8,17 @@ import java.util.List;
 import java.util.Optional;
 import java.util.function.Function;
 
-/** A RESP2 value: bytes, a long, a list, or null. Null reads as empty, or as 0. */
+/**
+ * Wraps a value of a RESP2 reply: bytes, a long, a list, or null. Null reads as empty, or as 0. A
+ * missing element or name reads as null.
+ */
 record Reply(Object value) {
   static final Reply NULL = new Reply(null);
 
-  /** Tokens and checkpoints are a number that rises, an at sign, and more. */
+  /**
+   * Returns the number of a read's token or a projection's checkpoint. Both are a number that
+   * rises, an at sign, and more.
+   */
   static long leadingNumber(String text) {
     return Long.parseLong(text.split("@")[0]);
   }
@@ -47,7 +53,7 @@ record Reply(Object value) {
     return new Reply(index >= 0 && index < size() ? ((List<?>) value).get(index) : null);
   }
 
-  /** A map comes as a flat array. */
+  /** Looks a name up in a map, which RESP2 sends as a flat array. */
   Reply get(String name) {
     byte[] wanted = name.getBytes(UTF_8);
     for (int at = 0; at < size(); at += 2) {

@@ -7,7 +7,19 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 
-/** Commands that are sent, to whichever node, until their outcome is known. */
+/**
+ * Sends one pipeline of commands, to one node after another, until its outcome is known or its time
+ * is over.
+ *
+ * <p>After a temporary error, the commands are sent again after a growing, random pause. If a try
+ * may have taken effect, a write is in doubt. From then on, only a success or an error that the
+ * earlier copy must also have got settles it. Any other end throws an UnknownOutcomeException, so
+ * an UnavailableException means that the write has had no effect.
+ *
+ * <p>Each try first takes a place: one of its node's limited connections. On a busy node it must
+ * also pass the smaller share of its bucket, a shard of the store, so that a stopped bucket can't
+ * take all places.
+ */
 final class Request {
   private static final long PAUSE_MS_MIN = 10;
   private static final long PAUSE_MS_MAX = 500;
@@ -15,9 +27,10 @@ final class Request {
   // to learn its outcome.
   private static final long GRACE_PERCENT = 5;
   private static final long GRACE_MS_MAX = 1000;
-  // A request whose tries have no deadline waits at least so long for a connection.
+  // A request whose tries have no deadline waits at least this long for a connection.
   private static final long QUEUE_MS_MIN = 5000;
-  // A client that doesn't route asks for the buckets once it has more calls at a time.
+  // A client that doesn't route asks for the buckets once more than this many places of a node are
+  // taken.
   private static final long BUSY_PLACES_MIN = 3;
 
   private final Session session;
@@ -43,7 +56,7 @@ final class Request {
     deadline = session.deadline();
   }
 
-  /** Selects the leader. */
+  /** Sends the request to the leader of this stream's bucket, if that is known. */
   Request about(String stream) {
     this.stream = stream;
     return this;
@@ -61,7 +74,8 @@ final class Request {
   }
 
   /**
-   * A deadline also ends a try that is under way. With NEVER, the timeout ends only the retries.
+   * Sets a deadline, which also ends a try that is under way. With NEVER, the timeout ends only the
+   * retries.
    */
   Request by(long time) {
     if (time != Time.NEVER && session.timeoutMs > 0) {
@@ -89,7 +103,7 @@ final class Request {
     return this;
   }
 
-  /** A copy of it is unanswered, and may still arrive. */
+  /** Tells whether a copy of the request is unanswered, and may still arrive. */
   boolean hasLostReply() {
     return hasLostReply;
   }
@@ -177,7 +191,7 @@ final class Request {
     taken.clear();
   }
 
-  /** An exception of the hook must not hide that the request is stored. */
+  /** Calls the hook, whose own exception must not hide that the request is stored. */
   private void report(Duration time, String error) {
     try {
       session.hooks.onRequest(commands.get(0).name(), node.address, time, error);

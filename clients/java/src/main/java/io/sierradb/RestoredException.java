@@ -8,7 +8,7 @@ public final class RestoredException extends RefusedException {
     super("RESTORED", text, address);
   }
 
-  /** Rebuild the read model from a state at or before this position. 0 is the start. */
+  /** Returns the position at or before which the read model must be rebuilt. 0 is the start. */
   public long position() {
     return Long.parseLong(text().split(" ")[0]);
   }

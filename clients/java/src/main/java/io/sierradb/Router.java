@@ -6,11 +6,15 @@ import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
- * Chooses the node for a request: a listed one, or its bucket's leader. Any node is correct, so
- * threads may race here.
+ * Chooses the node that gets a request: the leader of its stream's bucket (shard) if that is known,
+ * or else a listed node, one of the client's URLs. Any node answers correctly, so the leader only
+ * saves a hop, and threads may race here.
  *
- * <p>A leader's announced address may lead elsewhere from here, even to another store. So a node is
- * used as a leader only after it has named the boot id that the listed nodes have for that leader.
+ * <p>ELEADER's table, which is fetched again after TABLE_MS, names each bucket's leader and each
+ * node's boot id, a number that changes when the node restarts. A leader's announced address may
+ * lead elsewhere from here, even to another store. So a node is used as a leader only after it has
+ * named the boot id that the listed nodes have for that leader. The search for it avoids a node
+ * that has failed, for a time that doubles.
  */
 final class Router {
   private static final long TABLE_MS = 5000;
@@ -115,7 +119,10 @@ final class Router {
     }
   }
 
-  /** Sends the next request to another node, unless the failure is the caller's interrupt. */
+  /**
+   * Notes that a node has failed, so that the next request goes to another listed node if there is
+   * one. The caller's interrupt doesn't count.
+   */
   synchronized void onFailure(Node node) {
     if (Time.isInterrupted()) {
       return;
@@ -137,7 +144,7 @@ final class Router {
     announced.values().forEach(Node::closeIdle);
   }
 
-  /** Returns false if the node is avoided already. */
+  /** Starts a time in which the search skips this node. Returns false if it is avoided already. */
   private synchronized boolean avoid(Node node) {
     Avoidance last = avoided.getOrDefault(node, new Avoidance(0, 0));
     if (Time.now() < last.until) {
@@ -168,7 +175,10 @@ final class Router {
     }
   }
 
-  /** Takes half of the time at most: a silent node must leave some for the request itself. */
+  /**
+   * Fetches a node's table, in at most half of the time left: a silent node must leave some for the
+   * request itself.
+   */
   private Table ask(Node node, long until) {
     try {
       Table told =

@@ -8,7 +8,11 @@ import java.util.function.BooleanSupplier;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
-/** What all calls of one client share. */
+/**
+ * Holds what all calls of one client share: the router that chooses a node, the hooks, the timeout,
+ * and the loops, which are its running workers and projections. Each call makes its requests from
+ * here.
+ */
 final class Session {
   static final Logger LOG = LoggerFactory.getLogger("io.sierradb");
 
@@ -44,7 +48,10 @@ final class Session {
     }
   }
 
-  /** The result tells whether the client has been closed since. */
+  /**
+   * Returns a function that tells whether the client has been closed since. An iteration that waits
+   * for new events is refused on a closed client, because nothing would end it.
+   */
   BooleanSupplier beginIteration(boolean follows) {
     boolean wasClosed = loops.isClosed();
     if (wasClosed && follows) {
@@ -65,7 +72,9 @@ final class Session {
     return loop;
   }
 
-  /** The first listed node that replies gets the next requests. */
+  /**
+   * Pings the nodes of the client's URLs in turn. The first that replies gets the next requests.
+   */
   void ping() {
     var refusals = new ArrayList<RefusedException>();
     for (Node node : router.listed) {

@@ -1,6 +1,6 @@
 package io.sierradb;
 
-/** Each subclass says what has become of an append. */
+/** The base class of the client's errors. Each subclass says what has become of an append. */
 public abstract sealed class SierraException extends RuntimeException
     permits ConflictException,
         MissingEventsException,

@@ -13,7 +13,17 @@ import java.util.Optional;
 import java.util.UUID;
 import java.util.function.LongFunction;
 
-/** A stream's snapshots. One is used only if nothing that it was made of has changed. */
+/**
+ * Caches the state of a fold over one stream in snapshots, which are events of a second stream, its
+ * home.
+ *
+ * <p>Each snapshot records its schema, the last event that it covers, and the token of its read.
+ * The server accepts a token only while nothing of the stream has been erased since that read,
+ * which a commit checks by the guard {@code intact}. The newest snapshot is used only if its last
+ * event is still the same and its token is accepted; otherwise the fold starts from the first
+ * event. The commit that stores a snapshot has the same guard, so no snapshot is stored of content
+ * that is already erased.
+ */
 record SnapshotCache<S, E>(
     Session session,
     long deadline,
@@ -23,10 +33,13 @@ record SnapshotCache<S, E>(
     Snapshots<S> options) {
   private static final String LANGUAGE = "java:";
 
-  /** A state, and the events behind it. */
+  /** A state, and the events after it. */
   record Start<S, E>(S state, Read<E> rest) {}
 
-  /** A snapshot that can't be checked or loaded is ignored. */
+  /**
+   * Returns the newest snapshot's state and the events after it, or nothing if that snapshot can't
+   * be checked or loaded. {@code readFrom} reads the stream from a version on.
+   */
   Optional<Start<S, E>> resume(LongFunction<Read<E>> readFrom) {
     try {
       return Cursor.lastEvent(session, home, deadline)
@@ -90,14 +103,20 @@ record SnapshotCache<S, E>(
     return holds ? Optional.of(read.withoutFirstEvent()) : Optional.empty();
   }
 
-  /** Two folds may have the same number as their schema. A name needs nothing more. */
+  /**
+   * Returns a hash that identifies the fold if its schema is a number, which another fold may have
+   * too.
+   */
   private Optional<String> identity() {
     return options.schema() instanceof String
         ? Optional.empty()
         : Optional.of(LANGUAGE + UUID.nameUUIDFromBytes(fold.identity().getBytes(UTF_8)));
   }
 
-  /** A snapshot from another language or an older library is judged only by its shape. */
+  /**
+   * Tells whether another fold has stored this snapshot. One from another language or an older
+   * library is judged only by its shape.
+   */
   private boolean isOfOtherFold(Event<Payload> snapshot, String own) {
     if (snapshot.metadata().asMap().get("fold") instanceof String stated
         && stated.startsWith(LANGUAGE)) {

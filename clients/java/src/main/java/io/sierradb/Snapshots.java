@@ -4,7 +4,8 @@ import java.util.Objects;
 import java.util.function.Function;
 
 /**
- * How a fold's state is cached. The state needs {@code equals}, as a record has.
+ * Says how a fold's state is cached in snapshots. The state needs {@code equals}, as a record has,
+ * because each snapshot is loaded again and compared before it is stored.
  *
  * @param schema names the state, as in "balance 1". It must change with the state or its fold
  * @param every after how many events a snapshot is stored

@@ -1,6 +1,9 @@
 package io.sierradb;
 
-/** What is read: a stream, an ordered key such as {@code $all}, or a query on a key. */
+/**
+ * What is read: a stream, a key such as {@code $all} that has many streams in their global order,
+ * or a query on the partition key of the stream {@code key}.
+ */
 record Source(String key, Query query) {
   static Source of(String key) {
     return new Source(key, null);

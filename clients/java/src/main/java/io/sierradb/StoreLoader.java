@@ -6,13 +6,20 @@ import java.util.Map;
 import java.util.Optional;
 
 /**
- * Reads for one function, through all its tries. A command's first reads may be stale, since its
- * commit checks them. A handler has no contention. It may act outside the store, so its reads are
- * always whole and linearizable.
+ * Reads streams and queries from the store for one function of the application, through all its
+ * tries. That is a command, a call of {@code decide}, or a worker's handler.
+ *
+ * <p>Each read returns a token, by which the commit checks that nothing of it has been erased
+ * since. The commit also checks that nothing was added, so a command may read stale data at first,
+ * and keep its events for the next try. After a conflict it reads only what is new, linearizably.
+ * On a contended source, it first waits for its turn among this client's commands.
+ *
+ * <p>A handler's {@code contention} is null. It may act outside the store, so its reads are always
+ * linearizable, and reuse nothing.
  */
 final class StoreLoader<E> implements Loader<E> {
-  // A busy stream must not starve a function that stores nothing. After so many conflicts, its
-  // linearizable reads stand.
+  // A busy stream must not starve a function that stores nothing. After this many conflicts, its
+  // linearizable reads are no longer checked.
   private static final int CONFIRMATIONS_MAX = 5;
 
   private record Range(Source source, long after) {}
@@ -36,7 +43,7 @@ final class StoreLoader<E> implements Loader<E> {
     return conflicts < CONFIRMATIONS_MAX;
   }
 
-  /** The next try reads only what is new, unless something was erased. */
+  /** Notes a conflict. A command's next try reads only what is new, unless something was erased. */
   void retry(ConflictException conflict) {
     conflicts++;
     if (conflict.kind() == ConflictException.Kind.ERASED) {
@@ -77,7 +84,10 @@ final class StoreLoader<E> implements Loader<E> {
     return new Read<>(cursor.rest(), cursor.last, cursor.state, cursor.state.get("token").text());
   }
 
-  /** The older read's token will tell whether its events still hold. */
+  /**
+   * Joins two reads, without the events that were trimmed meanwhile. The older token is kept, so
+   * the commit checks the older events too.
+   */
   private Read<E> join(Read<E> older, Read<E> newer) {
     var events = new ArrayList<>(older.events());
     long first = newer.firstVersion();

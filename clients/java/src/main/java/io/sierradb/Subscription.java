@@ -5,7 +5,12 @@ import java.util.List;
 import java.util.Optional;
 import java.util.function.BooleanSupplier;
 
-/** A stream's events as they come, through any outage. Each iteration begins anew. */
+/**
+ * Iterates over a stream's events as they come, through any outage. Each iteration begins anew.
+ *
+ * <p>It polls with a blocking ESCAN from the next version, which moves only with a reply. A failed
+ * request is therefore repeated without skipping an event.
+ */
 public final class Subscription<E> implements Iterable<Event<E>>, AutoCloseable {
   private final Session session;
   private final Codec<E> codec;

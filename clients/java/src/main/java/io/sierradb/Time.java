@@ -7,9 +7,14 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.LockSupport;
 
-/** Monotonic milliseconds. An interrupt ends any wait, and stays set for the caller to see. */
+/**
+ * Provides the client's clock, in monotonic milliseconds, and its waits. An interrupt ends any
+ * wait, and stays set for the caller to see.
+ */
 final class Time {
+  /** A time that never comes, and to which durations can be added without an overflow. */
   static final long NEVER = Long.MAX_VALUE / 2;
+
   private static final long ORIGIN = System.nanoTime();
 
   private Time() {}
@@ -18,7 +23,10 @@ final class Time {
     return (System.nanoTime() - ORIGIN) / 1_000_000;
   }
 
-  /** May wake early. Returns false without waiting at that time, or after an interrupt. */
+  /**
+   * Parks the thread until that time, but may wake early. Returns false at once if the time has
+   * come or the thread is interrupted.
+   */
   static boolean parkUntil(long until) {
     long left = until - now();
     if (left <= 0 || isInterrupted()) {

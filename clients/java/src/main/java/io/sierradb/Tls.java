@@ -14,7 +14,10 @@ import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
 import javax.net.ssl.TrustManagerFactory;
 
-/** Whom a connection trusts: the certificates in a PEM file, or else a context, or else the JVM. */
+/**
+ * Sets up TLS on a connection, and checks the host's name. It trusts the certificates in the PEM
+ * file {@code caFile}, or else the application's context, or else the JVM's default.
+ */
 record Tls(SSLContext context, String caFile) {
   Socket handshake(Socket plain, String host, int port)
       throws IOException, GeneralSecurityException {
@@ -28,7 +31,7 @@ record Tls(SSLContext context, String caFile) {
     return socket;
   }
 
-  /** The file is read for each connection, so a renewed one counts. */
+  /** Reads the CA file, again for each connection, so that a renewed one takes effect. */
   private SSLContext readCaFile() throws GeneralSecurityException {
     var trusted = KeyStore.getInstance(KeyStore.getDefaultType());
     try (InputStream file = Files.newInputStream(Path.of(caFile))) {

@@ -10,7 +10,15 @@ import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.BooleanSupplier;
 
-/** What a decision reads through. Its events are appended only if none of that has changed. */
+/**
+ * What an application's decider or handler reads through. Its new events are stored only if nothing
+ * that it has read has changed.
+ *
+ * <p>The view serves one try, and turns its reads into guards, the conditions of the commit. A
+ * stream must still have the same last version, and a query must have no match after the position
+ * that its read reached. Each read also yields a token, by which the server checks that nothing of
+ * it has been erased since. For a stream that is read twice, the older version and token count.
+ */
 public final class View<E> {
   // The erasures of a query with more streams are guarded by its partition key as a whole.
   private static final int GUARDED_STREAMS_MAX = 1000;
@@ -41,7 +49,10 @@ public final class View<E> {
     return List.copyOf(load(Source.of(stream), Cursor.START).events());
   }
 
-  /** Throws a {@link MissingEventsException} if the stream doesn't go on from that version. */
+  /**
+   * Returns the events after a version. Throws a {@link MissingEventsException} if the stream
+   * doesn't go on from that version.
+   */
   public List<Event<E>> read(String stream, long afterVersion) {
     // The event of that version is read too. Unless it was trimmed, it must be there.
     Read<E> read = load(Source.of(stream), Checks.atLeast(0, "a version", afterVersion) - 1);
@@ -61,12 +72,18 @@ public final class View<E> {
     return List.copyOf(load(Source.of(query), afterPosition).events());
   }
 
-  /** Throws a {@link MissingEventsException} if the stream is trimmed. */
+  /**
+   * Returns the state after all of a stream's events. Throws a {@link MissingEventsException} if
+   * the stream is trimmed.
+   */
   public <S> S fold(String stream, Fold<S, E> fold) {
     return fold.apply(fold.initial().get(), whole(stream, load(Source.of(stream), Cursor.START)));
   }
 
-  /** Begins at the newest snapshot that still holds, and stores a new one if that is due. */
+  /**
+   * Folds from the newest snapshot, a cached state, if that is still valid, and stores a new one if
+   * that is due.
+   */
   public <S> S fold(String stream, Fold<S, E> fold, Snapshots<S> snapshots) {
     var source = Source.of(stream);
     Optional<SnapshotCache<S, E>> cache = loader.cacheOf(stream, fold, snapshots);
@@ -82,7 +99,10 @@ public final class View<E> {
     return state;
   }
 
-  /** A query has no snapshots, since an erasure wouldn't find them. */
+  /**
+   * Returns the state after all matching events. A query has no snapshots, since an erasure
+   * wouldn't find them.
+   */
   public <S> S fold(Query query, Fold<S, E> fold) {
     return fold.apply(fold.initial().get(), read(query));
   }
@@ -123,7 +143,8 @@ public final class View<E> {
   }
 
   private void guardStream(String stream, long after, Read<E> read) {
-    // Without events, it ends at or before `after`, although its state may be of a later moment.
+    // Without events, the stream ends at or before `after`, although its state may be of a later
+    // moment.
     long end = Math.min(read.state().get("last").numberOr(Guard.EMPTY), after);
     // If two reads of a stream differ, the older one makes the commit fail.
     versions.merge(stream, read.lastEvent().map(Event::version).orElse(end), Math::min);

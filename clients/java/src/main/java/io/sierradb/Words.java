@@ -6,7 +6,10 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.stream.Stream;
 
-/** A command, or a part of one. Lists and other parts are spliced in. */
+/**
+ * Builds the arguments of a command, or a part of one, as byte strings. Lists and other parts are
+ * spliced in, and any other value is added as its text.
+ */
 final class Words {
   final List<byte[]> bytes = new ArrayList<>();
 

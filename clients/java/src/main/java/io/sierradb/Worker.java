@@ -6,8 +6,9 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 
 /**
- * Handles a group's events on threads of its own, through any outage. An event is acknowledged in
- * the commit that appends what follows from it. Each setter changes this object, and returns it.
+ * Handles a consumer group's events on threads of its own, through any outage. An event is
+ * acknowledged in the commit that stores its handler's new events. Each setter changes this object,
+ * and returns it.
  */
 public final class Worker<E> implements Runnable, AutoCloseable {
   /** What one run's threads share. */
@@ -47,7 +48,7 @@ public final class Worker<E> implements Runnable, AutoCloseable {
                 correlates);
   }
 
-  /** If false, it ends when no event is ready, and throws in an outage. */
+  /** If false, the worker ends when no event is ready, and throws in an outage. */
   public Worker<E> follow(boolean follows) {
     this.follows = follows;
     return this;
@@ -59,7 +60,7 @@ public final class Worker<E> implements Runnable, AutoCloseable {
     return this;
   }
 
-  /** A fetch takes so many events for each idle handler. The default is 20. */
+  /** A fetch takes this many events for each idle handler. The default is 20. */
   public Worker<E> batch(int events) {
     if (events < 1 || events > Cursor.PAGE_EVENTS) {
       throw new IllegalArgumentException("expected a batch of 1 to " + Cursor.PAGE_EVENTS);
@@ -84,15 +85,15 @@ public final class Worker<E> implements Runnable, AutoCloseable {
   }
 
   /**
-   * Returns when it or its client is closed, and the running handlers are done. An interrupt also
-   * ends it, and is passed on to those handlers.
+   * Runs the worker. Returns when it or its client is closed, and the running handlers are done. An
+   * interrupt also ends it, and is passed on to those handlers.
    */
   @Override
   public void run() {
     begin().run();
   }
 
-  /** Runs it in the background, which keeps the JVM alive. */
+  /** Runs the worker in the background, which keeps the JVM alive. */
   public Worker<E> start() {
     Loop.start("sierradb-worker", begin());
     return this;
@@ -103,12 +104,15 @@ public final class Worker<E> implements Runnable, AutoCloseable {
     return ended.copy();
   }
 
-  /** As {@link Client#shutdown(Duration)}, for this worker alone. */
+  /** Stops this worker alone, and waits for it, as {@link Client#shutdown(Duration)} does. */
   public boolean shutdown(Duration timeout) {
     return runs.shutDown(timeout);
   }
 
-  /** As {@link Client#close}, for this worker alone. From a handler, it doesn't wait. */
+  /**
+   * Stops this worker alone, and waits for it, as {@link Client#close} does. From a handler, it
+   * doesn't wait.
+   */
   @Override
   public void close() {
     runs.close();

@@ -17,8 +17,14 @@ import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
 /**
- * One run of a worker. It is one consumer, whose threads share a backlog: whichever finds nothing
- * to begin fetches for all. It holds an event only while it is about to handle it.
+ * One run of a consumer group's worker. It is one consumer, whose threads share a backlog of
+ * fetched events: whichever finds nothing to begin fetches for all.
+ *
+ * <p>The server leases each delivered event to the worker, with a ticket that identifies the
+ * delivery, and a timer renews the leases. Events with the same ordering key run one at a time. To
+ * give an event back is to release it without counting a failure. The loop's {@code stop} ends the
+ * fetching, and its {@code cutoff} the wait for running handlers. The worker holds an event only
+ * while it is about to handle it:
  *
  * <ul>
  *   <li>It gives back the later events of a key whose handler has failed.
@@ -216,7 +222,10 @@ final class WorkerRun<E> {
     }
   }
 
-  /** A group on a single stream has no order. */
+  /**
+   * Returns the event's ordering key. A group on a single stream has no order, so each event is its
+   * own key.
+   */
   private String keyOf(Consumer.Delivery delivery) {
     String key = settings.group().key;
     if (!key.startsWith("$")) {
@@ -226,6 +235,7 @@ final class WorkerRun<E> {
     return terms.isByStream() ? stream : Keys.keyOf(stream).toString();
   }
 
+  /** Renews the leases, and gives the waiting events back if no handler has begun for this long. */
   private void keep(long patienceMs) {
     if (isRenewing.compareAndSet(false, true)) {
       try {
@@ -244,7 +254,10 @@ final class WorkerRun<E> {
     logFailure(this::giveBackWaiting);
   }
 
-  /** After a cutoff, a thread may still be in a handler, in a fetch or in a request that hangs. */
+  /**
+   * Gives back all events that are left, and ends the threads. After a cutoff, a thread may still
+   * be in a handler, in a fetch or in a request that hangs.
+   */
   private void finish() {
     synchronized (this) {
       if (isFetching) {
@@ -265,7 +278,7 @@ final class WorkerRun<E> {
     }
   }
 
-  /** Also waits for the releases that other tasks have begun. */
+  /** Gives the events back, and waits for the releases that other tasks have begun. */
   private void resign(List<String> tickets, CompletableFuture<Void> done) {
     try {
       logFailure(() -> consumer.resign(tickets));
@@ -296,7 +309,7 @@ final class WorkerRun<E> {
     notifyAll();
   }
 
-  /** Waits a little longer than a fetch blocks, at most. */
+  /** Waits until {@code changes} moves on, but only a little longer than a fetch blocks. */
   private synchronized void awaitChange(long seen) {
     long until = Time.now() + Cursor.BLOCK_MS + Cursor.BLOCK_MS / 5;
     try {

@@ -15,8 +15,16 @@ import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
- * Handles one of a worker's events at a time. Before a shutdown's time is over, only its handler is
- * ever interrupted, so it can always commit finished work.
+ * A thread of a consumer group's worker. It takes one event at a time, calls the application's
+ * handler, and commits the handler's new events together with the acknowledgement.
+ *
+ * <p>The handler reads through a view, which turns its reads into guards that the commit must pass.
+ * The acknowledgement is one more guard: its ticket is valid only while this delivery has the
+ * event. After a conflict on a read, the handler is called again.
+ *
+ * <p>Before a shutdown's time is over, the thread is interrupted only while {@code call} is set,
+ * and the flag is cleared afterwards. So only the handler is interrupted, and finished work can
+ * always be committed.
  */
 final class WorkerThread<E> extends Thread {
   private static final Set<String> INHERITED =
@@ -98,7 +106,7 @@ final class WorkerThread<E> extends Thread {
     worker.release(held, isAcknowledged, null);
   }
 
-  /** An application's exception may fail to describe itself. */
+  /** Logs a failure, even if the application's exception fails to describe itself. */
   private void log(Event<E> event, Throwable failure) {
     try {
       Session.LOG.error("{} has failed on {}", settings.group().name, event, failure);
@@ -143,7 +151,10 @@ final class WorkerThread<E> extends Thread {
     }
   }
 
-  /** The timer releases the event by itself, since the handler may ignore its interrupt. */
+  /**
+   * Calls the handler under its time limit. The timer releases a late event by itself, since the
+   * handler may ignore its interrupt.
+   */
   private <T> T inTime(Held held, Callable<T> handler) throws Exception {
     var isLate = new AtomicBoolean();
     setCall(isLate);

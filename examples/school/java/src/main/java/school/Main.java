@@ -17,8 +17,11 @@ import org.springframework.boot.sql.init.dependency.DependsOnDatabaseInitializat
 import org.springframework.context.annotation.Bean;
 
 /**
- * Runs the worker and the tour. With "serve", it runs the worker and the projection until SIGTERM.
- * With "report", it only prints the read model.
+ * Starts the school example, a service with wallets and course enrolments on SierraDB. Its worker
+ * frees a place when the fee is overdue, and its projection keeps a read model in SQL.
+ *
+ * <p>Without an argument, it runs the worker and the tutorial's tour. With "serve", it runs the
+ * worker and the projection until SIGTERM. With "report", it only prints the read model.
  */
 @SpringBootApplication
 public class Main {

@@ -10,7 +10,11 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.stereotype.Component;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** A read model in SQL. Its tables are in schema.sql. */
+/**
+ * The school example's read model: each student's email and balance, in the tables of schema.sql. A
+ * projection reads all events in batches from the stored checkpoint. A batch also has erasures, and
+ * one in a student's stream clears the email.
+ */
 @Component
 record Report(Client<SchoolEvent> db, JdbcTemplate sql, TransactionTemplate transactions) {
   private static final Pattern STREAM = Pattern.compile("(student|wallet)-(.+)");

@@ -17,7 +17,14 @@ import school.SchoolEvent.FeePaid;
 import school.SchoolEvent.Paid;
 import school.SchoolEvent.Received;
 
-/** The rules. Each only reads and returns, so a Fixture can test it without a server. */
+/**
+ * The school example's rules. A wallet can't be overdrawn, and a course has PLACES places. An
+ * enrolment schedules FeeOverdue, at which the worker's handler {@code freePlace} frees the place,
+ * unless the fee is paid first.
+ *
+ * <p>Each rule reads through a view and returns events, which the client stores only if what was
+ * read hasn't changed. So a Fixture can test a rule without a server.
+ */
 final class School {
   static final Fold<Integer, SchoolEvent> BALANCE =
       Fold.of(() -> 0, (sum, event) -> sum + event.change());

@@ -1,7 +1,11 @@
 package school;
 
+/**
+ * The school example's events: movements in a wallet, the life of a place in a course, and a
+ * student's registration. Each record is stored as JSON, with its name as the event type.
+ */
 sealed interface SchoolEvent {
-  /** Returns what it adds to a wallet. */
+  /** Returns what the event adds to a wallet. */
   default int change() {
     return 0;
   }

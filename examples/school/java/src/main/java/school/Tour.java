@@ -9,7 +9,12 @@ import java.time.Duration;
 import java.util.List;
 import school.School.Refused;
 
-/** The steps of the tutorial. */
+/**
+ * Runs the tutorial's steps against an empty store, and prints their results: a payment that is
+ * submitted twice but made once, a transfer, enrolments, and an erasure. A course has two places,
+ * so Eve is refused until Bob's expires: his fee is overdue after a second, and the caller's worker
+ * then frees his place.
+ */
 final class Tour {
   private Tour() {}
 

@@ -28,7 +28,12 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
-/** JSON by Jackson 2. Its default mapper reads and writes as that of {@link Jackson3} does. */
+/**
+ * Reads and writes the codecs' JSON with Jackson 2. Its default mapper is set up to behave as that
+ * of {@link Jackson3} does, so the stored bytes don't depend on the version. Maps are sorted, times
+ * are ISO strings, and a BigDecimal is a string. Unknown properties are ignored, except by {@link
+ * #readIfKnown}.
+ */
 final class Jackson2 implements Json {
   private static final ObjectMapper PLAIN = builder().build();
 

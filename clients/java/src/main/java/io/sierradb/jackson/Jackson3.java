@@ -23,7 +23,12 @@ import tools.jackson.databind.exc.UnrecognizedPropertyException;
 import tools.jackson.databind.json.JsonMapper;
 import tools.jackson.databind.module.SimpleModule;
 
-/** JSON by Jackson 3. Its default mapper states each feature, as that of {@link Jackson2} does. */
+/**
+ * Reads and writes the codecs' JSON with Jackson 3. Its default mapper sets each feature
+ * explicitly, as that of {@link Jackson2} does, so the stored bytes don't depend on the version.
+ * Maps are sorted, times are ISO strings, and a BigDecimal is a string. Unknown properties are
+ * ignored, except by {@link #readIfKnown}.
+ */
 final class Jackson3 implements Json {
   final ObjectMapper mapper;
   private final Map<Class<?>, ObjectReader> exactReaders = new ConcurrentHashMap<>();

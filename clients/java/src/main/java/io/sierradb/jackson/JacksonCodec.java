@@ -10,8 +10,9 @@ import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.ObjectMapper;
 
 /**
- * Stores the same JSON as {@link JsonCodec}, which new programs should use. This codec needs
- * Jackson 3, always writes the newest schema version, and only warns of renamed fields and types.
+ * Stores the records of a sealed interface as JSON, by delegating to {@link JsonCodec}, which new
+ * programs should use directly. This codec needs Jackson 3, always writes the newest schema
+ * version, and only warns of renamed fields and types.
  */
 public final class JacksonCodec<E> implements Codec<E> {
   private final ObjectMapper mapper;
@@ -22,7 +23,7 @@ public final class JacksonCodec<E> implements Codec<E> {
     this.codec = codec;
   }
 
-  /** See {@link JsonCodec#of(Class)}. */
+  /** Makes a codec with the default mapper, which {@link JsonCodec#of(Class)} describes. */
   public static <E> JacksonCodec<E> of(Class<E> sealed) {
     return of(sealed, new Jackson3().mapper);
   }

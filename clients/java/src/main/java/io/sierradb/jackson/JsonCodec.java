@@ -19,8 +19,13 @@ import org.slf4j.LoggerFactory;
  * Stores the records of a sealed interface as JSON, by Jackson 3 if the application has it, and
  * otherwise by Jackson 2. An event's type is its record's simple name, or its {@link JsonTypeName}.
  *
- * <p>It refuses an event that wouldn't be read back whole, with an IllegalArgumentException. It
- * fails on a field that looks renamed, and in a fold on an unknown type. A codec is immutable.
+ * <p>It refuses an event that wouldn't be read back without loss, with an IllegalArgumentException.
+ * It fails on a field that looks renamed, and in a fold on an unknown type. A codec is immutable.
+ *
+ * <p>A stored event has a schema version, from 1. Decoding runs the upcasters, functions that each
+ * turn one version's JSON into the next. Encoding writes the version that {@link #writing} has
+ * chosen, through a downcaster if that isn't the newest. So a new release can keep writing what the
+ * instances of the old one read.
  */
 public final class JsonCodec<E> implements Codec<E> {
   private static final byte[] NO_FIELDS = {'{', '}'};
@@ -53,9 +58,9 @@ public final class JsonCodec<E> implements Codec<E> {
   }
 
   /**
-   * Stores a BigDecimal as a string, so that no reader rounds it. Maps are sorted, so that a
-   * repeated append has the same bytes. Sets aren't, and the order of {@code Set.of} differs
-   * between JVMs.
+   * Makes a codec with the default mapper. It stores a BigDecimal as a string, so that no reader
+   * rounds it. Maps are sorted, so that a repeated append has the same bytes. Sets aren't, and the
+   * order of {@code Set.of} differs between JVMs.
    */
   public static <E> JsonCodec<E> of(Class<E> sealed) {
     return new JsonCodec<>(sealed, Json.ofClasspath(), true);

@@ -7,7 +7,8 @@ import java.util.stream.IntStream;
 
 /**
  * Finds fields that look renamed: a stored object has a name that its class doesn't know, and lacks
- * a field, which has therefore got its default.
+ * a field, which has therefore got its default. JsonCodec calls this for an event with an unknown
+ * name, so that a renamed field isn't silently read as null, 0 or false.
  */
 final class Renamings {
   private Renamings() {}
@@ -36,7 +37,10 @@ final class Renamings {
         .findFirst();
   }
 
-  /** Any other value has come from an alias, a getter or a default that the application chose. */
+  /**
+   * Tells whether a value is Java's own default. Any other value of an absent field has come from
+   * an alias, a getter or a default that the application chose.
+   */
   private static boolean isDefault(Object value) {
     return value == null
         || Boolean.FALSE.equals(value)

@@ -96,8 +96,8 @@ record RoundTrip(Json json) {
   }
 
   /**
-   * A field of type Object comes back as a map, a list, a string or a number. That holds all of a
-   * value which its own class can read back.
+   * Compares a value in a field of type Object, which comes back as a map, a list, a string or a
+   * number. Nothing is lost if the value's own class can read its JSON back.
    */
   private void compareUntyped(String path, Object given, Object back) {
     refuseUnless(isOfJdk(back), path);

@@ -5,7 +5,9 @@ import java.util.function.UnaryOperator;
 import java.util.stream.Stream;
 
 /**
- * How the events of one class are read and written. Its functions convert JSON.
+ * Says how JsonCodec reads and writes the events of one class. Schema versions count from 1. Each
+ * upcaster turns the JSON of one version into that of the next, and the downcaster turns the newest
+ * into the written one.
  *
  * @param writtenVersion 0 if the application hasn't chosen one
  * @param downcaster null if the written version is the newest

@@ -20,8 +20,9 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * Spans for decisions, appends and handlers. New events get the {@code traceparent} of the current
- * span, and a handler's span is a child of its event's. It needs {@code opentelemetry-api}.
+ * Traces decisions, appends and workers' handlers as OpenTelemetry spans. New events get the {@code
+ * traceparent} of the current span, and a handler's span is a child of its event's. It needs {@code
+ * opentelemetry-api}.
  */
 public class TracingHooks implements Hooks {
   private static final Pattern CATEGORY = Pattern.compile("(?:\\{[-\\p{XDigit}]{36}})?([^-:{]*)");

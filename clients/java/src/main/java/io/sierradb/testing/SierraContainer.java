@@ -9,7 +9,10 @@ import org.testcontainers.containers.GenericContainer;
 import org.testcontainers.containers.wait.strategy.AbstractWaitStrategy;
 import org.testcontainers.utility.DockerImageName;
 
-/** As a {@link TemporaryNode}, but from an image of the server. It needs Testcontainers. */
+/**
+ * Runs an empty node for an application's tests, from an image of the server. It has the settings
+ * of a {@link TemporaryNode} and a random password, and needs Testcontainers.
+ */
 public final class SierraContainer extends GenericContainer<SierraContainer> {
   private static final int PORT = 9090;
 

@@ -17,8 +17,9 @@ import java.util.Map;
 import java.util.function.BooleanSupplier;
 
 /**
- * An empty node with one bucket, which allows erasure. Its program is the system property {@code
- * sierradb.program}, or else {@code sierradb} in the PATH.
+ * Runs an empty node for an application's tests, on a free port and in a temporary folder. It has
+ * one bucket, and allows erasure. Its program is the system property {@code sierradb.program}, or
+ * else {@code sierradb} in the PATH.
  */
 public final class TemporaryNode implements AutoCloseable {
   private static final Duration START_MAX = Duration.ofMinutes(2);
@@ -32,7 +33,8 @@ public final class TemporaryNode implements AutoCloseable {
           8 << 20,
           "http.address",
           "");
-  // Its standard input ends with the JVM, however that ends.
+  // This script runs the node until its own standard input closes, as it does at close() or when
+  // the JVM is killed. It then removes the folder. The file "ended" tells that the node has exited.
   private static final String KEEPER =
       """
       trap '' HUP INT; exec 3<&0
@@ -77,7 +79,7 @@ public final class TemporaryNode implements AutoCloseable {
     return url;
   }
 
-  /** Also removes its data. The end of the JVM does both, too. */
+  /** Stops the node and removes its data. The end of the JVM does both, too. */
   @Override
   public void close() throws IOException {
     keeper.getOutputStream().close();
@@ -96,7 +98,7 @@ public final class TemporaryNode implements AutoCloseable {
     return variables;
   }
 
-  /** Returns false if the node doesn't start. */
+  /** Waits until the node replies. Returns false if it doesn't start. */
   static boolean awaitAnswer(String url, BooleanSupplier hasEnded) throws InterruptedException {
     long begun = System.nanoTime();
     try (var db = Client.builder(url).build(Codec.RAW)) {

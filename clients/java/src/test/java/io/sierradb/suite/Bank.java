@@ -18,7 +18,12 @@ import java.util.UUID;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 
-/** The commands of tests/libraries/test_bank.py. Each line is an id, two accounts and an amount. */
+/**
+ * Runs the debits of tests/libraries/test_bank.py, whose TypeScript worker makes the credits. Each
+ * input line has a transfer's id, a source account, a target account and an amount. The debit is
+ * stored once for its id, and only if the source's balance covers it. The output line is "done",
+ * "refused" or "repeat", and the id.
+ */
 public final class Bank {
   sealed interface Movement {}
 

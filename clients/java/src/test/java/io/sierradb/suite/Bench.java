@@ -26,8 +26,17 @@ import redis.clients.jedis.exceptions.JedisDataException;
 import tools.jackson.databind.json.JsonMapper;
 
 /**
- * For tests/bench/library. Reads lines of "library|plain cycles|replay|memory|encode NUMBER", and
- * prints a figure for each.
+ * Measures this library against plain Jedis, for tests/bench/library. The arguments are a URL, the
+ * number of streams {@code order-N} that the store has, and the number of cycles. A cycle reads a
+ * random stream and appends to it. Each input line is "library|plain WORK NUMBER", and is answered
+ * by one number. WORK is:
+ *
+ * <ul>
+ *   <li>cycles: cycles a second, with NUMBER concurrent callers.
+ *   <li>replay: events a second, in a read of {@code $all}.
+ *   <li>memory: the library's live bytes after NUMBER events of such a read.
+ *   <li>encode: microseconds for each of NUMBER events; "plain" skips the codec's checks.
+ * </ul>
  */
 public final class Bench {
   record Added(String text) {}

@@ -63,7 +63,13 @@ import org.junit.jupiter.api.function.Executable;
 import tools.jackson.databind.node.ObjectNode;
 
 /**
- * What only this library has: its types, threads and helpers. The rest is in the conformance suite.
+ * Tests what only the Java library has: its types, interrupts, threads and test helpers. The
+ * conformance suite covers what all libraries share.
+ *
+ * <p>The tests share one temporary node, and each uses streams of its own. The client's timeouts
+ * last an hour, so that none ends a wait in a test. A decision guards at most 1000 streams one by
+ * one, and a connection's buffer has 16384 bytes; the tests with numbers near these cross those
+ * limits.
  */
 @Timeout(120)
 @EnabledIfSystemProperty(named = "sierradb.program", matches = ".+")
@@ -427,7 +433,7 @@ final class ClientTest {
     assertEquals(db.decide(decider).events(), fixture.when(decider));
   }
 
-  /** Runs in a thread, which must still be interrupted when it ends. */
+  /** Runs work in a thread, which must still be interrupted when it ends. */
   private static final class Call<T> {
     private final FutureTask<T> task;
     private final Thread thread;

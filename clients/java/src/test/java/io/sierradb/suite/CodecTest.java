@@ -21,7 +21,11 @@ import java.util.Set;
 import java.util.UUID;
 import org.junit.jupiter.api.Test;
 
-/** JacksonCodec reads an event back whole, or refuses it. */
+/**
+ * Shows that JacksonCodec either reads an event back without loss, or refuses it and names the
+ * field. The classes below have what Jackson loses by default: a hidden field, an interface without
+ * a type, a record as a map's key, a time zone's region, and a subclass.
+ */
 final class CodecTest {
   /** Jackson doesn't see an accessor without "get". */
   static class Money {

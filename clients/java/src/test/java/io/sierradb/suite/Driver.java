@@ -53,14 +53,22 @@ import java.util.function.Function;
 import java.util.stream.Stream;
 import tools.jackson.databind.JsonNode;
 
-/** The library's driver for the conformance suite (clients/SCENARIOS.md). It asserts nothing. */
+/**
+ * Lets the conformance suite (clients/SCENARIOS.md) drive this library. It asserts nothing.
+ *
+ * <p>Both sides write lines of JSON with an "id". A line with "do" starts a call of a client's
+ * method in a thread, and a line with "ok" or "error" ends it. Further lines with that id abort the
+ * call, or ask an iterator for its "next" items. When the library calls a decider or a handler, the
+ * driver announces a "call" under a new id. The suite then tells it what to read, and what to
+ * return or throw. Values that JSON lacks are objects with a "$" tag.
+ */
 public final class Driver {
   private final Map<JsonNode, Client<Payload>> clients = new ConcurrentHashMap<>();
   private final Map<JsonNode, Call> calls = new ConcurrentHashMap<>();
   private final Map<JsonNode, Payments> services = new ConcurrentHashMap<>();
   private final Map<JsonNode, InMemorySpanExporter> exporters = new ConcurrentHashMap<>();
 
-  /** No ordinary exception, and one that can't describe itself. */
+  /** What a handler throws as "strange": an Error that can't describe itself. */
   private static final class StrangeError extends Error {
     private static final long serialVersionUID = 1;
 
@@ -93,7 +101,7 @@ public final class Driver {
     }
   }
 
-  /** The lines with one id. */
+  /** The exchange of lines with one id. */
   private final class Call {
     final BlockingQueue<JsonNode> inbox = new LinkedBlockingQueue<>();
     final CompletableFuture<Boolean> aborted = new CompletableFuture<>();

@@ -26,7 +26,11 @@ import java.util.UUID;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
-/** JsonCodec behaves alike with each Jackson. The tests of Spring Boot run this file, too. */
+/**
+ * Shows that JsonCodec writes the same bytes with Jackson 2 and 3, accepts added and removed
+ * fields, and refuses what it would misread. It runs with the Jackson on the classpath, and the
+ * tests of Spring Boot run this file too.
+ */
 final class JsonCodecTest {
   enum Colour {
     RED;

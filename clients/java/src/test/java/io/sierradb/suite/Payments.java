@@ -10,7 +10,14 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicLong;
 
-/** Three releases of a service, for the driver. clients/SCENARIOS.md describes them. */
+/**
+ * Implements three releases of a payment service, with which the conformance suite tests a rolling
+ * change of schema.
+ *
+ * <p>Release 0 reads and writes Payment in euros. Releases 1 and 2 read that as Paid in cents,
+ * through an upcaster. Release 1 still writes the old form, and release 2 writes Paid in schema
+ * version 2. {@code storeIncomplete} appends events that the library must refuse.
+ */
 record Payments(Client<Payments.Any> db, JsonCodec<Payments.Any> codec, int release) {
   interface Any {
     default long cents() {

@@ -38,14 +38,18 @@ import tools.jackson.core.type.TypeReference;
 import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.json.JsonMapper;
 
-/** The values in the lines between the conformance suite and its driver. */
+/**
+ * Converts between the library's values and the JSON lines that the conformance suite exchanges
+ * with its driver. A value that JSON lacks is an object whose "$" names its kind. Its other names
+ * are those of the Python library. An exception becomes an object whose "error" names its kind.
+ */
 final class Values {
   static final JsonMapper JSON =
       JsonMapper.builder().enable(JsonWriteFeature.ESCAPE_NON_ASCII).build();
 
   private Values() {}
 
-  /** Takes the names with spaces, and their values. */
+  /** Builds a JSON object from its names, which are separated by spaces, and their values. */
   static Map<String, Object> object(String names, Object... values) {
     var object = new LinkedHashMap<String, Object>();
     for (String name : names.split(" ")) {
