@@ -27,7 +27,7 @@ class Hooks:
         return contextlib.nullcontext()
 
     def on_request(self, command: str, address: str, seconds: float, error: str | None) -> None:
-        """Is called after each try of a request, with its error code or None. It must not raise."""
+        """Is called after each try of a request, with its error code or None. What it raises is only logged."""
 
 
 def with_metadata(events: Sequence[NewEvent], added: Mapping[str, Any]) -> Sequence[NewEvent]:

@@ -198,7 +198,10 @@ class Session:
                     self.nodes.on_failure(node)  # before a waiting call gets its place
                 place.leave()
             name = str(commands[0][0]) if commands else ""
-            self.hooks.on_request(name, node.address, time.monotonic() - begun, refusal.code if refusal else None)
+            try:
+                self.hooks.on_request(name, node.address, time.monotonic() - begun, refusal.code if refusal else None)
+            except Exception:  # The hook's error must not hide that the request is stored.
+                logger.exception("the hook on_request has failed")
             if refusal is None:
                 return replies
             if refusal.code == "WRONGVER":

@@ -351,6 +351,16 @@ def test_hooks_see_requests_and_handlers(connect, lossy, name, caplog):
     assert caplog.messages == [f"g on {name} changes lease from 30000 to 20000"]
 
 
+def test_a_failing_hook_does_not_hide_a_stored_append(connect, lossy, name, caplog):
+    class Failing(Hooks):
+        def on_request(self, command, address, seconds, error):
+            raise OSError("the collector of metrics is down")
+
+    _, url = lossy
+    assert connect(url, routes=False, hooks=Failing()).append(NewEvent(name, "E")) == [0]
+    assert "the hook on_request has failed" in caplog.messages
+
+
 def test_a_wide_query_is_guarded_by_its_key(db, monkeypatch, name):
     monkeypatch.setattr("sierradb.decision.GUARDED_STREAMS_MAX", 0)
     db.append(NewEvent(name + "{school}", "E", tags=[name]))
