@@ -217,7 +217,8 @@ static enum err read_list(struct disk *disk, const char *path,
     int count = full == NULL ? -1 : scandir(full, &names, NULL, alphasort);
     if (count < 0 && full != NULL)
         end_if_short(full);
-    enum err err = count >= 0 ? ERR_OK : errno == ENOENT ? ERR_NOTFOUND : fail(disk);
+    const bool is_missing = full == NULL || errno == ENOENT;
+    enum err err = count >= 0 ? ERR_OK : is_missing ? ERR_NOTFOUND : fail(disk);
     for (int i = 0; i < count; i++) {
         if (strcmp(names[i]->d_name, ".") != 0 && strcmp(names[i]->d_name, "..") != 0)
             each(ctx, names[i]->d_name);

@@ -14,7 +14,7 @@
 #include "common/assert.h"
 
 /* A rebuilt index gets a job only while fewer are being written, since each takes up to 12 MiB. */
-#define SEALING_MAX 1U
+#define REBUILD_SEALING_MAX 1U
 
 /* Writes one sealed segment's index files. */
 struct seal_job {
@@ -52,7 +52,7 @@ void seal_start(struct segments *segments, struct segment *segment)
 
 void seal_soon(struct segments *segments, struct segment *segment)
 {
-    if (segments->sealing < SEALING_MAX)
+    if (segments->sealing < REBUILD_SEALING_MAX)
         seal_start(segments, segment);
     else
         segments->waiting = segment->number + 1;
