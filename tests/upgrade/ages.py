@@ -46,7 +46,7 @@ def run(release: Release, build: str, port: int, result: Result) -> None:
             node.start()
             result.expect(length(node) == 1, f"{release.version} reads a log that has records of ages")
             node.stop()
-            node.verify()
+            result.expect(*node.verify())
 
             node.build = clocks.build
             node.start()

@@ -8,11 +8,15 @@ from released import Release
 from scenarios import SCENARIOS
 from support.report import Result
 
-# A clock that can be set comes with a build folder of its own. Nodes that join would be of today's version.
+# A clock that can be set comes with a build folder of its own. Nodes that join would be of today's version, and
+# only today's can split buckets or place them evenly. A single node can't be of two versions.
 NAMES = [
     name
     for name, s in SCENARIOS.items()
-    if s.network == "loopback" and not s.options.get("clocks") and not name.startswith("grow")
+    if s.network == "loopback"
+    and not s.options.get("clocks")
+    and s.options.get("nodes") != 1
+    and not name.startswith(("grow", "split", "even"))
 ]
 USUAL = ["node-killed", "groups-killed", "erased"]
 

@@ -226,6 +226,7 @@ START_TEST(a_missing_segment_holds_up_no_later_one)
     log_count_begin(run, &warnings);
     pass_until(run, 3 + AGE_H);
     ck_assert_uint_eq(run->bucket->writer.expiry.done_below[0], wal_segment(run->bucket->wal));
+    ck_assert_uint_le(warnings.lines, 1);
     bucket_run_free(run);
 }
 END_TEST

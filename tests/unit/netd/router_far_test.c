@@ -186,7 +186,7 @@ START_TEST(its_read_ends_with_it_or_with_the_router)
     struct test_call append;
     refuse_as_far(send_with_conditions(&append, 1));
     if (_i == 0)
-        return;
+        return; /* The teardown frees the router with this read, or the sanitizer reports a leak. */
     const struct sent *read = next_read();
     router_cancel(world.router, &append.call);
     world_answer(read->node,

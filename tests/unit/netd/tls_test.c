@@ -412,6 +412,7 @@ START_TEST(nonsense_is_refused)
             bytes[rand() % len] ^= (char)(1 << rand() % 8);
         ck_assert_int_eq(send(pair.fds[0], bytes, (size_t)len, 0), len);
         shutdown(pair.fds[0], SHUT_WR);
+        errno = 0;
         if (in_session) {
             ssize_t n = tls_read(pair.served, room, sizeof room);
             ck_assert_int_le(n, 0);

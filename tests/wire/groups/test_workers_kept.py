@@ -93,7 +93,9 @@ def test_a_node_is_killed_while_schedules_fall_due(start, lost):
         each_came_once(client, due)
         work.check(client)
         wait_for("MAXAGE holds", lambda: client.ok("XLEN", "aging") == 0)
-    node.verify()
+    node.stop()
+    is_clean, output = node.verify()
+    assert is_clean, output
 
 
 def test_each_node_of_three_is_killed_while_schedules_fall_due(tmp_path, next_port):
@@ -169,7 +171,9 @@ def test_a_restored_node_fires_what_has_become_due(start, tmp_path, words):
         each_came_once(client, due)
         work.check(client)
         assert client.ok("XLEN", "cancelled") == 2
-    restored.verify()
+    restored.stop()
+    is_clean, output = restored.verify()
+    assert is_clean, output
 
 
 def test_an_erasure_takes_the_schedule_and_its_type_off_the_disk(start):
@@ -192,4 +196,6 @@ def test_an_erasure_takes_the_schedule_and_its_type_off_the_disk(start):
         path.unlink()
     with node.start().client() as client:
         work.check(client)
-    node.verify()
+    node.stop()
+    is_clean, output = node.verify()
+    assert is_clean, output

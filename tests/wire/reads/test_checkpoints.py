@@ -205,7 +205,9 @@ def test_a_new_store_refuses_and_a_divided_one_goes_on(start, back_up, restore):
     node.stop()
     divided = restore(back_up(node, "--offline"), "--buckets", "8", config={"bucket.count": 8})
     assert verdicts(divided, checkpoint) == [None]
-    divided.verify()
+    divided.stop()
+    is_clean, output = divided.verify()
+    assert is_clean, output
 
 
 @pytest.mark.slow
