@@ -1,18 +1,17 @@
 /* Consumers of one group, for the benchmarks: each reads events, acknowledges them, and reads
- * again, with one command on its way at a time. They end when the time is over or no event is left.
+ * again, with one command in flight. A consumer ends when the time is over or no event is left.
  * Prints one line of JSON.
  *
  *   consume PORT KEY GROUP CONSUMERS COUNT SECONDS */
 #include <hiredis/hiredis.h>
 #include <stdbool.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <sys/epoll.h>
-#include <time.h>
+
+#include "tests/bench/generator.h"
 
 #define CONSUMERS_MAX 1000
 #define COUNT_MAX     1000
-#define WAIT_MS_MAX   30000
 
 struct consumer {
     redisContext *connection;
@@ -22,14 +21,12 @@ struct consumer {
 struct run {
     const char *key, *group;
     long count;
-    double end_s;
+    uint64_t end_ns;
     long working;
     long long acknowledged;
     struct consumer consumers[CONSUMERS_MAX];
 };
 
-static long number(const char *text, long max);
-static double now_s(void);
 static void check(bool good, const char *what);
 static void ask(const struct run *run, struct consumer *consumer);
 static void receive(struct run *run, struct consumer *consumer);
@@ -41,9 +38,9 @@ int main(int argc, char **argv)
     check(argc == 7, "usage: consume PORT KEY GROUP CONSUMERS COUNT SECONDS");
     struct run run = {.key = argv[2],
                       .group = argv[3],
-                      .working = number(argv[4], CONSUMERS_MAX),
-                      .count = number(argv[5], COUNT_MAX)};
-    int port = (int)number(argv[1], 65535), epoll = epoll_create1(EPOLL_CLOEXEC);
+                      .working = (long)parse_number(argv[4], "consumers", CONSUMERS_MAX),
+                      .count = (long)parse_number(argv[5], "count", COUNT_MAX)};
+    int port = (int)parse_number(argv[1], "port", UINT16_MAX), epoll = epoll_create1(EPOLL_CLOEXEC);
     for (long i = 0; i < run.working; i++) {
         redisContext *connection = redisConnect("127.0.0.1", port);
         check(connection != NULL && connection->err == 0, "no connection");
@@ -51,43 +48,25 @@ int main(int argc, char **argv)
         struct epoll_event event = {.events = EPOLLIN, .data.ptr = &run.consumers[i]};
         check(epoll_ctl(epoll, EPOLL_CTL_ADD, connection->fd, &event) == 0, "epoll_ctl failed");
     }
-    double begin_s = now_s();
-    run.end_s = begin_s + (double)number(argv[6], 3600);
+    const uint64_t begin_ns = now_ns();
+    run.end_ns = begin_ns + parse_number(argv[6], "seconds", 3600) * 1000000000U;
     for (long i = 0; i < run.working; i++)
         ask(&run, &run.consumers[i]);
     while (run.working > 0) {
         struct epoll_event ready[64];
-        int count = epoll_wait(epoll, ready, 64, WAIT_MS_MAX);
-        check(count != 0, "no answer");
+        int count = wait_events(epoll, ready, 64);
         for (int i = 0; i < count; i++)
             receive(&run, ready[i].data.ptr);
     }
     printf("{\"done\": %lld, \"rate\": %.1f}\n", run.acknowledged,
-           (double)run.acknowledged / (now_s() - begin_s));
+           (double)run.acknowledged * 1e9 / (double)(now_ns() - begin_ns));
     return 0;
-}
-
-static long number(const char *text, long max)
-{
-    char *end;
-    long value = strtol(text, &end, 10);
-    check(*end == '\0' && value >= 1 && value <= max, "a number is out of range");
-    return value;
-}
-
-static double now_s(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
 }
 
 static void check(bool good, const char *what)
 {
-    if (good)
-        return;
-    fprintf(stderr, "consume: %s\n", what);
-    exit(1);
+    if (!good)
+        fail("%s", what);
 }
 
 static void ask(const struct run *run, struct consumer *consumer)
@@ -113,7 +92,7 @@ static void receive(struct run *run, struct consumer *consumer)
         run->acknowledged += reply->integer;
     if (reply->type == REDIS_REPLY_ARRAY)
         acknowledge(run, consumer, reply->element[0]->element[1]);
-    else if (reply->type == REDIS_REPLY_INTEGER && now_s() < run->end_s)
+    else if (reply->type == REDIS_REPLY_INTEGER && now_ns() < run->end_ns)
         ask(run, consumer);
     else
         run->working--;

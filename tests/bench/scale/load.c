@@ -4,16 +4,14 @@
  *
  * Each line is a connection: a port, and for a writer the numbers of its streams. The page says
  * what writers do, and gets what all of them complete. */
-#include <arpa/inet.h>
 #include <math.h>
-#include <netinet/tcp.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <sys/epoll.h>
-#include <time.h>
 
 #include "common/buf.h"
 #include "proto/resp_reply.h"
+#include "tests/bench/generator.h"
 #include "tests/bench/scale/page.h"
 #include "tests/sim/prng.h"
 
@@ -54,21 +52,17 @@ static void on_push(struct load *load, struct connection *connection, struct spa
 static void acknowledge(struct load *load, struct span reply);
 static void put_append(struct load *load, unsigned long stream, const char *id);
 static void put(struct load *load, const char *format, ...) __attribute__((format(printf, 2, 3)));
-static void send_all(struct load *load, struct connection *connection);
+static void flush(struct load *load, struct connection *connection);
 
 static void check(bool is_good, const char *what)
 {
-    if (is_good)
-        return;
-    fprintf(stderr, "load: %s\n", what);
-    exit(2);
+    if (!is_good)
+        fail("%s", what);
 }
 
 static double now_us(void)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (double)now.tv_sec * 1e6 + (double)now.tv_nsec / 1e3;
+    return (double)now_ns() / 1e3;
 }
 
 int main(int argc, char **argv)
@@ -98,17 +92,10 @@ static struct connection *connect_next(struct load *load)
     char *at = fgets(line, sizeof line, stdin);
     if (at == NULL)
         return NULL;
-    struct connection *connection = calloc(1, sizeof *connection);
-    check(connection != NULL, "no memory");
-    const struct sockaddr_in address = {.sin_family = AF_INET,
-                                        .sin_port = htons((uint16_t)strtoul(at, &at, 10)),
-                                        .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct connection *connection = allocate(1, sizeof *connection);
+    connection->fd = dial(strtoul(at, &at, 10));
     for (unsigned i = 0; load->kind == WRITERS && i < STREAMS_EACH; i++)
         connection->streams[i] = strtoul(at, &at, 10);
-    connection->fd = socket(AF_INET, SOCK_STREAM, 0);
-    check(connect(connection->fd, (const struct sockaddr *)&address, sizeof address) == 0,
-          "no connection");
-    setsockopt(connection->fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     return connection;
 }
 
@@ -141,7 +128,7 @@ static void begin(struct load *load, struct connection *connection)
     } else {
         put_append(load, connection->stream, "*");
     }
-    send_all(load, connection);
+    flush(load, connection);
 }
 
 static void on_input(struct load *load, struct connection *connection)
@@ -205,7 +192,7 @@ static void on_reply(struct load *load, struct connection *connection, struct sp
     }
     connection->is_reading = false;
     connection->owed = 1;
-    send_all(load, connection);
+    flush(load, connection);
 }
 
 static void on_push(struct load *load, struct connection *connection, struct span reply)
@@ -221,7 +208,7 @@ static void on_push(struct load *load, struct connection *connection, struct spa
     if (++connection->pushes % ACK_EVERY != 0)
         return;
     put(load, "EACK %s %lu", connection->subscription, connection->pushes - 1);
-    send_all(load, connection);
+    flush(load, connection);
 }
 
 /* reply: from its key on. */
@@ -268,9 +255,8 @@ static void put(struct load *load, const char *format, ...)
         buf_printf(&load->out, "$%zu\r\n%s\r\n", strlen(word), word);
 }
 
-static void send_all(struct load *load, struct connection *connection)
+static void flush(struct load *load, struct connection *connection)
 {
-    check(write(connection->fd, load->out.ptr, load->out.len) == (ssize_t)load->out.len,
-          "a node takes no command");
+    send_all(connection->fd, (const char *)load->out.ptr, load->out.len);
     load->out.len = 0;
 }
