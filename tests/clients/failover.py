@@ -17,7 +17,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from installed import BUILT, ENVIRONMENTS, OLDER_JS, need
-from support.loopback import LoopbackCluster, Member, Ports
+from support.cluster import Cluster
+from support.loopback import Member, Ports, loopback_cluster
 from support.node import wait_for
 from support.resp import Client, Closed
 from support.timing import DEADLINE_S, Goal, seconds_for
@@ -53,21 +54,21 @@ LIBRARIES = {
 CARGO = ["cargo", "run", "--quiet", "--manifest-path", str(HERE / "rust" / "Cargo.toml"), "--example", "failover"]
 RUST = {"redis-rs": Library("redis-rs", CARGO, {"CARGO_TARGET_DIR": str(BUILT / "rust")})}
 
-Fault = Callable[[LoopbackCluster, Member], contextlib.AbstractContextManager[object]]
+Fault = Callable[[Cluster, Member], contextlib.AbstractContextManager[object]]
 
 
 @contextlib.contextmanager
-def killed(_: LoopbackCluster, node: Member) -> Iterator[None]:
+def killed(_: Cluster, node: Member) -> Iterator[None]:
     node.kill()
     yield
 
 
-def frozen(_: LoopbackCluster, node: Member) -> contextlib.AbstractContextManager[None]:
+def frozen(_: Cluster, node: Member) -> contextlib.AbstractContextManager[None]:
     return node.frozen()
 
 
 @contextlib.contextmanager
-def cut_off(cluster: LoopbackCluster, node: Member) -> Iterator[None]:
+def cut_off(cluster: Cluster, node: Member) -> Iterator[None]:
     """Its clients still reach it, but the other nodes have gone on with a secret that it doesn't know."""
     others = [other for other in cluster.nodes if other is not node]
     for other in others:
@@ -88,14 +89,15 @@ def cut_off(cluster: LoopbackCluster, node: Member) -> Iterator[None]:
 FAULTS: dict[str, Fault] = {"killed": killed, "frozen": frozen, "cut off": cut_off}
 
 
-def printed_lines(heading: str, cluster: LoopbackCluster) -> tuple[str, str]:
+def printed_lines(heading: str, cluster: Cluster) -> tuple[str, str]:
     """The language and the code below a heading of the page."""
     page = (ROOT / "docs" / "reference" / "failover.md").read_text(encoding="utf-8")
     section = page.partition(f"\n### {heading}\n")[2]
     fence = r"^```(?!yaml)(\w+) no-run[^\n]*\n(.*?)^```$"
     language, code = re.search(fence, section, re.MULTILINE | re.DOTALL).groups()
     words = {f"db{number}": node.listen for number, node in enumerate(cluster.nodes, 1)}
-    words |= {"9090": cluster.ports.client, "26379": cluster.ports.sentinel, "9290": cluster.ports.http}
+    ports = cluster.nodes[0].ports
+    words |= {"9090": ports.client, "26379": ports.sentinel, "9290": ports.http}
     code = code.replace("bind :", f"bind {BALANCER}:")
     return language, re.sub(r"\w+", lambda word: str(words.get(word[0], word[0])), code)
 
@@ -115,15 +117,15 @@ def running(command: list[str], log: Path, **options: object) -> Iterator[subpro
                 os.killpg(process.pid, 9)
 
 
-def balancer_reads(cluster: LoopbackCluster, stream: str) -> object:
-    with contextlib.suppress(OSError, Closed), Client(cluster.ports.client, None, host=BALANCER) as client:
+def balancer_reads(cluster: Cluster, stream: str) -> object:
+    with contextlib.suppress(OSError, Closed), Client(cluster.nodes[0].port, None, host=BALANCER) as client:
         client.ok("AUTH", cluster.nodes[0].config["network.password"])
         return client.cmd("XLEN", stream)
     return None
 
 
 @contextlib.contextmanager
-def balancer(cluster: LoopbackCluster, folder: Path) -> Iterator[None]:
+def balancer(cluster: Cluster, folder: Path) -> Iterator[None]:
     path = folder / "haproxy.cfg"
     path.write_text(printed_lines("HAProxy", cluster)[1])
     with running(["/usr/sbin/haproxy", "-db", "-f", str(path)], folder / "haproxy.log"):
@@ -132,14 +134,14 @@ def balancer(cluster: LoopbackCluster, folder: Path) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def appender(library: Library, cluster: LoopbackCluster, folder: Path) -> Iterator[subprocess.Popen[str]]:
+def appender(library: Library, cluster: Cluster, folder: Path) -> Iterator[subprocess.Popen[str]]:
     with contextlib.ExitStack() as stack:
         language, lines = printed_lines(library.heading, cluster)
         need(language)
         if language == "haproxy":
             stack.enter_context(balancer(cluster, folder))
             language = "python"
-            lines = (f"import redis\ndb = redis.Redis('{BALANCER}', {cluster.ports.client}, password='secret', "
+            lines = (f"import redis\ndb = redis.Redis('{BALANCER}', {cluster.nodes[0].port}, password='secret', "
                      "socket_timeout=2, retry=None, retry_on_error=[redis.ReadOnlyError])")
         program = folder / f"append.{language}"
         template = (HERE / "appenders" / f"{library.appender or language}.in").read_text(encoding="utf-8")
@@ -155,7 +157,7 @@ def appends_at(node: Member) -> int:
         return int(re.search(rb"\nappends:(\d+)", client.ok("INFO", "stats"))[1])
 
 
-def go_on(name: str, library: Library, fault: str, cluster: LoopbackCluster, folder: Path) -> None:
+def go_on(name: str, library: Library, fault: str, cluster: Cluster, folder: Path) -> None:
     stream = re.sub(r"\W+", "-", f"{name} {fault}")
     cluster.start()
     with appender(library, cluster, folder) as process:
@@ -185,7 +187,7 @@ def go_on(name: str, library: Library, fault: str, cluster: LoopbackCluster, fol
             assert stored == [f"Token{version}" for version in range(2 * EVENTS)], stored
 
 
-def keep_the_guard(name: str, library: Library, cluster: LoopbackCluster, folder: Path) -> None:
+def keep_the_guard(name: str, library: Library, cluster: Cluster, folder: Path) -> None:
     """The watched stream changes, and the node freezes before it has read MULTI. On a new connection, the transaction
     would have no watch."""
     stream = re.sub(r"\W+", "-", f"{name} watched")
@@ -213,7 +215,7 @@ def keep_the_guard(name: str, library: Library, cluster: LoopbackCluster, folder
             assert wait_for("a length", lambda: isinstance(it := client.cmd("XLEN", stream), int) and it) == 1
 
 
-def read_without_majority(cluster: LoopbackCluster, folder: Path) -> None:
+def read_without_majority(cluster: Cluster, folder: Path) -> None:
     cluster.start()
     with cluster.nodes[0].client() as client:
         client.ok("XADD", "kept", "*", "event_name", "Placed")
@@ -229,7 +231,7 @@ def trials(libraries: dict[str, Library], port: int) -> Iterator[tuple[str, Call
     """Each with its name. They need four ports from this one on."""
     config = {"network.password": "secret"}
     with tempfile.TemporaryDirectory() as path, \
-            LoopbackCluster(Path(path), Ports(*range(port, port + 4)), config=config) as cluster:
+            loopback_cluster(Path(path), Ports(*range(port, port + 4)), config=config) as cluster:
         for name, library in libraries.items():
             for fault in FAULTS:
                 yield f"{name}, node {fault}", partial(go_on, name, library, fault, cluster, Path(path))

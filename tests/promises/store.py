@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from support.clocks import Clocks
 from support.disks import Disk
-from support.loopback import LoopbackCluster, Member, Ports, host_of
+from support.loopback import SECRET, Member, Ports, host_of, loopback_cluster
 from support.node import Node, wait_for
 from support.resp import Client, Closed, Error, encode
 from support.timing import DEADLINE_S
@@ -93,10 +93,10 @@ class Store:
         self.ports = Ports(*range(site.port, site.port + 4))
         if site.founders == 1:
             addresses = {"network.cluster_address": f"127.0.0.1:{self.ports.cluster}",
-                         "cluster.secret": LoopbackCluster.SECRET}
+                         "cluster.secret": SECRET}
             self.founders = [Node(self.folder / "node", site.port, self.config | addresses, wait=None)]
         else:
-            self.founders = LoopbackCluster(self.folder, self.ports, site.founders, self.config).nodes
+            self.founders = loopback_cluster(self.folder, self.ports, site.founders, self.config).nodes
         self.nodes = list(self.founders)
         self.leaving: list[Node] = []  # removed, but still running
         self.machines: dict[Node, int] = {}

@@ -1,30 +1,43 @@
-"""Three nodes on ports of 127.0.0.1, and their status. In loopback.py, each node has an IP of its own."""
+"""Cluster starts, watches and kills the nodes of a test. Functions configure those nodes: three_nodes gives each its
+own ports on 127.0.0.1, and loopback_cluster in loopback.py gives each its own IP address.
+
+The rest of this file creates stores with an older data format, as an upgrade would find them."""
 
 import json
 import os
 
-from .node import Node, StartError, build_dir, wait_for
+from .node import Node, StartError, wait_for
 from .timing import DEADLINE_S
-from .wrapper import wrapped_build
 
 BUCKETS = 4
 SECRET = "4bd1f8c9273a6e50"
 
 
-class BaseCluster:
-    """Starts, watches and kills the nodes that a subclass has configured."""
+class Cluster:
+    """The nodes are configured, but not started. They are killed at the end of a `with` block."""
 
-    nodes: list[Node]
+    def __init__(self, nodes, awaits_leaders=True):
+        self.nodes, self.awaits_leaders = nodes, awaits_leaders
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()
 
     def start(self):
+        """Starts the nodes that don't run, and waits until the cluster is healthy. A new cluster then still creates
+        its membership list and moves leaders. With awaits_leaders, this waits for that, too."""
         for node in self.nodes:
-            node.start(wait=False)
+            if node.process is None:
+                node.start(wait=False)
         self.wait_ok()
-        for node in self.nodes:  # a new cluster begins its list, and moves leaders
-            waited(node)
+        if self.awaits_leaders:
+            for node in self.nodes:
+                waited(node)
 
     def report(self, index, check=True):
-        """`cluster status` at this node. Without check, the command may fail, and the report may be empty."""
+        """Returns `cluster status` at this node. Without check, the command may fail, and the report may be empty."""
         node = self.nodes[index]
         return json.loads(node.cli("cluster", "status", "--json", "-d", node.dir, check=check).stdout or "{}")
 
@@ -33,10 +46,13 @@ class BaseCluster:
         if node.process.poll() is not None:
             raise StartError(node.log_tail())
         done = node.cli("cluster", "status", "--json", "-d", node.dir, check=False)
-        return done.returncode == 0 and json.loads(done.stdout)["state"] == "ok"
+        if done.returncode != 0:
+            return False
+        report, running = json.loads(done.stdout), sum(each.process is not None for each in self.nodes)
+        return report["state"] == "ok" and sum(each["alive"] for each in report["nodes"]) >= running
 
     def wait_ok(self, timeout=DEADLINE_S):
-        """Every node sees all of them, a leader for each bucket, and all replicas up to date."""
+        """Waits until each running node sees all nodes, a leader for each bucket, and all replicas in sync."""
         for index, node in enumerate(self.nodes):
             if node.process is not None:
                 wait_for(f"node {index} sees a whole cluster", lambda i=index: self.is_ok(i), timeout, 0.05)
@@ -49,27 +65,23 @@ class BaseCluster:
             node.kill()
 
 
-class Cluster(BaseCluster):
-    """Each node has a configuration file. settings: more YAML for all of them."""
-
-    def __init__(self, base, client_ports, cluster_ports, settings=""):
-        self.nodes, self.cluster_ports = [], cluster_ports
-        self.slow = os.path.join(base, "slow")  # while it exists, a bucket's process takes 4 s to begin its work
-        build = wrapped_build(os.path.abspath(build_dir()), os.path.join(base, "build"),
-                              f'if [ -e {self.slow} ]; then sleep 4; fi\nexec "$REAL" "$@"\n')
-        peers = ",".join(f"127.0.0.1:{port}" for port in cluster_ports)
-        for index, port in enumerate(client_ports):
-            path = os.path.join(base, f"node{index}.yaml")
-            with open(path, "w", encoding="utf-8") as file:
-                file.write(f"node: {{index: {index}}}\n"
-                           f"network: {{peers: '{peers}', cluster_address: '127.0.0.1:{cluster_ports[index]}'}}\n"
-                           f"cluster: {{name: tests, secret: {SECRET}}}\n{settings}")
-            self.nodes.append(Node(os.path.join(base, f"node{index}"), port, args=["-c", path], build=build,
-                                   wait=None))
+def three_nodes(folder, next_port, settings=""):
+    """Returns a cluster whose nodes each have a configuration file. `settings` is more YAML for all of them."""
+    client_ports, cluster_ports = ([next_port() for _ in range(3)] for _ in range(2))
+    peers, nodes = ",".join(f"127.0.0.1:{port}" for port in cluster_ports), []
+    for index, port in enumerate(cluster_ports):
+        path = os.path.join(folder, f"node{index}.yaml")
+        with open(path, "w", encoding="utf-8") as file:
+            file.write(f"node: {{index: {index}}}\n"
+                       f"network: {{peers: '{peers}', cluster_address: '127.0.0.1:{port}'}}\n"
+                       f"cluster: {{name: tests, secret: {SECRET}}}\n{settings}")
+        nodes.append(Node(os.path.join(folder, f"node{index}"), client_ports[index], args=["-c", path], wait=None))
+        nodes[-1].cluster_port = port
+    return Cluster(nodes)
 
 
 def unstarted_cluster(start, next_port, count, config=None):
-    """So many nodes of the fixture `start`, with one bucket unless `config` says otherwise."""
+    """Returns `count` nodes of the fixture `start`, with one bucket unless `config` says otherwise."""
     peers = [f"127.0.0.1:{next_port()}" for _ in range(count)]
     shared = {"bucket.count": 1, "network.peers": ",".join(peers), "cluster.secret": SECRET} | (config or {})
     return [start(shared | {"node.index": i, "network.cluster_address": peer}, wait=None)
@@ -77,12 +89,12 @@ def unstarted_cluster(start, next_port, count, config=None):
 
 
 def waited(node):
-    """The result of `cluster status --wait` at this node."""
+    """Returns the result of `cluster status --wait` at this node."""
     return json.loads(node.cli("cluster", "status", "--wait", "--json", "-d", node.dir).stdout)
 
 
 def make_older(nodes, data_format):
-    """Starts a new store of three nodes at most, and leaves it stopped, as a version with this format created it."""
+    """Creates a store of at most three nodes, and leaves it stopped, as if a version with this format had done so."""
     for node in nodes:
         node.start(wait=False)
     for node in nodes:
@@ -97,14 +109,15 @@ def make_older(nodes, data_format):
 
 
 def start_older(start, data_format, config=None):
-    """A single node on an empty store of this format."""
+    """Starts a single node on an empty store of this format."""
     node = start(config or {}, wait=None)
     make_older([node], data_format)
     return node.start()
 
 
 def start_as_upgraded(nodes, wait_ok):
-    """Three nodes with the first data format and one event: an append keeps the format while a node is away."""
+    """Starts three nodes with the first data format and one event. The event is appended before the third node starts,
+    because a cluster can't raise its format while a node is unreachable."""
     make_older(nodes, 1)
     nodes[1].start(wait=False)
     with nodes[0].start().client() as client:

@@ -1,24 +1,30 @@
-"""A cluster whose nodes differ as on separate machines: by their IPs, all on the loopback interface."""
+"""Configures a cluster as on separate machines: all nodes have the same ports, and each has its own IP address on the
+loopback interface. Each node also serves the console and the Sentinel port."""
 
 import contextlib
 import json
 import os
 import signal
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from support.node import Node, StartError, wait_for
+from support.cluster import Cluster
+from support.node import Node, StartError
 from support.resp import Client
+
+PASSWORD, SECRET = "5c1f0a7e", "93d1b7e04a6c52f8"
 
 
 class Ports(NamedTuple):
-    """The same on all nodes."""
-
     client: int
     cluster: int
     sentinel: int
     http: int
+
+    @classmethod
+    def take(cls, next_port: Callable[[], int]) -> "Ports":
+        return cls(*(next_port() for _ in cls._fields))
 
 
 def host_of(machine: int) -> str:
@@ -41,7 +47,8 @@ class Member(Node):
         return client
 
     def sees(self, nodes: int) -> bool:
-        """So many nodes are alive and up to date, and all buckets have leaders."""
+        """Whether this node sees exactly so many nodes alive, and a leader for each bucket. If those are all nodes,
+        the cluster must also be healthy."""
         if self.process.poll() is not None:
             raise StartError(self.log_tail())
         done = self.cli("cluster", "status", "--json", "-d", self.dir, check=False)
@@ -52,7 +59,7 @@ class Member(Node):
 
     @contextlib.contextmanager
     def frozen(self) -> Iterator[None]:
-        """Its sockets stay open and silent, as those of a machine that has lost power seem to be."""
+        """Stops the node's processes. Their sockets stay open and silent, like those of a machine without power."""
         pids = [self.pid, *self.children().values()]
         for pid in pids:
             os.kill(pid, signal.SIGSTOP)
@@ -63,29 +70,10 @@ class Member(Node):
                 os.kill(pid, signal.SIGCONT)
 
 
-class LoopbackCluster:
-    """config may override the defaults. The nodes are killed at the end of a `with`."""
-
-    PASSWORD, SECRET = "5c1f0a7e", "93d1b7e04a6c52f8"
-
-    def __init__(self, folder: Path, ports: Ports, count: int = 3, config: Mapping[str, object] | None = None) -> None:
-        hosts = [host_of(index) for index in range(count)]
-        shared = {"network.peers": ",".join(f"{host}:{ports.cluster}" for host in hosts), "bucket.count": 2,
-                  "network.password": self.PASSWORD, "cluster.secret": self.SECRET, **(config or {})}
-        self.ports = ports
-        self.nodes = [Member(folder, host, ports, {**shared, "node.index": index}) for index, host in enumerate(hosts)]
-
-    def start(self) -> None:
-        """Starts those that don't run, and waits until the cluster is whole."""
-        for node in self.nodes:
-            if node.process is None:
-                node.start(wait=False)
-        for node in self.nodes:
-            wait_for(f"{node.listen} sees a whole cluster", lambda node=node: node.sees(len(self.nodes)), every=0.1)
-
-    def __enter__(self) -> "LoopbackCluster":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        for node in self.nodes:
-            node.kill()
+def loopback_cluster(folder: Path, ports: Ports, count: int = 3, config: Mapping[str, object] | None = None) -> Cluster:
+    """Returns a cluster with two buckets and a password, unless `config` overrides those."""
+    hosts = [host_of(index) for index in range(count)]
+    shared = {"network.peers": ",".join(f"{host}:{ports.cluster}" for host in hosts), "bucket.count": 2,
+              "network.password": PASSWORD, "cluster.secret": SECRET, **(config or {})}
+    nodes = [Member(folder, host, ports, {**shared, "node.index": index}) for index, host in enumerate(hosts)]
+    return Cluster(nodes, awaits_leaders=False)

@@ -9,7 +9,7 @@ import pytest
 from sierradb.keys import NAMESPACE
 
 from support.certificate import Certificate
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import PASSWORD, Ports, loopback_cluster
 from support.node import ROOT, Node, first_port, port_free
 
 PACKAGE = Path(ROOT, "adapters", "python")
@@ -52,7 +52,7 @@ class Store:
                          + "user no-multi on >password ~* +@all -multi\n"
                          + shop_lines())
         config = {"partition.count": 256, "bucket.count": 2, "network.users_file": users, "deletion.streams": "*",
-                  "network.password": LoopbackCluster.PASSWORD, "append.strict_versioning": True,
+                  "network.password": PASSWORD, "append.strict_versioning": True,
                   "deletion.rules": "snapshot-trimmed*=1 tracking-*=1"}
         hosts = ",".join(f"IP:127.0.0.{last}" for last in (1, 11, 12, 13))
         self.certificate = Certificate(folder / "tls", hosts) if tls else None
@@ -62,9 +62,9 @@ class Store:
         free = (each for each in range(port, port + 30) if port_free(each))
         if node_count == 1:
             self.cluster = None
-            self.nodes = [Node(folder / "data", next(free), config, wait=None, password=LoopbackCluster.PASSWORD)]
+            self.nodes = [Node(folder / "data", next(free), config, wait=None, password=PASSWORD)]
         else:
-            self.cluster = LoopbackCluster(folder, Ports(*(next(free) for _ in Ports._fields)), node_count, config)
+            self.cluster = loopback_cluster(folder, Ports(*(next(free) for _ in Ports._fields)), node_count, config)
             self.nodes = self.cluster.nodes
 
     def start(self):
@@ -76,7 +76,7 @@ class Store:
     def restore(self, backup):
         """Starts one node with that data, at the first node's address."""
         first = self.nodes[0]
-        node = Node(first.dir, first.port, self.config, wait=None, password=LoopbackCluster.PASSWORD)
+        node = Node(first.dir, first.port, self.config, wait=None, password=PASSWORD)
         node.listen = first.listen
         node.cli("-d", node.dir, "restore", backup)
         self.cluster, self.nodes = None, [node]
@@ -86,7 +86,7 @@ class Store:
         """Runs a command as a user who may do everything."""
         node = next(node for node in self.nodes if node.process)
         with node.client(None) as client:
-            client.ok("AUTH", LoopbackCluster.PASSWORD)
+            client.ok("AUTH", PASSWORD)
             client.ok("HELLO", 3)
             client.ok("ECONSISTENCY", "LINEARIZABLE")
             return client.ok(*command)

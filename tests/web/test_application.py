@@ -3,7 +3,7 @@
 import pytest
 from browser import LOOKS, check_screen, go
 from conftest import next_port
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import PASSWORD, Ports, loopback_cluster
 from support.node import wait_for
 
 MARKUP = "<img src=x onerror=alert(1)>"
@@ -61,10 +61,10 @@ def test_a_category_and_all(bank, open_page, tmp_path, scheme, width):
 
 @pytest.mark.slow
 def test_the_traffic_of_other_nodes(open_page, tmp_path_factory, tmp_path):
-    with LoopbackCluster(tmp_path_factory.mktemp("c"), Ports(*(next_port() for _ in Ports._fields))) as cluster:
+    with loopback_cluster(tmp_path_factory.mktemp("c"), Ports.take(next_port)) as cluster:
         cluster.start()
-        page = open_page(f"http://{cluster.nodes[0].listen}:{cluster.ports.http}/", reduced_motion="reduce")
-        page.fill("input[name=password]", cluster.PASSWORD)
+        page = open_page(f"http://{cluster.nodes[0].listen}:{cluster.nodes[0].ports.http}/", reduced_motion="reduce")
+        page.fill("input[name=password]", PASSWORD)
         page.click("button:text('Log in')")
         client = cluster.nodes[2].client()
 

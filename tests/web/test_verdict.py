@@ -6,6 +6,7 @@ import os
 from browser import findings, go, log_in
 from conftest import next_port
 from sample_events import park_orders
+from support.cluster import unstarted_cluster
 from support.groups import Group
 from support.node import build_dir, wait_for
 from support.wrapper import wrapped_build
@@ -84,10 +85,7 @@ def test_the_archive_and_its_trouble(start, open_page, tmp_path):
 
 
 def test_a_node_without_a_replica(start, open_page):
-    peers = [f"127.0.0.1:{next_port()}" for _ in range(2)]
-    shared = {"network.peers": ",".join(peers), "cluster.secret": "x" * 16, "bucket.count": 1, "replication.factor": 1}
-    nodes = [start(shared | {"node.index": index, "network.cluster_address": address}, wait=False)
-             for index, address in enumerate(peers)]
+    nodes = [node.start(wait=False) for node in unstarted_cluster(start, next_port, 2, {"replication.factor": 1})]
     empty, = (node for node in nodes if node.wait_ready() and 0 not in node.children())
     page = open_page(empty.url)
     page.wait_for_selector("h1:text('All is well.')")

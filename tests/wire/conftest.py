@@ -8,10 +8,11 @@ from pathlib import Path
 import pytest
 from shared.postgresql import postgresql  # noqa: F401
 from shared.users import Users
-from support.cluster import Cluster
+from support.cluster import three_nodes
 from support.growth import GrowingCluster
-from support.node import Node, Start, first_port, port_free, sanitized
+from support.node import Node, Start, build_dir, first_port, port_free, sanitized
 from support.resp import Client
+from support.wrapper import wrapped_build
 
 PORT_FIRST = first_port(9140)
 PORT_COUNT = 100
@@ -155,10 +156,8 @@ def make_cluster(tmp_path_factory, next_port):
     made = []
 
     def make(settings=""):
-        ports = [next_port() for _ in range(6)]
-        cluster = Cluster(str(tmp_path_factory.mktemp("cluster")), ports[:3], ports[3:], settings)
-        made.append(cluster)
-        return cluster
+        made.append(three_nodes(tmp_path_factory.mktemp("cluster"), next_port, settings))
+        return made[-1]
 
     yield make
     for cluster in made:
@@ -166,9 +165,15 @@ def make_cluster(tmp_path_factory, next_port):
 
 
 @pytest.fixture(scope="module")
-def cluster(make_cluster):
+def cluster(make_cluster, tmp_path_factory):
     # With this timeout, a busy machine causes no election.
     cluster = make_cluster("replication: {election_timeout_ms: 2000}\n")
+    folder = tmp_path_factory.mktemp("slow")
+    cluster.slow = folder / "slow"  # while this file exists, a bucket's process takes 4 s to begin its work
+    script = f'if [ -e {cluster.slow} ]; then sleep 4; fi\nexec "$REAL" "$@"\n'
+    build = wrapped_build(build_dir(), str(folder / "build"), script)
+    for node in cluster.nodes:
+        node.build = build
     cluster.start()
     return cluster
 

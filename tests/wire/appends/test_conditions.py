@@ -21,7 +21,7 @@ from shared.metrics import metrics_of
 from shared.replies import assert_refused, is_null
 from shared.transactions import encode_multi, transaction
 from support import ids
-from support.cluster import Cluster, start_older
+from support.cluster import start_older, three_nodes
 from support.groups import Group
 from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict
@@ -382,9 +382,7 @@ def test_a_prepare_holds_its_key(node: Node, client: Client, *, writes: bool) ->
 
 @pytest.mark.slow
 def test_after_null_each_replica_shows_the_match(tmp_path: Path, next_port: Callable[[], int]) -> None:
-    ports = [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:])
-    try:
+    with three_nodes(tmp_path, next_port) as cluster:
         cluster.start()
         clients = [node.client() for node in cluster.nodes]
         wait_for("all nodes know tags", lambda: all(it.cmd(*add(new_key(), "a")) == b"0-1" for it in clients))
@@ -399,5 +397,3 @@ def test_after_null_each_replica_shows_the_match(tmp_path: Path, next_port: Call
             assert replies[-2:] == [None, 2]
             fill(writer, key)
             assert transaction(decider, unless(key, *FAR), add(f"result{target}")) == [b"OK", b"0-1"]
-    finally:
-        cluster.close()

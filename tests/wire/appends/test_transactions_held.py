@@ -12,7 +12,7 @@ from shared.replies import assert_refused, is_null
 from shared.streams import lengths, streams_in, xadd
 from shared.transactions import encode_multi, transaction
 from support import ids
-from support.cluster import Cluster
+from support.cluster import three_nodes
 from support.groups import Group
 from support.node import wait_for
 from support.resp import Client, as_dict
@@ -206,13 +206,9 @@ def test_the_operator_gives_up_a_corrupt_part(start):
 
 @pytest.mark.slow
 def test_reads_in_a_cluster(tmp_path, next_port):
-    ports = [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:])
-    try:
+    with three_nodes(tmp_path, next_port) as cluster:
         cluster.start()
-        check_reads(*map(Client, ports[:3]))
-    finally:
-        cluster.close()
+        check_reads(*(Client(node.port) for node in cluster.nodes))
 
 
 def check_reads(writer, neighbour, stranger):

@@ -16,7 +16,7 @@ import pytest
 from shared.archive_erasure import PEOPLE, QUICK_ERASURE, wait_erasure_blocked
 from shared.backups import restore
 from support.archive import archiving, deletions, marks_in, objects, wait_archived
-from support.cluster import Cluster
+from support.cluster import three_nodes
 from support.marks import Marks, on_disk
 from support.node import Node, Start, wait_for
 from support.ordered import order_events, read_all
@@ -145,11 +145,11 @@ def size_of(url: Path) -> int:
 
 
 def test_an_erasure_outlasts_a_failover_and_waits_for_a_node(tmp_path: Path, next_port: Callable[[], int]) -> None:
-    url, ports, marks = tmp_path / "archive", [next_port() for _ in range(6)], Marks(PEOPLE, 2000)
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:])
+    url, marks = tmp_path / "archive", Marks(PEOPLE, 2000)
+    cluster = three_nodes(tmp_path, next_port)
     for node in cluster.nodes:
         node.config = archiving(url, undo_ms=0) | QUICK_ERASURE
-    try:
+    with cluster:
         cluster.start()
         away = cluster.nodes[cluster.leaders(0)[0]]
         here = next(node for node in cluster.nodes if node is not away)
@@ -164,5 +164,3 @@ def test_an_erasure_outlasts_a_failover_and_waits_for_a_node(tmp_path: Path, nex
         away.start()
         wait_gone(here, url, marks.erased)
         assert marks_in(url) == marks.kept()
-    finally:
-        cluster.close()

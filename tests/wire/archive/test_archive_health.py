@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from support.archive import QUICK, gauge, objects, state_of, wait_archived
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import Ports, loopback_cluster
 from support.node import Node, Start, wait_for
 from support.ordered import append
 from support.s3 import Proxy, refusal
@@ -126,9 +126,9 @@ def test_an_erasure_that_needs_an_operator_shows_in_a_metric(start: Start, tmp_p
 
 @pytest.mark.parametrize(("key", "named"), [("key_file", "under another key"), ("url", "in this node's storage")])
 def test_nodes_notice_that_they_differ(tmp_path: Path, next_port: Callable[[], int], key: str, named: str) -> None:
-    ports = Ports(*(next_port() for _ in Ports._fields))
+    ports = Ports.take(next_port)
     config = QUICK | {"archive.url": tmp_path / "shop", "bucket.count": 8}
-    with LoopbackCluster(tmp_path, ports, config=config) as cluster:
+    with loopback_cluster(tmp_path, ports, config=config) as cluster:
         for number, node in enumerate(cluster.nodes):
             node.config[f"archive.{key}"] = path = tmp_path / f"own-{number}"
             if key == "key_file":

@@ -13,7 +13,7 @@ import pytest
 from shared.backups import SMALL_SEGMENTS, restored_events
 from support import cloud, s3
 from support.archive import archiving, reach_of, state_of
-from support.cluster import Cluster
+from support.cluster import three_nodes
 from support.node import wait_for
 from support.ordered import append, order_events
 from support.resp import Closed
@@ -39,15 +39,12 @@ def reach(server, tmp_path):
 
 @pytest.fixture
 def cluster(tmp_path, next_port):
-    ports = [next_port() for _ in range(6)]
-    made = Cluster(str(tmp_path), ports[:3], ports[3:])
+    made = three_nodes(tmp_path, next_port)
     for node in made.nodes:
         node.config = archiving(tmp_path / "archive") | AT_STOPS
-    try:
+    with made:
         made.start()
         yield made
-    finally:
-        made.close()
 
 
 def store(node, count=100, payload=""):

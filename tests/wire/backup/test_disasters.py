@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 from support import ids
+from support.cluster import unstarted_cluster
 from support.node import wait_for
 from support.resp import Error, Map
 
@@ -287,17 +288,8 @@ COUNTS = {"bucket.count": 2, "partition.count": 8}
 @pytest.fixture
 def cluster(start, next_port):
     def make(count, factor):
-        peers = [f"127.0.0.1:{next_port()}" for _ in range(count)]
-        config = COUNTS | {
-            "network.peers": ",".join(peers),
-            "cluster.secret": "0123456789abcdef",
-            "replication.factor": factor,
-            "replication.stale_after_ms": 2000,
-        }
-        nodes = [
-            start(config | {"node.index": index, "network.cluster_address": peer}, wait=False)
-            for index, peer in enumerate(peers)
-        ]
+        config = COUNTS | {"replication.factor": factor, "replication.stale_after_ms": 2000}
+        nodes = [node.start(wait=False) for node in unstarted_cluster(start, next_port, count, config)]
         settle(nodes[0])
         return nodes
 

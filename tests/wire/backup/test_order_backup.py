@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 from shared.backups import ERASABLE, SMALL_SEGMENTS, backup, refused_restore, restore
 from shared.data_files import dump_file, flip
-from support.cluster import Cluster
+from support.cluster import three_nodes
 from support.groups import Group
 from support.node import Node, Start, wait_for
 from support.ordered import FLOOR, PER_MS, Stored, append, order_events, read_all, start_old, under_load
@@ -88,14 +88,10 @@ def test_segments_that_are_sealed_during_a_backup_end_at_the_cut(start: Start, t
 def test_each_node_of_a_cluster_makes_a_cut(
     start: Start, tmp_path: Path, next_port: Callable[[], int]
 ) -> None:
-    ports = [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:])
-    try:
+    with three_nodes(tmp_path, next_port) as cluster:
         cluster.start()
         with under_load(cluster.nodes[0], 0.01, 100) as stored:
             made = [backup(node, tmp_path / "backups") for node in cluster.nodes]
-    finally:
-        cluster.close()
     for one in made:
         assert_cut(one, stored)
     assert "different times" not in restore(start, *(one["path"] for one in made))[1]
@@ -103,19 +99,16 @@ def test_each_node_of_a_cluster_makes_a_cut(
 
 @pytest.mark.slow
 def test_buckets_of_different_times_are_told(start: Start, tmp_path: Path, next_port: Callable[[], int]) -> None:
-    ports = [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:], "replication: {factor: 1}\n")
+    cluster = three_nodes(tmp_path, next_port, "replication: {factor: 1}\n")
     stored: list[Stored] = []
     made = []
-    try:
+    with cluster:
         cluster.start()
         holders = {replica["node"] for bucket in cluster.report(0)["buckets"] for replica in bucket["replicas"]}
         for index in sorted(holders):
             with cluster.nodes[0].client() as client:
                 stored += append(client, order_events(100))
             made.append(backup(cluster.nodes[index], tmp_path / "backups"))
-    finally:
-        cluster.close()
     paths, lowest = [one["path"] for one in made], made[0]["position"]
     said = restore(start, *paths)[1]
     assert "different times" in said and f"--until {lowest}." in said and "XGROUP SETID" in said
@@ -340,9 +333,7 @@ def test_until_in_a_corrupt_log(start: Start, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_a_backup_is_made_while_another_node_is_down(tmp_path: Path, next_port: Callable[[], int]) -> None:
-    ports = [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:], "replication: {factor: 1}\n")
-    try:
+    with three_nodes(tmp_path, next_port, "replication: {factor: 1}\n") as cluster:
         cluster.start()
         holders = {replica["node"] for bucket in cluster.report(0)["buckets"] for replica in bucket["replicas"]}
         node, other = (cluster.nodes[index] for index in sorted(holders)[:2])
@@ -350,7 +341,5 @@ def test_a_backup_is_made_while_another_node_is_down(tmp_path: Path, next_port: 
             append(client, order_events(100))
         other.kill()
         done = node.cli("backup", str(tmp_path / "backups"), "-d", node.dir)
-    finally:
-        cluster.close()
     assert "warning: EPOSITION: " in done.stderr and "no consistent cut, because EPOSITION failed" in done.stdout
     assert node.cli("verify", done.stdout.split(":")[0]).returncode == 0

@@ -20,7 +20,7 @@ from typing import Any
 import pytest
 from shared.backups import ERASABLE, SMALL_SEGMENTS, backup, refused_restore, restore
 from shared.data_files import dump_file, flip
-from support.cluster import Cluster
+from support.cluster import three_nodes
 from support.groups import Group
 from support.marks import Marks, on_disk, send, wait_gone
 from support.node import ROOT, Node, Start, StartError, wait_for
@@ -105,10 +105,10 @@ def unacknowledged(client: Client, key: str) -> list[str]:
 
 @pytest.fixture(scope="module", name="saved")
 def fixture_saved(tmp_path_factory: pytest.TempPathFactory, next_port: Callable[[], int]) -> Shop:
-    folder, ports = tmp_path_factory.mktemp("cluster"), [next_port() for _ in range(6)]
-    cluster = Cluster(str(folder), ports[:3], ports[3:], "segment: {size_bytes: 131072, compression: false}\n")
+    folder = tmp_path_factory.mktemp("cluster")
+    cluster = three_nodes(folder, next_port, "segment: {size_bytes: 131072, compression: false}\n")
     appends = []
-    try:
+    with cluster:
         cluster.start()
         with cluster.nodes[0].client() as client:
             for key in GROUP_KEYS:
@@ -125,8 +125,6 @@ def fixture_saved(tmp_path_factory: pytest.TempPathFactory, next_port: Callable[
             answers, ordered = list(everything(client)), read_all(client)
             path = backup(first, folder / "backups")["path"]
             left = {key: unacknowledged(client, key) for key in GROUP_KEYS}
-    finally:
-        cluster.close()
     for bucket in Path(path, "buckets").iterdir():
         lines = [line for file in bucket.rglob("data.evts") for line in dump_file(first, file)]
         assert len({line["term"] for line in lines if line["type"] == "entry" and line["idx"] > 1}) > 1
@@ -320,16 +318,12 @@ def test_a_corrupt_bucket_is_divided_only_up_to_its_corruption(start: Start, tmp
 
 
 def test_backups_of_several_nodes(start: Start, tmp_path: Path, next_port: Callable[[], int]) -> None:
-    ports = [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:], "replication: {factor: 1}\n")
-    try:
+    with three_nodes(tmp_path, next_port, "replication: {factor: 1}\n") as cluster:
         cluster.start()
         holders = {replica["node"] for bucket in cluster.report(0)["buckets"] for replica in bucket["replicas"]}
         with cluster.nodes[0].client() as client:
             stored = append(client, order_events(200))
         paths = [backup(cluster.nodes[index], tmp_path / "backups")["path"] for index in holders]
-    finally:
-        cluster.close()
     assert len(paths) > 1
     with divided(start, 8, *paths).start().client() as client:
         assert read_all(client) == sorted(stored)

@@ -6,7 +6,7 @@ the old leader's segment, and so in its backup. The restored node must neither s
 from pathlib import Path
 
 import pytest
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import Ports, loopback_cluster
 from support.node import freeze, wait_for
 from support.resp import Error
 
@@ -31,8 +31,8 @@ def append(node, *words):
 @pytest.mark.slow
 @pytest.mark.parametrize("goes_on", [True, False], ids=["the stream goes on", "it doesn't"])
 def test_truncated_entries_stay_dead(start, next_port, tmp_path, goes_on):
-    ports = Ports(*(next_port() for _ in Ports._fields))
-    with LoopbackCluster(tmp_path, ports, 3, CONFIG | {"replication.election_timeout_ms": 3000}) as cluster:
+    ports = Ports.take(next_port)
+    with loopback_cluster(tmp_path, ports, 3, CONFIG | {"replication.election_timeout_ms": 3000}) as cluster:
         cluster.start()
         append(cluster.nodes[0], "order-17", "Placed")
         leader = leader_of(cluster)

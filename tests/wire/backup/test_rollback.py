@@ -8,7 +8,7 @@ import shutil
 
 import pytest
 from support.commits import commit, event, in_each_bucket
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import Ports, loopback_cluster
 from support.node import wait_for
 from support.resp import Error
 
@@ -98,8 +98,8 @@ def test_a_restart_keeps_every_checkpoint(start):
 
 @pytest.mark.slow
 def test_a_cluster_refuses_only_if_it_has_lost_the_events(tmp_path, next_port):
-    ports = Ports(*(next_port() for _ in Ports._fields))
-    with LoopbackCluster(tmp_path, ports, config={"bucket.count": 4}) as cluster:
+    ports = Ports.take(next_port)
+    with loopback_cluster(tmp_path, ports, config={"bucket.count": 4}) as cluster:
         cluster.start()
         first, _, lagging = cluster.nodes
         kept = advance(first)

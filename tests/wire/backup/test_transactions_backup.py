@@ -25,7 +25,7 @@ from typing import NamedTuple
 import pytest
 from shared.backups import ERASABLE, backup, restore
 from shared.data_files import dump_file, flip
-from support.cluster import Cluster
+from support.cluster import three_nodes
 from support.groups import Group
 from support.held import held_transfer
 from support.ids import stream_in_partition
@@ -268,18 +268,15 @@ def test_acknowledgements_are_restored_with_their_transaction(start, tmp_path, e
 
 @pytest.mark.slow
 def test_backups_that_are_not_one_cut_are_named(start, tmp_path, next_port):
-    ports = [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:], "replication: {factor: 1}\n")
+    cluster = three_nodes(tmp_path, next_port, "replication: {factor: 1}\n")
     stored, made = [], []
-    try:
+    with cluster:
         cluster.start()
         holders = {replica["node"] for bucket in cluster.report(0)["buckets"] for replica in bucket["replicas"]}
         for index in sorted(holders):
             with cluster.nodes[0].client() as client:
                 stored.append(transact(client, [f"account-{number}" for number in range(20)]))
             made.append(backup(cluster.nodes[index], tmp_path / "backups"))
-    finally:
-        cluster.close()
     paths, lowest = [one["path"] for one in made], int(made[0]["position"])
     said = restore(start, *paths)[1]
     assert "may be restored in part" in said and f"--until {lowest}." in said

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 from support import ids, resp
-from support.cluster import BUCKETS, Cluster
+from support.cluster import BUCKETS, three_nodes
 from support.node import freeze, wait_for
 from support.resp import Error
 
@@ -40,13 +40,9 @@ def test_a_key_makes_linearizable_the_default(start):
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory, next_port):
-    ports = [next_port() for _ in range(6)]
-    made = Cluster(str(tmp_path_factory.mktemp("consistency")), ports[:3], ports[3:], SETTINGS)
-    try:
+    with three_nodes(tmp_path_factory.mktemp("consistency"), next_port, SETTINGS) as made:
         made.start()
         yield made
-    finally:
-        made.close()
 
 
 class Case:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from support import ids
-from support.cluster import SECRET, BaseCluster, start_as_upgraded
+from support.cluster import SECRET, Cluster, start_as_upgraded
 from support.node import Node, wait_for
 from support.resp import Closed, Error
 
@@ -88,13 +88,13 @@ class Between:
             server.close()
 
 
-class ProxiedCluster(BaseCluster):
+class ProxiedCluster(Cluster):
     def __init__(self, base: Path, next_port: Callable[[], int]) -> None:
         ports = [next_port() for _ in range(3)]
         self.between = Between(ports)
         peers = ",".join(f"127.0.0.1:{port}" for port in self.between.ports)
         self.secret_files = [base / f"secret{index}" for index in range(3)]
-        self.nodes = []
+        super().__init__([])
         for index, port in enumerate(ports):
             self.write_secret(index, SECRET)
             config = {

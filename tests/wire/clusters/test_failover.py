@@ -12,7 +12,7 @@ import pytest
 import redis
 from shared.console import Web
 from support import sentinel
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import PASSWORD, Ports, loopback_cluster
 from support.node import wait_for
 from support.resp import Client, Closed, as_dict
 from support.sentinel import GET_MASTER, address_reply
@@ -26,8 +26,8 @@ UP, DOWN = "sentinel", "s_down,sentinel,disconnected"
 @pytest.fixture(scope="module")
 def make(tmp_path_factory, next_port):
     def cluster(count, config=None):
-        ports = Ports(*(next_port() for _ in Ports._fields))
-        return LoopbackCluster(tmp_path_factory.mktemp("cluster"), ports, count, config)
+        ports = Ports.take(next_port)
+        return loopback_cluster(tmp_path_factory.mktemp("cluster"), ports, count, config)
 
     return cluster
 
@@ -111,18 +111,18 @@ def test_each_node_names_itself(cluster):
 
 def test_each_node_names_the_others_at_the_port_that_was_asked(cluster):
     for node in cluster.nodes:
-        for port in cluster.ports.client, cluster.ports.sentinel:
+        for port in node.ports.client, node.ports.sentinel:
             with connect(node, port) as client:
                 wait_for_others(client, {(other.listen, port): UP for other in cluster.nodes if other is not node})
     first = cluster.nodes[0]
-    finder = redis.Sentinel([(first.listen, first.port)], 2, {"password": cluster.PASSWORD, "protocol": 2})
+    finder = redis.Sentinel([(first.listen, first.port)], 2, {"password": PASSWORD, "protocol": 2})
     assert finder.discover_master("sierradb") == (first.listen, first.port), "with min_other_sentinels"
     assert [entry["ip"] for entry in finder.sentinels[0].sentinel_sentinels("sierradb")] == ["127.0.0.12", "127.0.0.13"]
 
 
 def test_libraries_hear_of_a_lost_node_and_of_its_return(cluster):
     lost, node, third = cluster.nodes
-    ports = cluster.ports.client, cluster.ports.sentinel
+    ports = node.ports.client, node.ports.sentinel
     with contextlib.ExitStack() as stack:
         listeners = {}
         for key in itertools.product(ports, ("node-redis", "Lettuce"), (2, 3)):
@@ -147,9 +147,9 @@ def test_announced_addresses_are_named(make):
         second.config |= {"network.announced_address": "db2.example:7002", "network.announced_sentinel_port": 7102}
         third.config |= {"network.announced_address": "[fd00::3]:7003"}
         made.start()
-        with first.client() as client, connect(first, made.ports.sentinel) as at_sentinel_port:
+        with first.client() as client, connect(first, first.ports.sentinel) as at_sentinel_port:
             wait_for_others(client, {("db2.example", 7002): UP, ("fd00::3", 7003): UP})
-            wait_for_others(at_sentinel_port, {("db2.example", 7102): UP, ("fd00::3", made.ports.sentinel): UP})
+            wait_for_others(at_sentinel_port, {("db2.example", 7102): UP, ("fd00::3", first.ports.sentinel): UP})
             # An address that leads back here is of no use, and a port that isn't there has no substitute.
             third.kill()
             third.config["network.announced_address"] = f"{first.listen}:{first.port}"
@@ -197,7 +197,7 @@ def test_survivors_invite_to_themselves(cluster, goal):
 @pytest.mark.parametrize(("fault", "seconds_max"), [("SIGKILL", 3), ("SIGSTOP", 8)])
 def test_redis_py_goes_on(cluster, name, goal, protocol, fault, seconds_max):
     """The options are those of docs/reference/failover.md."""
-    options = {"password": cluster.PASSWORD, "socket_timeout": 2, "socket_connect_timeout": 2, "protocol": protocol,
+    options = {"password": PASSWORD, "socket_timeout": 2, "socket_connect_timeout": 2, "protocol": protocol,
                "retry": None}
     finder = redis.Sentinel([(node.listen, node.port) for node in cluster.nodes], sentinel_kwargs=options)
     db, tokens = finder.master_for("sierradb", **options), []
@@ -232,7 +232,7 @@ def test_a_node_that_is_cut_off(cluster, name, goal):
         subscriber.ok("ESUB", name)
         stack_exchange = stack.enter_context(alone.client())
         stack_exchange.ok("CLIENT", "SETINFO", "lib-name", "SE.Redis")
-        lettuce = stack.enter_context(connect(alone, cluster.ports.sentinel, "Lettuce"))
+        lettuce = stack.enter_context(connect(alone, alone.ports.sentinel, "Lettuce"))
         sentinel.replay(lettuce, ["PSUBSCRIBE *"])
         blocked.send("XREAD", "BLOCK", 0, "STREAMS", name, "0-1")
         ordered.send("XREAD", "BLOCK", 0, "STREAMS", "$ce-nothing", "0")
@@ -249,8 +249,8 @@ def test_a_node_that_is_cut_off(cluster, name, goal):
             # These libraries ask the next node only if this one fails them.
             assert plain.cmd("SENTINEL", "REPLICAS", "sierradb").code == "READONLY"
             with pytest.raises(Closed):
-                connect(alone, cluster.ports.sentinel, "Lettuce")
-            connect(alone, cluster.ports.client, "Lettuce").close()
+                connect(alone, alone.ports.sentinel, "Lettuce")
+            connect(alone, alone.ports.client, "Lettuce").close()
             assert sentinel.others(plain) == {(other.listen, other.port): DOWN for other in others}
             wait_for("/writez fails", lambda: status(alone, "/writez")[0] == 503)
             assert "cut off" in status(alone, "/writez")[1]
@@ -258,7 +258,7 @@ def test_a_node_that_is_cut_off(cluster, name, goal):
 
             assert frames_until_closed(blocked) == frames_until_closed(ordered) == []
             assert frames_until_closed(stack_exchange) == []
-            news = news_of(others[0], cluster.ports.sentinel, alone)
+            news = news_of(others[0], alone.ports.sentinel, alone)
             assert [b"pmessage", b"*", b"+sdown", news] in frames_until_closed(lettuce)
             # A consumer asks the leader now and then, and so may learn it earlier. If a frozen leader has its request,
             # the outcome is unknown.

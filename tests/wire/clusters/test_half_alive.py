@@ -8,7 +8,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from support.cluster import SECRET, BaseCluster, make_older
+from support.cluster import SECRET, Cluster, make_older
 from support.node import build_dir, wait_for
 from support.resp import Error
 from support.wrapper import wrapped_build
@@ -71,11 +71,12 @@ class Hop:
         self.listener.close()
 
 
-class Trio(BaseCluster):
+class Trio(Cluster):
     def __init__(self, start, next_port, folder, library, has_list):
         ports = [next_port() for _ in range(3)]
         self.paths = {(a, b): Hop(ports[b]) for a in range(3) for b in range(3) if a != b}
-        self.delays, self.nodes = [folder / f"delay{i}" for i in range(3)], []
+        self.delays = [folder / f"delay{i}" for i in range(3)]
+        super().__init__([])
         for i in range(3):
             self.delays[i].write_bytes(bytes(4))
             script = (f'export ASAN_OPTIONS="$ASAN_OPTIONS:verify_asan_link_order=0"\n'

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.archive import archiving, wait_archived
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import Ports, loopback_cluster
 from support.node import wait_for
 
 pytestmark = pytest.mark.slow
@@ -25,7 +25,7 @@ def nodes(request, tmp_path_factory, next_port):
     """A node without a replica, and one with. With two replicas, a cluster begins no membership list by itself."""
     folder, factor = tmp_path_factory.mktemp("cluster"), 2 if request.param == "bootstrapped" else 3
     config = archiving(folder / "archive") | {"bucket.count": 1, "replication.factor": factor}
-    with LoopbackCluster(folder, Ports(*(next_port() for _ in Ports._fields)), factor + 1, config) as cluster:
+    with loopback_cluster(folder, Ports.take(next_port), factor + 1, config) as cluster:
         cluster.start()
         if request.param == "listed":
             run(cluster.nodes[0], "cluster", "autoreplace")

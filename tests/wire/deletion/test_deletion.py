@@ -19,7 +19,7 @@ import pytest
 import redis
 from shared.replies import error_of, is_null
 from shared.streams import STREAM_NUMBERS, entry_versions, filled_stream, versions
-from support.cluster import Cluster
+from support.cluster import three_nodes
 from support.command_line import json_lines, output_of
 from support.groups import Group
 from support.node import Node, wait_for
@@ -487,9 +487,8 @@ def test_tail_ends_when_its_stream_is_deleted(store: Node) -> None:
 
 @pytest.mark.slow
 def test_gone_means_all_disks(tmp_path: Path, next_port: Callable[[], int]) -> None:
-    ports = [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:], "bucket: {count: 1}\nsegment: {size_bytes: 1MiB}\n"
-                      "deletion: {streams: 'person-*', within_ms: 100}\n")
+    cluster = three_nodes(tmp_path, next_port, "bucket: {count: 1}\nsegment: {size_bytes: 1MiB}\n"
+                          "deletion: {streams: 'person-*', within_ms: 100}\n")
     here, _, away = cluster.nodes
 
     def disk_of(stream: str) -> str:
@@ -499,7 +498,7 @@ def test_gone_means_all_disks(tmp_path: Path, next_port: Callable[[], int]) -> N
         files = [[Path(path) for path in node.segments()[0]] for node in cluster.nodes]
         return [i for i in range(3) if any(f"secret of {stream}".encode() in path.read_bytes() for path in files[i])]
 
-    try:
+    with cluster:
         cluster.start()
         with here.client() as db:
             db.pipeline(("XADD", f"person-{i}", "*", "name", f"secret of person-{i}") for i in (1, 2))
@@ -518,5 +517,3 @@ def test_gone_means_all_disks(tmp_path: Path, next_port: Callable[[], int]) -> N
         cluster.wait_ok()
         [problem] = cluster.report(0)["problems"]
         assert problem.startswith("node 2 ") and "has other deletion.rules than node" in problem
-    finally:
-        cluster.close()

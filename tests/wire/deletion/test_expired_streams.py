@@ -7,7 +7,7 @@ and MAXLEN 2. Then REMOVED lose their setting, and CHANGED get only MAXLEN 1."""
 from pathlib import Path
 
 import pytest
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import Ports, loopback_cluster
 from support.node import wait_for
 from support.resp import as_dict
 from upgrade import released
@@ -60,7 +60,7 @@ def restart(cluster, node, build=None):
 
 @pytest.mark.slow
 def test_every_replica_finds_the_settings_again(tmp_path, next_port):
-    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=CONFIG) as cluster:
+    with loopback_cluster(tmp_path, Ports.take(next_port), config=CONFIG) as cluster:
         cluster.start()
         expire_all(cluster.nodes[0])
         change_some(cluster.nodes[0])
@@ -102,7 +102,7 @@ def test_an_upgrade_drops_dead_timers_and_a_downgrade_has_their_settings(start):
 @pytest.mark.slow
 @pytest.mark.skipif(bool(OLD.why_not()), reason=OLD.why_not())
 def test_replicas_of_both_versions_agree(tmp_path, next_port):
-    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=CONFIG) as cluster:
+    with loopback_cluster(tmp_path, Ports.take(next_port), config=CONFIG) as cluster:
         new = cluster.nodes[0].build
         for node in cluster.nodes:  # The old version can't open a store that today's has created.
             node.build = OLD.build()

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from shared.data_files import RUNS_CONFIG, runs_folder, wait_merged
 from support.archive import archiving, marks_in, wait_archived
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import Ports, loopback_cluster
 from support.marks import on_disk, send, wait_gone
 from support.node import wait_for
 
@@ -63,7 +63,7 @@ def test_the_archive_loses_it_with_the_next_erasure_of_its_bucket(start, tmp_pat
 
 
 def test_the_tag_on_every_node_finds_what_any_disk_has(tmp_path, next_port):
-    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=RUNS_CONFIG) as cluster:
+    with loopback_cluster(tmp_path, Ports.take(next_port), config=RUNS_CONFIG) as cluster:
         early, _, late = cluster.nodes
         late.config = late.config | {"deletion.within_ms": 3_600_000}
         cluster.start()
@@ -81,7 +81,7 @@ def test_the_tag_on_every_node_finds_what_any_disk_has(tmp_path, next_port):
 
 
 def test_a_repair_leaves_nothing_in_the_runs_that_the_others_have_compacted(tmp_path, next_port):
-    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=RUNS_CONFIG) as cluster:
+    with loopback_cluster(tmp_path, Ports.take(next_port), config=RUNS_CONFIG) as cluster:
         *others, late = cluster.nodes
         late.config = late.config | {"deletion.within_ms": 3_600_000}
         cluster.start()

@@ -8,7 +8,7 @@ import os
 from pathlib import Path
 
 import pytest
-from support.cluster import Cluster
+from support.cluster import three_nodes
 from support.groups import Group, entries
 from support.node import wait_for
 from support.resp import Closed, Error
@@ -99,9 +99,7 @@ def test_a_node_is_killed_while_schedules_fall_due(start, lost):
 
 
 def test_each_node_of_three_is_killed_while_schedules_fall_due(tmp_path, next_port):
-    ports = [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:], "deletion: {streams: '*'}\nsegment: {size_bytes: 131072}\n")
-    try:
+    with three_nodes(tmp_path, next_port, "deletion: {streams: '*'}\nsegment: {size_bytes: 131072}\n") as cluster:
         cluster.start()
         with cluster.nodes[0].client() as client:
             work = Work(client)
@@ -116,8 +114,6 @@ def test_each_node_of_three_is_killed_while_schedules_fall_due(tmp_path, next_po
                 victim.start(wait=False)
                 cluster.wait_ok()
                 each_came_once(client, due)
-    finally:
-        cluster.close()
 
 
 def test_a_single_node_grows_into_a_cluster_and_leaves_it(start, next_port):

@@ -43,7 +43,7 @@ def test_ten_thousand_logins(start: Callable[..., Node], tmp_path: Path) -> None
 @pytest.mark.slow
 def test_recorded_hellos_keep_no_node_out(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
     cluster = make_cluster()
-    port = cluster.cluster_ports[0]
+    port = cluster.nodes[0].cluster_port
     hello = recorded_hello(port, cluster.nodes[1])
     cluster.start()
     with flood(tmp_path, port, hello, 2000, beside_loopback() or "127.0.0.2") as sent:

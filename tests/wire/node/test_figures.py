@@ -3,7 +3,6 @@
 The file has a fixed size. For each period (hour, day, week) it has "slots" with the totals of one interval, which is
 half an hour for the week. It also has "marks", notes of events such as restarts. `past.write` fakes such a file."""
 
-import contextlib
 import json
 import os
 import time
@@ -14,8 +13,8 @@ import pytest
 from shared.console import Web, console_is_ready, log_in
 from shared.users import write_users
 from support import past
-from support.cluster import Cluster
-from support.node import Node, build_dir, wait_for
+from support.cluster import three_nodes
+from support.node import Node, wait_for
 
 DAY_MS = 86400_000
 
@@ -131,14 +130,13 @@ def test_who_may_see_them(start: Callable[..., Node], next_port: Callable[[], in
 
 @pytest.mark.slow
 def test_elections_are_marked(tmp_path: Path, next_port: Callable[[], int]) -> None:
-    ports = [next_port() for _ in range(9)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:6], "bucket: {count: 1}\n")
-    for node, port in zip(cluster.nodes, ports[6:]):
-        node.config["http.address"], node.build = f"127.0.0.1:{port}", build_dir()
-    with contextlib.closing(cluster):
+    ports = [next_port() for _ in range(3)]
+    with three_nodes(tmp_path, next_port, "bucket: {count: 1}\n") as cluster:
+        for node, port in zip(cluster.nodes, ports):
+            node.config["http.address"] = f"127.0.0.1:{port}"
         cluster.start()
         leader = cluster.leaders(0)[0]
-        web = measuring(ports[6 + (leader + 1) % 3])
+        web = measuring(ports[(leader + 1) % 3])
         before = marks(web).count("Bucket 0 elected a leader")
         cluster.nodes[leader].kill()
         wait_for("a mark", lambda: marks(web).count("Bucket 0 elected a leader") > before, every=0.1)

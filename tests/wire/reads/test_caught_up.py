@@ -15,7 +15,7 @@ import pytest
 from shared.replies import is_refused
 from shared.users import Users, digest
 from support import ids
-from support.cluster import Cluster
+from support.cluster import three_nodes
 from support.node import Node, Start, wait_for
 from support.resp import Client, Error, as_dict
 
@@ -251,9 +251,7 @@ def test_the_word_needs_no_permission_unless_it_is_a_stream(start: Start, tmp_pa
 @pytest.mark.slow
 def test_a_follower_waits_for_what_was_acknowledged(tmp_path: Path, next_port: Callable[[], int]) -> None:
     """A follower learns of a commit later than the client does, but the notice must still cover that commit."""
-    ports = [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:], "")
-    try:
+    with three_nodes(tmp_path, next_port) as cluster:
         cluster.start()
         leader = cluster.leaders(0)[1]
         follower = cluster.nodes[(leader + 1) % 3]
@@ -269,5 +267,3 @@ def test_a_follower_waits_for_what_was_acknowledged(tmp_path: Path, next_port: C
                     new = source.append(1)
                     assert event_ids(until_caught_up(reader, subscription)) == stored, (kind, level)
                     assert next_events(reader, 1) == new
-    finally:
-        cluster.close()

@@ -14,7 +14,7 @@ import pytest
 from support.cluster import start_older
 from support.command_line import sierradb
 from support.commits import commit, event, in_each_bucket, request
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import Ports, loopback_cluster
 from support.node import wait_for
 from support.resp import Error
 
@@ -118,7 +118,7 @@ def test_a_named_reader_is_shown(node, client, name):
 
 @pytest.mark.slow
 def test_each_node_shows_the_most_readers_with_the_longest_names(tmp_path_factory, next_port):
-    with LoopbackCluster(tmp_path_factory.mktemp("c"), Ports(*(next_port() for _ in Ports._fields))) as cluster:
+    with loopback_cluster(tmp_path_factory.mktemp("c"), Ports.take(next_port)) as cluster:
         cluster.start()
         with cluster.nodes[1].client() as client:
             for number in range(128):
@@ -281,7 +281,7 @@ def test_an_archive_from_before_the_first_checkpoint(start, restore, tmp_path):
 def test_clusters_of_one_name_are_told_apart_before_any_checkpoint(tmp_path_factory, next_port, back_up, restore):
     checkpoints = []
     for name in "other", "restored":
-        with LoopbackCluster(tmp_path_factory.mktemp(name), Ports(*(next_port() for _ in Ports._fields)),
+        with loopback_cluster(tmp_path_factory.mktemp(name), Ports.take(next_port),
                              config={"bucket.count": 4}) as cluster:
             cluster.start()
             first_commits(cluster.nodes[0])

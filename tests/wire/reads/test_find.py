@@ -19,7 +19,7 @@ import pytest
 from shared.data_files import wait_names_files
 from shared.users import Users
 from support import ids
-from support.cluster import Cluster
+from support.cluster import three_nodes
 from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict
 
@@ -336,11 +336,8 @@ def test_users_find_what_they_may_read(start: Callable[..., Node], tmp_path: Pat
 @pytest.mark.slow
 def test_a_cursor_goes_on_at_any_node(tmp_path: Path, next_port: Callable[[], int]) -> None:
     """Two of the three nodes have each bucket, so some pages come from another node."""
-    ports = [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:],
-                      "segment: {size_bytes: 131072}\nbucket: {count: 4}\nreplication: {factor: 2}\n")
-    with contextlib.ExitStack() as stack:
-        stack.callback(cluster.close)
+    settings = "segment: {size_bytes: 131072}\nbucket: {count: 4}\nreplication: {factor: 2}\n"
+    with three_nodes(tmp_path, next_port, settings) as cluster, contextlib.ExitStack() as stack:
         cluster.start()
         clients = [stack.enter_context(node.client()) for node in cluster.nodes]
         events = store(clients[0], 3000)

@@ -16,7 +16,7 @@ from itertools import pairwise
 import pytest
 from shared.data_files import NEW_FORMAT
 from support import ids
-from support.cluster import Cluster, start_as_upgraded
+from support.cluster import Cluster, start_as_upgraded, three_nodes
 from support.node import Node, Start, port_free, wait_for
 from support.ordered import FLOOR, PER_MS, append, shop, start_old
 from support.resp import Client, Error, as_dict, encode
@@ -176,10 +176,8 @@ def test_an_upgraded_store_begins_when_a_position_is_asked_for(start: Start, com
 @pytest.fixture
 def cluster(tmp_path: str, next_port: Callable[[], int]) -> Iterator[Cluster]:
     """A cluster of three nodes, not started yet."""
-    ports = [next_port() for _ in range(6)]
-    made = Cluster(str(tmp_path), ports[:3], ports[3:])
-    yield made
-    made.close()
+    with three_nodes(tmp_path, next_port) as made:
+        yield made
 
 
 @pytest.mark.slow

@@ -14,7 +14,7 @@ import pytest
 from shared.replies import error_of
 from shared.users import Users, digest
 from support import ids, ordered
-from support.cluster import Cluster, start_older
+from support.cluster import start_older, three_nodes
 from support.groups import Group, entries_of
 from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict
@@ -571,9 +571,8 @@ def test_more_than_the_caches_hold(start: Callable[..., Node]) -> None:
 @pytest.mark.slow
 def test_three_nodes(tmp_path: Path, next_port: Callable[[], int]) -> None:
     """All nodes reply alike, and show the appends that they have acknowledged, also after one has failed."""
-    chance, texts, ports = random.Random(3), many("k", 6), [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:])
-    try:
+    chance, texts = random.Random(3), many("k", 6)
+    with three_nodes(tmp_path, next_port) as cluster:
         cluster.start()
         stored: list[Event] = []
         for node in cluster.nodes:
@@ -595,5 +594,3 @@ def test_three_nodes(tmp_path: Path, next_port: Callable[[], int]) -> None:
                 wait_for("all buckets have leaders", lambda c=client: not isinstance(c.cmd("EPOSITION"), Error))
                 compare(client, chance, texts, stored, 10)
                 assert positions(ordered.read_all(client, "$tag-some")) == matching(stored, [((), ["some"])])
-    finally:
-        cluster.close()

@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable
 
 import pytest
-from support.cluster import Cluster, start_as_upgraded
+from support.cluster import Cluster, start_as_upgraded, three_nodes
 from support.node import Node, wait_for
 from support.ordered import start_old
 from support.resp import Error
@@ -72,10 +72,8 @@ def test_a_backup_keeps_its_format(start: Callable[..., Node], tmp_path: str) ->
 
 @pytest.fixture
 def cluster(tmp_path: str, next_port: Callable[[], int]) -> Cluster:
-    ports = [next_port() for _ in range(6)]
-    cluster = Cluster(str(tmp_path), ports[:3], ports[3:])
-    yield cluster
-    cluster.close()
+    with three_nodes(tmp_path, next_port) as cluster:
+        yield cluster
 
 
 @pytest.mark.slow

@@ -11,7 +11,7 @@ import sys
 
 import pytest
 from support.cgroups import memory_group
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import Ports, loopback_cluster
 from support.node import process_rss, wait_for
 
 MIB = 1 << 20
@@ -85,7 +85,7 @@ def test_loads_of_a_long_stream_dont_fill_it(start):
 
 @pytest.mark.slow
 def test_every_replica_has_new_streams(tmp_path, next_port):
-    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields))) as cluster:
+    with loopback_cluster(tmp_path, Ports.take(next_port)) as cluster:
         cluster.start()
         with cluster.nodes[0].client() as client:
             fill(client, range(10))

@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 from shared.data_files import NEW_FORMAT, RUNS_CONFIG, RUNS_FORMAT, run_files, runs_folder, wait_merged
 from support.cluster import start_older
-from support.loopback import LoopbackCluster, Ports
+from support.loopback import Ports, loopback_cluster
 from support.marks import Marks, on_disk, wait_gone
 from support.node import StartError, wait_for
 from support.resp import Error
@@ -114,7 +114,7 @@ def test_status_shows_a_merge(start):
 @pytest.mark.slow
 def test_merges_that_are_behind_are_noted_on_every_node(tmp_path, next_port):
     config = RUNS_CONFIG | {"runs.bytes_per_s": "64KiB"}
-    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=config) as cluster:
+    with loopback_cluster(tmp_path, Ports.take(next_port), config=config) as cluster:
         cluster.start()
         first = cluster.nodes[0]
         with first.client() as client:
@@ -200,7 +200,7 @@ def test_a_backup_has_no_runs_and_a_restored_node_builds_its_own(start, tmp_path
 
 @pytest.mark.slow
 def test_each_replica_of_a_new_cluster_has_runs_and_erases_from_them(tmp_path, next_port):
-    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=RUNS_CONFIG) as cluster:
+    with loopback_cluster(tmp_path, Ports.take(next_port), config=RUNS_CONFIG) as cluster:
         cluster.start()
         marks = filled(cluster.nodes[0])
         for node in cluster.nodes:
