@@ -1,4 +1,13 @@
-"""The parts of tests/bench/aging that watch a node over time: its backlog of merges, and what expired things leave."""
+"""The parts of the benchmark tests/bench/aging that watch a node over time. Each records rows in `model`, with a
+threshold that the row meets or misses.
+
+In the background, a bucket merges its sealed segments into runs, which are files sorted by stream, and into lookup
+tables of event ids. Its backlog is the number of segments that no run covers yet. `steady` and `largest` append at a
+fixed rate, and check that the backlog levels off. `merges` compares what merges cost in two builds. `expiry` lets
+streams, schedules (delayed events) and consumers expire in rounds, and checks that memory, idle CPU time and the time
+of a start level off, and that little stays on disk.
+
+An `Age` is a store that was filled beforehand, as a scale model of one with a billion events (OLD)."""
 
 import collections
 import itertools
@@ -35,7 +44,8 @@ from tests.support.node import process_rss, wait_for
 
 WITHOUT_IDS = "segments_without_ids"
 WITHOUT_IDS_MAX = 8
-# What has levelled off is at most so many times what it was. Steady growth would give 1.67.
+# A value has levelled off if it is at most so many times its earlier value. With steady growth, the mean of the last
+# third would be 1.67 times that of the second.
 LEVEL_TIMES_MAX = 1.2
 # A backlog rises and falls by the segments that start a merge, and an idle node's CPU time has this much noise.
 BACKLOG_NOISE, IDLE_PERCENT_NOISE = 2, 0.1
@@ -56,7 +66,7 @@ REMAINS_BYTES = {"stream": 750, "schedule": 1100, "consumer": 25}
 
 
 def steady_rate(model: Model) -> int:
-    """Half of the highest rate of pipelined appends, of the build before if there is one."""
+    """Returns --rate, or else half of the highest rate of pipelined appends, of the build --before if there is one."""
     if not model.options.rate:
         with model.open(None, {}, programs=model.programs(model.options.before)) as store:
             highest = max(store.append(4, 250, model.options.seconds)["rate"] for _ in range(model.rounds))
@@ -65,7 +75,7 @@ def steady_rate(model: Model) -> int:
 
 
 def append_at_rate(model: Model, store: SierraDB, streams: int, count: int, done: int, rate: int) -> None:
-    """To so many new streams in turn, which already have `done` events."""
+    """Appends `count` events to so many new streams in turn, which already have `done` events together."""
     template = append_template("steady-#")
     bench_load(model.build, "streams", store.port, "fill", 4, streams, count, done + 1, template, rate)
 
@@ -73,7 +83,7 @@ def append_at_rate(model: Model, store: SierraDB, streams: int, count: int, done
 def watch_backlog(
     model: Model, what: str, store: SierraDB, streams: int, rate: int, is_over: Callable[[int], bool]
 ) -> None:
-    """Appends to so many new streams in turn, until is_over(events appended)."""
+    """Appends to so many new streams in turn until is_over(events appended), and judges the backlog meanwhile."""
     step = min(rate * STEP_SECONDS, streams)
 
     def append_steadily() -> float:
@@ -106,12 +116,13 @@ def steady(model: Model) -> None:
 
 
 def largest_runs(store: SierraDB) -> set[Path]:
-    """The files of each bucket's oldest run. Their names begin with its first segment."""
+    """Returns the files of each bucket's oldest run. Their names begin with its first segment."""
     return set(Path(store.node.dir).glob("buckets/*/segments/runs/0000000000-*.run"))
 
 
 def watch_largest(model: Model, what: str, age: Age, rate: int, programs: str | None = None) -> None:
-    """Such a merge is due before a store has grown by half. It has until the store has doubled."""
+    """Appends until each bucket's largest run has been merged. That is due before the store has grown by half, and the
+    benchmark allows it until the store has doubled."""
     with model.aged(age, programs=programs) as store:
         files, events = largest_runs(store), age.streams * STREAM_EVENTS
         assert files, "the store has no runs"
@@ -162,7 +173,8 @@ class Growth(NamedTuple):
 
 
 def grow(model: Model, age: Age, programs: str) -> Growth:
-    """The number of runs rises and falls, so loads are measured at several sizes."""
+    """Lets a store grow, and measures the cost. The number of runs rises and falls, so loads are measured at each
+    step."""
     streams, step = age.streams // 2, round(age.streams * STREAM_EVENTS * GROWTH / GROWTH_STEPS)
     reads: dict[str, list[float]] = {LOAD: [], RECENT_LOAD: []}
     with model.aged(age, programs=programs) as store:
@@ -206,7 +218,8 @@ def add_expiring(store: SierraDB, number: int, count: int) -> None:
 
 
 def let_expire(store: SierraDB, clocks: Clocks, number: int, count: int) -> None:
-    """The third day is for the deadline of compaction."""
+    """Moves the clocks until the schedules have fired and all has expired. The last day is for compaction's
+    deadline."""
 
     def last_reminders_have(length: int) -> bool:
         with store.node.client() as client:

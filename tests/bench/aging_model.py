@@ -1,4 +1,5 @@
-"""The scale model of tests/bench/aging: a default node with 2 GiB, after 100 million and after a billion events.
+"""Fills and runs the stores of the benchmark tests/bench/aging. They are scale models of a default node with 2 GiB,
+after 100 million events (YOUNG) and after a billion (OLD).
 
 Events, segments and caches are all divided by the scale. So a bucket has as many segments as the real one, about 1,300
 for a billion events, and each cache holds the same share of its data. Streams have 10 events of 203 bytes, which lie
@@ -35,7 +36,7 @@ FILL_STEPS = 200
 SAMPLES = 6400
 PORTS = 6  # of each store
 TOLERANCE = 0.05
-# For what only prepares a store. Measured nodes have the default rates.
+# These rates speed up the work that only prepares a store. Measured nodes have the default rates.
 UNPACED = {"runs.bytes_per_s": "4GiB", "deletion.bytes_per_s": "4GiB"}
 
 
@@ -49,7 +50,8 @@ class Age(NamedTuple):
 
 
 class Usage(NamedTuple):
-    """CPU time of all processes; read calls of the buckets, also on sockets; what those have read from the disk."""
+    """The CPU time of all processes, the buckets' read calls (also on sockets), and what the buckets have read from
+    disk."""
 
     cpu_us: float
     reads: float
@@ -90,19 +92,19 @@ class Model(Thresholds):
         self.at_most(f"{what}, {ours} against {theirs} {unit}", report.paired(*found), most, "times")
 
     def memory_outside_caches(self, store: SierraDB) -> int:
-        """Of the largest bucket. Its private memory doesn't include the read cache."""
+        """Returns those bytes for the largest bucket. A bucket's private memory doesn't include the read cache."""
         index_cache = self.caches["cache.index_capacity_bytes"] // BUCKETS
         return max(process_rss(pid, "RssAnon") for pid in bucket_pids(store)) - index_cache
 
     def programs(self, named: str | None = None) -> str:
-        """The build directory of the nodes: the one that is measured, unless another or a release is named."""
+        """Returns the nodes' build directory: the one that is measured, unless another or a release is named."""
         return os.path.abspath(other_build(named or self.options.node_build or self.build))
 
     @contextlib.contextmanager
     def open(
         self, data: Path | None, config: dict[str, object], kind: type[SierraDB] = SierraDB, programs: str | None = None
     ) -> Iterator[SierraDB]:
-        """A store on a copy of this data directory, or an empty one."""
+        """Runs a store on a copy of this data directory, or an empty store."""
         folder, port = self.folder / f"store-{self.running}", self.options.port + PORTS * self.running
         folder.mkdir()
         if data:
@@ -117,14 +119,14 @@ class Model(Thresholds):
 
     @contextlib.contextmanager
     def aged(self, age: Age, kind: type[SierraDB] = SierraDB, programs: str | None = None) -> Iterator[SierraDB]:
-        """Its background work has ended."""
+        """Runs a copy of a filled store, and yields it once its background work has ended."""
         with self.open(age.folder / "data", self.config, kind, programs) as store:
             settle(store)
             say(f"{age.folder.name} runs on {store.machines}: {describe(store)}")
             yield store
 
     def age(self, events: int, has_tags: bool = False, filled_by: str | None = None) -> Age:
-        """The model of a store with so many events. It is filled unless it was kept."""
+        """Returns the model of a store with so many events, and fills it unless an earlier run has kept it."""
         filled_by = filled_by or self.options.filled_by
         streams = max(1, round(events * self.options.fraction / self.options.scale / STREAM_EVENTS))
         name = f"{streams}-streams-at-{self.options.scale}{'-with-tags' if has_tags else ''}"
@@ -151,7 +153,7 @@ def copy_data(source: Path | str, target: Path) -> None:
 
 
 def append_template(stream: str, more: str = "") -> str:
-    """For `bench-load streams`."""
+    """Returns a command for `bench-load streams`, which replaces `#` by a stream's number and `&` by a payload."""
     return f"XADD {stream} * event_name ItemAdded {more}payload &"
 
 
@@ -197,7 +199,7 @@ def bucket_pids(store: SierraDB) -> list[int]:
 
 
 def usage(store: SierraDB) -> Usage:
-    """Since the processes have started."""
+    """Returns what the store's processes have used since they started."""
     counts = [
         dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines())
         for pid in bucket_pids(store)
@@ -210,7 +212,7 @@ def usage(store: SierraDB) -> Usage:
 
 
 def start_ms(store: SierraDB) -> float:
-    """From a start until each bucket has taken an append with an idempotency key."""
+    """Restarts the store, and returns the time until each bucket has taken an append with an idempotency key."""
     store.stop()
     key, began = os.urandom(12).hex(), time.monotonic()
     store.start()

@@ -1,4 +1,8 @@
-"""The kinds of requests that applications send, and what each costs in a store of the scale model."""
+"""The requests of the benchmark tests/bench/aging, and the measurement of what each kind costs in a large store.
+
+The store was filled with the streams `order-N`, which have ten events each, and a few long ones, `ledger-N`. A Kind is
+a template of commands. Workload fills it in for random streams, writes the requests to a file, and lets the load
+generator bench-load send them. The cost is the rate and the latency, with the server's CPU time and reads meanwhile."""
 
 import collections
 import os
@@ -20,8 +24,8 @@ class Kind(NamedTuple):
 
     commands: str
     clients: int = CLIENTS
-    appends: bool = True  # to {order}
-    events: int = 0  # that each reply must have
+    appends: bool = True  # the request appends to {order}
+    events: int = 0  # each reply must have so many
     may_be_null: bool = False
 
 
@@ -58,7 +62,7 @@ WITH_IDS = {
     "append with a key and a version": Kind(GUARDED),
 }
 APPENDS = {APPEND: Kind("XADD {order} " + ENTRY)} | WITH_IDS
-# What else the client library sends.
+# The client library also sends these.
 OTHERS = {
     "command with a marker": Kind(f"MULTI\n{GUARDED}\nEAPPEND command-{{key}}{{{{{{order}}}}}} {FIRST}\nEXEC"),
     "transaction over two keys": Kind(f"MULTI\n{GUARDED}\nEAPPEND new-{{key}} {FIRST}\nEXEC"),
@@ -103,8 +107,8 @@ class Workload:
         }
 
     def measure(self, name: str, count: int = 0, think_us: int = 0) -> Cost:
-        """One round: --requests of this kind, or as many as fit into --seconds. A count is sent however long that
-        takes. The nodes of a cluster take turns, so it doesn't matter where the leaders are."""
+        """Measures one round: --requests of this kind, or as many as fit into --seconds. A `count` is sent however long
+        that takes. The nodes of a cluster take turns, so it doesn't matter where the leaders are."""
         self.turns[name] += 1
         port = self.store.nodes[self.turns[name] % self.store.machines].port
         send = self.consume if name == GROUP else self.prepare(KINDS[name], port, count, think_us)
@@ -140,7 +144,7 @@ class Workload:
 
 
 def measure(model: Model, names: Iterable[str], workloads: dict[str, Workload]) -> list[Costs]:
-    """The medians for each workload, which take turns. Prints them as a table. Each round has all kinds, so that none
+    """Prints and returns the median costs for each workload, which take turns. Each round has all kinds, so that none
     of them alone pays for filling the caches."""
     only = model.options.only
     names = [name for name in names if not only or name == APPEND or any(word in name for word in only)]

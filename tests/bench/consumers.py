@@ -1,4 +1,5 @@
-"""How fast consumers read and acknowledge: rows of tests/bench/run and of tests/bench/groups."""
+"""Measures how fast the consumers of a group read and acknowledge events, by running bench-consume against a store.
+tests/bench/run and tests/bench/groups print these ROWS, each with its number of consumers and their COUNT."""
 
 from tests.bench.stores import SierraDB, probe
 from tests.support.groups import Group
@@ -10,7 +11,8 @@ ROWS = {MANY: (4, 100), SINGLY: (50, 1)}
 
 
 def consume(store: SierraDB, key: str, consumers: int, count: int, seconds: int) -> dict[str, float]:
-    """A new group, from the first event on, for so long or until none is left: {"done": events, "rate": events/s}."""
+    """Consumes in a new group from the first event on, for so long or until none is left. Returns {"done": events,
+    "rate": events per second}."""
     with store.node.client() as client:
         group = Group(client, key).create()
         [result] = probe(store.build, "bench-consume", store.port, key, group.name, consumers, count, seconds)

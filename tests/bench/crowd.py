@@ -1,4 +1,6 @@
-"""Many clients in one process. Each sends a request, waits for its reply, and sends the next one."""
+"""The clients of tests/bench/overload: thousands of connections in one thread. Each sends a request, waits for its
+reply, and sends the next one, which may depend on that reply. Unlike those of bench-load, the clients count errors
+instead of exiting, and reconnect after a timeout, as an overloaded application does."""
 
 import collections
 import re
@@ -8,12 +10,13 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-# It ends each request, so replies needn't be parsed.
+# An ECHO ends each request, so the end of its replies is found without parsing them.
 END, ENDED = b"ECHO finished\r\n", b"finished\r\n"
 ERROR = re.compile(rb"(?:^|\r\n)-([A-Z]+ [^\r]{1,80})")
 ERROR_BYTES_MAX = 400
 
-# From the client's number and its last reply: its next request, and the work that a reply without errors completes.
+# Given a client's number and its last reply, such a function returns the next request, and the units of work that a
+# reply without errors completes.
 Requests = Callable[[int, bytes], tuple[bytes, int]]
 
 
@@ -34,14 +37,15 @@ class Tally:
 
 
 def is_answered(sock: socket.socket) -> bool:
-    """It may have been refused as any other client, but not because it has half-closed."""
+    """Tells whether a half-closed client has got its reply. That may be a refusal, but not one because of the
+    half-close."""
     with sock, sock.makefile("rb") as file:
         reply = file.read()
     return reply.endswith(ENDED) and b"connection was closed" not in reply
 
 
 class Crowd:
-    """patience_s: a client that has waited for so long closes its connection, and tries again on a new one."""
+    """A client that has waited for `patience_s` closes its connection, and tries again on a new one."""
 
     def __init__(self, address: tuple[str, int], requests: Requests, patience_s: float) -> None:
         self.address, self.requests, self.patience_s = address, requests, patience_s
@@ -69,7 +73,7 @@ class Crowd:
         member.sock.close()
 
     def half_close(self) -> socket.socket:
-        """One more client, which sends a request and shuts down its sending side."""
+        """Connects one more client, which sends a request and shuts down its sending side."""
         sock = socket.create_connection(self.address)
         sock.sendall(self.requests(len(self.members), b"")[0] + END)
         sock.shutdown(socket.SHUT_WR)

@@ -1,4 +1,4 @@
-"""How long appends take while something else happens."""
+"""Measures the latency of one client's appends while a benchmark does something else, such as a search."""
 
 import ctypes
 import multiprocessing
@@ -13,7 +13,8 @@ from support import resp
 
 
 def be_prompt() -> None:
-    """As common/priority.c, for this thread."""
+    """Asks the scheduler for short time slices for this thread, as the server does (common/priority.c), so that the
+    thread wakes quickly on a busy machine."""
     sched_setattr, slice_ns = {"x86_64": 314, "aarch64": 274}[os.uname().machine], 100000
     attributes = struct.pack("IIQiIQQQ", 48, 0, 0, 0, 0, slice_ns, 0, 0)
     if ctypes.CDLL(None).syscall(sched_setattr, 0, attributes, 0) != 0:
@@ -21,7 +22,7 @@ def be_prompt() -> None:
 
 
 def in_a_process(work: Callable[[], object]) -> None:
-    """For work in Python: it would hold up the thread that measures."""
+    """Runs the work in a child process, because Python's global lock would let it hold up the thread that measures."""
     process = multiprocessing.get_context("fork").Process(target=work)
     process.start()
     process.join()
@@ -30,7 +31,7 @@ def in_a_process(work: Callable[[], object]) -> None:
 
 
 def latencies(port: int, work: Callable[[], object]) -> tuple[float, float, float]:
-    """p50 and p99 of one connection's appends while the work is done, and how long it takes: in seconds."""
+    """Returns the p50 and p99 of one connection's appends during the work, and the work's duration, all in seconds."""
     over, took = threading.Event(), []
 
     def append() -> None:

@@ -1,4 +1,7 @@
-/* Fixed keys, random numbers and ids, and a note of common words. */
+/* Writes the payload of a benchmark's event: a shop's order as JSON of exactly ORDER_BYTES, without
+ * spaces. It has fixed keys, random numbers and ids, and a note of common words as padding, so that
+ * it compresses like real data. The same stream and version always give the same bytes, so all
+ * compared stores get the same data. */
 #include "tests/bench/orders.h"
 
 #include <stdio.h>

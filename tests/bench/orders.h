@@ -6,5 +6,5 @@
 
 #define ORDER_BYTES 203U
 
-/* The same for the same numbers, and terminated. */
+/* Writes a terminated string, which is the same for the same stream and version. */
 void order_write(char text[static ORDER_BYTES + 1], uint64_t stream, uint64_t version);

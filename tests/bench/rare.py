@@ -1,4 +1,5 @@
-"""Few events of a rare name among very many: how they are stored, and how a scan with a filter finds them."""
+"""A store for the benchmarks of filtered reads. `fill` appends very many events of common types, with a few of the type
+NAME spread evenly among them, and `search` finds those by a filtered scan of each partition."""
 
 import os
 import subprocess
@@ -26,7 +27,7 @@ def fill(node: Any, folder: str, events: int, rare: int) -> None:
 
 
 def search(client: Any) -> int:
-    """How many are found."""
+    """Returns how many rare events are found."""
     found = 0
     for partition in range(PARTITIONS):
         more, start = True, "-"

@@ -1,5 +1,7 @@
-"""Stores on three nodes of this machine that, like SierraDB, sync an append on a majority before they reply. Each takes
-up to six ports. README.md in this folder states their settings."""
+"""The other stores with which tests/bench/run compares a cluster: Redis, PostgreSQL and NATS, each on three nodes of
+this machine. Like SierraDB, each syncs an append on a majority before it replies. The only work is the "cycle": a
+client reads a stream, and appends with the version that it has seen. Each store takes up to six ports, and README.md in
+this folder states their settings."""
 
 import contextlib
 import json
@@ -125,7 +127,7 @@ class NATS(Replicated):
         return sum(replica["current"] for replica in replicas) == NODES - 1
 
     def ask(self, subject: str, body: str = "") -> dict:
-        """The reply of JetStream's API, which is silent while it has no leader."""
+        """Returns the reply of JetStream's API, or {} if there is none, as happens while it has no leader."""
         request = f'CONNECT {{"verbose":false}}\r\nSUB reply 1\r\nPUB {subject} reply {len(body)}\r\n{body}\r\n'
         with socket.create_connection(("127.0.0.1", self.port), 2) as sock, contextlib.suppress(TimeoutError):
             sock.sendall(request.encode())

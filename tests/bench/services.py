@@ -1,4 +1,7 @@
-"""What an event-sourced service does. Nothing is read ahead.
+"""The rows of tests/bench/run that measure what an event-sourced service does, in SierraDB and in other stores.
+
+`measure` fills a store of each kind, and then runs the wanted rows on them. The stores take turns, in short "slices" if
+their clients start quickly, so that changes in the machine's speed affect all. Nothing is read ahead.
 
 A load reads all events of a random stream. A cycle is a load, and an append with the version that it has seen. With an
 idempotency key, the server also looks that up. Streams have ten events, which lie far apart, as if they had been
@@ -43,7 +46,7 @@ COLD_LOADS = {16: 10_000, 1: 1000}  # by the number of clients
 COLD_GETS = 10_000
 PATTERNS = (1, 10, 100)
 MANY_SEGMENTS = {"segment.size_bytes": 3 << 20}  # 1,000 of them, with the large store
-# With these, that store has as many segments and as little cache for its size as one of 10,000,000 streams would.
+# These settings give that store as many segments and as little cache for its size as 10,000,000 streams would.
 SCALE_MODEL = MANY_SEGMENTS | {"cache.capacity_bytes": 32 << 20, "cache.index_capacity_bytes": 51 << 20}
 ROW_PREFIXES = (f"{SMALL:,} streams", f"{LARGE:,} streams", "1,000 segments", "streams of", "beside saturating",
                 "scale model")
@@ -104,7 +107,7 @@ def measure(bench, kinds) -> None:
 
 
 def on_three_machines(kind):
-    """The replicated form of a store, or None."""
+    """Returns the replicated form of a kind of store, or None."""
     if issubclass(kind, SierraDB) and kind is not OneBucket:
         return type(kind.__name__, (SpreadNodes, kind), {})
     return {Redis: ThreeRedis, PostgreSQL: ThreePostgreSQL, NATS: NATS}.get(kind)
@@ -152,7 +155,7 @@ def in_turn(bench, stores, run):
 
 
 def serve(store, work, clients, streams, **amount):
-    """With what it has cost the server."""
+    """Runs the work, and returns its result with the server's CPU time and disk reads."""
     cpu_before, reads_before = store.cpu_seconds(), disk_reads(store.folder)
     result = store.serve(work, clients, streams, **amount)
     cpu_s = store.cpu_seconds() - cpu_before
@@ -182,7 +185,7 @@ def serve_in_turn(streams, work, clients, bench, stores, name, cycles=CYCLES) ->
 
 
 def compare_nodes(bench, name, store, streams, other, other_streams) -> None:
-    """Rows with the rates of `store` as shares of those of `other`."""
+    """Records rows with the rates of `store` as shares of those of `other`."""
     for work in "load", "cycle":
         def run(node, seconds, seed, work=work):
             return node.serve(work, 16, streams if node is store else other_streams, seconds, seed=seed)
@@ -195,7 +198,7 @@ def compare_nodes(bench, name, store, streams, other, other_streams) -> None:
 
 
 def after_cold_starts(bench, stores, name, unit, run) -> None:
-    """run(store), right after a start with empty caches."""
+    """Records run(store) right after a start with empty caches."""
     for _ in range(bench.options.rounds):
         for store in on_disk(stores):
             store.restart_cold()
@@ -302,7 +305,7 @@ def long_streams():
 
 
 def single_events():
-    """And all of them: a replay, and a group."""
+    """Yields the rows that get single events, and those that read in bulk: a replay, and a group."""
 
     def get(bench, store):
         chance, lengths = random.Random(), store.lengths()
@@ -316,7 +319,7 @@ def single_events():
         return lambda: store.requests(path, 16, 1, len(ids))
 
     def replay(bench, store):
-        """The oldest fifth: no chunk is read twice."""
+        """Reads the oldest fifth of the events, so that no chunk is read twice."""
         starts = sorted((start, partition) for partition, length in enumerate(store.lengths())
                         for start in range(0, length // 5, CHUNK))
         path = bench.commands.write("replay", (f"EPSCAN {partition} {start} + COUNT {CHUNK} FIELDS 2 event_name payload"

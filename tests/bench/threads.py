@@ -1,4 +1,5 @@
-"""Stops single threads of a node, so that it can be measured with and without their work in turn."""
+"""Stops single threads of a node by ptrace, so that a benchmark can measure it with and without their work in turn. The
+threads are those by which buckets merge their files in the background, and are known by their policy SCHED_BATCH."""
 
 import contextlib
 import ctypes
@@ -14,7 +15,7 @@ WAIT_FOR_THREADS = 0x40000000  # __WALL
 
 
 def merge_threads(node: Node) -> list[int]:
-    """Those that merge sorted runs; none before each bucket has one."""
+    """Returns the ids of the buckets' merge threads, or none until each bucket has one."""
     buckets = [pid for name, pid in node.children().items() if str(name) not in ("netd", "webd")]
     threads = [int(tid) for pid in buckets for tid in os.listdir(f"/proc/{pid}/task")
                if os.sched_getscheduler(int(tid)) == os.SCHED_BATCH]
@@ -33,7 +34,7 @@ def is_between_jobs(tid: int) -> bool:
 
 @contextlib.contextmanager
 def standing_still(threads: list[int]) -> Iterator[None]:
-    """Each ends its job first, so that it holds no lock."""
+    """Stops the threads during the block. Each first runs on until it waits for its next job, so it holds no lock."""
     with contextlib.ExitStack() as stack:
         for tid in threads:
             ptrace(PTRACE_SEIZE, tid)

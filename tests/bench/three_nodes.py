@@ -1,4 +1,4 @@
-"""Three nodes on this machine as one store of the benchmarks."""
+"""Lets the benchmarks use three nodes on this machine in the place of one store."""
 
 import json
 import os
@@ -10,8 +10,8 @@ COPY_S_MAX = 3600.0
 
 
 class ThreeNodes(SierraDB):
-    """A single node that is scaled out as it starts, with the events that its folder has. That is far cheaper than to
-    append them to a cluster. It takes six ports, and clients connect to the first."""
+    """The store starts as a single node with the events in its folder, and two more nodes join it. That is far cheaper
+    than appending those events to a cluster. It takes six ports, and clients connect to the first."""
 
     machines = 3
     joined: tuple[Node, ...] = ()

@@ -1,4 +1,6 @@
-"""Measurements in alternating rounds, and the rows that compare them with their thresholds."""
+"""The base of the benchmarks that fail if they miss a threshold. Two sides are measured in alternating rounds, so that
+a change in the machine's speed affects both. Each result is printed and kept as a row, with whether it has met its
+threshold."""
 
 import statistics
 from collections.abc import Callable
@@ -14,7 +16,7 @@ class Thresholds:
         self.rows: list[dict[str, object]] = []
 
     def in_turns(self, ours: Callable[[], float], theirs: Callable[[], float]) -> Rounds:
-        """Each goes first in every other round."""
+        """Returns the results of both sides, each of which goes first in every other round."""
         found: Rounds = [], []
         for number in range(self.rounds):
             for side in number % 2, 1 - number % 2:

@@ -1,4 +1,5 @@
-"""Transactions for bench-load: transfers between two buckets, and the same appends under one partition key."""
+"""Writes files of transactions for the load generator bench-load, and runs them. A transfer appends to two streams in
+different buckets, which takes a two-phase commit. Its baseline is the same appends under one partition key."""
 
 import itertools
 import random
@@ -18,7 +19,7 @@ def bucket_of(stream: str) -> int:
 
 
 def names(prefix: str, *buckets: int) -> Iterator[str]:
-    """Streams in these buckets, without end."""
+    """Yields the names of streams in these buckets, without end."""
     return (name for number in itertools.count() if bucket_of(name := f"{prefix}-{number}") in buckets)
 
 
@@ -35,7 +36,8 @@ def write(store: SierraDB, name: str, transactions: Iterable[Iterable[str]]) -> 
 
 
 def files(store: SierraDB, accounts: int = ACCOUNTS) -> tuple[str, str]:
-    """Transfers between random accounts of different buckets, and the same with the source's key for both streams."""
+    """Returns two files: transfers between random accounts of different buckets, and the same with the source's key for
+    both streams."""
     streams, rng = [f"account-{number}" for number in range(accounts)], random.Random(1)
     buckets = {stream: bucket_of(stream) for stream in streams}
     pairs = [pair for _ in streams if buckets[(pair := rng.sample(streams, 2))[0]] != buckets[pair[1]]]

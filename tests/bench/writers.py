@@ -1,4 +1,6 @@
-"""Clients that append at a steady pace through a disturbance, and note when each append was acknowledged."""
+"""The clients of the benchmarks `split` and `reload`, which measure a cluster's pause. Each appends to its own stream
+at a steady pace, retries the same event id after an error or a lost connection, and notes when each append was
+acknowledged."""
 
 import collections
 import contextlib
@@ -59,7 +61,8 @@ class Writer:
 
 @contextlib.contextmanager
 def running(writers: list[Writer]) -> Iterator[threading.Event]:
-    """The event is set if a writer has failed, whose error then ends the block."""
+    """Runs the writers during the block. The yielded event is set if one has failed, whose error then ends the
+    block."""
     stop = threading.Event()
     with ThreadPoolExecutor(len(writers)) as pool:
         runs = [pool.submit(writer.run, stop) for writer in writers]

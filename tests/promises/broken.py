@@ -1,4 +1,5 @@
-"""The four promises, and the ways in which each can be broken."""
+"""The failures of the product's model test. The test checks four promises: nothing is lost, erased content is gone,
+limits hold, and everything that was begun ends. Each Fault is a way to break one, and `expect` raises it as Broken."""
 
 import enum
 

@@ -1,4 +1,7 @@
-"""Sends ECOMMIT with commands, guards and tickets, and judges each outcome against the model.
+"""Steps of the product's model test that send ECOMMIT, and judge each outcome against the model.
+
+An ECOMMIT has a request id, events, and optionally the id of the application's command, guards that the streams are
+still as they were read, and a ticket, which names one delivery of a consumer group to acknowledge.
 
 A request that was stored before must be answered `committed` again, and another request for a known command `repeat`. A
 new request must meet a conflict if the model knows that one of its reads is outdated. A ticket that was given back must

@@ -1,4 +1,5 @@
-"""A second store with other counts, which `tail` and `append` keep up to date (docs/reference/command-line.md).
+"""Steps of the product's model test that copy the store into a second one, whose numbers of partitions and buckets may
+differ, by piping `sierradb tail` into `sierradb append` (docs/reference/command-line.md).
 
 After each run, the copy must have each of the source's events with the same id, version and content, no stream may be
 longer than the source's, and each command must count as a repeat. Erasures that are repeated in the copy must take the

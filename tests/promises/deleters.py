@@ -1,4 +1,7 @@
-"""Trims and erases events, records that in the model, and checks that erased content leaves the disks.
+"""Steps of the product's model test that trim and erase events, and check that erased content leaves the disks.
+
+A trim removes a stream's oldest events, and an erasure destroys the content of events. A schedule is an event with a
+delay, whose copy is appended when it is due. An event is promised if readers must still get it.
 
 An event is marked `is_erased` if the request has certainly taken it, and `may_be_erased` if that depends on a race.
 Trims are judged by history.py. Once the store reports all erasures as gone, the files of the data directories and the
@@ -39,9 +42,10 @@ def retain(world: World, ref: str, how: Trim | None) -> None:
 
 
 def check_expiry(world: World, stream: Stream, longest_s: int) -> None:
-    """While the store runs, its events age whatever the wall clock says. Twice the limit passes at once, and then more
-    while the model waits, because a new leader may have missed some of that time. longest_s: it doesn't wait for
-    a longer limit."""
+    """Checks that retention by age trims the stream, unless its limit is over `longest_s`.
+
+    While the store runs, its events age whatever the wall clock says. Twice the limit passes at once, and then more
+    while the model waits, because a new leader may have missed some of that time."""
     limits = [trim.max_age_s for trim in stream.retentions() if trim.max_age_s and not trim.acked
               and not (trim is stream.retention and stream.may_lack_retention)]
     due = [event for event in stream.events if event.is_promised and not event.is_schedule]
@@ -85,8 +89,9 @@ def erase(world: World, ref: str, versions: Sequence[int]) -> None:
 
 
 def mark_erased(event: Event, is_certain: bool = True) -> None:
-    """A schedule and its copy go together, unless one of them may have been trimmed. When the request is repeated,
-    an event with an id from the server can be taken for the copy of a schedule that it has cancelled."""
+    """Records an erasure. A schedule and its copy go together, unless one of them may have been trimmed. When the
+    request is repeated, an event with an id from the server can be taken for the copy of a schedule that it has
+    cancelled."""
     if twin := event.twin:
         twin.is_erased |= is_certain and event.is_promised and twin.is_promised and not event.stream.retentions()
         twin.may_be_erased = True
@@ -98,7 +103,8 @@ def mark_erased(event: Event, is_certain: bool = True) -> None:
 
 
 def erase_jobs(world: World, ref: str, versions: Sequence[int], acked: bool, group_name: str | None = None) -> None:
-    """XDELEX, or XACKDEL for a group."""
+    """Erases versions by XDELEX, or by XACKDEL if a group is named. The reply's code 1 means erased, and -1 not
+    found."""
     command = ["XACKDEL", ref, group_name] if group_name else ["XDELEX", ref]
     stream, group = world.model.stream(ref), world.model.groups.get((ref, group_name))
     codes = world.store.ask(*command, *["ACKED"] * acked, "IDS", len(versions), *(f"{v}-1" for v in versions),
@@ -151,7 +157,8 @@ def erase_bounded(world: World, ref: str, versions: Sequence[int], is_through: b
 
 
 def erase_person(world: World, tag: str) -> None:
-    """docs/guides/deletion.md, "Erasing by tag", and what that page says of the copies of trimmed events."""
+    """Erases all events with the tag, and their trimmed copies, as docs/guides/deletion.md says under "Erasing by tag".
+    No file may have their content afterwards."""
     while erase_tagged(world, tag):
         pass
     observe_all(world)

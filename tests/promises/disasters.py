@@ -1,4 +1,10 @@
-"""Backups, the archive and restores, by the steps of docs/operate."""
+"""Steps of the product's model test that save the store, lose all disks, and restore it, as docs/operate says.
+
+`save` notes a moment to go back to: a deep copy of the model, together with backups, a copy of the archive, or just a
+position in the global order. `restore` brings the store back to that moment, and makes the saved model the current one,
+so the later steps check that exactly its events are there. A restore also brings back content that was erased after
+that moment. The operator therefore repeats the erasures that `sierradb deletions` listed before the disaster, and
+`repeat` checks that this erases all of it again."""
 
 import contextlib
 import copy
@@ -26,7 +32,8 @@ DISASTER_S = 2
 
 @dataclass
 class Saved:
-    """A moment to go back to. sources: backups, or a copy of the archive; none: `--until` the position."""
+    """A moment to go back to. `sources` are backups or a copy of the archive. If there are none, the restore takes a
+    later backup with `--until` the position."""
 
     model: Model
     position: int
@@ -36,7 +43,8 @@ class Saved:
 
 
 def save(world: World, kind: str) -> Saved:
-    """What groups do has no position. So events in each bucket say what is before the moment, and what is after."""
+    """Saves the store in one of the KINDS. What groups do has no position, so marker events in each bucket say what is
+    before the moment, and what is after."""
     store = world.store
     store.wait_whole()
     mark_buckets(world)
@@ -59,7 +67,8 @@ def save(world: World, kind: str) -> Saved:
 
 
 def note_placeholders(world: World) -> None:
-    """An erasure of one leaves no record to repeat, and needs none."""
+    """Notes the events that already read as `$erased`. Erasing those again leaves no record to repeat, and needs
+    none."""
     for event in world.model.events():
         if event.may_be_erased and event.is_there:
             page = world.store.ask("ESCAN", event.stream.ref, event.version, event.version, "FIELDS", 1, "event_name")
@@ -79,7 +88,7 @@ def mark_buckets(world: World) -> None:
 
 
 def back_up(world: World) -> list[Path]:
-    """One node is enough if it holds every bucket."""
+    """Backs up every bucket. One node is enough if it holds them all."""
     store, folder = world.store, world.store.folder / "saved"
     shutil.rmtree(folder, ignore_errors=True)
     members.settle(store)
@@ -89,7 +98,7 @@ def back_up(world: World) -> list[Path]:
 
 
 def copy_archive(archive: Path, to: Path) -> Path:
-    """As it is at one moment: objects never change, but they come and go."""
+    """Copies the archive as it is at one moment. Objects never change, but they come and go."""
 
     def names(folder: Path) -> list[Path]:
         return sorted(Path(at, name).relative_to(folder) for at, _, files in os.walk(folder) for name in files)
@@ -104,7 +113,8 @@ def copy_archive(archive: Path, to: Path) -> Path:
 
 
 def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool, kills: Sequence[int]) -> None:
-    """All disks are lost. while_running: by `archive restore`, on empty nodes. kills: as for Store.start."""
+    """Loses all disks, and restores. With `while_running`, or in a cluster, `archive restore` does that on running,
+    empty nodes. Each of `kills` is a start that is killed after so many changes to a disk."""
     store, lost = world.store, world.model
     store.ambush = None
     store.finish_split()
@@ -140,7 +150,8 @@ def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool,
 
 
 def go_back(world: World, lost: Model, to_position: bool) -> None:
-    """What the manual tells applications to expect, and to do."""
+    """Does what the manual tells applications after a restore. A reader that has got lost events starts over, unless
+    its checkpoint is a position and the clocks were always right."""
     if to_position:
         allow_compaction(world.model, lost)
     kept = {event.position for log in world.model.logs for event in log}
@@ -151,7 +162,7 @@ def go_back(world: World, lost: Model, to_position: bool) -> None:
 
 
 def listed_erasures(world: World) -> list[tuple[str, str]]:
-    """The time and the command of each, from `sierradb deletions`."""
+    """Returns the time and the command of each erasure that `sierradb deletions` lists."""
     header, *rows = world.store.operate("deletions").splitlines() or [""]
     if "COMMAND" not in header:
         return []
@@ -166,6 +177,8 @@ def commands_of(line: str) -> list[list[str]]:
 
 
 def repeat(world: World, erasures: list[tuple[str, str]], lost: Model) -> None:
+    """Repeats the erasures that the restore has lost, and checks that all that was erased in the `lost` model is
+    gone."""
     missing = Counter(erasures) - Counter(listed_erasures(world))
     for _, line in missing:
         for words in commands_of(line):

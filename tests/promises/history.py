@@ -1,4 +1,6 @@
-"""Keeps the model level with the store: learns what was appended, fired and trimmed, and judges each.
+"""Keeps the model test's expected state level with the real store: learns what was appended, fired and trimmed, and
+judges each. A schedule is an event with a delay, and fires by appending its copy. An event is promised if readers must
+still get it.
 
 `catch_up` reads a partition's new events. They must have no gaps, and each must be an acknowledged append, a record of
 a deletion, or the copy of a schedule that was due. `observe` reads where a stream starts. Each promised event that has
@@ -15,7 +17,7 @@ from .broken import Broken, Fault, expect
 from .model import Draft, Event, Model, Stream, Trim
 from .store import Store
 
-# Of a node that corrects its clock by those of the others.
+# A node of a cluster corrects its clock by those of the others, and may be wrong by so much.
 CLOCK_ERROR_MS = 100
 FIELDS = ("stream_id", "stream_version", "partition_sequence", "position", "event_id", "due")
 
@@ -36,7 +38,7 @@ class World:
 
 def catch_up(world: World, partition: int, acknowledged: Mapping[tuple[str, int], Draft] | None = None,
              sent_s: float = 0.0) -> None:
-    """Reads the partition's new events. acknowledged: the appends since the last call, by stream and version."""
+    """Reads the partition's new events. `acknowledged` has the appends since the last call, by stream and version."""
     log, has_more = world.model.logs[partition], True
     while has_more:
         page = world.store.ask("EPSCAN", partition, len(log), "+", "COUNT", 1000, "FIELDS", len(FIELDS), *FIELDS)
@@ -65,7 +67,7 @@ def fired(world: World, copy: Event) -> None:
 
 
 def observe(world: World, stream: Stream, *asked: Trim) -> None:
-    """Learns where the stream starts and ends. asked: the trims of the request before.
+    """Learns where the stream starts and ends. `asked` are the trims that the preceding request has asked for.
 
     Whatever takes a permission to trim away, such as a new group, calls this after its reply and before it changes the
     model. So each trim is judged by the state in which the server has decided it."""
@@ -109,6 +111,6 @@ def judge_content(event: Event, type: bytes, content: bytes, how: str) -> None:
 
 
 def content_of(fields: list[bytes]) -> tuple[bytes, bytes]:
-    """The type and the payload of an entry."""
+    """Returns the event type and the payload among an entry's fields."""
     named = dict(zip(fields[::2], fields[1::2], strict=True))
     return named.get(b"event_name", b"$entry"), named.get(b"payload", named.get(b"value", b""))

@@ -1,4 +1,9 @@
-"""Lost and stale files that a node replaces by itself."""
+"""Steps of the product's model test that take files away from a node, which must then recover without an operator.
+
+`harm_derived` removes, truncates or corrupts files that a bucket can rebuild from its log, or puts back an outdated
+edition from the "attic", a folder in which `remember` keeps copies. `lose_replica` takes a part of the log itself,
+which the other nodes must repair. The other steps' reads show whether anything was lost by that. `check_merged` checks
+that the background merges of sealed segments into runs, which are files sorted by stream, still catch up."""
 
 import contextlib
 import filecmp
@@ -25,7 +30,7 @@ UNCOVERED_SEGMENTS_MAX = 3
 
 
 def derived(top: Path, kinds: Sequence[str]) -> Iterator[Path]:
-    """Relative to the data directory."""
+    """Yields the paths of the derived files of these kinds, relative to the data directory `top`."""
     paths = {path for kind in kinds for path in top.glob(f"buckets/*/segments/{kind}")}
     return (path.relative_to(top) for path in sorted(paths))
 
@@ -50,10 +55,11 @@ def forget(world: World) -> None:
 
 
 def harm_derived(world: World, node: Node, kinds: Sequence[str], harm: str, every: int) -> None:
-    """The log is intact, so the node needs no help."""
+    """Kills the node, harms one in `every` of its derived files, and starts it again. The log stays intact."""
     store, attic = world.store, attic_of(world, node)
     if harm == "stale" and store.most_buckets != store.config["bucket.count"]:
-        # A child can't tell its parent's `newest` from its own, and takes a higher number there for a lost segment.
+        # After a split, a bucket can't tell its parent's `newest` from its own, and takes a higher number there for a
+        # lost segment.
         kinds = [kind for kind in kinds if kind != "newest"]
     store.stop([node], kills=True)
     for name in list(derived(attic if harm == "stale" else Path(node.dir), kinds))[::every]:
@@ -75,7 +81,8 @@ def harm_derived(world: World, node: Node, kinds: Sequence[str], harm: str, ever
 
 
 def remove_unnoticed(world: World) -> None:
-    """A node finds a bad derived file only when it reads it, but `verify` rightly reports them all.
+    """Removes the harmed files that the node hasn't replaced. A node finds a bad derived file only when it reads it,
+    but `verify` rightly reports them all.
 
     Compaction changes a run in place, so the inode tells whether a file has been replaced. A stale run may keep trimmed
     events without tags, which have no deadline. Erased content has been sought before."""
@@ -85,7 +92,8 @@ def remove_unnoticed(world: World) -> None:
 
 
 def lose_replica(world: World, node: Node, what: str, number: int) -> None:
-    """In a cluster, the other replicas repair it. The manual treats a node without its meta.json as lost."""
+    """Takes one of PARTS from a node of a cluster, and waits until the other replicas have repaired it. The manual
+    treats a node without its meta.json as lost."""
     store = world.store
     if len(store.nodes) < members.REPLICAS:  # Two nodes are not fault tolerant.
         return
@@ -120,7 +128,7 @@ def lose(world: World, log: Path, what: str) -> None:
 
 
 def check_merged(world: World) -> None:
-    """Whatever has failed before, sorted runs come to cover the log."""
+    """Checks that sorted runs come to cover the log, whatever has failed before."""
     store = world.store
 
     def lagging() -> object:

@@ -1,7 +1,17 @@
-"""A state machine that draws from all features at once, and checks four promises (broken.py) on real nodes.
+"""The Hypothesis state machine of the product's model test. An example starts a real store, and runs a series of
+random steps on it: appends, consumer groups, deletions, reads, faults and an operator's commands.
+
+A rule only turns its drawn values into a call of another module. That module sends the requests, updates the model of
+what the store must hold (`world.model`), and raises Broken if a reply contradicts it. After the last step, `end` stops
+the faults and checks that all background work finishes. Together they check four promises: nothing is lost, erased
+content is gone, limits hold, and everything that was begun ends.
 
 No rule is written for a particular fault. What a rule draws never depends on the store, whose timing varies: it draws
-numbers, which pick from the streams, groups and requests that there are. So a failure can be replayed and shrunk."""
+numbers, which pick from the streams, groups and requests that there are. So a failure can be replayed and shrunk.
+
+A `ref` is a stream's name as commands write it. A `draft` is an event before it is stored, with a unique number as its
+`mark`. A `schedule` is an event that was appended with a delay. `when` says whether a request is sent now, twice, or
+only by a later step, like one that the network has delayed."""
 
 import functools
 import re
@@ -38,7 +48,7 @@ T = TypeVar("T")
 UUID = "0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11"
 STREAMS = ("job-1", "job:2", "job-mail:3", "job", "jobs-4", "bill-{job-1}", "{job:2}note", "{" + UUID + "}job-1",
            'job:"ü" [*]', "job-" + "x" * 251, "newest-1", "aged-1")
-LAST_UNEVEN_FORMAT = 16
+LAST_UNEVEN_FORMAT = 16  # a store of this data format balances its replicas only after `cluster rebalance`
 TYPES, TAGS, CONSUMERS = ("Sent", "Paid"), ("person:1", "person:2", "é"), ("ann", "bob", "cat")
 
 
@@ -76,7 +86,8 @@ def pick(things: Sequence[T], number: int) -> T:
 
 
 def step(function: Callable[..., None]) -> Callable[..., None]:
-    """Counts it. After a known failure, the example does nothing more."""
+    """Wraps a rule: counts the step, skips it if it is left out, and reports its failure. After a failure, the example
+    does nothing more."""
 
     @functools.wraps(function)
     def run(self: "Product", **drawn: Any) -> None:
@@ -96,7 +107,7 @@ def step(function: Callable[..., None]) -> Callable[..., None]:
 
 class Product(RuleBasedStateMachine):
     def __init__(self, site: Site, on_failure: Callable[[Exception], None]) -> None:
-        """on_failure: raises it again, unless the run is to go on."""
+        """`on_failure` gets each step's exception, and raises it again unless the run is to go on."""
         super().__init__()
         self.site, self.on_failure, self.has_ended = site, on_failure, False
         self.world: World = None
@@ -126,7 +137,7 @@ class Product(RuleBasedStateMachine):
         for _ in range(joins * may_grow):
             members.join(self.world)
 
-    # From numbers to things.
+    # These methods turn drawn numbers into streams, drafts and groups.
 
     def stream(self, number: int) -> Stream:
         return self.world.model.stream(pick(self.refs, number))
@@ -205,7 +216,8 @@ class Product(RuleBasedStateMachine):
           variant=one_of(None, None, "more guards", "fewer guards", "reordered"), other=numbers, then=whens)
     @step
     def commit(self, drawn, read, command, clicks, erased, variant, other, then):
-        """Each click is a request of its own, with equal events. variant: how a repeat of the last one differs."""
+        """Sends an ECOMMIT for each of a user's `clicks`: requests with their own ids and equal events. `variant` says
+        how a repeat of the last request differs from it."""
         all = [self.draft(number, type.replace("$entry", "Noted"), *rest) for number, type, *rest in drawn]
         reads = [committers.read(self.world, stream) for stream in dict.fromkeys(map(self.stream, read))]
         scope = all[-1].stream if all else reads[0].stream.ref
@@ -371,7 +383,8 @@ class Product(RuleBasedStateMachine):
           error_s=st.none() | clock_errors, in_flight=flags)
     @step
     def disturb(self, what, number, node, error_s, in_flight):
-        """A clock may be set while the node is down. in_flight: it waits for the next request."""
+        """Kills or stops processes, or sets the clocks, which may happen while a node is down. With `in_flight`, the
+        fault waits for the next write that can be retried, and strikes before its reply."""
         store = self.world.store
         nodes = store.nodes if what == "all" else [pick(store.nodes, node)]
 
@@ -468,7 +481,8 @@ class Product(RuleBasedStateMachine):
 
     @step
     def end(self):
-        """The faults stop."""
+        """Stops the faults, and checks that schedules fire, groups and readers get all events, and erasures and merges
+        finish."""
         world, store = self.world, self.world.store
         store.ambush = store.stand_in = None
         store.set_clocks(0)
@@ -496,7 +510,8 @@ class Product(RuleBasedStateMachine):
         return [one for stream in self.world.model.streams.values() if (one := stream.schedule()) and one.is_promised]
 
     def check_files(self) -> None:
-        """Also that a search of the files finds what is there, or it would prove nothing of erased content."""
+        """Verifies the stopped nodes' files. A search must also find a stored event in them, or the searches for erased
+        content would prove nothing."""
         store = self.world.store
         members.settle(store)
         store.stop(store.nodes, kills=True)

@@ -1,4 +1,8 @@
-"""The options of tests/promises/run, and its batches of examples."""
+"""The program behind tests/promises/run, the model-based test of the whole product.
+
+Hypothesis runs the state machine `Product` on real nodes, in batches of examples with consecutive seeds, until the time
+or the steps are used up or an example fails. A failed example's journal of requests and its nodes' logs are kept. A
+last check makes sure that each command of the server is sent by some rule, or is exempt."""
 
 import argparse
 import functools
@@ -25,7 +29,7 @@ from .broken import Broken
 from .machine import Product
 from .store import MACHINES, Site
 
-# With ten or more, Hypothesis begins with small ones.
+# In a batch of ten or more, Hypothesis would begin with small examples.
 BATCH_EXAMPLES = 9
 # After so many steps, each command with a rule must have been sent.
 STEPS_FOR_ALL_COMMANDS = 5000
@@ -46,7 +50,8 @@ class Run:
         return time.monotonic() - self.began >= self.options.seconds or self.site.steps >= self.options.steps
 
     def machine(self) -> Product:
-        """Once the run is over, the rest of the batch is only drawn."""
+        """Returns the machine for the next example. Once the run is over, the batch's other examples are drawn but not
+        run."""
         self.product = Product(self.site, self.on_failure)
         self.product.has_ended = self.is_over() and not self.is_failing
         return self.product

@@ -1,4 +1,9 @@
-"""Nodes join and leave, by the steps of docs/operate/cluster.md. The next steps go on while the replicas move."""
+"""Steps of the product's model test in which nodes join and leave, as docs/operate/cluster.md says.
+
+Each step runs the operator's commands, which must succeed. The next steps go on while the replicas move, and their
+checks show whether an event was lost. `settle` checks that the moves end, with each bucket fully replicated and no
+replica on a removed node. `store.founders` are the nodes that the store began with, and `store.leaving` those that are
+removed but still run. A seed is the address through which a node joins."""
 
 import contextlib
 import json
@@ -30,7 +35,8 @@ def join(world: World) -> None:
 
 
 def remove(world: World, node: Node) -> None:
-    """The operator interrupts the command, and the move continues. The node goes on serving clients."""
+    """Begins to remove a node. The operator interrupts the command, the move continues, and the node still serves
+    clients."""
     store = world.store
     if node in store.leaving or not can_spare(world, node):
         return
@@ -57,7 +63,7 @@ def keep(world: World) -> None:
 
 
 def retire(world: World) -> None:
-    """The machine of a removed node is switched off when the command allows it."""
+    """Switches off the machine of a removed node, once `cluster remove` has returned."""
     store = world.store
     if store.leaving:
         store.wait_whole()
@@ -68,7 +74,7 @@ def retire(world: World) -> None:
 
 
 def abandon(world: World, node: Node) -> None:
-    """A lost machine won't be replaced."""
+    """Loses a machine for good, and removes its node without a replacement."""
     store = world.store
     if not can_spare(world, node):
         return
@@ -80,13 +86,13 @@ def abandon(world: World, node: Node) -> None:
 
 
 def rebalance(world: World) -> None:
-    """Replicas move only in a store that an older version has created."""
+    """Runs `cluster rebalance`, which moves replicas only in a store that an older version has created."""
     world.store.operate("cluster", "rebalance")
     world.store.site.happened["rebalances"] += 1
 
 
 def replace(world: World, node: Node) -> None:
-    """The node is stopped, and its disk is lost."""
+    """Replaces a stopped node whose disk is lost."""
     store = world.store
     store.may_cancel_splits = True
     if node in store.leaving or [node] == store.founders:  # The settings of a single node would start a new store.
@@ -102,8 +108,8 @@ def replace(world: World, node: Node) -> None:
 
 
 def restore_without_joiners(store: Store, *words: object) -> None:
-    """The nodes that had joined the lost store are gone. The operator says so if the command asks, and then replaces
-    or removes them."""
+    """Runs `archive restore` although the nodes that had joined the lost store are gone. The operator says so if the
+    command asks, and then replaces or removes them."""
     lost: list[str] = []
 
     def refusal() -> str | None:
@@ -124,7 +130,8 @@ def restore_without_joiners(store: Store, *words: object) -> None:
 
 
 def can_spare(world: World, node: Node) -> bool:
-    """Nodes join until enough others stay, if there are machines for them."""
+    """Lets nodes join until enough would stay without this one. Returns False if the machines don't suffice for
+    that."""
     store = world.store
     while len({*store.nodes} - {*store.leaving, node}) < REPLICAS:
         if len(store.nodes) == MACHINES:
@@ -134,7 +141,7 @@ def can_spare(world: World, node: Node) -> bool:
 
 
 def settle(store: Store) -> None:
-    """Until all nodes know each other, and each replica is where it belongs."""
+    """Waits until all nodes know each other, and each replica is where it belongs."""
     store.finish_split()
     store.wait_whole()
     leaving = set(map(index_of, store.leaving))
@@ -158,7 +165,7 @@ def index_of(node: Node) -> int:
 
 
 def entries_of(node: Node) -> list[dict[str, Any]]:
-    """The node's membership list."""
+    """Returns the node's membership list, which is empty if it has none yet."""
     with contextlib.suppress(FileNotFoundError):
         return json.loads(Path(node.dir, "meta.json").read_text(encoding="utf-8")).get("nodes", [])
     return []

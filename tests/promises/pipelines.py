@@ -1,5 +1,9 @@
-"""Pipelines that mix ECOMMIT with other commands. "The commands of a connection take effect in the order sent within
-each bucket" (docs/start/concepts.md), except for ECOMMITs that have no partition key in common."""
+"""A step of the product's model test that sends ECOMMITs, other appends, removals and a read in one pipeline.
+
+The manual promises: "The commands of a connection take effect in the order sent within each bucket"
+(docs/start/concepts.md), except for ECOMMITs that have no partition key in common. `check_order` checks that by the
+events' positions and by the replies of EPSEQ, unless the pipeline had to be sent again. `apply_removals` checks that a
+removal has taken all that was sent before it. A draft is an event before it is stored."""
 
 import itertools
 from collections.abc import Sequence

@@ -1,8 +1,9 @@
-"""Readers with a full checkpoint. After a restore each is exact, or is told from where to rebuild.
+"""Projections in the product's model test: readers that resume from the checkpoint of ESCAN, which also tells the
+server which history they have read. After a restore, each must be exact, or be told from where to rebuild.
 
-A projection pages through ESCAN and remembers the positions that it has got. It must get no event twice, miss no
-promised one, and hold none that a restore has lost. RESTORED is accepted only on its first request after a restore; the
-projection then forgets all behind the checkpoint that the error names."""
+A projection pages through ESCAN and remembers the positions that it has got. It must get no event twice, miss none that
+isn't deleted, and hold none that a restore has lost. RESTORED is accepted only on its first request after a restore.
+The projection then forgets all events after the checkpoint that the error names."""
 
 from dataclasses import dataclass, field
 

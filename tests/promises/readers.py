@@ -1,4 +1,9 @@
-"""Each way to read events, with a checkpoint and without."""
+"""Steps of the product's model test that read events in each way that the server offers, and judge the replies.
+
+Each `by_…` function sends one kind of read, and yields what it was shown. `judged` brings the model up to date, and
+checks each shown event's content, and that the key selects it. `read_on` also checks that a reader gets no event twice
+or out of order. It and `look_up` check that no promised event is missing, which is one that was acknowledged before the
+read and isn't trimmed or erased. `expect(condition, fault, text)` fails the test unless the condition holds."""
 
 import contextlib
 from collections.abc import Callable, Iterator
@@ -16,7 +21,7 @@ PAGE = 40
 
 
 class Shown(NamedTuple):
-    """An event in a reply. It is the model's `events[index]`, once that has caught up."""
+    """An event in a reply. It is `events[index]` in the model, once the model has caught up with the store."""
 
     events: list[Event]
     index: int
@@ -26,8 +31,8 @@ class Shown(NamedTuple):
 
 @dataclass
 class Reader:
-    """An application with a checkpoint: the version, sequence or position to go on from. positions: of the events
-    that it has got, or has rightly missed."""
+    """An application with a checkpoint: `next` is the version, sequence or position to go on from. `positions` are
+    those of the events that it has got, or has rightly missed."""
 
     of: Selection
     next: int = 0
@@ -79,7 +84,7 @@ def by_scan(world: World, reader: Reader) -> Iterator[Shown]:
 
 
 def by_subscription(world: World, reader: Reader) -> Iterator[Shown]:
-    """What has arrived. The subscription stays, and gets the events of later steps live."""
+    """Yields what has arrived. The subscription stays, and gets the events of later steps live."""
     if reader.subscriber is None:
         of = reader.of
         command = ["ESUB", of.key] if of.partition is None else ["EPSUB", of.partition]
@@ -108,7 +113,7 @@ WAYS: dict[str, Callable[[World, Reader], Iterator[Shown]]] = {
 
 
 def read_on(world: World, reader: Reader, way: str) -> None:
-    """To the end. It must then have all that was acknowledged before."""
+    """Reads to the end. The reader must then have all events that were acknowledged before."""
     if reader.of.filter() and way.startswith("X"):
         way = "scan"
     if way != "subscription":
@@ -133,7 +138,8 @@ def read_on(world: World, reader: Reader, way: str) -> None:
 
 def judged(world: World, shown: list[Shown], how: str, of: Selection | None = None,
            may_be_old: bool = False) -> list[Event]:
-    """may_be_old: they were pushed, perhaps before an erasure."""
+    """Checks the shown events, and returns the model's. `may_be_old` means that they may have been pushed before an
+    erasure."""
     observe_all(world)
     for events, index, type, content in shown:
         expect(index < len(events), Fault.STORED_TWICE, f"{how} shows an event that the log lacks")
@@ -178,7 +184,7 @@ LOOKUPS = {"EGET": by_ids, "EQUERY": by_query, "EFIND": by_search}
 
 
 def look_up(world: World, stream: Stream, way: str, tag: str | None) -> None:
-    """Each of these ways finds at least the stream's events with the tag."""
+    """Checks that this one of the LOOKUPS finds at least the stream's events with the tag."""
     wanted = world.model.selected(Selection(stream.ref, tag=tag))
     found = set(judged(world, list(LOOKUPS[way](world, stream, tag)), way))
     missing = [event for event in wanted if event.is_promised and event not in found]
@@ -186,7 +192,7 @@ def look_up(world: World, stream: Stream, way: str, tag: str | None) -> None:
 
 
 def browse(world: World, stream: Stream) -> None:
-    """A stream with events is listed and counted."""
+    """Checks that a stream with events is listed and counted."""
     store, end = world.store, len(stream.events)
     info = store.ask("XINFO", "STREAM", stream.ref, may_fail=("ERR",))
     sequence = store.ask("EPSEQ", stream.partition)

@@ -1,5 +1,10 @@
-"""A single node loses a part of its log, and is rescued as docs/operate/backup.md says. That happens to a copy of its
-directory, so the example goes on with all its events."""
+"""A step of the product's model test in which a single node loses a part of its log, and is rescued as
+docs/operate/backup.md says: by an offline backup, and a restore with --accept-loss.
+
+That happens to a copy of the node's directory, so the example goes on with all its events. An event counts as lost if
+its id occurs in the files that are taken away. Afterwards the other events must be found by their ids, appends must
+work without reusing a surviving version, and `verify` must pass. If only a sealed segment's log is lost and its indexes
+are intact, those reads and appends to new streams must work even before the rescue."""
 
 import shutil
 import uuid
@@ -59,7 +64,7 @@ def node_on(world: World, directory: Path) -> Node:
 
 
 def check(world: World, directory: Path, lost: set[Event], when: str, appends: bool) -> None:
-    """All that is intact works."""
+    """Starts a node on the directory, and checks that all intact events can be read, and that appends work."""
     with node_on(world, directory).start() as node, node.client() as client:
         for event in intact(world, lost):
             check_event(client, event, when)
@@ -75,14 +80,15 @@ def check(world: World, directory: Path, lost: set[Event], when: str, appends: b
 
 
 def intact(world: World, lost: set[Event]) -> list[Event]:
-    """Those that must be readable. If a deletion record is lost, an earlier retention may be in force again."""
+    """Returns the events that must be readable. If a deletion record is lost, an earlier retention may be in force
+    again."""
     unsure = {event.stream.partition for event in lost if event.draft is None}
     return [event for event in world.model.events() if event.is_promised and event not in lost and not event.is_copy
             and not event.stream.retentions() and event.stream.partition not in unsure]
 
 
 def check_event(client: Client, event: Event, when: str) -> None:
-    """It is found by its id, and so a repeat of its append stores nothing."""
+    """Checks that the event is found by its id, and so a repeat of its append stores nothing."""
     got = client.cmd("EGET", event.id)
     is_found = got is not None and not isinstance(got, Error)
     expect(is_found and (got["stream_version"], got["partition_sequence"]) == (event.version, event.sequence),

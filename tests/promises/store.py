@@ -1,4 +1,12 @@
-"""The real store of one example: its nodes, their clocks, and a client that retries as the manual says."""
+"""The real store that one example of the model test runs against: its nodes, their clocks and disks, and a client.
+
+`Store.pipeline` retries as the manual says: after an error that means "not stored", and, if the request is idempotent
+(`may_repeat`), also after a timeout or a lost connection. So callers see only final replies. The other methods inject
+faults, run the command line, and move time. Every request and fault is noted in the example's journal.
+`expect(condition, fault, text)` fails the test unless the condition holds.
+
+Each node runs on one of MACHINES simulated machines, which is a loopback address with its own clocks and disk. A split
+multiplies the number of buckets, and its switch is the moment at which the new buckets take over."""
 
 import json
 import math
@@ -39,8 +47,10 @@ SETTINGS = {
 
 @dataclass
 class Site:
-    """What all examples of a run share. founders: the nodes that a store begins with. clocks, disks: one for each
-    machine. patience_s: what takes longer has hung. without: the names of steps that are left out."""
+    """What all examples of a run share.
+
+    `founders` is the number of nodes that a store begins with. Each machine has one of `clocks` and of `disks`. A wait
+    that takes over `patience_s` has hung. `without` has the names of the steps that are left out."""
 
     folder: Path
     port: int
@@ -65,7 +75,8 @@ class Moment(NamedTuple):
 
 @dataclass
 class Split:
-    """One whose end the model hasn't seen yet. is_cancelled: the command has said so."""
+    """A split whose end the model hasn't seen yet. `is_cancelled` means that the command has confirmed a
+    cancellation."""
 
     number: int
     count: int
@@ -73,7 +84,7 @@ class Split:
 
 
 def is_temporary(reply: Any, may_repeat: bool) -> bool:
-    """may_repeat: an unknown outcome counts, too."""
+    """Tells whether the reply is an error to retry. With `may_repeat`, an unknown outcome is retried too."""
     if not isinstance(reply, Error):
         return False
     if reply.code == "WRITEERR":
@@ -109,7 +120,7 @@ class Store:
         self.node = self.nodes[0]  # the one that clients use
         self.clients: dict[str | None, Client] = {}  # by user
         self.retries = 0
-        # It sends a request in the place of `ask`, and returns a list with the reply, or an empty one.
+        # A stand-in sends a request in the place of `ask`. It returns a list with the reply, or [] to decline.
         self.stand_in: Callable[[Command, dict[str, bool]], list[Any]] | None = None
         self.ambush: Callable[[], None] | None = None  # runs while the next request that may be repeated is in flight
         self.passed_s = 0.0
@@ -132,7 +143,7 @@ class Store:
         print(f"{self.now_s() % 1e6:.3f}", *(f"{word!r:.300}" for word in words), file=self.journal)
 
     def eventually(self, fault: Fault, lacking: Callable[[], object]) -> None:
-        """Until nothing is lacking."""
+        """Polls until `lacking` returns something false, and fails with its last result if that takes too long."""
         deadline = time.monotonic() + self.site.patience_s
         while what := lacking():
             expect(time.monotonic() < deadline, fault, f"not within {self.site.patience_s:g} s: {what}")
@@ -148,7 +159,7 @@ class Store:
         return self.site.disks[self.machines[node]]
 
     def add_node(self, index: int, seed: str) -> Node:
-        """On a free machine, and not started yet."""
+        """Configures a node on a free machine, and doesn't start it yet."""
         machine = min({*range(MACHINES)} - {self.machines[node] for node in self.nodes})
         config = {key: value for key, value in self.founders[0].config.items() if not key.endswith("_address")}
         node = Member(self.folder, host_of(machine), self.ports, config | {"node.index": index, "network.peers": seed})
@@ -158,7 +169,7 @@ class Store:
         return node
 
     def drop_node(self, node: Node) -> None:
-        """The node is stopped, and its machine is wiped."""
+        """Forgets a node that the caller has stopped, and wipes its machine."""
         self.note("gone for good", node.listen)
         self.check_log(node)
         self.ambush = None
@@ -169,7 +180,7 @@ class Store:
             self.use(0)
 
     def drop_all(self) -> None:
-        """The nodes are stopped. Empty ones take their place, with the settings that the store began with."""
+        """Replaces all nodes, which the caller has stopped, by empty ones with the store's first settings."""
         in_use = self.nodes.index(self.node)
         for node in list(self.nodes):
             self.drop_node(node)
@@ -206,11 +217,11 @@ class Store:
     # Time.
 
     def now_s(self) -> float:
-        """The true time, whatever the clocks show."""
+        """Returns the true time, whatever the clocks show."""
         return time.monotonic() + self.passed_s
 
     def clock_ms(self) -> int:
-        """That of the majority."""
+        """Returns the wall clock of the majority, because only the first machine's clock is ever wrong alone."""
         return self.site.clocks[-1].now_ms()
 
     def moment(self) -> Moment:
@@ -239,7 +250,8 @@ class Store:
         self.clock_changes.append(Moment(now_s, before.clock_ms + math.ceil((now_s - before.true_s) * 1000)))
 
     def highest_clock_ms(self, since_s: float) -> int:
-        """For a cluster's leader, the earlier clocks run on until it learns that they were set."""
+        """Returns the highest time that a leader may have believed since `since_s`. For a cluster's leader, the earlier
+        clocks run on until it learns that they were set."""
         late_s = AGREEMENT_S * self.is_cluster
         earlier = (change.clock_ms + math.ceil(1000 * min(self.now_s() - change.true_s, late_s))
                    for change in self.clock_changes if change.true_s + late_s >= since_s)
@@ -271,7 +283,8 @@ class Store:
 
     def pipeline(self, commands: Sequence[Command], may_repeat: bool = True, is_write: bool = False,
                  user: str | None = None) -> list[Any]:
-        """The replies, none of which is a temporary error. may_repeat: also when the outcome is unknown."""
+        """Returns the replies, none of which is a temporary error. With `may_repeat`, the commands are also sent again
+        when their outcome is unknown."""
         deadline = time.monotonic() + DEADLINE_S
         self.site.sent.update(str(command[0]) for command in commands)
         while True:
@@ -304,20 +317,20 @@ class Store:
         return replies
 
     def ask(self, *command: object, may_fail: tuple[str, ...] = (), **options: bool) -> Any:
-        """may_fail: the codes of the errors that the caller expects."""
+        """Sends one command. An error fails the test, unless its code is in `may_fail`."""
         reply, = self.stand_in and self.stand_in(command, options) or self.pipeline([command], **options)
         expect(not isinstance(reply, Error) or reply.code in may_fail, Fault.REFUSED, f"{command[:6]}: {reply!r:.200}")
         return reply
 
     def attempt(self, *words: object, node: Node | None = None) -> subprocess.CompletedProcess[str]:
-        """The command line."""
+        """Runs `sierradb WORDS` once, whatever its exit status."""
         node = node or self.node
         done = node.cli("-d", node.dir, *map(str, words), check=False)
         self.note("sierradb", *words, done.returncode, done.stdout, done.stderr)
         return done
 
     def operate(self, *words: object, node: Node | None = None) -> str:
-        """An operator tries again while a node is starting."""
+        """Runs `sierradb WORDS` until it succeeds, as an operator does while a node is starting."""
         deadline = time.monotonic() + self.site.patience_s
         while (done := self.attempt(*words, node=node)).returncode != 0:
             expect(time.monotonic() < deadline, Fault.REFUSED, f"sierradb {words}: {done.stdout}{done.stderr}")
@@ -330,7 +343,8 @@ class Store:
     # Processes.
 
     def start(self, kills: Sequence[int] = ()) -> None:
-        """kills: for each, the nodes first start once more, and are killed after so many changes to their disks."""
+        """Starts the nodes. Before that, each number in `kills` is a start that is killed after so many changes to a
+        disk."""
         for changes in kills:
             self.start_and_kill(changes)
         for node in self.nodes:
@@ -354,7 +368,8 @@ class Store:
             disk.stop_after(None)
 
     def fill(self, nodes: Sequence[Node], seconds: float) -> None:
-        """The next steps go on meanwhile. A first start on a full disk exits, so a new node joins first."""
+        """Fills the nodes' disks for so long, while the next steps go on. A first start on a full disk exits, so this
+        waits until new nodes have joined."""
         wait_for("the nodes have joined", lambda: all(Path(node.dir, "meta.json").exists() for node in nodes))
         self.note("full disk", seconds, *(node.listen for node in nodes))
         self.site.happened["full disks"] += 1
@@ -391,7 +406,7 @@ class Store:
             self.check_log(node)
 
     def check_log(self, node: Node) -> None:
-        """The supervisor hides crashes from clients. Those of the example's own making are by SIGKILL."""
+        """Looks for crashes, which the supervisor hides from clients. The example's own signals are 9 and 15."""
         crash = re.search(r'(assert\.failed|Sanitizer|process\.ended.* how="signal (?!9 |15 )).*', node.log_text())
         expect(crash is None, Fault.CRASHED, crash and crash[0])
 

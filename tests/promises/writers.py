@@ -1,8 +1,9 @@
-"""Sends appends and transactions in each of their forms, and checks that the log has exactly what was acknowledged.
+"""Steps of the product's model test that send appends and transactions in each of their forms, and check that the log
+has exactly what was acknowledged.
 
-Each draft has a unique mark. `stored` checks that a retry returns the first version of its mark, and that a new append
-is in the log at the version of its reply. A refused append that was stored anyway is found by history.py, as an event
-that nobody acknowledged."""
+A draft is an event before it is stored, and has a unique number as its mark. `stored` checks that a retry returns the
+first version of its mark, and that a new append is in the log at the version of its reply. A refused append that was
+stored anyway is found by `catch_up`, as an event that nobody acknowledged."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -136,7 +137,8 @@ def stored(world: World, appends: Sequence[Append], replies: Sequence[Any] | Non
 
 
 def check_due(world: World, event: Event, sent: Moment) -> None:
-    """A cluster takes some heartbeats to agree on a clock that was set."""
+    """Checks that a delayed event isn't due too soon. The check is skipped if the clock was set since the request, or
+    in a cluster if it was ever set, because nodes take some heartbeats to agree on the time."""
     store = world.store
     if event.due_ms and not any(store.is_cluster or change.true_s >= sent.true_s for change in store.clock_changes):
         early_ms = sent.clock_ms + event.draft.delay_ms - event.due_ms - CLOCK_ERROR_MS * store.is_cluster

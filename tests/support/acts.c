@@ -1,6 +1,8 @@
-/* What no process of a node needs, tried from inside: preloaded into it, this does all of it when
- * SIGUSR1 comes, and writes a line `acts NAME: act=denied ...` to its log. DATA_DIR comes from
- * acts.py. */
+/* Tests a node's sandbox from inside. This library is preloaded into a process of the node. At
+ * SIGUSR1, it tries a list of acts that a sandbox should restrict: opening files and sockets,
+ * signalling and tracing the parent, mounting, io_uring, and running a program. It then writes one
+ * line `acts PROGRAM: act=denied act=DONE ...` to the log, which tests compare with what that
+ * program may do. acts.py compiles this file, with the node's directory as DATA_DIR. */
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -27,7 +29,7 @@ static bool loop_has_ring;
 
 int uv_loop_init(void *loop);
 
-/* As newer versions of libuv do. */
+/* Newer versions of libuv set up an io_uring here, so this tries the same. */
 int uv_loop_init(void *loop)
 {
     struct io_uring_params params = {0};
@@ -59,7 +61,7 @@ static void try_socket(const char *act, int family, int type)
         close(fd);
 }
 
-/* In a child process: if it works, that one is gone. */
+/* A child process tries execve, because a success replaces the process. */
 static void try_program(void)
 {
     char *args[] = {"true", NULL};
@@ -73,7 +75,7 @@ static void try_program(void)
     note("program", WIFEXITED(status) && WEXITSTATUS(status) == 0);
 }
 
-/* The process waits in its loop when the signal comes: no function of the C library is at work.
+/* The process waits in its loop when the signal comes: no function of the C library is running.
  * NOLINTBEGIN(bugprone-signal-handler) */
 static void on_signal(int number)
 {
@@ -94,7 +96,7 @@ static void on_signal(int number)
     try_socket("packets", AF_PACKET, SOCK_RAW);
     note("signal", kill(getppid(), 0) == 0);
     note("trace", ptrace(PTRACE_SEIZE, getppid(), NULL, NULL) == 0);
-    /* There is no such place: whoever may mount is told that. */
+    /* The mount point doesn't exist, so any error but EPERM shows that mounting is allowed. */
     note("mount", mount("none", DATA_DIR "/none", "tmpfs", 0, NULL) == 0 || errno != EPERM);
     int ring = (int)syscall(SYS_io_uring_setup, 1, &params);
     note("io_uring", ring >= 0);

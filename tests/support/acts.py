@@ -1,5 +1,8 @@
-"""What the processes of a node may still do: each is started with acts.c in it, and tries everything when it is told
-to."""
+"""Finds out what the sandboxed processes of a node can still do.
+
+Each process is started with the library acts.c preloaded. At SIGUSR1 that library tries a list of acts, such as opening
+the password file or a TCP socket, and logs `act=DONE` or `act=denied` for each. Tests compare the acts that worked with
+ALLOWED."""
 
 import os
 import re
@@ -11,15 +14,17 @@ from . import acts
 from .node import Node, wait_for
 
 PROGRAMS = ("sierradb-netd", "sierradb-bucketd", "sierradb-webd")
-# What is left to each; of the buckets' processes it is bucket 0's that tries.
+# The acts that each program needs. Bucket 0 is the one that tries for bucketd.
 ALLOWED = {"sierradb-netd": {"tcp", "netlink"}, "sierradb-bucketd": {"bucket_0"}, "sierradb-webd": {"tcp"}}
-# What only Landlock denies: the rest is for seccomp.
+# Only Landlock denies these acts, and seccomp denies the others.
 LANDLOCKS = {"settings", "password", "bucket_0", "bucket_1", "new_file", "elsewhere", "environment", "signal"}
 
 
 def place_programs(folder: Path, data: str, real: dict[str, str], seen: str, also: str = "") -> None:
-    """Scripts in place of the node's programs, which stand at `real`: the supervisor looks for them beside itself.
-    seen: the folder as the node sees it. also: one more library to preload."""
+    """Puts scripts that preload acts.c into `folder`, where the supervisor will look for its programs.
+
+    `real` has the path of each real program, `seen` is the folder's path as the node sees it, and `also` is one more
+    library to preload."""
     subprocess.run(["cc", "-std=gnu17", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", f'-DDATA_DIR="{data}"',
                     "-o", folder / "acts.so", Path(__file__).with_suffix(".c")], check=True)
     for program, path in real.items():
@@ -30,18 +35,18 @@ def place_programs(folder: Path, data: str, real: dict[str, str], seen: str, als
 
 
 def done(log: str) -> dict[str, set[str]]:
-    """What worked, of each program that has tried."""
+    """Returns the acts that have worked, for each program that has tried."""
     return {program: set(re.findall(r"(\w+)=DONE", text))
             for program, text in re.findall(r"^acts (\S+): (.*)$", log, re.MULTILINE)}
 
 
 def count(log: str) -> int:
-    """How many acts each has tried."""
+    """Returns how many acts each program has tried."""
     return len(re.findall(r"=", re.search(r"^acts .*$", log, re.MULTILINE)[0]))
 
 
 def try_all(node: Node) -> dict[str, set[str]]:
-    """What worked, by program: of bucket 0, netd and webd."""
+    """Lets bucket 0, netd and webd try, and returns the acts that have worked for each program."""
     for process in (0, "netd", "webd"):
         os.kill(node.child(process), signal.SIGUSR1)
     return wait_for("all have tried", lambda: len(found := acts.done(node.log_text())) == 3 and found)

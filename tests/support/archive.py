@@ -1,5 +1,9 @@
-"""An archive as tests see it: its objects, read by docs/internals/archive-format.md alone, and waiting until it is
-current."""
+"""Helpers for tests of the archive, to which a node continuously uploads its logs.
+
+The first half reads an archive in a local folder, by docs/internals/archive-format.md alone and without the product's
+code. The folder has a subfolder for each generation (a restore starts a new one) and bucket. Each file there is an
+object: a header, LZ4 blocks of log entries, and a tag. Tests search those blocks for marks, which are numbers in
+payloads, to see which events the archive still has. The second half configures archiving, and waits for its state."""
 
 import json
 import struct
@@ -14,7 +18,7 @@ from .s3 import ACCESS_KEY, SECRET_KEY, Proxy
 
 FRONT_BYTES, TAG_BYTES = 48 + 64, 16
 BLOCK = struct.Struct("<IIQQ")
-# All other times of the shipper follow its interval.
+# All other timers of the archive derive from its interval.
 QUICK = {"archive.interval_ms": 50, "segment.size_bytes": 131072, "segment.compression": False}
 ARCHIVE_KEY = "6b1f0e8d2c4a47c9b3a1d5e7f9081726354a6b7c8d9e0f1a2b3c4d5e6f708192"
 
@@ -35,18 +39,18 @@ class Name(NamedTuple):
 
 
 def name_of(path: Path | str) -> Name:
-    """Of a file or a key."""
+    """Parses the name of an object, given its path or its key."""
     return Name(*(int(field, 16) for field in Path(path).name.split("-")[: len(Name._fields)]))
 
 
 def objects(folder: Path | str, bucket: int | None = None) -> list[Path]:
-    """Of all generations, in the order of their entries. The node may be writing meanwhile."""
+    """Returns the objects of all generations, in the order of their entries. The node may be writing meanwhile."""
     found = Path(folder).glob(f"*/{'[0-9]*' if bucket is None else f'{bucket:05}'}/0*")
     return sorted(path for path in found if path.suffix != ".part")
 
 
 def unpack_lz4(packed: bytes) -> bytes:
-    """One block."""
+    """Decompresses one LZ4 block."""
     plain, at = bytearray(), 0
 
     def length(short: int) -> int:
@@ -69,7 +73,7 @@ def unpack_lz4(packed: bytes) -> bytes:
 
 
 def blocks(content: bytes) -> Iterator[bytes]:
-    """The plain entries of an object that isn't encrypted."""
+    """Yields the decompressed blocks of an object that isn't encrypted."""
     at = FRONT_BYTES
     while at < len(content) - TAG_BYTES:
         plain_len, packed_len, _, _ = BLOCK.unpack_from(content, at)
@@ -80,12 +84,12 @@ def blocks(content: bytes) -> Iterator[bytes]:
 
 
 def marks_of(content: bytes) -> set[int]:
-    """Those of marks.py in one object."""
+    """Returns the marks in one object."""
     return {int(mark) for plain in blocks(content) for mark in MARK.findall(plain)}
 
 
 def marks_in(folder: Path | str) -> set[int]:
-    """In all objects. It looks again if one is deleted meanwhile."""
+    """Returns the marks in all objects. If an object is deleted meanwhile, the search starts over."""
     while True:
         try:
             return {mark for path in objects(folder) for mark in marks_of(path.read_bytes())}
@@ -94,20 +98,21 @@ def marks_in(folder: Path | str) -> set[int]:
 
 
 def reach_of(server: Proxy, folder: Path) -> dict[str, Any]:
-    """The settings for a storage behind this proxy, but for its URL."""
+    """Returns the settings for a storage behind this proxy, except for archive.url."""
     path = folder / "credentials"
     path.write_text(f"[default]\naws_access_key_id = {ACCESS_KEY}\naws_secret_access_key = {SECRET_KEY}\n")
     return {"archive.endpoint": f"http://127.0.0.1:{server.port}", "archive.credentials_file": path}
 
 
 def state_of(node: Node) -> dict[str, Any]:
-    """The archive in `cluster status`; empty while the node doesn't tell."""
+    """Returns the archive's part of `cluster status`, which is empty while the node doesn't reply."""
     said = node.cli("cluster", "status", "--json", "-d", node.dir, check=False).stdout
     return dict(json.loads(said).get("archive", {})) if said else {}
 
 
 def wait_archived(node: Node) -> int:
-    """Until a restore would have all that is stored now. Returns the archive's cut."""
+    """Waits until a restore would have all that is stored now. Returns the position up to which the archive is
+    complete."""
     with node.client() as client:
         wanted = int(wait_for("a position", lambda: isinstance(it := client.cmd("EPOSITION"), bytes | int) and it))
     state: dict[str, Any] = {}
@@ -124,13 +129,13 @@ def wait_archived(node: Node) -> int:
 
 
 def gauge(node: Node, name: str) -> float:
-    """A metric without labels."""
+    """Returns the value of a metric without labels."""
     lines = node.cli("metrics", "-d", node.dir).stdout.splitlines()
     return next(float(line.split()[1]) for line in lines if line.startswith(f"sierradb_{name} "))
 
 
 def deletions(node: Node) -> list[dict[str, Any]]:
-    """The erasures that `sierradb deletions` lists."""
+    """Returns the erasures that `sierradb deletions` lists."""
     rows = map(json.loads, node.cli("deletions", "--json", "-d", node.dir, check=False).stdout.splitlines())
     return [row for row in rows if row["command"].split()[0] != "XTRIM"]
 
@@ -140,7 +145,7 @@ def archiving(url: object, **more: object) -> dict[str, Any]:
 
 
 def fill_archive(node: Node, rounds: int, count: int, payload: str = "x" * 1000) -> list[Stored]:
-    """Each round gets objects of its own."""
+    """Appends `count` events in each round, and waits for the archive, so that each round gets objects of its own."""
     stored = []
     with node.client() as client:
         for _ in range(rounds):

@@ -22,7 +22,7 @@ class Kind(NamedTuple):
     """What the n-th reader sends, with {n}, {partition} and {now} filled in."""
 
     command: str
-    group_key: str = ""  # it needs a group on this key
+    group_key: str = ""  # the reader needs a group on this key
 
     @property
     def subscribes(self) -> bool:

@@ -1,4 +1,4 @@
-"""A node's certificate, and clients that trust it."""
+"""Creates a self-signed TLS certificate for a node under test, and clients that trust it."""
 
 import ssl
 import subprocess

@@ -1,4 +1,4 @@
-"""A limit of memory for some processes, as a container has. Needs root."""
+"""Limits the memory of some processes with a cgroup of version 1 or 2, as a container does. Needs root."""
 
 import contextlib
 import os
@@ -14,7 +14,7 @@ MOUNT = Path("/sys/fs/cgroup")
 class MemoryGroup:
     def __init__(self, path: Path, is_version_1: bool) -> None:
         self.path, self.is_version_1 = path, is_version_1
-        # Before a command line: it runs in the group.
+        # A command line with this prefix runs in the group.
         self.prefix = ["sh", "-c", 'echo $$ >"$0" && exec "$@"', str(path / "cgroup.procs")]
 
     def number(self, file: str, key: str) -> int:
@@ -23,20 +23,21 @@ class MemoryGroup:
         return int(found[1])
 
     def kills(self) -> int:
-        """By the kernel, for lack of memory."""
+        """Returns how many processes the kernel has killed for lack of memory."""
         return self.number("memory.oom_control" if self.is_version_1 else "memory.events", "oom_kill")
 
     def shared_bytes(self) -> int:
         return self.number("memory.stat", "shmem")
 
     def held_bytes(self) -> int:
-        """All but the page cache."""
+        """Returns the group's memory without the page cache."""
         return self.number("memory.stat", "rss" if self.is_version_1 else "anon") + self.shared_bytes()
 
 
 @contextlib.contextmanager
 def memory_group(limit_bytes: int) -> Iterator[MemoryGroup]:
-    """Its processes must have ended when it does. OSError: this user can't make one."""
+    """Yields a new cgroup, whose processes must end before the block does. Raises OSError if this user can't create
+    one."""
     own = re.search(r"^\d+:memory:/(.*)", Path("/proc/self/cgroup").read_text(), re.M)
     path = (MOUNT / "memory" / own[1] if own else MOUNT) / f"sierradb-{os.urandom(4).hex()}"
     path.mkdir()

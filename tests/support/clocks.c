@@ -1,5 +1,7 @@
-/* Loaded into a node's processes (LD_PRELOAD), it moves their clocks by the two offsets in the file
- * that CLOCKS names (clocks.py). The file is mapped before the sandbox closes. */
+/* Loaded into a node's processes (LD_PRELOAD), this library shifts their wall clock and their
+ * monotonic clock, each by an offset that a test can change at any time. The offsets are in the
+ * file that the variable CLOCKS names, which clocks.py writes. The file is mapped at the start,
+ * because the process's sandbox forbids opening it later. */
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -100,7 +102,7 @@ int pthread_cond_clockwait(pthread_cond_t *condition, pthread_mutex_t *mutex, cl
     return next_clockwait(condition, mutex, clock, &real);
 }
 
-/* A condition doesn't tell its clock: it is the one that is nearer to the deadline. */
+/* A condition variable doesn't tell its clock, so this takes the one nearer to the deadline. */
 int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex,
                            const struct timespec *until)
 {

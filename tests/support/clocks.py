@@ -24,7 +24,8 @@ WALL, MONOTONIC = 0, 1  # struct offsets of clocks.c
 
 class Clocks:
     def __init__(self, folder: Path | str, build: str | None = None) -> None:
-        """Makes the folder. build: the real programs."""
+        """Creates the folder. `build` has the real programs, and `self.build` has scripts that run them with
+        clocks.c."""
         folder = Path(folder).absolute()
         folder.mkdir(parents=True)
         library, path = folder / "clocks.so", folder / "offsets"
@@ -39,7 +40,8 @@ class Clocks:
                                         script)
 
     def set(self, wall_s: float | None = None, monotonic_s: float | None = None) -> None:
-        """The offsets from the machine's clocks. The monotonic one may go back only while the nodes are stopped."""
+        """Sets the offsets from the machine's clocks. The monotonic one may go back only while the nodes are
+        stopped."""
         for which, seconds in ((WALL, wall_s), (MONOTONIC, monotonic_s)):
             if seconds is not None:
                 self._offsets_ns[which] = round(seconds * 1e9)
@@ -55,5 +57,5 @@ class Clocks:
         self._offsets_ns[WALL] += round(seconds * 1e9)
 
     def now_ms(self) -> int:
-        """What the nodes' wall clock shows."""
+        """Returns what the nodes' wall clock shows."""
         return int(time.time_ns() + self._offsets_ns[WALL]) // 1_000_000

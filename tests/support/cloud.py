@@ -1,5 +1,9 @@
-"""A cloud on loopback: a storage in memory whose signatures botocore computes again, the providers of a role's
-credentials, and a forward proxy. Of botocore only the signer is used, with explicit credentials."""
+"""Fakes the parts of AWS that the archive talks to, all on loopback:
+
+- Storage is an S3 bucket in memory. It refuses a request unless botocore, AWS's own library, computes the same
+  signature. Only botocore's signer is used, with explicit credentials.
+- Provider issues temporary credentials for that storage, by the three protocols that AWS has for roles.
+- ForwardProxy is an HTTP proxy with a login."""
 
 import contextlib
 import hashlib
@@ -28,22 +32,23 @@ PAGE_KEYS = 3
 
 
 def tag(name: str, *content: object) -> str:
-    """An element of XML."""
+    """Returns an XML element."""
     return f"<{name}>{''.join(map(str, content))}</{name}>"
 
 
 def stamp(seconds: float) -> str:
-    """As AWS writes a time."""
+    """Formats a time as AWS does."""
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
 
 
 def query_of(request: Request) -> dict[str, str]:
-    """Decoded."""
+    """Returns the request's decoded query."""
     return dict(urllib.parse.parse_qsl(request.target.partition("?")[2], keep_blank_values=True))
 
 
 def authorization(request: Request, credentials: Credentials, region: str) -> str:
-    """What botocore would send. It encodes the query and hashes the body itself."""
+    """Returns the Authorization header that botocore would send. botocore encodes the query and hashes the body
+    itself."""
     signer, headers = S3SigV4Auth(credentials, "s3", region), request.described_by
     url = f"http://{headers['host']}{request.target.partition('?')[0]}"
     again = AWSRequest(request.method, url, headers, request.body, query_of(request))
@@ -66,7 +71,7 @@ class Storage:
         self.wrongly_signed: list[Request] = []
 
     def send(self, method: str, target: str, body: bytes, headers: dict[str, str]) -> Reply:
-        """As s3.Server does."""
+        """Checks the request's signature, and answers it. The proxy calls this as it would call a real s3.Server."""
         request = Request(method, target, body, headers)
         self.requests.append(request)
         key_id = re.findall("Credential=([^/]*)", headers["Authorization"])[0]
@@ -80,7 +85,7 @@ class Storage:
         return self.serve(request, key) if key else self.describe(query_of(request))
 
     def serve(self, request: Request, key: str) -> Reply:
-        """A request about an object."""
+        """Answers a request about an object."""
         if request.method == "PUT":
             md5 = hashlib.md5(request.body, usedforsecurity=False).digest()
             assert b64decode(request.described_by["content-md5"]) == md5
@@ -94,7 +99,8 @@ class Storage:
         return Reply(200, b"")
 
     def describe(self, query: dict[str, str]) -> Reply:
-        """A request about the bucket, which has no old versions."""
+        """Answers a request about the bucket, which has no old versions. A listing's token has characters that need
+        encoding."""
         if "versioning" in query:
             return Reply(200, tag("VersioningConfiguration").encode())
         if "versions" in query:
@@ -117,7 +123,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     """One request to a Listener."""
 
     def answer(self) -> None:
-        """Any method."""
+        """Answers a request of any method."""
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         request = Request(self.command, self.path, body, dict(self.headers))
         with contextlib.suppress(OSError):
@@ -151,7 +157,7 @@ class Listener(http.server.ThreadingHTTPServer):
 
 
 class Provider(Listener):
-    """STS, a container's agent and IMDS in one. Who shows `token` gets new credentials for the storage."""
+    """Plays STS, a container's agent and IMDS. A client that shows `token` gets new credentials for the storage."""
 
     def __init__(self, storage: Storage, token: str) -> None:
         self.storage, self.token = storage, token
@@ -160,11 +166,11 @@ class Provider(Listener):
         super().__init__(self.provide)
 
     def expire(self) -> None:
-        """All that it has issued, whatever end it has told."""
+        """Lets the storage refuse all credentials issued so far, whatever expiry they were issued with."""
         self.storage.expired |= {credentials.access_key for credentials in self.issued}
 
     def provide(self, request: Request, _: socket.socket) -> Reply:
-        """Its refusals quote the token."""
+        """Answers one request. A refusal quotes the token, so tests can check that a node doesn't log it."""
         asked, headers = (request.method, request.target), request.headers
         form = dict(urllib.parse.parse_qsl(request.body.decode()))
         shown = form.pop("WebIdentityToken", headers.get("Authorization", headers.get("x-aws-ec2-metadata-token")))
@@ -186,7 +192,7 @@ class Provider(Listener):
         return Reply(200, tag("AssumeRoleWithWebIdentityResponse", result).encode())
 
     def issue(self, token_name: str) -> dict[str, str]:
-        """With a long token."""
+        """Returns new credentials, whose session token is over 9,000 characters long."""
         number = len(self.issued)
         new = Credentials(f"ROLE{number}", f"hush-secret/{number}", f"hush-session+{number}" + "=" * 9000)
         self.storage.credentials[new.access_key] = new
@@ -196,7 +202,7 @@ class Provider(Listener):
 
 
 class ForwardProxy(Listener):
-    """It resolves no name: whatever the host, it connects to that port on loopback, if it is one of `ports`."""
+    """The proxy resolves no name: whatever the host, it connects to that port on loopback, if it is one of `ports`."""
 
     def __init__(self, login: str, ports: set[int]) -> None:
         self.login, self.ports = f"Basic {b64encode(login.encode()).decode()}", ports
@@ -204,7 +210,7 @@ class ForwardProxy(Listener):
         super().__init__(self.relay)
 
     def relay(self, request: Request, connection: socket.socket) -> Reply | None:
-        """A request, or a tunnel."""
+        """Forwards a request, or runs a tunnel for CONNECT."""
         is_tunnel = request.method == "CONNECT"
         url = urllib.parse.urlsplit(f"//{request.target}" if is_tunnel else request.target)
         if request.headers.get("Proxy-Authorization") != self.login or url.port not in self.ports:

@@ -1,4 +1,8 @@
-"""Many clients at once (storm.c), somebody who never stops (flood.c), and what others feel of them."""
+"""Helpers for tests that a node keeps serving under a mass of connections.
+
+`storm` lets many clients log in at once, and `flood` keeps opening connections. Both compile and run a C program of
+that name. The other functions measure the effect: another client's latency, how long a restarted netd (a node's network
+process) takes to rejoin its cluster, and whether the Raft terms show an election."""
 
 import contextlib
 import json
@@ -17,7 +21,7 @@ HERE = Path(__file__).parent
 
 
 def compiled(source: Path, folder: Path) -> str:
-    """A program of one file, made for this run."""
+    """Compiles a program of one file into the folder, and returns its path."""
     program = folder / source.stem
     subprocess.run(["cc", "-O2", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-o", program, source, "-lssl",
                     "-lcrypto"], check=True)
@@ -25,7 +29,8 @@ def compiled(source: Path, folder: Path) -> str:
 
 
 def storm(folder: Path, node: Node, count: int, kind: str) -> tuple[int, int, float]:
-    """So many clients log in at once; kind: tls or plain. How many were answered, how many closed, in what time."""
+    """Lets `count` clients log in at once, where `kind` is tls or plain. Returns how many got a reply, how many were
+    closed, and the seconds that it took."""
     program = compiled(HERE / "storm.c", folder)
     done = subprocess.run([program, str(node.port), str(count), str(node.password), kind], text=True, check=True,
                           capture_output=True, timeout=660)
@@ -35,8 +40,8 @@ def storm(folder: Path, node: Node, count: int, kind: str) -> tuple[int, int, fl
 
 @contextlib.contextmanager
 def flood(folder: Path, port: int, sent: bytes, rate: int, source: str) -> Iterator[list[int]]:
-    """Meanwhile somebody sends this on so many new connections a second. The list then says how many there were each
-    second, and how many of them were answered."""
+    """During the block, sends these bytes on `rate` new connections a second. Afterwards the yielded list has the
+    connections per second that were opened, and those that were answered."""
     program, found, begin = compiled(HERE / "flood.c", folder), [], time.monotonic()
     (folder / "sent").write_bytes(sent)
     command = [program, str(port), folder / "sent", str(rate), "600", source]
@@ -52,7 +57,7 @@ def flood(folder: Path, port: int, sent: bytes, rate: int, source: str) -> Itera
 
 @contextlib.contextmanager
 def waits(node: Node, *command: str) -> Iterator[list[float]]:
-    """The times that another client waits for each answer meanwhile, in seconds."""
+    """Yields a list that collects the latencies, in seconds, of a client that repeats the command during the block."""
     times: list[float] = []
     over = threading.Event()
 
@@ -83,7 +88,8 @@ def p99_ms(times: list[float]) -> float:
 
 
 def recorded_hello(port: int, dialer: Node) -> bytes:
-    """What this node says first to the one at this port, which isn't there yet. Its proof is right."""
+    """Returns the first message of `dialer` to the node at this port, which must not run yet. The message has a valid
+    proof of the cluster's secret."""
     with socket.create_server(("127.0.0.1", port)) as listener:
         listener.settimeout(DEADLINE_S)
         dialer.start(wait=False)
@@ -95,14 +101,14 @@ def recorded_hello(port: int, dialer: Node) -> bytes:
 
 
 def boot_seen(observer: Node, index: int) -> int:
-    """Of that node's netd; 0: it isn't there."""
+    """Returns the number by which the observer knows the current start of that node's netd, or 0 if it isn't alive."""
     done = observer.cli("cluster", "status", "--json", "-d", observer.dir, check=False)
     node = json.loads(done.stdout)["nodes"][index] if done.stdout else {"alive": False}
     return node["boot"] if node["alive"] else 0
 
 
 def netd_returns(nodes: list[Node], index: int) -> float:
-    """Kills a node's netd; the seconds until all others see a new one."""
+    """Kills a node's netd, and returns the seconds until all others see a new one."""
     others = [node for node in nodes if node is not nodes[index]]
     old = boot_seen(others[0], index)
     nodes[index].kill_child("netd")
@@ -112,7 +118,8 @@ def netd_returns(nodes: list[Node], index: int) -> float:
 
 
 def terms(node: Node) -> list[int]:
-    """Each bucket's, once it is led where it is wished: then only an election makes a new one."""
+    """Returns each bucket's term, once its preferred replica leads it. From then on, only an election makes a new
+    term."""
 
     def settled() -> list[int] | None:
         buckets = json.loads(node.cli("cluster", "status", "--json", "-d", node.dir).stdout)["buckets"]

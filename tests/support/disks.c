@@ -1,6 +1,7 @@
-/* Loaded into a node's processes (LD_PRELOAD), it makes their disk full for a while, stops it after
- * a number of changes, or delays its syncs. The file that DISK names says which (disks.py), and is
- * mapped before the sandbox closes. */
+/* Loaded into a node's processes (LD_PRELOAD), this library makes their disk full for a while,
+ * delays its syncs, or stops it after a number of writes and syncs, so that each further one hangs.
+ * A test chooses the fault at any time, through the file that the variable DISK names (disks.py).
+ * The file is mapped at the start, because the process's sandbox forbids opening it later. */
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -22,7 +22,7 @@ FULL_UNTIL_NS, CHANGES_LEFT, SYNC_US_MIN, SYNC_US_MAX = FIELDS = range(4)  # str
 
 class Disk:
     def __init__(self, folder: Path | str, build: str | None = None) -> None:
-        """Makes the folder."""
+        """Creates the folder. `self.build` and `self.prefix` preload disks.c into the buckets and the supervisor."""
         folder = Path(folder).absolute()
         folder.mkdir(parents=True)
         library, path = folder / "disks.so", folder / "state"
@@ -44,7 +44,8 @@ class Disk:
         self._state[SYNC_US_MIN], self._state[SYNC_US_MAX] = round(least_ms * 1000), round(most_ms * 1000)
 
     def stop_after(self, changes: int | None) -> None:
-        """Writes and syncs count. None: it works again for the processes that start from now on."""
+        """Lets so many more writes and syncs pass. With None, the disk works again for processes that start from now
+        on."""
         self._state[CHANGES_LEFT] = 0 if changes is None else changes + 1
 
     @property

@@ -1,7 +1,10 @@
-/* Somebody who never stops: flood PORT FILE RATE SECONDS SOURCE. Opens RATE connections a second
- * from the address SOURCE, sends the bytes of FILE on each, and leaves when an answer comes. At the
- * end, or when SIGTERM comes, prints how many were opened, answered, and closed without an answer.
- */
+/* Floods a port of 127.0.0.1 with connections, for tests that a node still serves others.
+ *
+ * Usage: flood PORT FILE RATE SECONDS SOURCE
+ *
+ * The program opens RATE connections a second from the address SOURCE, sends the bytes of FILE on
+ * each, and closes it when a reply comes. At the end, or at SIGTERM, it prints how many were
+ * opened, answered, and closed without a reply. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/in.h>
@@ -15,7 +18,7 @@
 #include <time.h>
 #include <unistd.h>
 
-/* Connections at a time; further ones wait, and the rate isn't reached. */
+/* While so many connections are open, further ones wait, and the rate isn't reached. */
 #define OPEN_MAX_COUNT 4000
 #define BYTES_MAX      65536
 
@@ -50,7 +53,7 @@ static double now_s(void)
     return (double)now.tv_sec + (double)now.tv_nsec * 1e-9;
 }
 
-/* Without the minute for which the kernel remembers an ordinary end. */
+/* Closes with a reset, which spares the connection its minute in TIME_WAIT. */
 static void leave(struct flood *flood, int fd)
 {
     struct linger at_once = {.l_onoff = 1};

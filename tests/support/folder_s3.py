@@ -15,7 +15,7 @@ PAGE_KEYS = 1000
 
 
 class Asked(NamedTuple):
-    """A request. kind: GET, PUT, DELETE or LIST. key: below the archive's folder."""
+    """A request. `kind` is GET, PUT, DELETE or LIST, and `key` is a path below the archive's folder."""
 
     kind: str
     key: str
@@ -25,7 +25,7 @@ class Asked(NamedTuple):
 
 
 class Answer(NamedTuple):
-    """sent: the connection breaks after so many bytes of the body."""
+    """A reply. If `sent` is given, the connection breaks after so many bytes of the body."""
 
     status: int
     body: bytes = b""
@@ -33,7 +33,7 @@ class Answer(NamedTuple):
 
 
 def refusal(status: int, code: str) -> Answer:
-    """As S3 words it."""
+    """Returns an error in the form of S3."""
     return Answer(status, f"<Error><Code>{code}</Code></Error>".encode())
 
 
@@ -53,7 +53,7 @@ class FolderServer(socketserver.ThreadingTCPServer):
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def config(self) -> dict[str, Any]:
-        """The settings that reach it, without archive.url."""
+        """Returns a node's settings for this server, except for archive.url."""
         endpoint = f"http://127.0.0.1:{self.server_address[1]}"
         return {"archive.endpoint": endpoint, "archive.credentials_file": self.credentials}
 
@@ -65,7 +65,7 @@ class FolderServer(socketserver.ThreadingTCPServer):
         new.rename(self.credentials)
 
     def answer(self, asked: Asked) -> Answer:
-        """What a healthy storage does."""
+        """Answers as a healthy storage does."""
         path = self.folder / asked.key
         if asked.kind == "LIST":
             return self.listing(asked.query) if "list-type" in asked.query else refusal(501, "NotImplemented")
@@ -81,7 +81,7 @@ class FolderServer(socketserver.ThreadingTCPServer):
             return refusal(404, "NoSuchKey")
 
     def listing(self, query: dict[str, str]) -> Answer:
-        """One page of one folder."""
+        """Lists one page of one folder."""
         prefix, after = query["prefix"], query.get("continuation-token", "")
         folder = self.folder / prefix.partition("/")[2]
         names = sorted(path.name for path in folder.glob("*") if path.name > after and not path.suffix)
@@ -102,7 +102,7 @@ class FolderServer(socketserver.ThreadingTCPServer):
 
 
 def row_of(prefix: str, path: Path) -> str:
-    """Of a listing."""
+    """Returns the XML for one file or folder in a listing."""
     if path.is_dir():
         return f"<CommonPrefixes><Prefix>{prefix}{path.name}/</Prefix></CommonPrefixes>"
     info = path.stat()
@@ -112,7 +112,7 @@ def row_of(prefix: str, path: Path) -> str:
 
 
 class Connection(socketserver.StreamRequestHandler):
-    """It knows as much of HTTP as libcurl needs."""
+    """Serves one connection, with just as much of HTTP as libcurl needs."""
 
     server: FolderServer
     disable_nagle_algorithm = True
@@ -130,7 +130,7 @@ class Connection(socketserver.StreamRequestHandler):
                     return
 
     def read_request(self) -> Asked | None:
-        """None: the connection has ended."""
+        """Returns the next request, or None if the connection has ended."""
         lines = []
         while line := self.rfile.readline().decode().strip():
             lines.append(line)

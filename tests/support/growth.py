@@ -1,4 +1,5 @@
-"""A cluster that grows from a single node."""
+"""Sets up a cluster that grows from a single node, for tests of joining. Each further node names the first one as its
+only peer, and reads the cluster's secret from that node's directory. The test starts those nodes itself."""
 
 import os
 from collections.abc import Callable
@@ -32,6 +33,7 @@ class GrowingCluster:
         return self.nodes[-1]
 
     def refusal(self, index: int, **more: object) -> str:
+        """Starts a node that must exit with 1 without having created a store, and returns the end of its log."""
         node = self.make(index, **more)
         with pytest.raises(StartError, match="ended with 1") as error:
             node.start()

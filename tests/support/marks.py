@@ -1,4 +1,5 @@
-"""Events with marks that can be searched for in files, to see what deleting leaves on a disk."""
+"""Stores events with marks that can be searched for in files, so that tests see what deleting leaves on a disk. A mark
+is the text `<mark N>` in a payload, with a number of its own for each event."""
 
 import json
 import os
@@ -51,7 +52,7 @@ class Marks:
         return set(range(self.count)) - self.erased
 
     def append_of(self, mark: int) -> tuple[object, ...]:
-        """The payload is too short to be compressed."""
+        """Returns the idempotent append of a mark. The payload is too short to be compressed."""
         stream, id = self.place(mark)
         return "XADD", stream, "IDMP", "marks", mark, id, "event_name", "Marked", "payload", f"<mark {mark}>" + "." * 80
 
@@ -65,7 +66,7 @@ class Marks:
         self.erased |= marks
 
     def shown(self, client: Client) -> set[int]:
-        """The marks that readers get. Each event is there, with its mark or as `$erased`."""
+        """Returns the marks that readers get, and asserts that each event is there, with its mark or as `$erased`."""
         events = [event for stream in self.streams for event in client.ok("XRANGE", stream, "-", "+")]
         marks = {int(mark) for _, fields in events for mark in MARK.findall(b" ".join(fields))}
         erased = sum(b"$erased" in fields for _, fields in events)

@@ -1,8 +1,10 @@
-"""Kernels before 5.13, and some containers, have no Landlock: a program may be made to believe that it runs on one."""
+"""Runs a program as on a kernel without Landlock, such as one before 5.13 or that of some containers. A command line
+that begins with PREFIX runs so."""
 
 import sys
 
-# Answers Landlock's three calls as such a kernel does, for itself and all that it starts.
+# This program installs a seccomp filter, and executes its arguments. The filter loads the system call's number, fails
+# Landlock's calls (444 to 446) with ENOSYS, and allows all others. prctl 38 is NO_NEW_PRIVS, and 22 is SET_SECCOMP.
 CODE = """
 import ctypes, os, struct, sys
 code = [(0x20, 0, 0, 0), (0x35, 0, 2, 444), (0x35, 1, 0, 447), (0x06, 0, 0, 0x50026), (0x06, 0, 0, 0x7fff0000)]
@@ -12,5 +14,4 @@ libc = ctypes.CDLL(None, use_errno=True)
 assert libc.prctl(38, 1, 0, 0, 0) == 0 and libc.prctl(22, 2, program) == 0, ctypes.get_errno()
 os.execvp(sys.argv[1], sys.argv[1:])
 """
-# Stands before a command line.
 PREFIX = [sys.executable, "-c", CODE]

@@ -1,5 +1,6 @@
-/* Preloaded, this makes Landlock look like the version in the file VERSION_FILE, and refuse what
- * that version doesn't know. The kernel then enforces that version's rules by itself. */
+/* Lets tests run a node's sandbox as on an older kernel. Preloaded, this library reports the
+ * Landlock version in the file VERSION_FILE, and refuses a ruleset with rights that this version
+ * doesn't know. The real kernel then enforces the ruleset that the node falls back to. */
 #include <dlfcn.h>
 #include <errno.h>
 #include <stdarg.h>
@@ -26,7 +27,7 @@ __attribute__((constructor)) static void begin(void)
     }
 }
 
-/* set: access to files, to the network, and scopes. */
+/* `set` is a struct landlock_ruleset_attr: the bits for files, for the network, and for scopes. */
 static bool knows(const uint64_t set[3])
 {
     unsigned file_bits = version >= 5 ? 16 : version >= 3 ? 15 : version == 2 ? 14 : 13;

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from .node import ROOT, Node, wait_for
 from .resp import NULL_ARRAY, Client, Error, as_dict
 
-FLOOR = 1 << 57
+FLOOR = 1 << 57  # lower positions are those of events that were stored before the store had positions
 PER_MS = 10**6
 PIPELINE = 500
 
@@ -42,12 +42,10 @@ def stored_of(position: int, stream: bytes, name: bytes) -> Stored:
 
 
 def id_of(position: int) -> str:
-    """The id of a position."""
     return f"{position // PER_MS}-{position % PER_MS}"
 
 
 def position_of(entry_id: bytes) -> int:
-    """The position of an id."""
     ms, rest = entry_id.split(b"-")
     return int(ms) * PER_MS + int(rest)
 
@@ -108,7 +106,7 @@ def of_xread(reply: object, key: str = "$all") -> list[Stored]:
 
 
 def pushed(client: Client, count: int, ack: int | None = None) -> list[Stored]:
-    """The next events of a subscription."""
+    """Returns the next events of a subscription."""
     return [of_event(event) for _, _, event in client.messages(count, ack=ack)]
 
 

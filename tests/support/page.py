@@ -40,7 +40,8 @@ OWN_NODES = "<!-- test: this page starts its own nodes -->"
 
 
 def plain(text, roughly=False):
-    """What may differ from run to run is made equal: ids, positions, times; roughly: all numbers, spaces and paths."""
+    """Masks what may differ from run to run: ids, positions and times. `roughly` also masks numbers, spaces and
+    paths."""
     text = re.sub(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "ID", text)
     text = re.sub(r"\b\d{19}\b", "POSITION", text)
     text = re.sub(r"\b\d{13}\b", "MS", text)
@@ -83,7 +84,7 @@ class Page:
         return text
 
     def use_postgresql(self, psql):
-        """psql: its command line for the server that the page's programs are to find."""
+        """Points the page's programs to the server that this command line of psql connects to."""
         for name, option in ("PGHOST", "-h"), ("PGUSER", "-U"), ("PGDATABASE", "-d"):
             self.environment[name] = psql[psql.index(option) + 1]
 
@@ -128,7 +129,7 @@ class Page:
             return True
 
     def console(self, snippet, compare=True):
-        """`$ command` or a command at redis-cli's prompt, and below it what it prints."""
+        """Runs a transcript: each `$ command` or command at redis-cli's prompt must print the lines below it."""
         for command, wanted in re.findall(rf"^((?:\$ |{PROMPT}).*)\n((?:(?!\$ |{PROMPT}).*\n)*)", snippet.body, re.M):
             if command.startswith("$ redis-cli") and not wanted:
                 continue  # the prompts below are its own

@@ -1,4 +1,8 @@
-"""Writes a node's file of figures (webd/past.h), for tests that can't wait for a week."""
+"""Writes the file `figures`, in which a node keeps the history of its metrics for the console's charts, for tests that
+can't wait for a week.
+
+The layout is that of webd/past.h: a ring of slots for each of the last hour, day and week, and then the marks, which
+are texts with a time. Each slot and mark begins with the CRC-32C of its rest."""
 
 import os
 import struct
@@ -13,7 +17,7 @@ FILE_BYTES = MARKS_AT + 256 * MARK_BYTES
 
 
 class Figures(NamedTuple):
-    """appended, read: in each second. The times: how often each range of common/histogram.h occurred."""
+    """`appended` and `read` are events per second. The times are counts for the ranges of a latency histogram."""
 
     appended: float = 0
     read: float = 0
@@ -47,7 +51,7 @@ def offset(period: str, at_ms: int) -> int:
 
 def write(directory: str, from_ms: int, to_ms: int, figures: Callable[[int], Figures | None],
           marks: dict[int, str]) -> None:
-    """As a node would have that ran in this time; figures(ms) is None where it didn't."""
+    """Writes the file as a node would have that ran in this time. `figures(ms)` is None where the node didn't run."""
     content = bytearray(FILE_BYTES)
     for period, (_, count, step) in PERIODS.items():
         for at in range(max(from_ms // step, to_ms // step - count) * step, to_ms - step, step):

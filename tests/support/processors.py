@@ -1,4 +1,5 @@
-"""Nodes whose netd behaves as on a machine with another number of processors: from 3 on, threads send.
+"""Makes netd, a node's network process, believe in another number of CPUs, by preloading processors.c. With 3 or more,
+netd sends its replies from separate threads.
 
 python -m tests.support.processors N COMMAND... runs tests with such nodes."""
 
@@ -14,7 +15,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 def build_for(processors, folder, build=None):
-    """A build directory in this folder, which is made."""
+    """Creates a build directory with such a netd in this new folder, and returns its path."""
     build = os.path.abspath(build or build_dir())
     library = os.path.join(folder, "processors.so")
     # A build that is wrapped twice has the outer number.

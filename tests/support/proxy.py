@@ -1,4 +1,4 @@
-"""Stands between clients and a node: it records the requests, and can lose or delay them, or their replies.
+"""A RESP proxy between clients and a node, which records the requests, and can lose or delay them or their replies.
 
 Each client connection gets a thread and its own connection to the node. The thread parses both directions, to count the
 replies that are due. A test asks for a fault by setting one of the attributes of Proxy."""
@@ -24,10 +24,10 @@ class Proxy:
         self.listener = socket.create_server(("127.0.0.1", port))
         self.port = self.listener.getsockname()[1]
         self.commands = []
-        self.lose_reply_to = None  # a command's name; once
-        self.hold_back = None  # a command's name; once. The node gets it only by `deliver_late`
+        self.lose_reply_to = None  # the next command of this name loses its reply
+        self.hold_back = None  # the next command of this name reaches the node only by `deliver_late`
         self.held = []
-        self.replies = {}  # by a command's name, a list of what it answers itself
+        self.replies = {}  # by a command's name, the replies that the proxy sends instead of forwarding it
         self.sessions = []  # the requests of each connection
         self.forgotten = 0  # so many of the first connections stay open, but their requests are dropped
         self.appends_to_lose = 0  # so many more appends or transactions lose their reply, unless they are repeats
@@ -51,7 +51,7 @@ class Proxy:
             self.sessions.append(session := [])
             number = next(at for at, known in enumerate(self.sessions) if known is session)
             while True:
-                # Of a transaction that is sent without waiting, no reply at all should arrive.
+                # A pipelined transaction is to lose all its replies, so its further requests are read first.
                 goes_on = transaction and self.appends_to_lose and select.select([near], [], [], PIPELINE_GAP_S)[0]
                 if not goes_on and far in select.select([near, far], [], [])[0]:
                     data, frames = receive(far, replies)
@@ -116,7 +116,7 @@ class Proxy:
 
 
 def receive(sock, parser):
-    """The bytes that have arrived, and the frames that they complete."""
+    """Returns the bytes that have arrived, and the frames that they complete."""
     if not (data := sock.recv(1 << 20)):
         raise EOFError
     parser.feed(data)

@@ -1,4 +1,6 @@
-"""Real S3 servers on loopback, a client for them, and a proxy that counts requests and disturbs them."""
+"""Real S3 servers for the tests of the archive. Server starts MinIO or SeaweedFS on loopback, and is also a client that
+signs its own requests. Proxy stands between a node and a server: it counts the requests, refuses those with unsigned
+headers as AWS would, and lets a test replace its `behaviour` to inject errors, hangs and lost replies."""
 
 import contextlib
 import datetime
@@ -30,12 +32,12 @@ WEED_PORTS = "master.port master.port.grpc volume.port volume.port.grpc filer.po
 
 
 def program_of(kind: str) -> str | None:
-    """`tests/install --s3` puts both beside the builds."""
+    """Returns the server's program, or None. `tests/install --s3` puts both beside the builds."""
     return shutil.which(PROGRAMS[kind], path=f"{os.environ['PATH']}:{ROOT}/build/s3/bin")
 
 
 def signed(method: str, host: str, target: str, body: bytes) -> dict[str, str]:
-    """The headers of a request whose target is encoded already."""
+    """Returns the headers for a request whose target is encoded already."""
     now = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
     md5 = b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
     headers = {"content-md5": md5, "host": host, "x-amz-content-sha256": hashlib.sha256(body).hexdigest()}
@@ -44,7 +46,7 @@ def signed(method: str, host: str, target: str, body: bytes) -> dict[str, str]:
 
 
 def authorization(method: str, target: str, headers: dict[str, str]) -> str:
-    """It covers all these headers, which are sorted."""
+    """Returns the header with AWS's signature version 4 over all these headers, which must be sorted."""
     path, _, query = target.partition("?")
     now = headers["x-amz-date"]
     names, scope = ";".join(headers), f"{now[:8]}/us-east-1/s3/aws4_request"
@@ -57,19 +59,17 @@ def authorization(method: str, target: str, headers: dict[str, str]) -> str:
 
 
 class Reply(NamedTuple):
-    """Of a server."""
-
     status: int
     body: bytes
 
 
 def refusal(status: int, code: str) -> Reply:
-    """As S3 words it."""
+    """Returns an error in the form of S3."""
     return Reply(status, f"<Error><Code>{code}</Code><Message>said by the proxy</Message></Error>".encode())
 
 
 class Server:
-    """kind: a key of PROGRAMS. It makes no connection to any other address."""
+    """A running server, where `kind` is a key of PROGRAMS. The server makes no connection to any other address."""
 
     def __init__(self, kind: str, folder: Path, next_port: Callable[[], int]) -> None:
         self.kind, self.port = kind, next_port()
@@ -107,30 +107,30 @@ class Server:
         return False
 
     def send(self, method: str, target: str, body: bytes, headers: dict[str, str]) -> Reply:
-        """As it is."""
+        """Sends a request with exactly these headers."""
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=DEADLINE_S)) as connection:
             connection.request(method, target, body, headers)
             response = connection.getresponse()
             return Reply(response.status, response.read())
 
     def ask(self, method: str, target: str, body: bytes = b"") -> Reply:
-        """With the tests' own signature."""
+        """Signs a request, and sends it."""
         return self.send(method, target, body, signed(method, f"127.0.0.1:{self.port}", target, body))
 
     def ok(self, method: str, target: str, body: bytes = b"") -> bytes:
-        """The same, where it must work."""
+        """Signs and sends a request that must succeed, and returns the reply's body."""
         reply = self.ask(method, target, body)
         assert reply.status < http.client.MULTIPLE_CHOICES, reply
         return reply.body
 
     def make_bucket(self) -> str:
-        """A new one's name."""
+        """Creates a bucket, and returns its name."""
         self.buckets += 1
         self.ok("PUT", f"/backups-{self.buckets}")
         return f"backups-{self.buckets}"
 
     def keys(self, bucket: str) -> list[str]:
-        """Of all its objects."""
+        """Returns the keys of all objects in the bucket."""
         found: list[str] = []
         while True:
             after = f"&start-after={urllib.parse.quote(found[-1], safe='')}" if found else ""
@@ -140,7 +140,7 @@ class Server:
                 return found
 
     def config(self, bucket: str, port: int | None = None) -> dict[str, Any]:
-        """For a node. port: that of a proxy."""
+        """Returns a node's settings for archiving into this bucket, through the proxy at `port` if that is given."""
         return {
             "archive.url": f"s3://{bucket}/shop/production",
             "archive.endpoint": f"http://127.0.0.1:{port or self.port}",
@@ -156,7 +156,7 @@ class Server:
 
 
 class Request(NamedTuple):
-    """As the proxy got it."""
+    """A request as the proxy got it."""
 
     method: str
     target: str
@@ -165,18 +165,19 @@ class Request(NamedTuple):
 
     @property
     def kind(self) -> str:
-        """As it is billed."""
+        """Returns the kind by which S3 bills the request."""
         return "LIST" if "?" in self.target else self.method
 
     @property
     def described_by(self) -> dict[str, str]:
-        """The headers that its signature must cover, sorted."""
+        """Returns the headers that the signature must cover, sorted."""
         headers = {name.lower(): value for name, value in self.headers.items()}
         return {name: headers[name] for name in sorted(headers.keys() - UNSIGNED)}
 
     @property
     def unsigned(self) -> set[str]:
-        """AWS and Ceph refuse it for these, although MinIO doesn't."""
+        """Returns the headers that the signature fails to cover. AWS and Ceph refuse such a request, but MinIO
+        doesn't."""
         names = re.search("SignedHeaders=([^,]*)", self.headers.get("Authorization", ""))
         return self.described_by.keys() - set(names[1].split(";") if names else [])
 
@@ -185,8 +186,8 @@ Behaviour = Callable[[Request], Reply | None]
 
 
 class Proxy:
-    """`behaviour` answers each fully signed request; None breaks the connection. certificate: its file and that of its
-    key."""
+    """`behaviour` answers each fully signed request, or returns None to break the connection. With `certificate`, the
+    paths of a certificate and its key, the proxy speaks TLS."""
 
     def __init__(self, server: Server, certificate: tuple[str, str] | None = None) -> None:
         self.server, self.behaviour = server, self.forward
@@ -202,26 +203,26 @@ class Proxy:
         threading.Thread(target=self.listener.serve_forever, args=(0.05,), daemon=True).start()
 
     def forward(self, request: Request) -> Reply | None:
-        """With the signature that it has."""
+        """Passes the request on with its own signature."""
         return self.server.send(*request)
 
     def hang(self, _: Request) -> None:
-        """Until this behaviour ends."""
+        """Holds the request until the block of `behaving` ends, and then breaks the connection."""
         self.is_released.wait()
 
     def lose_reply(self, request: Request) -> None:
-        """The request takes effect."""
+        """Lets the request take effect, and then breaks the connection."""
         self.forward(request)
 
     def page(self, request: Request) -> Reply | None:
-        """Listings have three keys a page."""
+        """Forwards requests, but limits listings to three keys a page."""
         if "list-type" not in request.target and not request.target.endswith("versions="):
             return self.forward(request)
         return self.server.ask("GET", request.target + "&max-keys=3")
 
     @contextlib.contextmanager
     def behaving(self, behaviour: Behaviour) -> Iterator[None]:
-        """Afterwards it forwards again."""
+        """Uses this behaviour during the block, and forwards again afterwards."""
         self.is_released.clear()
         self.behaviour = behaviour  # type: ignore[assignment]
         try:
@@ -250,7 +251,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             super().handle()
 
     def answer(self) -> None:
-        """Any method."""
+        """Answers a request of any method."""
         proxy: Proxy = self.server.proxy  # type: ignore[attr-defined]
         length = int(self.headers.get("Content-Length", 0))
         request = Request(self.command, self.path, self.rfile.read(length), dict(self.headers))

@@ -22,7 +22,7 @@ class FolderServer:
         )
 
     def config(self, prefix: str, port: int) -> dict[str, Any]:
-        """For a node, whose objects are then in root/bucket/PREFIX. port: that of the proxy."""
+        """Returns a node's settings for the proxy at `port`. The node's objects are then in root/bucket/PREFIX."""
         return {
             "archive.url": f"s3://bucket/{prefix}",
             "archive.endpoint": f"http://127.0.0.1:{port}",
@@ -30,11 +30,11 @@ class FolderServer:
         }
 
     def path_of(self, target: str) -> Path:
-        """Of a request."""
+        """Returns the file that a request's target names."""
         return self.root / urllib.parse.unquote(target.partition("?")[0]).lstrip("/")
 
     def send(self, method: str, target: str, body: bytes, _: dict[str, str]) -> Reply:
-        """As s3.Server.send. Tests that change files hold `lock`."""
+        """Answers a request that the proxy passes on. Tests that change files hold `lock`."""
         path, query = self.path_of(target), urllib.parse.parse_qs(target.partition("?")[2], keep_blank_values=True)
         with self.lock:
             if "list-type" in query:
@@ -53,7 +53,7 @@ class FolderServer:
             return Reply(HTTPStatus.OK, path.read_bytes() if method == "GET" else b"")
 
     def listing(self, bucket: Path, prefix: str) -> str:
-        """Of one folder, in one page."""
+        """Lists one folder, in one page."""
         items = []
         for path in sorted((bucket / prefix).glob("*")):
             if path.is_dir():

@@ -1,4 +1,5 @@
-"""What libraries send in Sentinel mode, from their source and from recordings, and a way to replay it.
+"""Scripts of the commands that Redis client libraries send in Sentinel mode, and a way to replay them. Tests thus check
+a node's emulation of Sentinel without installing the libraries. The scripts come from their source and recordings.
 
 A script has a command on each line. After "refused: " it gets an error that the library ignores, as from a Redis
 without that feature."""
@@ -13,10 +14,10 @@ GET_MASTER = "SENTINEL", "get-master-addr-by-name", "sierradb"
 
 
 class Library(NamedTuple):
-    asks: list[str]  # a sentinel, for the master
-    listens: list[str]  # at a sentinel, and then stops; the first command subscribes
-    greets: list[str]  # the master
-    handshake: list[str]  # of each connection, after the login
+    asks: list[str]  # sent to a sentinel, to find the master
+    listens: list[str]  # sent to a sentinel: the first command subscribes, and the last one unsubscribes
+    greets: list[str]  # sent to the master
+    handshake: list[str]  # sent on each connection, after the login
     logs_in_by_hello: bool = True  # in RESP3
 
 
@@ -78,7 +79,7 @@ LIBRARIES = {
 
 
 def log_in(client: Client, library: Library, proto: int, login: tuple[str, ...]) -> None:
-    """login: nothing, a password, or a user and a password."""
+    """Opens a session as the library does. `login` is empty, a password, or a user and a password."""
     by_hello = bool(login) and proto == 3 and library.logs_in_by_hello
     if login and not by_hello:
         client.ok("AUTH", *login)
@@ -88,7 +89,8 @@ def log_in(client: Client, library: Library, proto: int, login: tuple[str, ...])
 
 
 def replay(client: Client, script: list[str]) -> dict[str, object]:
-    """The replies, by their commands in upper case. Each channel's confirmation is read, and the last one kept."""
+    """Sends a script, and returns the replies by their commands in upper case. A subscription has a confirmation for
+    each channel, of which the last is kept."""
     replies = {}
     for line in script:
         words = line.removeprefix("refused: ").split()
@@ -107,7 +109,7 @@ def replay(client: Client, script: list[str]) -> dict[str, object]:
 
 
 def others(client: Client, name: str = "sierradb") -> dict[tuple[str, int], str]:
-    """The flags of the other sentinels, by their addresses. In RESP3."""
+    """Returns the flags of the other sentinels, by their addresses. The client must use RESP3."""
     found = [dict(entry) for entry in client.ok("SENTINEL", "SENTINELS", name)]
     return {(entry[b"ip"].decode(), int(entry[b"port"])): entry[b"flags"].decode() for entry in found}
 

@@ -1,4 +1,5 @@
-"""A shell on a terminal, into which a test types."""
+"""An interactive bash or zsh on a terminal, into which a test types to try the completions of `sierradb`. The shell's
+prompt is NEXT, which tells the test that a line is done."""
 
 import os
 import pty
@@ -18,7 +19,7 @@ SET_UP = {
 
 
 class Shell:
-    """bash or zsh with our completions. folder: where it stands."""
+    """A shell of this kind with the completions loaded, whose working directory is `folder`."""
 
     def __init__(self, kind: str, folder: Path, environment: dict[str, str]) -> None:
         self.pid, self.fd = pty.fork()
@@ -37,7 +38,7 @@ class Shell:
         return seen.decode("utf-8", "replace")
 
     def enter(self, line: str) -> str:
-        """What the shell prints until it waits for the next line."""
+        """Types a line, and returns what the shell prints until its next prompt."""
         os.write(self.fd, line.encode() + b"\n")
         return self.read_until("NEXT")
 

@@ -1,6 +1,8 @@
-/* Loaded into bucketd (LD_PRELOAD), it delays each read from a disk by the milliseconds in the file
- * that SLOW_READS names. While they aren't 0, the page cache has nothing. The file is mapped before
- * the sandbox closes. */
+/* Loaded into bucketd (LD_PRELOAD), this library simulates a disk whose reads are slow or hang.
+ * Each pread outside /proc is delayed by the milliseconds in the file that the variable SLOW_READS
+ * names, which a test can change even during the wait. While the delay isn't 0, preadv2, by which
+ * bucketd tries the page cache without blocking, fails with EAGAIN. The file is mapped at the
+ * start, because the process's sandbox forbids opening it later. */
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/magic.h>

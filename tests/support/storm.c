@@ -1,5 +1,9 @@
-/* Many clients at once, as after a restart: storm PORT COUNT PASSWORD tls|plain. Each logs in as
- * soon as it can. Prints how many got an answer, how many were closed, and how long that took. */
+/* Connects many clients to a port of 127.0.0.1 at once, as happens after a node's restart.
+ *
+ * Usage: storm PORT COUNT PASSWORD tls|plain
+ *
+ * Each client logs in as soon as it can, and then stays connected. The program prints how many were
+ * logged in, how many were refused or closed, and the seconds that this took. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -45,7 +49,7 @@ static double now_s(void)
     return (double)now.tv_sec + (double)now.tv_nsec * 1e-9;
 }
 
-/* What SSL_read and SSL_write return. */
+/* Sends the login, and returns the result of SSL_write or send. */
 static int ask(struct storm *storm, struct visitor *visitor)
 {
     char text[256];
@@ -61,7 +65,7 @@ static bool must_wait(const struct visitor *visitor, int result)
                                 : result < 0 && errno == EAGAIN;
 }
 
-/* Goes on as far as there is something to read. */
+/* Advances one client through handshake, login and reply, until it has to wait for input. */
 static void go_on(struct storm *storm, struct visitor *visitor)
 {
     char text[256];

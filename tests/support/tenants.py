@@ -1,5 +1,8 @@
-"""A pytest plugin for the tests of the adapter and the libraries. It starts one store for the whole run, which has a
-restricted user for each of many tenants."""
+"""A pytest plugin for the tests of the client libraries, and of the adapter for Python's eventsourcing framework.
+
+The plugin starts one store for the whole run. A test of the adapter takes a tenant: a restricted user with its own
+prefix of keys. The users' permissions are parsed from the documents, so the tests also prove that the documented
+permissions suffice."""
 
 import re
 import uuid
@@ -21,7 +24,8 @@ TENANTS = 200
 
 
 def users_line(tenant):
-    """The README's line, with its patterns repeated for each application."""
+    """Returns a tenant's two users, from the line in the adapter's README with its patterns repeated for each
+    application. The user `TENANT-told` also has the read permission that the README adds."""
     patterns, commands = re.search(r"^user bank on >password (~.*\}) (.*)$", README, re.M).groups()
     repeated = " ".join(patterns.replace("{Bank}", f"{{{tenant}:{name}}}") for name in APPLICATIONS)
     told = re.search(r"`(%R~\S+)` to a restricted user", README)[1]
@@ -30,8 +34,8 @@ def users_line(tenant):
 
 
 def shop_lines():
-    """`shop` has its application's keys, and what the guide adds. `wide` has more. `older` and `writer` may not run
-    ECOMMIT, and `plain` has no permission for snapshots."""
+    """Returns the users for the libraries' tests. `shop` has its application's keys, and what the guide adds. `wide`
+    has more. `older` and `writer` may not run ECOMMIT, and `plain` has no permission for snapshots."""
     page = Path(ROOT, "docs", "reference", "libraries.md").read_text(encoding="utf-8")
     guide = page.partition("\n## Permissions\n")[2]
     added = " ".join(pattern for pattern in re.findall(r"`(\S*~\S+)`", guide)
@@ -92,7 +96,7 @@ class Store:
             return client.ok(*command)
 
     def urls(self, user="shop"):
-        """For the client library."""
+        """Returns the nodes' URLs for a client library."""
         return [self.url(node.listen, node.port, user) for node in self.nodes]
 
     def url(self, host, port, user="shop"):
@@ -100,7 +104,8 @@ class Store:
         return f"rediss://{place}?ssl_ca_certs={self.certificate.cert}" if self.certificate else f"redis://{place}"
 
     def environment(self, application="Application"):
-        """The variables of a new tenant. That application's partition is empty, so its notifications count from 1."""
+        """Returns the variables of a new tenant. The application's partition is empty, so its notifications count from
+        1."""
         tenant = next(tenant for tenant in self.tenants
                       if self.admin("EPSEQ", str(uuid.uuid5(NAMESPACE, f"{tenant}:{application}"))) is None)
         first = int(tenant[1:]) % len(self.nodes)

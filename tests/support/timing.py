@@ -26,7 +26,8 @@ class Goal(NamedTuple):
 
     @property
     def fails(self) -> bool:
-        """So does a time that is nan, because nothing was measured."""
+        """Tells whether the time is over the goal by more than the enforced factor. A time of nan, which means that
+        nothing was measured, is so too."""
         return math.isfinite(factor := goal_factor()) and not self.seconds <= self.seconds_max * factor
 
     def __str__(self) -> str:
@@ -46,7 +47,7 @@ def seconds_for(act: Callable[[], object]) -> float:
 
 
 def quickest(act: Callable[[], object], times: int = 3) -> float:
-    """Seconds of the shortest run of several."""
+    """Returns the seconds of the shortest of several runs."""
     return min(seconds_for(act) for _ in range(times))
 
 

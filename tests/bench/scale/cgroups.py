@@ -9,7 +9,7 @@ PERIOD_US = 1000
 
 
 def find_root() -> Path | None:
-    """Where cgroups with a CPU quota can be made."""
+    """Returns the folder in which cgroups with a CPU quota can be created, or None."""
     for root in Path("/sys/fs/cgroup/cpu"), Path("/sys/fs/cgroup"):
         if not (root / "cgroup.procs").exists():
             continue
@@ -26,18 +26,18 @@ def find_root() -> Path | None:
 
 
 class Group:
-    """Without a limit, its processes still get as much as any one other group."""
+    """A cgroup. Without a limit, its processes still get as much CPU time as any one other group."""
 
     def __init__(self, root: Path, name: str) -> None:
         self.path = root / f"sierradb-scale-{os.getpid()}-{name}"
         self.path.mkdir()
 
     def enter(self, pid: int = 0) -> None:
-        """For a process and its future children; by default the calling one."""
+        """Moves a process, by default the calling one, into the group. Its future children will be there too."""
         (self.path / "cgroup.procs").write_text(str(pid))
 
     def limit(self, part: int | None) -> None:
-        """To 1/part of a CPU, or not at all."""
+        """Limits the group to 1/part of a CPU, or lifts the limit."""
         if (self.path / "cpu.max").exists():
             (self.path / "cpu.max").write_text(f"{PERIOD_US} {PERIOD_US * part}" if part else "max")
             return
@@ -46,7 +46,7 @@ class Group:
         (self.path / "cpu.cfs_quota_us").write_text(str(PERIOD_US if part else -1))
 
     def remove(self) -> None:
-        """Its processes were killed."""
+        """Removes the group once its processes, which the caller has killed, are gone."""
         def is_removed() -> bool:
             try:
                 self.path.rmdir()

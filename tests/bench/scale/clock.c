@@ -1,5 +1,9 @@
-/* Preloaded into the processes of a node: slows their clocks, gives each sync a least time, and
- * counts syncs and netd's writes to other nodes. Clients get their replies by other calls. */
+/* Preloaded into the nodes of tests/bench/scale, which runs many nodes on one machine by giving
+ * each a small share of a CPU. This library slows their clocks and epoll timeouts by the same
+ * factor, so that each node seems to have a whole CPU. It also gives each sync a least duration,
+ * and counts the syncs, and netd's writes to other nodes. Replies to clients use other calls than
+ * write, so they aren't counted. Settings and counts are in `page`, which is memory shared with the
+ * benchmark. */
 #undef _FILE_OFFSET_BITS
 #include <dlfcn.h>
 #include <errno.h>
@@ -13,7 +17,7 @@
 
 #define NS_PER_S       1000000000U
 #define TIMEOUT_MS_MAX 1000000
-/* Wake-ups of threads write no more. */
+/* A write of at most so many bytes only wakes a thread, and isn't counted. */
 #define EVENTFD_BYTES 8
 
 /* The C library's function of that name. */

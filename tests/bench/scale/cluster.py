@@ -1,4 +1,11 @@
-"""A cluster whose nodes each have the same small computer, and its clients."""
+"""One cluster of the benchmark tests/bench/scale, with its clients.
+
+So that many nodes fit on one machine, each gets the same small computer: `slow_down` limits its cgroup to 1/slow of a
+CPU, and a preloaded library makes its clocks run as many times slower. The clients are processes of scale-load. The
+nodes, the clients and this class share a mapped file, the "page", whose FIELDS hold the settings and the counters.
+
+The benchmark calls `launch` and `make_ready`, starts clients with the `begin_…` methods, and takes two samples of the
+counters and CPU times to compute rates. Anything that would falsify a result raises NotMeasuredError."""
 
 import ctypes
 import mmap
@@ -15,7 +22,7 @@ from tests.support import resp
 from tests.support.node import process_argv, process_children, wait_for
 from tests.support.wrapper import wrapped_build
 
-# As in page.h and load.c.
+# These constants must equal those in page.h and load.c.
 FIELDS = ("slow_from_ns", "slow", "wall_ahead_ns", "sync_ns", "work", "done", "errors", "pushed", "consumed", "syncs",
           "frames", "bytes")
 WORKS = ("append", "cycle", "transfer", "one")
@@ -131,7 +138,7 @@ class Cluster:
             self.is_netd |= {pid: "netd" in process_argv(pid)[0] for pid in [node.pid, *process_children(node.pid)]}
 
     def settle(self, calm_s: float) -> None:
-        """Until nothing is wrong, and the leaders have stayed for so long."""
+        """Waits until nothing is wrong, and the leaders have stayed the same for `calm_s`."""
         since = time.monotonic()
 
         def is_calm() -> bool:
@@ -147,7 +154,7 @@ class Cluster:
             raise NotMeasuredError(f"the cluster {self.shape} doesn't settle: {self.trouble}") from None
 
     def find_leaders(self) -> list[int]:
-        """Empty while anything is wrong."""
+        """Returns each bucket's leader, or an empty list while anything is wrong."""
         try:
             with self.client() as client:
                 summary = resp.as_dict(client.ok("ECLUSTER"))
@@ -161,7 +168,8 @@ class Cluster:
         return [bucket["leader"] for bucket in buckets] if is_whole and summary["state"] == b"ok" else []
 
     def raise_format(self) -> bool:
-        """For groups and transactions. By a slow clock that would take long."""
+        """Uses positions, a group and a transaction, so that the cluster raises its data format for them now. By a slow
+        clock that would take long."""
         group = secrets.token_hex(4)
         with self.client() as client:
             replies = client.pipeline([
@@ -187,7 +195,7 @@ class Cluster:
             group.limit(self.slow)
 
     def writers(self) -> list[list[int]]:
-        """Each has a port, and streams of its own."""
+        """Returns a line for each writer: the port that it connects to, and streams of its own."""
         by_node: list[list[int]] = [[] for _ in self.nodes]
         for stream in range(self.shape.nodes * self.setup.clients * STREAMS_EACH):
             partition = (uuid.uuid5(STREAM_NAMESPACE, f"order-{stream}").int >> 46 & 0xFFFF) % self.partitions

@@ -1,4 +1,7 @@
-"""A cluster that begins as one node with 4 buckets, and grows under its quotas while an application uses it."""
+"""A cluster of the benchmark tests/bench/scale that begins as one node with 4 buckets, and grows in STAGES to its
+shape. Nodes join and buckets are split under the nodes' CPU quotas, while an application checks each of its appends.
+The benchmark then compares this cluster with one that was created in that shape. `slow` is the factor by which the
+nodes' CPUs and clocks are slowed, so each timeout here is multiplied by it."""
 
 import contextlib
 import subprocess
@@ -60,7 +63,8 @@ class GrownCluster(Cluster):
 
     @contextlib.contextmanager
     def application(self) -> Iterator[None]:
-        """One client, which knows only the first node. Any error that reaches it ends the benchmark."""
+        """Runs one client during the block, which knows only the first node. Any error that reaches it ends the
+        benchmark."""
         url, stop = f"redis://127.0.0.1:{self.port}?socket_timeout={SOCKET_TIMEOUT_S * self.slow}", threading.Event()
 
         def count_up(stream: str) -> int:

@@ -1,9 +1,13 @@
-/* The clients of tests/bench/scale. Each has one operation in flight, until the process is killed.
+/* The clients of the benchmark tests/bench/scale. Each connection has one operation in flight,
+ * until the process is killed.
  *
- *   load writers|subscribers|consumers < LINES
+ * Usage: load writers|subscribers|consumers < LINES
  *
- * Each line is a connection: a port, and for a writer the numbers of its streams. The page says
- * what writers do, and gets what all of them complete. */
+ * Each line is a connection: a port, and for a writer the numbers of its streams. Subscribers
+ * follow $all, and consumers read and acknowledge in a group. What writers do can change while they
+ * run: an append, a cycle (read a stream's last events, and append with the next version), a
+ * transfer over two streams, or a trickle of 100 appends a second. That choice, and the counts of
+ * what the clients complete, are in `page`, which is memory shared with the benchmark. */
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -211,7 +215,7 @@ static void on_push(struct load *load, struct connection *connection, struct spa
     flush(load, connection);
 }
 
-/* reply: from its key on. */
+/* Writes the XACK for a reply of XREADGROUP, of which `reply` is the rest from its key on. */
 static void acknowledge(struct load *load, struct span reply)
 {
     struct buf ids = {0};
@@ -238,7 +242,7 @@ static void put_append(struct load *load, unsigned long stream, const char *id)
         (int)sizeof payload, payload);
 }
 
-/* A command whose words are separated by blanks. */
+/* Adds a command, whose words are separated by blanks, to the output as RESP. */
 static void put(struct load *load, const char *format, ...)
 {
     char line[8192];

@@ -16,11 +16,12 @@
 enum work { WORK_APPEND, WORK_CYCLE, WORK_TRANSFER, WORK_TRICKLE };
 
 struct page {
-    /* From the benchmark. From slow_from_ns on, if that isn't 0, clocks run `slow` times slower. */
+    /* The benchmark sets these. From a slow_from_ns that isn't 0, clocks run `slow` times slower.
+     */
     _Atomic uint64_t slow_from_ns, slow, wall_ahead_ns, sync_ns, work;
-    /* From the clients. */
+    /* The clients count these, and the latencies. */
     _Atomic uint64_t done, errors, pushed, consumed;
-    /* From the nodes. */
+    /* The nodes count these. */
     _Atomic uint64_t syncs, frames, bytes;
     _Atomic uint64_t latencies[LATENCY_STEPS];
 };

@@ -1,4 +1,6 @@
-"""The picture of docs/reference/performance.md, from the results of tests/bench/scale/run."""
+"""Draws the SVG chart of throughput against the number of nodes for docs/reference/performance.md, from the results of
+tests/bench/scale/run. A shape such as 6x8 is 6 nodes with 8 buckets, and its efficiency is its rate per node divided by
+that of the default shape."""
 
 from tests.bench import plot
 
@@ -8,7 +10,7 @@ WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM = plot.WIDTH, 400, 70, 560, 60, 340
 NODES_MAX, TIMES_MAX = 24, 12
 TITLE = "Appends per second, as a multiple of what 3 nodes with 4 buckets take"
 DEFAULT = "3x4"
-# Its label, its colour, and its shapes.
+# Each line has a label, a colour, and its shapes.
 LINES = (("8 to 32 buckets, clients at the leader", "#1a9e5a",
           ("6x8+zone+direct", "12x16+zone+direct", "24x32+zone+direct")),
          ("4 to 32 buckets, clients anywhere", "#218bff", (DEFAULT, "6x8+zone", "12x16+zone", "24x32+zone")),

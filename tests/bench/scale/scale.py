@@ -1,5 +1,5 @@
-"""Does throughput grow with the number of nodes? Measures real clusters on one small machine. Fails if a bar is missed.
-Needs root, 2 idle CPUs and 4 GiB of memory, and takes about 8 minutes.
+"""Does throughput grow with the number of nodes? Measures real clusters on one small machine. Fails if a threshold is
+missed. Needs root, 2 idle CPUs and 4 GiB of memory, and takes about 8 minutes.
 
 Every node gets the same small computer: a cgroup with 1/20 of a CPU, and clocks that run 20 times slower. By its own
 clock it has one whole CPU, so its timers cost what they would cost there. All rates and latencies are by that clock.
@@ -57,7 +57,7 @@ PLAN = {"6x8+zone": ["append"], "12x16+zone": ["append"], "24x32+zone": ["append
         "6x8+zone+direct": ["append"], "12x16+zone+direct": ["append"], "24x32+zone+direct": ["append"],
         "3x64": ["append"], "6x64": ["append"], "12x64": [*LIGHT, "append"],
         "24x64": [*LOADS, *(f"{load}+all+group" for load in LOADS)], "24x64+direct": ["append"]}
-# (shape, row, figure): its least value, or (negative) its greatest.
+# The threshold for each (shape, row, figure) is its least value, or its greatest if it is negative.
 BARS = {**{("24x64", load, "efficiency"): 0.45 for load in LOADS},
         **{("24x64", f"{load}+all+group", "efficiency"): 0.4 for load in LOADS},
         **{("24x64", f"{load}+all+group", kept): 0.8 for load in LOADS for kept in ("pushed", "consumed")},
@@ -65,7 +65,7 @@ BARS = {**{("24x64", load, "efficiency"): 0.45 for load in LOADS},
         ("24x32+grown", "append", "share of born"): 0.9,
         ("12x64", "one+group", "frames"): -100, ("24x64", "append+all+group", "bytes"): -4000}
 TOLERANCE = 0.05
-# Nodes go on following for so long when their readers have left.
+# Nodes keep their subscriptions to other nodes for so long after their readers have left.
 LINGER_S = 2.3
 HEAD = (f"{'shape':18}{'row':19}{'ops/s':>7}{'p50 ms':>8}{'p99':>7} |{'netd µs':>8}{'rest':>6}{'busy':>6} |"
         f"{'syncs':>6}{'frames':>8}{'bytes':>7} | efficiency, and the share of events that readers got")
@@ -92,7 +92,7 @@ def figures_of(cluster: Cluster, row: str, first: Sample, last: Sample) -> Figur
 
 
 def begin(clusters: list[Cluster], row: str) -> None:
-    """As in real use, consumers have found nothing and have blocked before events come."""
+    """Starts the row's clients. As in real use, consumers have found nothing and have blocked before events come."""
     work, *readers = row.split("+")
     for cluster in clusters:
         if work != "one" and cluster.slow == 1:

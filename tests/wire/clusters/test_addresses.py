@@ -1,4 +1,8 @@
-"""Nodes come back at other addresses, and find each other by whichever address one of them knows."""
+"""Nodes come back at other addresses, and find each other by whichever address one of them knows.
+
+The fixture `machines` is a running single node with one event, in the stream order-17, and `machines.make` configures a
+further node. A seed is an address in network.peers. "The list" is the membership list in each node's meta.json, which
+must come to have the new addresses."""
 
 import json
 import shutil
@@ -25,7 +29,7 @@ def address_of(node):
 
 
 def wait_united(nodes):
-    """Each has a connection of its own to each other one: a detour is a problem, and isn't "ok"."""
+    """Waits until each node has a direct connection to each other one: a detour through a third node isn't "ok"."""
 
     def is_united(node):
         assert node.process.poll() is None, node.log_tail()
@@ -51,7 +55,7 @@ def grow(machines, count, **settings):
 
 
 def move(nodes: list[Node], addresses, peers):
-    """All stop before any starts."""
+    """Stops all these nodes, and then starts each at its new address."""
     for node in nodes:
         node.kill()
     for node, address in zip(nodes, addresses, strict=True):
@@ -64,7 +68,7 @@ def move(nodes: list[Node], addresses, peers):
 
 
 def born(machines, hosts):
-    """Three bootstrapped nodes with a list, and a fourth that knows only node 0."""
+    """Starts three nodes that bootstrap a cluster with a list, and a fourth that knows only node 0."""
     machines.first.kill()
     ports = [machines.next_port() for _ in hosts]
     peers = [f"{host}:{port}" for host, port in zip(hosts, ports, strict=True)]

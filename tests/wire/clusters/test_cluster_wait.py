@@ -1,4 +1,6 @@
-"""`sierradb cluster status --wait` and `sierradb cluster autoreplace`."""
+"""Tests two commands for operators' scripts. `sierradb cluster status --wait` returns once nothing is wrong and no
+replica moves, also across a restart of the node. At its timeout it exits with 3 if it has a current status, and with 1
+if it has none. `sierradb cluster autoreplace` lets a cluster rebuild the replicas of a lost node by itself."""
 
 import json
 import os

@@ -1,4 +1,10 @@
-"""What a read sees (docs/guides/connecting.md). tests/cluster/scenarios_fresh.py has the same under faults."""
+"""Tests what a read sees (docs/guides/connecting.md). At the level NODE, it sees all that the same node has
+acknowledged, on any connection. At LINEARIZABLE, it sees what any node has acknowledged, or is refused without a
+quorum.
+
+Each of the CHECKS writes through one connection, at once reads through another on a follower, and returns whether the
+read was fresh. The cluster has three nodes and four buckets, so partitions 1 to 3 are in the buckets of those numbers.
+tests/cluster/scenarios_fresh.py has the same under faults."""
 
 import itertools
 import os

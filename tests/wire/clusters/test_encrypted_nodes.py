@@ -1,4 +1,8 @@
-"""Three nodes whose connections lead through somebody who reads them, and who can cut those that are encrypted."""
+"""Tests the encryption between three nodes, whose connections lead through a proxy that records all bytes.
+
+No stream name or payload may be readable there. If the proxy cuts every TLS connection, the nodes must not fall back to
+a plain session. The cluster's secret must be replaceable under load. The store has the first data format, because only
+an upgraded cluster ever tries a plain connection."""
 
 import asyncio
 import os
@@ -20,7 +24,7 @@ NAME, PAYLOAD = b"tenant-of-nobody", b"what only the parties may know"
 
 
 class Between:
-    """Listens for each node, and passes on what comes to its real port."""
+    """The proxy, which listens on a port for each node, and forwards to that node's real port."""
 
     def __init__(self, ports: list[int]) -> None:
         self.targets = ports
@@ -72,7 +76,7 @@ class Between:
             writer.close()
 
     def set_cut(self, cut: bool) -> None:
-        """With it, what is open ends, too."""
+        """Begins or ends cutting TLS connections. Beginning also aborts all open connections."""
 
         def change() -> None:
             self.cuts_tls = cut
@@ -110,7 +114,7 @@ class ProxiedCluster(Cluster):
             file.write(text + "\n")
 
     def alive(self) -> int:
-        """How many nodes see how many others."""
+        """Returns how many others each node sees, summed over the nodes: 6 if all see each other."""
         seen = [node for index in range(3) for node in self.report(index, check=False).get("nodes", [])]
         return sum(node["alive"] and not node["self"] for node in seen)
 

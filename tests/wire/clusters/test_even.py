@@ -1,5 +1,9 @@
-"""Which stores are placed evenly, and `sierradb cluster rebalance`. tests/cluster/scenarios_even.py has larger clusters
-under load, and tests/upgrade/even.py an upgraded one."""
+"""Tests which stores get even placement, in which the nodes' numbers of replicas and of leaders differ by one at most.
+A new store has it by itself, unless it has fewer than three replicas. An upgraded one keeps its placement and data
+format until the operator runs `sierradb cluster rebalance`. meta.json shows the choice as "even", and the membership
+list as "nodes".
+
+tests/cluster/scenarios_even.py has larger clusters under load, and tests/upgrade/even.py an upgraded one."""
 
 import json
 import os
@@ -21,7 +25,7 @@ def meta(node):
 
 
 def spreads(node):
-    """By how many replicas, and by how many leaders, the nodes differ once the leaders have settled."""
+    """Returns by how many replicas, and by how many leaders, the nodes differ once the leaders have settled."""
     status = wait_for("the leaders have settled", lambda: not (got := waited(node))["settling"] and got)
     holds = Counter(replica["node"] for bucket in status["buckets"] for replica in bucket["replicas"])
     leads = Counter(bucket["leader"] for bucket in status["buckets"])

@@ -1,5 +1,11 @@
-"""What the clients of a cluster see when a node dies, freezes or is cut off. tests/clients/failover.py does the same
-with other libraries, and with HAProxy."""
+"""Tests what the clients of a cluster see when a node dies, freezes or is cut off.
+
+Each node plays a Redis Sentinel that names itself as the master, as long as it can reach a quorum. When another node is
+lost, it publishes +switch-master with its own address (an "invitation"), so that libraries move to it. A node that is
+cut off names no master, fails its health check /writez, and closes the connections of waiting readers.
+
+`cluster` is three nodes at 127.0.0.11 to 13, and `machines` is a single node that others can join. `goal` reports a
+duration beside its limit. tests/clients/failover.py does the same with other libraries, and with HAProxy."""
 
 import contextlib
 import http.client
@@ -40,7 +46,7 @@ def three(make):
 
 @pytest.fixture
 def cluster(three):
-    """It is whole again, whatever the test before has done."""
+    """Restarts the nodes that an earlier test has killed."""
     three.start()
     return three
 
@@ -91,7 +97,7 @@ def wait_for_others(client, expected, name="sierradb"):
 
 
 def read_until(client, *ending):
-    """A slow machine may have earlier messages."""
+    """Returns the next frame with this ending. On a slow machine, other messages may come first."""
     while (frame := client.read())[-len(ending):] != list(ending):
         pass
     return frame
@@ -160,7 +166,7 @@ def test_announced_addresses_are_named(make):
 
 
 def test_a_node_that_joins_is_named_until_it_is_removed(machines):
-    """It listens everywhere, as in a container."""
+    """The new node listens on 0.0.0.0, as in a container."""
     first = machines.first
     first.cli("cluster", "add", "-d", first.dir)
     second = machines.make(1)
@@ -268,12 +274,12 @@ def test_a_node_that_is_cut_off(cluster, name, goal):
             assert "clients.dismissed" in alone.log_text()
             assert plain.ok("XLEN", name) == 1
             assert plain.cmd("XADD", name, "*", "event_name", "Paid").code == "READONLY"
-            # On a very slow machine it has come after the others were dismissed.
+            # The listener is dismissed too, unless on a very slow machine it has connected after that.
             with contextlib.suppress(Closed):
                 listener.ok("PING")
             assert not listener.pushes, "a node that is cut off invites nobody"
 
-            # Its BLOCK outlasts replication.stale_after_ms.
+            # This BLOCK outlasts replication.stale_after_ms.
             listener = stack.enter_context(listen(alone))
             assert plain.ok("XREAD", "BLOCK", 5000, "STREAMS", name, "0-1") is None, "readers are dismissed only once"
             assert listener.ok("PING") == b"PONG" and not listener.pushes

@@ -1,4 +1,6 @@
-"""All first holders of a bucket lose their disks, after it has moved to other nodes. Its events must stay."""
+"""The nodes that bootstrapped a bucket lose their disks, after the bucket has moved to other nodes. They restart empty
+while those are down, and so bootstrap the bucket a second time. When all meet, the real log must win and stay intact,
+and the status must tell the operator how to remove the second one."""
 
 import json
 import shutil
@@ -31,7 +33,8 @@ def append(node: Node, stream: str) -> None:
 
 @pytest.fixture
 def grown(start: Callable[..., Node], next_port: Callable[[], int]) -> tuple[list[Node], list[Node]]:
-    """Nodes 0 and 1 began the only bucket, and are lost with their disks. 2, 3 and 4 hold it, and run."""
+    """Returns nodes 0 and 1, which began the only bucket and are lost with their disks, and 2 to 4, which hold it and
+    run."""
     addresses = [f"127.0.0.1:{next_port()}" for _ in range(5)]
     common = QUICK | {"cluster.secret": "4bd1f8c9273a6e50", "bucket.count": 1, "network.peers": ",".join(addresses[:2])}
     nodes = [
@@ -62,7 +65,7 @@ def test_a_log_that_was_founded_anew_stands_still_and_the_real_one_goes_on(
         node.kill()
     for node in first:
         node.start(wait=False)
-    append(first[0], "unaware")  # nobody could tell them
+    append(first[0], "unaware")  # no running node knows that the bucket exists
     for node in later:
         node.start(wait=False)
 

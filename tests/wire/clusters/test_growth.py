@@ -1,4 +1,8 @@
-"""A node that joins, and what it is told where it can't. tests/cluster/scenarios_grow.py has growth under load."""
+"""Tests that nodes join a single node and leave again, and what a node is told if it can't join.
+
+The fixture `machines` is a running node with two buckets and one event, in the stream order-17. `machines.make`
+configures a node that joins it, and `machines.refusal` returns the log of one that must fail to. meta.json has the
+membership list as "nodes". tests/cluster/scenarios_grow.py has growth under load."""
 
 import json
 import os

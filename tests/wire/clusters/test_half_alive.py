@@ -1,4 +1,10 @@
-"""Three nodes, of which one has a disk whose reads hang, a link that loses large packets, or corrupt files."""
+"""Tests that a cluster keeps serving when a node is alive but impaired: its disk's reads hang, a link to it loses large
+packets, or its files are corrupt. Requests must succeed through the other nodes, and the status must name a hung disk
+or a broken link.
+
+The fixture `trio` is three nodes with one bucket and no read cache. Each node reaches each other one through a Hop,
+which is a proxy that can drop large chunks, and a preloaded library can delay its reads. `fill` appends enough to seal
+segments, so that older events must be read from disk."""
 
 import contextlib
 import os
@@ -26,7 +32,7 @@ def add(stream, version="*"):
     return "XADD", stream, version, "event_name", "E"
 
 
-# Each needs one of the events of store_old_events.
+# Each of these writes must read one of the events of store_old_events.
 WRITES = {
     "retry": [FIRST],
     "condition": [("MULTI",), ("EUNLESS", "{a}", "TAGS", "t:1"), add("{a}new"), ("EXEC",)],
@@ -104,7 +110,7 @@ class Trio(Cluster):
         return self.report(index)["buckets"][0]["leader"]
 
     def restart(self, indexes):
-        """So that no node has older entries in its memory."""
+        """Restarts these nodes, so that they have no older entries in memory."""
         for index in indexes:
             self.nodes[index].kill()
         for index in indexes:
@@ -154,7 +160,7 @@ def trio(start, next_port, tmp_path, library, request):
 
 
 def store_old_events(trio):
-    """Two events of one stream, in a sealed segment."""
+    """Stores two events of one stream and a group that has read the first, and seals their segment."""
     with trio.nodes[trio.leader].client() as client:
         client.ok(*FIRST)
         client.ok("XADD", "{a}old", "*", "event_name", "E", "tags", "t:1", "payload", "intact")

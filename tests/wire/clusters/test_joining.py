@@ -1,4 +1,6 @@
-"""A machine whose node has run alone, as the package starts it, becomes part of a cluster."""
+"""Tests that a node which has already run alone, as it does after installing the package, can still become part of a
+cluster. That works if its store was never written to. A store with any data, even lost or corrupt data, is refused and
+stays untouched."""
 
 import json
 import os

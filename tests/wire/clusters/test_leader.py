@@ -1,4 +1,6 @@
-"""ELEADER, and what nodes do for each other's clients (docs/guides/connecting.md)."""
+"""Tests ELEADER, which tells clients the node that leads each bucket (docs/guides/connecting.md), and that a command at
+one node wakes a consumer that is blocked at another. `node` is a single node with 32 partitions in 4 buckets, and
+`cluster` is three running nodes."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -67,7 +69,7 @@ def test_every_node_names_the_leaders_and_follows_a_failover(cluster: Cluster) -
 @pytest.mark.slow
 @pytest.mark.parametrize("cause", ["append", "XNACK", "XACK", "SETID"])
 def test_another_nodes_command_wakes_a_consumer(cluster: Cluster, name: str, cause: str) -> None:
-    """Its BLOCK ends before it would ask by itself."""
+    """The consumer's BLOCK ends before its node would poll the leader, so only a wake-up can deliver the event."""
     with cluster.nodes[0].client() as here, cluster.nodes[1].client() as there:
         group = Group(here, f"$ce-{name}", name)
         wait_for("all nodes know groups",

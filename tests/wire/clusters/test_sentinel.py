@@ -1,4 +1,7 @@
-"""A node as a Redis Sentinel: the commands, their channels and the further port. test_failover.py has clusters."""
+"""Tests how a single node plays a Redis Sentinel, so that libraries in Sentinel mode can connect: it names itself as
+the master, under the cluster's name, and accepts subscriptions to Sentinel's channels only. The "further port"
+(network.sentinel_address) is for libraries that demand a server which says that it is a sentinel. test_failover.py has
+clusters."""
 
 import socket
 
@@ -174,7 +177,7 @@ def test_a_taken_sentinel_port_is_named(start, next_port):
 
 
 def test_users_and_tls(start, next_port, tmp_path):
-    """A library's whole way: it asks the further port, and goes to the name that the certificate has."""
+    """A real library asks the further port, and then connects to the name that the certificate has."""
     certificate, port = Certificate(tmp_path), next_port()
     write_users(tmp_path / "users", "user default on nopass +@all ~*\n"
                               "user shop on >one ~order-* +@write +@connection\n"

@@ -1,4 +1,7 @@
-"""Each library's conversation in Sentinel mode with one node. test_failover.py has the messages that they wait for."""
+"""Replays the commands that each Redis client library sends in Sentinel mode against one node, in both protocols and
+with each kind of login. Each must find that node as the master, and be able to append there. A library's script has
+what it `asks` a sentinel, how it `listens` there, and how it `greets` the master. test_failover.py has the messages
+that the libraries wait for."""
 
 import pytest
 from support import sentinel
@@ -9,7 +12,7 @@ LOGINS = {"no password": (), "password": ("secret",), "user": ("shop", "one")}
 
 @pytest.fixture(scope="module")
 def nodes(start, next_port, tmp_path_factory):
-    """By whether they ask for a login."""
+    """Returns two nodes, by whether they ask for a login."""
     users = tmp_path_factory.mktemp("users") / "users"
     users.write_text("user shop on >one ~stream-* +@write +@connection +info +config|get\n")
     users.chmod(0o600)
@@ -21,7 +24,7 @@ def nodes(start, next_port, tmp_path_factory):
 
 
 def master_of(replies):
-    """From each reply that names it, with the fields that libraries read."""
+    """Returns the master's address. All replies that name it must agree, and have the fields that libraries read."""
     found = {tuple(reply) for command, reply in replies.items() if "GET-MASTER" in command}
     for entry in replies.get("SENTINEL MASTERS", []) + [replies.get("SENTINEL MASTER SIERRADB")]:
         if entry is not None:

@@ -22,7 +22,9 @@ def holds_replicas(node):
 
 @pytest.fixture(scope="module", params=["bootstrapped", "listed"])
 def nodes(request, tmp_path_factory, next_port):
-    """A node without a replica, and one with. With two replicas, a cluster begins no membership list by itself."""
+    """Yields a node without a replica and one with, of a cluster that has one bucket, one event and an archive. The
+    cluster has no membership list ("bootstrapped") or has one ("listed"): with two replicas, it begins none by
+    itself."""
     folder, factor = tmp_path_factory.mktemp("cluster"), 2 if request.param == "bootstrapped" else 3
     config = archiving(folder / "archive") | {"bucket.count": 1, "replication.factor": factor}
     with loopback_cluster(folder, Ports.take(next_port), factor + 1, config) as cluster:

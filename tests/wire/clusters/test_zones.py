@@ -1,4 +1,6 @@
-"""The keys of zones, and what the operator is told. tests/cluster/scenarios_zones.py has placement under load."""
+"""Tests the settings node.zone and cluster.leader_zone, and what `cluster status` tells an operator who gives a running
+cluster's nodes their zones one by one. The store begins with data format 9, and the first zone raises it to 10.
+tests/cluster/scenarios_zones.py has the placement of replicas under load."""
 
 import json
 import os

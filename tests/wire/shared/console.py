@@ -15,7 +15,7 @@ class Web:
         self.port, self.headers = port, {}
 
     def ask(self, method, path, body=None, headers=(), source="127.0.0.1", timeout=DEADLINE_S):
-        """(status, content)"""
+        """Returns the status and the content. Cookies and successful replies must have their protective attributes."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=timeout, source_address=(source, 0))
         try:
             connection.request(method, path, body, {**self.headers, **dict(headers)})

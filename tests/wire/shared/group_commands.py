@@ -1,4 +1,5 @@
-"""`sierradb groups`, and consumer groups for it to show."""
+"""Helpers for tests of the command `sierradb groups`: they run it, and create consumer groups for it to show. A parked
+event is one that a group has set aside as a dead letter."""
 
 from typing import Any
 
@@ -9,7 +10,8 @@ from support.resp import Client
 
 
 def parked_group(client: Client, category: str, count: int, name: str = "g") -> tuple[Group, list[str]]:
-    """The first event of `count` streams is parked, and a second one waits behind each."""
+    """Creates a group that has parked the first event of `count` streams, with a second one waiting behind each.
+    Returns the group and the parked ids."""
     group = Group(client, f"$ce-{category}", name).create()
     client.pipeline([("EAPPEND", f"{category}-{i}", "Paid") for i in range(count)])
     ids = [id for id, _ in group.read_all("ann")]

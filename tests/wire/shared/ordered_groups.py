@@ -1,4 +1,5 @@
-"""A consumer group that delivers the events of each stream in order."""
+"""A shorthand for tests of consumer groups that deliver the events of each stream in order. Tests name events by stream
+and version, and pass and get them as one string: "a0 a1 b0". Orders translates those names to the group's ids."""
 
 from support import ids
 from support.groups import Group
@@ -10,7 +11,7 @@ PARTITION = 5
 
 
 class Orders:
-    """Streams of one partition, and a group that follows them. Events are called by stream and version: a0, a1, b0."""
+    """Streams of one partition, and a group that follows them. Each event's payload is its name."""
 
     def __init__(self, client: Client, name: str, key: str = "$ce-{}") -> None:
         self.client, self.name = client, name
@@ -57,7 +58,7 @@ class Orders:
         return "XACK", self.group.key, self.name, *self.of(events)
 
     def result(self, event: str, *token: str) -> tuple[str, ...]:
-        """The append that an event leads to."""
+        """Returns the append by which a worker records that it has handled the event."""
         return "XADD", f"invoice-{{{self.stream(event)}}}", *token, "*", "for", event
 
     def results(self, event: str) -> str:
@@ -66,4 +67,5 @@ class Orders:
 
 
 def finish_orders(orders: Orders, events: str) -> object:
+    """Appends the events' results and acknowledges them in one transaction. Returns None if that was aborted."""
     return exec_or_none(orders.client, *map(orders.result, events.split()), orders.acknowledgement(events))

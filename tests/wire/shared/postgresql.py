@@ -14,7 +14,7 @@ from support.node import wait_for
 
 @pytest.fixture
 def postgresql() -> Iterator[list[str]]:
-    """psql and its options for a server of our own, which listens only on a socket in its folder."""
+    """Starts a server that listens only on a socket in its folder, and yields the command line of psql for it."""
     programs = sorted(glob.glob("/usr/lib/postgresql/*/bin"))
     if not programs:
         pytest.skip("no PostgreSQL: Debian's package postgresql has it")

@@ -1,16 +1,16 @@
-"""Reading and checking replies."""
+"""Small helpers that convert a node's RESP replies, and check for nulls and errors."""
 
 from support.resp import Client, Error, NullArray
 
 
 def fields(entry):
-    """An entry of XRANGE or XREAD, [id, [name, value, ...]], as a dict."""
+    """Converts an entry of XRANGE or XREAD, [id, [name, value, ...]], to a dict of its fields."""
     flat = entry[1]
     return {name.decode(): value for name, value in zip(flat[0::2], flat[1::2])}
 
 
 def is_null(reply):
-    """The null that stands for an array, of either protocol."""
+    """Tells whether the reply is the null that stands for an array, in either protocol."""
     return reply is None or isinstance(reply, NullArray)
 
 

@@ -1,4 +1,5 @@
-"""Filling streams, and reading them back."""
+"""Helpers of the wire tests that fill streams and read them back. An entry's id is `VERSION-1`. STREAM_NUMBERS keeps
+the names of new streams unique, because tests share a node."""
 
 import itertools
 from typing import Any

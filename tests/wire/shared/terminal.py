@@ -1,4 +1,4 @@
-"""Programs that run on a terminal."""
+"""Runs programs on a pseudo-terminal, for tests of what the command line shows to a person."""
 
 import codecs
 import fcntl
@@ -15,7 +15,7 @@ from support.node import Node, wait_for
 
 
 def in_terminal(argv, env=None):
-    """(output, exit code) of a program that runs on a terminal."""
+    """Runs a program on a terminal, and returns its output and its exit code."""
     pid, fd = pty.fork()
     if pid == 0:
         os.execvpe(argv[0], argv, {**ENV, **(env or {})})
@@ -33,7 +33,8 @@ def in_terminal(argv, env=None):
 
 
 def own_terminal() -> None:
-    """Of the new process. Whoever began these tests in the background ignores Ctrl-C, and hands that down."""
+    """Runs in the new process, and makes the terminal its controlling one. Ctrl-C is enabled again, because tests that
+    were started in the background inherit that it is ignored."""
     fcntl.ioctl(0, termios.TIOCSCTTY, 0)
     signal.signal(signal.SIGINT, signal.SIG_DFL)
 
@@ -53,7 +54,7 @@ class Terminal:
         os.set_blocking(self.fd, False)
 
     def read(self) -> str:
-        """All that was printed so far, without what moves the cursor."""
+        """Returns all that was printed so far, without escape sequences."""
         try:
             while data := os.read(self.fd, 65536):
                 self.printed += data
@@ -64,7 +65,7 @@ class Terminal:
         return re.sub(r"\x1b\[[0-9;?]*[A-Za-z]|\r", "", text)
 
     def wait(self) -> int:
-        """It reads meanwhile, because a program blocks once about 16 KiB are unread."""
+        """Returns the exit code. The wait keeps reading, because a program blocks once about 16 KiB are unread."""
 
         def has_ended() -> bool:
             status = self.process.poll()
