@@ -57,7 +57,9 @@ def parse_node(url: str, defaults: dict[str, Any]) -> Node:
             options.setdefault("ssl_check_hostname", True)  # redis-py 5 would accept any host's certificate
         pool = redis.ConnectionPool(**options)
         pool.connection_class(**pool.connection_kwargs)  # rejects unknown options
-    except (ValueError, TypeError, redis.RedisError):
+    except (ValueError, TypeError, redis.RedisError) as error:
+        if unknown := [name for name in defaults if f"unexpected keyword argument '{name}'" in str(error)]:
+            raise ValueError(f"there is no option `{unknown[0]}`, neither in this library nor in redis-py") from None
         options = {}
     if "host" not in options:
         raise ValueError(

@@ -361,6 +361,12 @@ def test_a_failing_hook_does_not_hide_a_stored_append(connect, lossy, name, capl
     assert "the hook on_request has failed" in caplog.messages
 
 
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_an_unknown_option_is_named(kind):
+    with pytest.raises(ValueError, match="there is no option `timeot`"):
+        kind("redis://localhost:9090", timeot=3)
+
+
 def test_a_wide_query_is_guarded_by_its_key(db, monkeypatch, name):
     monkeypatch.setattr("sierradb.decision.GUARDED_STREAMS_MAX", 0)
     db.append(NewEvent(name + "{school}", "E", tags=[name]))
